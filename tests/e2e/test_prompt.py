@@ -21,7 +21,7 @@ from tests.support.runtimes import needs_runtime, runtimes_visible
 from tests.support.terminal import Cli, cli_for
 
 from quorate import Quorate
-from quorate.cli.progress import LiveTeller
+from quorate.cli.progress import LiveDisplay
 
 ONE = ("--proof", "trust")
 SUMS = (str(guests.AGGREGATION), "--input", str(guests.AGGREGATION_INPUT))
@@ -121,8 +121,8 @@ def test_the_live_line_says_what_its_clock_counts_to(
     screen = io.StringIO()
     monkeypatch.setenv("TERM", "xterm")
     monkeypatch.setattr(screen, "isatty", lambda: True)
-    with LiveTeller(screen) as shown:
-        shown.tell(msgspec.structs.replace(client.wait_settled(job), clock="run"))
+    with LiveDisplay(screen) as shown:
+        shown.show(msgspec.structs.replace(client.wait_settled(job), clock="run"))
     assert "of at most 6 h" in screen.getvalue()
 
 

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 UNREAD = 141
 """What a shell shows for a program that SIGPIPE has ended."""
-LOOK_S = 0.5
+POLL_S = 0.5
 
 
 class ReaderGone(Exception):
@@ -40,7 +40,8 @@ class _Pipe(io.FileIO):
 
 def outlive_readers() -> None:
     """From here on, no write to standard output or standard error fails because its reader has gone."""
-    sys.stdout, sys.stderr = _outliving(sys.stdout), _outliving(sys.stderr)
+    sys.stdout = _outliving(sys.stdout)
+    sys.stderr = _outliving(sys.stderr)
 
 
 def _outliving(stream: TextIO) -> TextIO:
@@ -70,7 +71,7 @@ async def while_read(following: Awaitable[T], exit_code: int = UNREAD) -> T:
     faults, task = select.poll(), asyncio.ensure_future(following)
     faults.register(sys.stdout, select.POLLERR)
     try:
-        while not (await asyncio.wait([task], timeout=LOOK_S))[0]:
+        while not (await asyncio.wait([task], timeout=POLL_S))[0]:
             if faults.poll(0):
                 raise ReaderGone(exit_code)
         return task.result()

@@ -10,7 +10,6 @@ from quorate.client.formatting.units import readable
 from quorate.errors import JobFailed
 from quorate.model.codec import decode
 from quorate.model.contract_call import CallOutcome
-from quorate.products.contracts.cli.outcomes import plain
 
 if TYPE_CHECKING:
     from quorate.client.array_elements import Element
@@ -24,7 +23,7 @@ def shown_call(run: Element, *, with_notes: bool) -> tuple[tuple[Element, ...], 
     for name, text in _notes(outcome) if with_notes else ():
         render.note_field(name, text)
     lines = "".join(f"{result}\n" for result in outcome.results).encode()
-    return (dataclasses.replace(run, written=lines),), {"call": plain(outcome)}, _trap(outcome)
+    return (dataclasses.replace(run, written=lines),), {"call": outcome_as_data(outcome)}, _trap(outcome)
 
 
 def _notes(outcome: CallOutcome) -> list[tuple[str, str]]:
@@ -46,3 +45,21 @@ def _trap(outcome: CallOutcome) -> JobFailed | None:
     where = f"code {outcome.code}" if outcome.trap == "aborted" else f"at code byte {outcome.pc}"
     said = f"the function ended with {outcome.trap.replace('_', ' ')}, {where}"
     return JobFailed(said, field="job", fix="check its arguments; --here without --proof tries them for free")
+
+
+def outcome_as_data(outcome: CallOutcome) -> dict[str, Any]:
+    """The outcome as data for JSON, with bytes in hexadecimal."""
+    changes = [(change.key.hex(), None if change.value is None else change.value.hex()) for change in outcome.changes]
+    return {
+        "status": outcome.status,
+        "trap": outcome.trap,
+        "code": outcome.code,
+        "pc": outcome.pc,
+        "cycles": outcome.cycles,
+        "results": list(outcome.results),
+        "logs": [record.hex() for record in outcome.logs],
+        "emitted": outcome.emitted.hex(),
+        "state": outcome.state.hex(),
+        "changes": changes,
+        "transfers": [[transfer.to.hex(), transfer.amount_micro] for transfer in outcome.transfers],
+    }

@@ -30,7 +30,8 @@ def applied_builder(options: JobOptions, program: Path | str, words: Sequence[st
         bytecode.require_kind_with_proofs(path, function)
     for name in UNUSED:
         if getattr(options, name) != getattr(JobOptions, name):
-            said, field = "a function of bytecode has no use for it", name.replace("_", "-")
+            said = "a function of bytecode has no use for it"
+            field = name.replace("_", "-")
             fix = "leave it out: the function stands behind the program, and each argument is --arg NAME=VALUE"
             raise ContradictoryOptions(said, field=field, fix=fix)
     if len(words) > 1:

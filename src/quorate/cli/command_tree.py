@@ -10,14 +10,77 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 from cyclopts import App, Group, Parameter
 
 from quorate import __version__
+from quorate.cli import products
 from quorate.cli.global_options import EVERYWHERE, PLAIN, OutputOptions
+from quorate.cli.hooks import Command
 from quorate.cli.job_commands import JOB_COMMANDS
 
 if TYPE_CHECKING:
     from cyclopts.help import HelpPanel
     from rich.console import Console, ConsoleOptions
 
-JOBS = Group("Jobs", sort_key=0)
+_OF_JOBS = {name: Command(name, f"cli.compute:command_{name}", purpose) for name, purpose in JOB_COMMANDS.items()}
+COMMANDS: dict[str, list[Command]] = {
+    "Start": [
+        Command(
+            "demo",
+            "cli.demo.commands",
+            "Watch a Python script run as a private job, and verify its receipt.\n\n"
+            "The first time, it downloads and compiles the runtime python-small. Nothing else stays behind.",
+        ),
+        Command("localnet", "cli.localnet", "Start, show and stop a network on this machine."),
+        Command("runtime", "cli.runtime", "Install Python for the providers of this machine."),
+        Command("doctor", "cli.doctor", "What is real, simulated or absent on this machine."),
+        Command("dashboard", "cli.dashboard", "See your jobs and the network in a browser."),
+    ],
+    "Jobs": [
+        *(command for name, command in _OF_JOBS.items() if name != "receipt"),
+        Command("data", "cli.data", "Send large files once, for many jobs."),
+    ],
+    "Evidence": [
+        _OF_JOBS["receipt"],
+        Command("verify", "cli.verify", "Verify a receipt, a proof or an enclave's report offline."),
+        Command("proof", "cli.proofs.commands", "Prove the result of a function, also with hidden inputs."),
+        Command("dispute", "cli.market.dispute", "Have a public result judged by a jury."),
+    ],
+    "Privacy": [Command("model", "cli.model", "Test what a provider could learn from a split model.")],
+    "Services and contracts": [],
+    "Clauses": [],
+    "Market and money": [
+        Command("market", "cli.market.overview", "Show who offers what, the median prices, and the open auctions."),
+        Command("account", "cli.machines.money:account", "Show your credits, and send some."),
+        Command(
+            "stake", "cli.machines.money:stake", "Add to a provider's deposit against cheating, or take some back."
+        ),
+        Command("channel", "cli.market.channels", "Pay one provider for many jobs, without the ledger."),
+        Command("reservation", "cli.market.reservations", "Have machines kept for you."),
+        Command("friend", "cli.machines.friends", "Give a friend's node free service or credit."),
+        Command("function", "cli.market.function", "Sell functions of installed Python packages."),
+    ],
+    "Machines": [
+        Command(
+            "network", "cli.machines.groups:network", "Create a network for many machines; invite and remove members."
+        ),
+        Command("node", "cli.machines.groups:node", "Join a network with this machine; start, show and stop its node."),
+        Command("ledger", "cli.machines.groups:ledger", "Let several organisations order the ledger."),
+    ],
+    "Access": [
+        Command("key", "cli.keys", "Show, share or recover your keys, or make a pseudonym."),
+        Command(
+            "tenant", "cli.access.tenant", "Share your node with groups of people who do not see each other's jobs."
+        ),
+        Command("token", "cli.access.token", "Let a program without a key use the node."),
+        Command("grant", "cli.grants", "Let another person open a result, or use a job, a blob or a function."),
+        Command(
+            "credential",
+            "cli.access.credential",
+            "Say who a node, a person, a program or a model is; check and revoke it.",
+        ),
+    ],
+    "Reference": [Command("errors", "cli.errors", "Every error with its exit code and HTTP status.")],
+}
+"""The groups of `quorate --help` in their order, with the commands of the kernel. `cli/products.py` has the others."""
+GROUPS = {title: Group(title, sort_key=place) for place, title in enumerate(COMMANDS | products.COMMANDS)}
 OPTIONS = Parameter(negative="", negative_iterable=(), show_default=lambda value: value or None)
 
 ROOT_EPILOGUE = """\
@@ -87,122 +150,18 @@ app = App(
 app.meta.suppress_keyboard_interrupt = False
 app["--help"].group = EVERYWHERE
 app["--version"].group = EVERYWHERE
-for place, (verb, purpose) in enumerate(JOB_COMMANDS.items()):
-    app.command(f"quorate.cli.compute:verb_{verb}", name=verb, help=purpose, group=JOBS, sort_key=place)
+for title, group in GROUPS.items():
+    listed = [("quorate", command) for command in COMMANDS.get(title, ())]
+    listed += [(products.PACKAGE, command) for command in products.COMMANDS.get(title, ())]
+    for place, (package, command) in enumerate(listed):
+        app.command(command.import_path(package), name=command.name, help=command.help, group=group, sort_key=place)
 app.command(
-    "quorate.cli.demo.commands:app",
-    name="demo",
-    help="Watch a Python script run as a private job, and verify its receipt.\n\n"
-    "The first time, it downloads and compiles the runtime python-small. Nothing else stays behind.",
+    "quorate.cli.compute:app", name="compute", help="The commands of jobs once more: compute run is run.", show=False
 )
-app.command(
-    "quorate.products.services.cli.serve:app", name="serve", help="Put up a web app, a site or a game that stays."
-)
-app.command(
-    "quorate.products.services.cli.commands:app", name="service", help="Show, pay, replay and stop your services."
-)
-app.command("quorate.cli.localnet:app", name="localnet", help="Start, show and stop a network on this machine.")
-app.command(
-    "quorate.cli.machines.groups:network",
-    name="network",
-    help="Create a network for many machines; invite and remove members.",
-)
-app.command(
-    "quorate.cli.machines.groups:node",
-    name="node",
-    help="Join a network with this machine; start, show and stop its node.",
-)
-app.command("quorate.cli.machines.groups:ledger", name="ledger", help="Let several organisations order the ledger.")
-app.command("quorate.cli.machines.money:account", name="account", help="Show your credits, and send some.")
-app.command(
-    "quorate.cli.market.overview:app",
-    name="market",
-    help="Show who offers what, the median prices, and the open auctions.",
-)
-app.command(
-    "quorate.cli.market.channels:app", name="channel", help="Pay one provider for many jobs, without the ledger."
-)
-app.command("quorate.cli.market.reservations:app", name="reservation", help="Have machines kept for you.")
-app.command("quorate.cli.machines.friends:app", name="friend", help="Give a friend's node free service or credit.")
-app.command(
-    "quorate.cli.machines.money:stake",
-    name="stake",
-    help="Add to a provider's deposit against cheating, or take some back.",
-)
-app.command(
-    "quorate.cli.access.tenant:app",
-    name="tenant",
-    help="Share your node with groups of people who do not see each other's jobs.",
-)
-app.command("quorate.cli.access.token:app", name="token", help="Let a program without a key use the node.")
-app.command("quorate.cli.compute:app", name="compute", help="The verbs of jobs once more: compute run is run.")
-app.command(
-    "quorate.products.clauses.cli.clause:app", name="clause", help="Write, sign and publish rules that start jobs."
-)
-app.command(
-    "quorate.products.clauses.cli.event:app",
-    name="event",
-    help="Sign an event; send it to the clauses that wait for it.",
-)
-app.command("quorate.products.clauses.cli.case:app", name="case", help="Follow what an event has started.")
-app.command("quorate.products.clauses.cli.audit:app", name="audit", help="Search and check the log of all cases.")
-app.command("quorate.products.clauses.cli.agent:app", name="agent", help="Start and stop the process that runs cases.")
-app.command(
-    "quorate.products.clauses.cli.cover:app",
-    name="cover",
-    help="Put money aside that witnesses pay out, once an event.",
-)
-app.command(
-    "quorate.products.clauses.cli.witness:app",
-    name="witness",
-    help="Follow the log of an office; approve its payments.",
-)
-app.command("quorate.cli.runtime:app", name="runtime", help="Install Python for the providers of this machine.")
-app.command("quorate.cli.market.function:app", name="function", help="Sell functions of installed Python packages.")
-app.command(
-    "quorate.products.shares.cli.commands:app",
-    name="shares",
-    help="Compute on a table that none of three operators can read alone. Any two of them together could.",
-)
-app.command("quorate.cli.model:app", name="model", help="Test what a provider could learn from a split model.")
-app.command("quorate.cli.keys:app", name="key", help="Show, share or recover your keys, or make a pseudonym.")
-app.command(
-    "quorate.cli.access.credential:app",
-    name="credential",
-    help="Say who a node, a person, a program or a model is; check and revoke it.",
-)
-app.command(
-    "quorate.cli.access.policy:app", name="policy", help="Say by signed rules what may run where, and who reads it."
-)
-app.command(
-    "quorate.products.anonymity.cli.notes:app",
-    name="note",
-    help="Put credits or a result into a pool, and spend them without your name.",
-)
-app.command(
-    "quorate.products.anonymity.cli.tickets:app", name="ticket", help="Buy tickets that pay for jobs without your name."
-)
-app.command(
-    "quorate.cli.grants:app", name="grant", help="Let another person open a result, or use a job, a blob or a function."
-)
-app.command("quorate.cli.data:app", name="data", help="Send large files once, for many jobs.")
-app.command(
-    "quorate.products.contracts.cli.commands:app", name="contract", help="Build, run, deploy and call contracts."
-)
-app.command(
-    "quorate.products.services.cli.gateway:app", name="gateway", help="Show the services of the network to browsers."
-)
-app.command("quorate.cli.dashboard:app", name="dashboard", help="See your jobs and the network in a browser.")
-app.command("quorate.cli.market.dispute:app", name="dispute", help="Have a public result judged by a jury.")
-app.command(
-    "quorate.cli.proofs.commands:app", name="proof", help="Prove the result of a function, also with hidden inputs."
-)
-app.command("quorate.cli.verify:app", name="verify", help="Verify a receipt, a proof or an enclave's report offline.")
-app.command("quorate.cli.doctor:app", name="doctor", help="What is real, simulated or absent on this machine.")
-app.command("quorate.cli.errors:app", name="errors", help="Every error with its exit code and HTTP status.")
 
 
 @app.command(
+    group=GROUPS["Reference"],
     help_epilogue="""\
 Example:
   quorate completion bash > ~/.local/share/bash-completion/completions/quorate
@@ -211,7 +170,7 @@ Example:
 
 Exit codes:
     0  done
-    2  wrong usage of the command line"""
+    2  wrong usage of the command line""",
 )
 def completion(shell: Literal["bash", "zsh", "fish"], *, output: OutputOptions = PLAIN) -> int:
     """Print the completion script of a shell."""

@@ -35,12 +35,13 @@ from quorate.cli.job_ids import (
 from quorate.cli.live_log import LiveLog, work_line
 from quorate.cli.logs import LOGS_PAGE, logs
 from quorate.cli.option_cache import PreparedApp
-from quorate.cli.progress import ending, follow, teller
+from quorate.cli.progress import ending, follow, progress_display
 from quorate.cli.results import RECEIPT_PAGE, RESULT_PAGE, receipt, result
 from quorate.cli.run import QUOTE_PAGE, RUN_PAGE, SUBMIT_PAGE, quote, run, submit
+from quorate.cli.summary import operators_line
+from quorate.cli.times import now_ms
 from quorate.client.formatting.run_endings import failed
 from quorate.market.amounts import in_credits
-from quorate.products.shares.cli.output import operators_line
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -84,7 +85,7 @@ def status(
         view = await job_named(client, job, privacy)
         foreground.follow(view.job)
         if watch:
-            shown = teller(sys.stdout, json=output.json)
+            shown = progress_display(sys.stdout, json=output.json)
             showing = follow(client, view.job, shown, log=LiveLog((), shown.note) if sys.stdout.isatty() else None)
             view = await (showing if view.ended else broken_pipe.while_read(showing))
             error = ending(view) or failed(view, client.genesis.caps.limits)
@@ -195,7 +196,7 @@ def _listed(view: JobView, name: str) -> tuple[object, ...]:
     name = (render.printable(name) or f"program {view.program[:8]}") + (" (public)" if view.is_public else "")
     name += f" ({view.privacy})" if is_joint(view) else ""
     name += " (SIMULATED enclave)" if is_simulated(view) else ""
-    age = render.age(time.time_ns() // 1_000_000 - view.submitted_ms)
+    age = render.age(now_ms() - view.submitted_ms)
     name += " (REFUTED)" if view.refuted_by else ""
     says_why = view.has_result or view.state == "cancelled" or not view.detail
     state = view.line if says_why else f"{view.line} ({view.detail})"
@@ -251,12 +252,12 @@ app.command(quote, help_epilogue=QUOTE_PAGE)
 app.command(result, help_epilogue=RESULT_PAGE)
 app.command(logs, help_epilogue=LOGS_PAGE)
 app.command(receipt, help_epilogue=RECEIPT_PAGE)
-for _endpoint, _help in JOB_COMMANDS.items():
-    app[_endpoint].help = _help
+for _name, _help in JOB_COMMANDS.items():
+    app[_name].help = _help
 
 
 def __getattr__(name: str) -> App:
-    """`verb_run` is the command `run`, and so on. `cli/command_tree.py` puts these very commands at the top too."""
-    if not name.startswith("verb_"):
+    """`command_run` is the command `run`, and so on. `cli/command_tree.py` puts these very commands at the top too."""
+    if not name.startswith("command_"):
         raise AttributeError(name)
-    return app[name.removeprefix("verb_")]
+    return app[name.removeprefix("command_")]

@@ -40,8 +40,8 @@ def _is_yes(number: int, question: str) -> bool:
 
 def command_with(options: Sequence[str]) -> str:
     """The command that runs, with more options. They stand before the program, where they are surely Quorate's."""
-    verbs = (place + 1 for place, word in enumerate(typed) if word in ("run", "submit", "quote"))
-    if not (at := next(verbs, 0)):
+    places = (place + 1 for place, word in enumerate(typed) if word in ("run", "submit", "quote"))
+    if not (at := next(places, 0)):
         return "add " + " ".join(map(_quoted, options))
     return command_of((*typed[:at], *options, *typed[at:]))
 

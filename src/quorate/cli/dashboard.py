@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 from collections.abc import Callable
 from typing import TYPE_CHECKING
@@ -12,6 +13,8 @@ from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.client.keyring import USER
+from quorate.node.config import home_folder
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -49,8 +52,6 @@ def dashboard(*, port: int = PORT, output: OutputOptions = PLAIN) -> int:
 async def _as_user(port: int, output: OutputOptions) -> int:
     """A provider's machine has no user. Its owner sees the node's own page, with drain and backup."""
     from quorate.client.client import aconnect
-    from quorate.client.keyring import USER
-    from quorate.node.config import home_folder
 
     async with await aconnect(user=USER if (home_folder() / USER).exists() else "node") as client:
         return await _serve(client, port, output)
@@ -81,7 +82,6 @@ async def _serve(client: Client, port: int, output: OutputOptions) -> int:
 
 def _on_enter(then: Callable[[], None]) -> None:
     """Only at a terminal: other input may be the rest of a shell script."""
-    import asyncio
     import contextlib
     import signal
 

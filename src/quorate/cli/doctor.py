@@ -17,9 +17,12 @@ from quorate import errors
 from quorate.api.error_codes import INVALID, UNAUTHENTICATED, exit_code
 from quorate.cli import render
 from quorate.cli.explain_output import print_tiers
+from quorate.cli.files_out import write_whole
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.cli.installed_files import NO_FILES, FilesOptions, check_files
+from quorate.model.offer import SIM_ENCLAVE
+from quorate.node.config import SOCKET_PATH_BYTES_MAX, NodeConfig, home_folder, load_config
 from quorate.node.home import DOOR, is_of_tenant, start_command
 
 if TYPE_CHECKING:
@@ -102,9 +105,7 @@ def doctor(
 
 
 def _write_bundle(file: Path, output: OutputOptions) -> int:
-    from quorate.cli.files_out import write_whole
     from quorate.cli.support_bundle import bundle_of
-    from quorate.node.config import home_folder
 
     if os.path.lexists(file) or not os.path.isdir(file.parent):
         why = "exists" if os.path.lexists(file) else "has no folder"
@@ -125,7 +126,6 @@ def examine() -> dict[str, Any]:
     from quorate.cli.status import load_features
     from quorate.execute.machine_report import machine_report
     from quorate.execute.pool.slots import slots_default
-    from quorate.node.config import home_folder
     from quorate.node.deployment import control
 
     home = home_folder()
@@ -181,7 +181,6 @@ def container_facts(home: Path) -> dict[str, str]:
     """Whether a container has just run here, and whether the providers under `home` may run them."""
     from quorate.cli import foreground
     from quorate.execute.containers.engine import lack_of_containers
-    from quorate.node.config import load_config
 
     if lack := foreground.run(lack_of_containers):
         return {"state": "absent", "detail": lack}
@@ -200,7 +199,8 @@ def native_facts() -> dict[str, Any]:
     from quorate.execute.sandbox.machine import APPARMOR, apparmor_cure, lack_of_namespaces
     from quorate.execute.sandbox.supervisors import JailSupervisors
 
-    store, add = NativeStore(), "quorate runtime add native"
+    store = NativeStore()
+    add = "quorate runtime add native"
     lack = machine.lack() or ("" if store.has_root() else f"not installed; fix: {add}")
     with JailSupervisors() as supervisors:
         lack = lack or foreground.run(lambda: self_test(store, supervisors))
@@ -221,9 +221,7 @@ def model_facts() -> dict[str, str]:
 
 
 def socket_facts(home: Path) -> dict[str, Any]:
-    """Whether the door's Unix socket fits under this home (`sun_path` of the kernel holds 107 bytes)."""
-    from quorate.node.config import SOCKET_PATH_BYTES_MAX
-
+    """Whether the API's Unix socket fits under this home (`sun_path` of the kernel holds 107 bytes)."""
     path = home / DOOR
     size = len(os.fsencode(path))
     return {"path": str(path), "bytes": size, "bytes_max": SOCKET_PATH_BYTES_MAX, "fits": size <= SOCKET_PATH_BYTES_MAX}
@@ -322,7 +320,6 @@ def _print_tests(found: dict[str, Any]) -> None:
 def self_tested(home: Path, *, models: bool) -> dict[str, Any]:
     """Runs the self-test that a provider runs when it starts, and that of each privacy tier."""
     from quorate.cli import foreground
-    from quorate.model.offer import SIM_ENCLAVE
     from quorate.node.roles.provider.selftest import tested_words
     from quorate.privacy.tier_comparison import COMPARED
     from quorate.verify.methods import METHODS
@@ -377,7 +374,6 @@ async def _shown(home: Path) -> Passed:
     from quorate.execute.pool.placement import PoolSettings
     from quorate.execute.pool.pool import WorkerPool
     from quorate.execute.pool.slots import slots_default
-    from quorate.node.config import NodeConfig
     from quorate.node.roles.provider.selftest import self_test
 
     config = NodeConfig(

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import TYPE_CHECKING
 
+from quorate.api.error_codes import error_named
 from quorate.cli import render
 from quorate.cli.summary import favour_line
 from quorate.client.formatting.units import odds
@@ -154,7 +155,7 @@ def _print_ways(ways: tuple[WayLine, ...]) -> None:
     rows = [
         (
             row.way,
-            "~" * row.is_estimate + _span(row.least_micro, row.most_micro),
+            ("~" if row.is_estimate else "") + _span(row.least_micro, row.most_micro),
             f"within {row.starts_in_ms / 1000:g} s" if row.starts_in_ms else "now",
             row.note,
         )
@@ -188,8 +189,6 @@ def refusal(found: Quote) -> QuorateError | None:
     """The error that the job would end with if it were submitted now; None when it could be matched."""
     if not found.error:
         return None
-    from quorate.api.error_codes import error_named
-
     field = {"CohortTooLarge": "replication", "UnaffordableJob": "budget"}.get(found.error, "roster")
     if found.detail.startswith("no provider is in region"):
         return error_named(found.error, found.detail, field="region", fix="name one of them, or leave --region out")

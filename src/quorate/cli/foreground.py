@@ -56,8 +56,8 @@ def run(work: Callable[[], Awaitable[T]]) -> T:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
 
 
-def ask(verb: Endpoint[Q, T], question: Q, wait_ms: int = 0, process: str = "") -> T:
-    """Asks the node under QUORATE_HOME one verb. This needs no key of a user, which a provider's machine lacks.
+def ask(endpoint: Endpoint[Q, T], request: Q, wait_ms: int = 0, process: str = "") -> T:
+    """Calls an endpoint of the node under QUORATE_HOME. This needs no key of a user, which a provider lacks.
     `process` names another process of a local network."""
     from quorate.client.address import api_client_for, api_client_of_process
     from quorate.node.config import home_folder
@@ -65,7 +65,7 @@ def ask(verb: Endpoint[Q, T], question: Q, wait_ms: int = 0, process: str = "") 
     async def inside() -> T:
         api = api_client_of_process(home_folder(), process) if process else api_client_for(home_folder())
         try:
-            return await api.ask(verb, question, wait_ms)
+            return await api.ask(endpoint, request, wait_ms)
         finally:
             await api.close()
 

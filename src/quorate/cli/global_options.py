@@ -7,7 +7,7 @@ from typing import Annotated
 
 from cyclopts import Group, Parameter
 
-EVERYWHERE = Group("Everywhere", sort_key=8)
+EVERYWHERE = Group("Everywhere", sort_key=100)
 
 
 @Parameter(name="*")

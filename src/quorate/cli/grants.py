@@ -11,6 +11,7 @@ from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.job_ids import client_of_job
 from quorate.model.grant import DID, GRANT_DAYS, GrantKind, GrantView, did_of
 
 if TYPE_CHECKING:
@@ -56,12 +57,8 @@ def add(
         What is granted. The kind job shows how the job goes, without result and log.
     """
 
-    from quorate.client.keyring import keyring_of
-    from quorate.node.config import home_folder
-    from quorate.products.anonymity.client.one_time_identities import folder_of_job
-
     async def work(client: Client) -> int:
-        if kind in ("result", "job") and folder_of_job(keyring_of(home_folder()).folder, what):
+        if kind in ("result", "job") and client_of_job(what):
             said = "a ticket or a note has paid this job, and a grant would link it to you"
             raise errors.PolicyRefused(said, field="job", fix="send the result yourself")
         view = await client.grants.add(what, to, days=days, kind=kind)

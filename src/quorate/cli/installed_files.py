@@ -96,6 +96,6 @@ def _print_differences(found: list[FileDifference], outcome: str, count: int) ->
     render.say("INVALID: " + ", ".join(f"{number:,} {kind}" for kind, number in counts.items()))
     for one in found[:SHOWN_MAX]:
         path = one.path if one.path.isprintable() else ascii(one.path)
-        render.say(f"{one.kind:<10} {path}" + f" ({one.why})" * bool(one.why))
+        render.say(f"{one.kind:<10} {path}" + (f" ({one.why})" if one.why else ""))
     if len(found) > SHOWN_MAX:
         render.say(f"and {len(found) - SHOWN_MAX:,} more; --json lists all")

@@ -12,7 +12,7 @@ import os
 import re
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Literal
+from typing import Any, Literal
 
 import msgspec
 
@@ -30,8 +30,6 @@ from quorate.client.drafting.python.script_lanes import refuse_native_options
 from quorate.client.drafting.run import RunRequest, builder_of, is_function, is_model, refuse_script_options
 from quorate.client.drafting.sources import content_of, is_contract
 from quorate.errors import ContradictoryOptions, InvalidField, UserError
-from quorate.execute.wasm.compile_limits import inspect
-from quorate.execute.wasm.policy import ENTRY_DEFAULT, check_program
 from quorate.model.cause import labels_of
 from quorate.model.demands import allowed_parts, operators_named
 from quorate.model.job import INPUT_BYTES_MAX
@@ -40,9 +38,6 @@ from quorate.model.workspace import path_fault
 from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import tier_called, tier_named
 from quorate.verify.methods import OWN, chosen, method_named
-
-if TYPE_CHECKING:
-    from quorate.products.shares.client.drafts import PlanOptions
 
 STANDARD_INPUT = Path("-")
 SECONDS_MAX = 10**6
@@ -145,8 +140,8 @@ def tier_asked(options: JobOptions) -> Tier:
     return tier
 
 
-def terms_on_shares(options: JobOptions) -> PlanOptions:
-    """The options that a job on shares can have."""
+def terms_on_shares(options: JobOptions) -> dict[str, Any]:
+    """The options that a job on shares can have, as keyword arguments."""
     return {
         "operators": operators_of(options.operators),
         "budget_micro": budget_of(options.budget),
@@ -376,7 +371,8 @@ def _give_proof(builder: Builder, options: JobOptions, has_model: bool = False) 
     try:
         proof = chosen(options.proof, replicas, options.threshold or 0, options.one_in)
     except UserError as fault:
-        fault.field, fault.fix = fault.field.replace("_", "-"), re.sub(" (proof|replication) ", r" --\1 ", fault.fix)
+        fault.field = fault.field.replace("_", "-")
+        fault.fix = re.sub(" (proof|replication) ", r" --\1 ", fault.fix)
         raise
     builder.replication(options.replication or proof.replicas)
     builder.proof(proof.method, threshold=proof.threshold, one_in=options.one_in)
@@ -386,6 +382,9 @@ def _in_profile(draft: Draft, profile: Literal["pure", "command"] | None) -> Dra
     """The draft in the profile asked for. Raises ForbiddenImport or MissingEntry when the module does not fit it."""
     if profile is None or profile == draft.program.profile:
         return draft
+    from quorate.execute.wasm.compile_limits import inspect
+    from quorate.execute.wasm.policy import ENTRY_DEFAULT, check_program
+
     check_program(inspect(draft.module), profile, "")
     program = msgspec.structs.replace(draft.program, profile=profile, entry=ENTRY_DEFAULT[profile])
     return dataclasses.replace(draft, program=program)

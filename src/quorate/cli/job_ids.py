@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 from cyclopts import Parameter
 from msgspec.structs import replace
 
-from quorate.cli import foreground
+from quorate.cli import foreground, products
 from quorate.errors import InvalidField, UnknownJob
+from quorate.privacy.tiers import tier_called
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -27,7 +28,9 @@ SEARCHED = 1000
 
 async def newest_jobs(client: Client, limit: int, privacy: str | None, cursor: str = "", **wanted: Any) -> JobList:
     """A page of jobs. `wanted` is the filter of `Client.page`."""
-    tier, found, searched = None if privacy is None else _tier(privacy), list["JobView"](), 0
+    tier = None if privacy is None else _tier(privacy)
+    found = list["JobView"]()
+    searched = 0
     while True:
         page = await client.page(limit - len(found), cursor=cursor, **wanted)
         found += [view for view in page.jobs if tier is None or _tier(view.privacy) is tier]
@@ -37,8 +40,6 @@ async def newest_jobs(client: Client, limit: int, privacy: str | None, cursor: s
 
 
 def _tier(word: str) -> Tier:
-    from quorate.privacy.tiers import tier_called
-
     return tier_called(word)
 
 
@@ -52,7 +53,8 @@ def is_simulated(view: JobView) -> bool:
 
 async def _own_newest(client: Client, privacy: str | None) -> str:
     """A list also has the jobs of colleagues, tenants and pseudonyms. A bare `quorate cancel` must not hit those."""
-    tier, cursor = None if privacy is None else _tier(privacy), ""
+    tier = None if privacy is None else _tier(privacy)
+    cursor = ""
     for limit in (1, *[100] * (SEARCHED // 100)):
         page = await client.page(limit, cursor=cursor)
         for view in page.jobs:
@@ -75,10 +77,14 @@ async def job_named(client: Client, job: str | None, privacy: str | None = None)
     return view
 
 
+def client_of_job(job: str | None) -> Client | None:
+    """The client that has sent this job, if it has another identity than the user."""
+    return next(filter(None, (sender.client_of_job(job) for sender in products.job_senders())), None)
+
+
 def with_sender(job: str | None, work: Callable[[Client], Awaitable[int]]) -> int:
     """Runs `work` with the client that may ask for this job. For an anonymous job, that is its own identity."""
     from quorate.client.client import aconnect
-    from quorate.products.anonymity.client.anonymous import client_of_job
 
     async def inside() -> int:
         async with client_of_job(job) or await aconnect() as client:
@@ -100,12 +106,3 @@ async def member_names(client: Client, ids: Iterable[str]) -> dict[str, str]:
 
 def named(line: str, names: Mapping[str, str]) -> str:
     return re.sub(r"\b[0-9a-f]{8}\b", lambda short: names.get(short[0], short[0]), line)
-
-
-def crowd_as_data(client: Client) -> dict[str, Any]:
-    """What `--json` says about an anonymous job. Empty for others."""
-    from quorate.products.anonymity.client.anonymous import AnonymousClient
-
-    if not isinstance(client, AnonymousClient):
-        return {}
-    return {"anonymous": {"buyers": client.buyers, "bought_ms": client.bought_ms}}

@@ -1,6 +1,7 @@
-"""The options of `run`, `submit`, `quote` and `shares`. `cli/job_draft.py` turns them into a job."""
+"""The options of `run`, `submit` and `quote`. `cli/job_draft.py` turns them into a job.
 
-from __future__ import annotations
+The annotations are not postponed, because cyclopts would evaluate them five times for each command.
+"""
 
 import math
 import re
@@ -12,7 +13,6 @@ from typing import Annotated, Literal
 
 from cyclopts import Group, Parameter, Token
 
-from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.errors import InvalidField
 from quorate.model.buying import Way
 from quorate.model.demands import ProofMethod
@@ -38,6 +38,13 @@ OPERATORS_HELP = "Only these operators may get the job, such as acme,north,uni. 
 FOR_SHARES = ("secret", "places", "range", "categories", "decimal")
 FOR_BUYING = ("buy", "price", "bid_seconds", "batch", "from_", "until", "machines", "resume")
 FOR_SPLIT = ("cut", "epsilon", "samples")
+FOR_NETWORKS = (
+    *("public", "replication", "proof", "threshold", "one_in", "allow", "budget", "region", "operators"),
+    *("cpu_cores", "storage_mib", "bandwidth_kib", "gpu_units", "match_seconds", "transfer_seconds", "verify_seconds"),
+    *("no_ray", "label", "away", "name", "anonymous", "metadata", "prove_seconds", "same_processor"),
+    *FOR_BUYING,
+)
+"""These ask something of a network, so `--here` refuses them."""
 OPTION_OF_FIELD = {
     "memory_bytes": "--memory-mib",
     "run_ms": "--run-seconds",
@@ -237,23 +244,6 @@ class JobOptions(TableOptions):
     and operators see it."""
     private: Annotated[bool, Parameter(group=OLDER)] = False
     """Seal the job, as happens anyway without --public."""
-
-
-@Parameter(name="*")
-@dataclass(frozen=True, kw_only=True)
-class LibraryOptions(TableOptions):
-    """The options that each function of `quorate shares` has."""
-
-    operators: Annotated[str | None, Parameter(group=CHECKED, help=OPERATORS_HELP)] = None
-    allow: Annotated[tuple[str, ...], Parameter(group=CHECKED)] = ()
-    """As for quorate run."""
-    here: Annotated[bool, Parameter(group=CHECKED)] = False
-    """Compute it on this machine with plain numpy. That needs no network and costs nothing."""
-    quote: Annotated[bool, Parameter(group=CLOCKS)] = False
-    """Only show the price, the bytes, the rounds, and who could read your data."""
-    budget: Annotated[int | None, Parameter(group=CLOCKS, converter=whole_number)] = None
-    """The most that may be held for one attempt, in micro-credits."""
-    output: OutputOptions = PLAIN
 
 
 def per_mille(share: str) -> int:

@@ -13,11 +13,16 @@ from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.files_out import require_place, write_whole
 from quorate.cli.global_options import PLAIN, OutputOptions
+from quorate.client.address import api_client_for
+from quorate.client.keyring import keyring_of
+from quorate.client.recovery.secret_shares import code_of
+from quorate.client.recovery.steps import KeyRecovery
+from quorate.model.codec import V, decode, encode
+from quorate.model.grant import account_of, did_of
+from quorate.model.recovery import GivenShare, RecoveryPlan, RecoveryRequest
+from quorate.node.config import home_folder, load_genesis
 
 if TYPE_CHECKING:
-    from quorate.client.recovery.steps import KeyRecovery
-    from quorate.model.codec import V
-    from quorate.model.recovery import RecoveryPlan
     from quorate.model.units import NodeId
 
 T = TypeVar("T")
@@ -27,8 +32,6 @@ REQUEST_FILE = "recovery.request"
 def hold(*, output: OutputOptions = PLAIN) -> int:
     """Become a holder: others can then name you in `key share`. The ledger keeps the shares, and your vault opens
     them."""
-    from quorate.model.grant import did_of
-
     did = did_of(_run(lambda steps: steps.hold()))
     if output.json:
         render.say_json({"did": did})
@@ -47,10 +50,6 @@ def share(*, holders: Annotated[str, Parameter(name="--with")], needed: int = 2,
     needed
         How many of them it takes. So many together can take your identity and read your results.
     """
-    from quorate.client.keyring import keyring_of
-    from quorate.model.grant import did_of
-    from quorate.node.config import home_folder
-
     named = _ids(holders, "with")
     plan = _run(lambda steps: steps.share(named, needed))
     did = did_of(keyring_of(home_folder()).identity().node_id)
@@ -85,10 +84,6 @@ def give(
     out
         The file for the owner. Only the new device can open it.
     """
-    from quorate.model.codec import encode
-    from quorate.model.grant import did_of
-    from quorate.model.recovery import RecoveryRequest
-
     asked = _read(request, RecoveryRequest, "request", "quorate key recover --id ID")
     owner = _id(account, "id")
     given = _run(lambda steps: steps.give(asked, code, owner))
@@ -133,9 +128,6 @@ def recover(
 
 
 def _ask(account: str, path: Path, output: OutputOptions) -> int:
-    from quorate.client.recovery.secret_shares import code_of
-    from quorate.model.codec import encode
-
     named = _id(account, "id")
     require_place(path)
     request, plan = _run(lambda steps: steps.request(named))
@@ -151,9 +143,6 @@ def _ask(account: str, path: Path, output: OutputOptions) -> int:
 
 
 def _finish(files: tuple[Path, ...], holders: list[NodeId], needed: int | None, output: OutputOptions) -> int:
-    from quorate.model.grant import did_of
-    from quorate.model.recovery import GivenShare
-
     given = [_read(path, GivenShare, "share", "quorate key give") for path in files]
     foreground.on_interruption("interrupted; the ledger may have the new keys already: type the same command again")
     account, plan, aside = _run(lambda steps: steps.recover(given, holders, needed))
@@ -170,11 +159,6 @@ def _finish(files: tuple[Path, ...], holders: list[NodeId], needed: int | None, 
 
 
 def _run(work: Callable[[KeyRecovery], Awaitable[T]]) -> T:
-    from quorate.client.address import api_client_for
-    from quorate.client.keyring import keyring_of
-    from quorate.client.recovery.steps import KeyRecovery
-    from quorate.node.config import home_folder, load_genesis
-
     async def inside() -> T:
         home = home_folder()
         genesis = load_genesis(home)
@@ -189,8 +173,6 @@ def _ids(text: str, field: str) -> list[NodeId]:
 
 
 def _id(text: str, field: str) -> NodeId:
-    from quorate.model.grant import account_of
-
     try:
         return account_of(text)
     except errors.InvalidField as fault:
@@ -199,8 +181,6 @@ def _id(text: str, field: str) -> NodeId:
 
 
 def _read(path: Path, kind: type[V], field: str, maker: str) -> V:
-    from quorate.model.codec import decode
-
     try:
         with path.open("rb") as file:
             return decode(file.read(kind.size_max + 1), kind)
@@ -217,6 +197,4 @@ def _holders(plan: RecoveryPlan) -> str:
 
 
 def _plain(plan: RecoveryPlan) -> dict[str, Any]:
-    from quorate.model.grant import did_of
-
     return {"holders": [did_of(one.holder) for one in plan.shares], "needed": plan.needed}

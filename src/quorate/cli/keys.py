@@ -12,6 +12,9 @@ from quorate import errors
 from quorate.cli import foreground, key_recovery, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.client.keyring import SHARED_MARK, keyring_of
+from quorate.client.pseudonyms import ALLOWANCE_MICRO, fund_pseudonym, identities, new_pseudonym
+from quorate.node.config import home_folder
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -39,15 +42,14 @@ def new(name: Purpose, /, *, for_tenant: bool = False, output: OutputOptions = P
     for_tenant
         Send and pay nothing. Use it if the pseudonym will join a tenant: a payment would link it to your node.
     """
-    from quorate.client.pseudonyms import ALLOWANCE_MICRO, fund_pseudonym, new_pseudonym
-    from quorate.node.config import home_folder
-
-    view, paid_micro = new_pseudonym(name), 0
+    view = new_pseudonym(name)
+    paid_micro = 0
     money = f"none yet: quorate tenant join INVITATION --as {name}"
     if not for_tenant and (home_folder() / "node").is_dir():
         try:
             foreground.run(lambda: fund_pseudonym(name))
-            paid_micro, money = ALLOWANCE_MICRO, f"{render.money(ALLOWANCE_MICRO)}, from the account of your node"
+            paid_micro = ALLOWANCE_MICRO
+            money = f"{render.money(ALLOWANCE_MICRO)}, from the account of your node"
         except errors.TooFewCredits as lack:
             money = f"none yet, because your node has too few: {lack.fix}"
         except errors.QuorateError as fault:
@@ -65,8 +67,6 @@ def new(name: Purpose, /, *, for_tenant: bool = False, output: OutputOptions = P
 @app.command(help_epilogue=epilogue("quorate key fund clinic", errors.TooFewCredits, errors.MissingKey, *WORLD))
 def fund(name: Purpose, /, *, output: OutputOptions = PLAIN) -> int:
     """Let your node pay a pseudonym once more. A payment from your own account would link the two."""
-    from quorate.client.pseudonyms import ALLOWANCE_MICRO, fund_pseudonym
-
     foreground.run(lambda: fund_pseudonym(name))
     if output.json:
         render.say_json({"name": name, "credits_micro": ALLOWANCE_MICRO})
@@ -78,8 +78,6 @@ def fund(name: Purpose, /, *, output: OutputOptions = PLAIN) -> int:
 @app.command(name="list", help_epilogue=epilogue("quorate key list", errors.MissingKey))
 def listing(*, output: OutputOptions = PLAIN) -> int:
     """Show your identities and their vaults. It sends nothing."""
-    from quorate.client.pseudonyms import identities
-
     views = identities()
     if output.json:
         render.say_json({"keys": views})
@@ -110,9 +108,6 @@ def show(*, output: OutputOptions = PLAIN) -> int:
 @app.command(help_epilogue=epilogue("quorate key rotate\nquorate key rotate --as clinic", errors.MissingKey))
 def rotate(*, output: OutputOptions = PLAIN) -> int:
     """Begin a new vault for your next jobs. Your identity, your credits and your pseudonyms stay."""
-    from quorate.client.keyring import SHARED_MARK, keyring_of
-    from quorate.node.config import home_folder
-
     keyring = keyring_of(home_folder())
     keyring.identity()
     older, path = list(map(str, keyring.vault_files().values())), keyring.rotate(os.urandom)

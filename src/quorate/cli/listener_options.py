@@ -5,14 +5,11 @@ from __future__ import annotations
 import os
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from cyclopts import Parameter
 
 from quorate.errors import ContradictoryOptions
-
-if TYPE_CHECKING:
-    from quorate.node.config import TcpDoor
+from quorate.node.config import TcpDoor, api_url
 
 
 @Parameter(name="*")
@@ -21,18 +18,16 @@ class ListenerOptions:
     """Later starts remember all four together."""
 
     door: str | None = None
-    """Also answer HTTP at HOST:PORT, such as 127.0.0.1:7070; later starts remember it, and none closes it."""
+    """Also serve the API at HOST:PORT, such as 127.0.0.1:7070; later starts remember it, and none closes it."""
     door_certificate: str = ""
-    """A PEM file with a certificate for that door. Beyond loopback it is required."""
+    """A PEM file with a certificate for that API listener. Beyond loopback it is required."""
     door_key: str = ""
     """The file with the key of that certificate."""
     door_origin: tuple[str, ...] = ()
-    """A site whose pages may use that door, such as https://app.example.org."""
+    """A site whose pages may use that API, such as https://app.example.org."""
 
-    def tcp_door(self) -> TcpDoor | None:
+    def tcp_listener(self) -> TcpDoor | None:
         """None if nothing was asked for."""
-        from quorate.node.config import TcpDoor
-
         files = [os.path.abspath(path) if path else "" for path in (self.door_certificate, self.door_key)]
         if self.door and self.door != "none":
             return TcpDoor(self.door, files[0], files[1], self.door_origin)
@@ -41,15 +36,13 @@ class ListenerOptions:
         return None if self.door is None else TcpDoor()
 
 
-def door_json(home: Path) -> dict[str, str]:
-    """The address of the door on TCP, for `--json`. Empty if there is none."""
-    from quorate.node.config import api_url
-
+def listener_json(home: Path) -> dict[str, str]:
+    """The address of the TCP listener, for `--json`. Empty if there is none."""
     return {"url": url} if (url := api_url(home / "node")) else {}
 
 
 def say_listener(home: Path) -> None:
     from quorate.cli import render
 
-    for url in door_json(home).values():
+    for url in listener_json(home).values():
         render.say(f"door {url}, described at /docs; callers need a token: quorate token new")

@@ -16,13 +16,16 @@ from quorate.cli import foreground, render
 from quorate.cli.cap_options import CapOptions
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
-from quorate.cli.listener_options import ListenerOptions, door_json, say_listener
+from quorate.cli.listener_options import ListenerOptions, listener_json, say_listener
 from quorate.errors import InvalidField, NoNetwork
+from quorate.model.demands import operators_named
+from quorate.model.device_profiles import profile_named
+from quorate.model.network import DRAW_BLOCKS_MAX, FEE_PER_MILLE_MAX, SCORE_AT_START, Genesis
 from quorate.model.offer import DeviceClass
+from quorate.node.config import home_folder, home_of_any_age, load_config, load_genesis
 from quorate.node.home import DOOR
 
 if TYPE_CHECKING:
-    from quorate.model.network import Genesis
     from quorate.node.deployment.configs import Switches
     from quorate.node.deployment.control import ProcessStatus
     from quorate.node.deployment.localnet import LocalNet
@@ -72,7 +75,7 @@ class KeptOptions(ListenerOptions, CapOptions):
             uptime_per_mille=None if self.uptime is None else promised_per_mille(self.uptime),
             keep_days=self.keep,
             containers=self.containers,
-            door=self.tcp_door(),
+            door=self.tcp_listener(),
             sim_enclave=self.sim_enclave,
             caps=self.caps(),
             runs_jobs=self.runs_jobs,
@@ -124,7 +127,6 @@ def up(
         For a new network: the block of the ledger that draws the providers of a job. 0 is the block that takes the
         money, 1 the next one, so that nobody who makes blocks can choose a draw (default: 0).
     """
-    from quorate.node.config import home_folder
     from quorate.node.deployment import control, localnet
 
     if nodes is not None and not 1 <= nodes <= PROVIDERS_MAX:
@@ -141,7 +143,7 @@ def up(
     took_ms = 1000 * (time.monotonic() - began)
     if output.json:
         processes = [plain_process(item) for item in control.status(home)]
-        where = {"network": net.network.hex(), "home": str(home), "door": str(net.door), **door_json(home)}
+        where = {"network": net.network.hex(), "home": str(home), "door": str(net.door), **listener_json(home)}
         render.say_json({**where, "processes": processes})
         return 0
     _say_up(net, home, took_ms, nodes, founding)
@@ -149,8 +151,6 @@ def up(
 
 
 def _operators(names: str, providers: int) -> tuple[str, ...]:
-    from quorate.model.demands import operators_named
-
     operators = operators_named(names)
     if len(operators) > providers:
         said = f"{len(operators)} names for {render.plural(providers, 'provider')}"
@@ -167,8 +167,6 @@ def require_containers() -> None:
 
 def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, founding: Founding) -> None:
     """Says what runs now, and where that differs from what was asked for."""
-    from quorate.model.device_profiles import profile_named
-    from quorate.node.config import load_config, load_genesis
     from quorate.node.deployment.configs import process_names
 
     providers = sum("provider" in process.role.split("+") for process in net.processes)
@@ -201,7 +199,6 @@ def rules_of(
     threshold: str | None, reputation_gate: int | None, draw_blocks: int | None, fee_per_mille: int = 0
 ) -> Founding:
     """The rules of a new network: those given, and the defaults for the others."""
-    from quorate.model.network import DRAW_BLOCKS_MAX, FEE_PER_MILLE_MAX, SCORE_AT_START
     from quorate.node.deployment.new_network import Founding
 
     given: dict[str, Any] = {}
@@ -249,7 +246,6 @@ def up_to(most: int, number: int, field: str) -> int:
 )
 def status(*, output: OutputOptions = PLAIN) -> int:
     """Show every process of the network: whether it is alive, its port, its memory, and the id that jobs name it by."""
-    from quorate.node.config import home_folder
     from quorate.node.deployment import control
     from quorate.node.deployment.localnet import require_local
     from quorate.node.deployment.processes import warm_processes
@@ -307,7 +303,6 @@ def down(*, purge: bool = False, output: OutputOptions = PLAIN) -> int:
     purge
         Also remove the network's keys, stores and results under QUORATE_HOME. Other files there stay.
     """
-    from quorate.node.config import home_of_any_age
     from quorate.node.deployment.localnet import require_local
 
     home = home_of_any_age()
@@ -372,7 +367,7 @@ def process_row(process: ProcessStatus) -> tuple[object, ...]:
 
 
 def _overview(home: Path, seen: dict[str, Any]) -> dict[str, Any]:
-    return {"home": str(home), "door": str(home / DOOR), "answers": bool(seen), **seen, **door_json(home)}
+    return {"home": str(home), "door": str(home / DOOR), "answers": bool(seen), **seen, **listener_json(home)}
 
 
 def _lines(home: Path, seen: dict[str, Any]) -> list[str]:

@@ -10,13 +10,10 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from quorate.cli import broken_pipe, render
 from quorate.cli.foreground import farewell
-
-if TYPE_CHECKING:
-    from quorate.errors import QuorateError
+from quorate.errors import DISK_FULL_CODES, DiskFull, QuorateError, UnsentFiles, WorldError
 
 USAGE = 2
 INTERNAL = 70
@@ -48,18 +45,14 @@ def _run(given: list[str]) -> int:
     from cyclopts import CycloptsError
 
     from quorate.cli import confirmation
-    from quorate.cli.command_tree import app
+    from quorate.cli.plain_run import plain_run
     from quorate.cli.script_arguments import divided
     from quorate.cli.usage_errors import WrongUsage, usage_line
-    from quorate.errors import QuorateError
 
     confirmation.typed[:] = given
-    # `app.meta` only takes --home and --as out, and doubles the time of reading the command line.
-    reader = app.meta if any(word.partition("=")[0] in ("--home", "--as") for word in _own(given)) else app
     try:
         words = divided(given) or ["--help"]
-        answer = reader(words, exit_on_error=False, print_error=False, result_action="return_value")
-        return answer if isinstance(answer, int) else 0
+        return call() if (call := plain_run(words)) else _dispatch(words, given)
     except CycloptsError as error:
         return _end(USAGE, "Usage", f"error: {usage_line(error)}", given)
     except WrongUsage as error:
@@ -75,6 +68,15 @@ def _run(given: list[str]) -> int:
             raise
         said = f"error: a bug in this program: {type(error).__name__}; fix: QUORATE_DEBUG=1 shows where; report it"
         return _end(INTERNAL, type(error).__name__, said, given)
+
+
+def _dispatch(words: list[str], given: list[str]) -> int:
+    from quorate.cli.command_tree import app
+
+    # `app.meta` only takes --home and --as out, and doubles the time of reading the command line.
+    reader = app.meta if any(word.partition("=")[0] in ("--home", "--as") for word in _own(given)) else app
+    answer = reader(words, exit_on_error=False, print_error=False, result_action="return_value")
+    return answer if isinstance(answer, int) else 0
 
 
 def _own(given: list[str]) -> list[str]:
@@ -98,7 +100,6 @@ def _name_options(error: QuorateError) -> None:
     import re
 
     from quorate.cli.job_options import OPTION_OF_FIELD
-    from quorate.errors import UnsentFiles
 
     if isinstance(error, UnsentFiles):  # its fix is the user's own command, which may name fuel.csv
         return
@@ -121,8 +122,6 @@ def _end(code: int, title: str, said: str, given: list[str], **more: str) -> int
 def _of_the_world(error: OSError) -> QuorateError:
     """Turns an error of the operating system that no other code has handled into a QuorateError."""
     import errno
-
-    from quorate.errors import DISK_FULL_CODES, DiskFull, WorldError
 
     kind = DiskFull if error.errno in DISK_FULL_CODES else WorldError
     fixes = {

@@ -12,6 +12,7 @@ from quorate import errors
 from quorate.cli import render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
+from quorate.model.split import RECOVERED_PERCENT_MAX
 
 if TYPE_CHECKING:
     from quorate.client.split.split_model import Split
@@ -54,7 +55,9 @@ def invert(
     from quorate.client.split.split_model import Split
 
     split = Split(model, places_of(cut), epsilon, samples)
-    found, recovery, kept = split.found, split.recovery, split.kept_percent()
+    found = split.found
+    recovery = split.recovery
+    kept = split.kept_percent()
     middle_percent = round(100 * found.work[1] / max(1, sum(found.work)))
     if output.json:
         about = {"tensors": found.names, "depths": found.depths, "layers": found.layers, "shape": found.shape}
@@ -72,7 +75,6 @@ def invert(
 
 def _verdict(split: Split, kept: int) -> str:
     from quorate.client.split.wording import WORDS_OF, epsilon_words, found_line
-    from quorate.model.split import RECOVERED_PERCENT_MAX
 
     line, is_text = found_line(split.recovery, WORDS_OF[split.found.is_text]), split.found.is_text
     effect = "makes the model useless" if kept < USELESS_PERCENT else f"leaves {kept} % of the output's variance"

@@ -9,7 +9,7 @@ import re
 import shlex
 from collections.abc import Sequence
 
-from quorate.cli.network_options import FOR_NETWORKS
+from quorate.cli.job_options import FOR_NETWORKS
 from quorate.errors import JobError, NoNetwork, QuorateError
 
 TAKE_PROGRAMS = ("run", "submit", "quote")
@@ -31,10 +31,13 @@ def for_people(error: QuorateError, given: Sequence[str]) -> str:
 
 def sentence_of(error: QuorateError, typed: Sequence[str] = ()) -> str:
     """`typed` are the options of the command."""
-    field, message, option = error.field, error.message, f"--{error.field.replace('_', '-')}"
+    field = error.field
+    message = error.message
+    option = f"--{error.field.replace('_', '-')}"
     if clash := re.fullmatch(r"given (with|without) (?:--)?(.*)", message):
         verb = "cannot be used with" if clash[1] == "with" else "needs"
-        field, message = "", f"{option} {verb} --{clash[2]}"
+        field = ""
+        message = f"{option} {verb} --{clash[2]}"
     elif field in NO_OPTIONS and not _WITHOUT_SUBJECT.match(message):
         field = ""
     elif option in typed:
@@ -64,5 +67,5 @@ def _here_or(fix: str, before: Sequence[str], verb: str, after: Sequence[str]) -
     refused |= {"--key", "--privacy", "--colluders", "--details"}
     if in_the_way := [option for option in typed if option in refused]:
         return f"{fix}; quorate run --here needs no network, but takes no {' or '.join(in_the_way)}"
-    command = shlex.join(["quorate", *before, "run", *(["--here"] * ("--here" not in typed)), *after])
+    command = shlex.join(["quorate", *before, "run", *([] if "--here" in typed else ["--here"]), *after])
     return f"run it on this machine: {command}; or, for a network: {fix}"

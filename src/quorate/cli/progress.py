@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 import sys
 import time
 from collections.abc import Callable
-from types import TracebackType
+from contextlib import AbstractContextManager, nullcontext
 from typing import IO, TYPE_CHECKING, Any, Protocol
 
+import msgspec
+
+from quorate.api.error_codes import error_named
 from quorate.cli import render
 from quorate.cli.live_log import LiveLog, work_line
 from quorate.client.formatting.run_endings import more_time, out_of_stack
@@ -22,40 +26,34 @@ SHORT_JOB_S = 2.0
 """A job that ends sooner shows only its agreed output."""
 
 
-class Teller(Protocol):
+class ProgressDisplay(AbstractContextManager[object, None], Protocol):
     """Shows the state of a job. Use it as a context manager: a live view then cleans up the screen."""
 
-    def __enter__(self) -> Teller: ...
+    def show(self, view: JobView) -> None: ...
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None: ...
-
-    def tell(self, view: JobView) -> None: ...
-
-    def tell_work(self, line: str) -> None:
+    def show_work(self, line: str) -> None:
         """Shows what the members are doing. It changes every second."""
 
     def note(self, text: str) -> None:
         """Prints lines that stay."""
 
 
-def teller(stream: IO[str], *, json: bool = False) -> Teller:
-    """The teller for this stream."""
+def progress_display(stream: IO[str], *, json: bool = False) -> ProgressDisplay:
+    """The display for this stream."""
     if json:
-        return LineTeller(_as_json)
+        return LineDisplay(_as_json)
     if render.wants_motion(stream):
-        return LiveTeller(stream)
-    return LineTeller(render.say if stream is sys.stdout else render.note)
+        return LiveDisplay(stream)
+    return LineDisplay(render.say if stream is sys.stdout else render.note)
 
 
-def passing_teller(stream: IO[str]) -> Teller:
-    """A teller that leaves no line behind. So only a terminal shows anything."""
-    return LiveTeller(stream, lasting=False) if render.wants_motion(stream) else LineTeller(lambda line: None)
+def transient_display(stream: IO[str]) -> ProgressDisplay:
+    """A display that leaves no line behind. So only a terminal shows anything."""
+    return LiveDisplay(stream, lasting=False) if render.wants_motion(stream) else LineDisplay(lambda line: None)
 
 
 async def follow(
-    client: Client, job: str, shown: Teller, *, settled: bool = False, log: LiveLog | None = None
+    client: Client, job: str, shown: ProgressDisplay, *, settled: bool = False, log: LiveLog | None = None
 ) -> JobView:
     """Shows every change until the job has ended or, with `settled`, is paid. Returns the final view. With a `log`, it
     also shows the work of the members, and feeds the log.
@@ -63,13 +61,11 @@ async def follow(
     If the process that submitted the job died, this client gives the node the wrapped keys that are still due. If the
     node restarts, this waits for it. If the node stays away, the error says how to find the job later.
     """
-    import asyncio
-
     helping = asyncio.create_task(client.wait_settled(job))
-    beside = [helping, *([asyncio.create_task(_tell_work(client, job, shown, log))] if log else [])]
+    beside = [helping, *([asyncio.create_task(_show_work(client, job, shown, log))] if log else [])]
     try:
         with shown:
-            view = await _tell_changes(client, job, shown, settled)
+            view = await _show_changes(client, job, shown, settled)
         if view is None or not view.ended:
             return await helping
         return view
@@ -82,20 +78,19 @@ async def follow(
         await asyncio.gather(*beside, return_exceptions=True)
 
 
-async def _tell_work(client: Client, job: str, shown: Teller, log: LiveLog) -> None:
-    import asyncio
-
+async def _show_work(client: Client, job: str, shown: ProgressDisplay, log: LiveLog) -> None:
     await asyncio.sleep(SHORT_JOB_S)
     async for seen in client.follow(job):
-        shown.tell_work(work_line(seen))
+        shown.show_work(work_line(seen))
         log.show(seen)
 
 
-async def _tell_changes(client: Client, job: str, shown: Teller, settled: bool) -> JobView | None:
-    view, views = None, client.watch(job)
+async def _show_changes(client: Client, job: str, shown: ProgressDisplay, settled: bool) -> JobView | None:
+    view = None
+    views = client.watch(job)
     try:
         async for view in views:
-            shown.tell(view)
+            shown.show(view)
             if view.settled or (view.ended and not settled):
                 break
     finally:
@@ -107,7 +102,6 @@ def ending(view: JobView) -> QuorateError | None:
     """The error that ended a job; None if it has a result or is still running."""
     if not view.ended or view.has_result:
         return None
-    from quorate.api.error_codes import error_named
     from quorate.jobs.requester.timeouts import ADVICE
 
     if view.detail.endswith(RunStatus.NATIVE_STACK_OVERFLOW):
@@ -118,22 +112,15 @@ def ending(view: JobView) -> QuorateError | None:
     return error_named(name, said or f"the job is {view.state}", field="job", fix=own_fix or fix)
 
 
-class LineTeller:
+class LineDisplay(nullcontext[None]):
     """One line for each change, for logs and pipes."""
 
     def __init__(self, write: Callable[[Any], None]) -> None:
+        super().__init__()
         self._write = write
         self._last = ""
 
-    def __enter__(self) -> LineTeller:
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        pass
-
-    def tell(self, view: JobView) -> None:
+    def show(self, view: JobView) -> None:
         if self._write is _as_json:
             self._write(view)
             return
@@ -141,7 +128,7 @@ class LineTeller:
             self._last = view.line
             self._write(f"state: {view.line}  elapsed: {render.elapsed(view.elapsed_ms)}")
 
-    def tell_work(self, line: str) -> None:
+    def show_work(self, line: str) -> None:
         """A line each second would bury the others."""
 
     def note(self, text: str) -> None:
@@ -149,12 +136,10 @@ class LineTeller:
 
 
 def _as_json(view: Any) -> None:
-    import msgspec
-
     render.say_json_line(msgspec.to_builtins(view))
 
 
-class LiveTeller:
+class LiveDisplay:
     """A live line: the phase, a bar of the replies, the time."""
 
     def __init__(self, stream: IO[str], *, lasting: bool = True) -> None:
@@ -175,19 +160,18 @@ class LiveTeller:
         )
         self._task = self._progress.add_task("asking your node", total=None, more="")
 
-    def __enter__(self) -> LiveTeller:
+    def __enter__(self) -> LiveDisplay:
         self._progress.start()
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *error: object) -> None:
         self._progress.stop()
         if self._lasting and self._view is not None and error is None:
             self._progress.console.print(f"state: {self._view.line}  elapsed: {render.elapsed(self._view.elapsed_ms)}")
 
-    def tell(self, view: JobView) -> None:
-        self._view, self._seen_s = view, time.monotonic()
+    def show(self, view: JobView) -> None:
+        self._view = view
+        self._seen_s = time.monotonic()
         more = f"round {view.round} of {view.rounds_max}" if view.round > 1 else ""
         if view.clock == "run":
             each = " for each run" if view.elements > 1 else ""
@@ -197,7 +181,7 @@ class LiveTeller:
             self._task, description=self._work or view.progress_line, total=total, completed=view.replied, more=more
         )
 
-    def tell_work(self, line: str) -> None:
+    def show_work(self, line: str) -> None:
         self._work = line
         if line:
             self._progress.update(self._task, description=line)
@@ -213,7 +197,7 @@ class LiveTeller:
         return render.elapsed(self._view.elapsed_ms + since_ms)
 
 
-def _clock_of(owner: LiveTeller) -> Any:
+def _clock_of(owner: LiveDisplay) -> Any:
     from rich.progress import ProgressColumn, Task
     from rich.text import Text
 

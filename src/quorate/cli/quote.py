@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import dataclasses
 import time
@@ -14,9 +15,9 @@ from quorate.api.error_codes import exit_code
 from quorate.cli import render
 from quorate.cli.explain_output import print_quote, print_short_quote, refusal
 from quorate.cli.global_options import OutputOptions
-from quorate.cli.job_ids import crowd_as_data
 from quorate.cli.summary import announce_packages, is_favour
 from quorate.market.amounts import in_credits
+from quorate.verify.methods import method_of
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -30,7 +31,6 @@ FIRST_PROOF_S = 60
 
 async def fitted_soon(client: Client, draft: Draft) -> Fitted:
     """Tries for a moment, because providers may be just starting."""
-    import asyncio
 
     await _await_provers(client, draft)
     for _ in range(PATIENCE_STEPS):
@@ -41,13 +41,12 @@ async def fitted_soon(client: Client, draft: Draft) -> Fitted:
 
 
 async def _await_provers(client: Client, draft: Draft) -> None:
-    import asyncio
 
-    from quorate.market.shortage import NO_PROVER
-    from quorate.verify.methods import method_of
-
-    until_s, has_said = client.genesis.created_ms / 1000 + FIRST_PROOF_S, False
+    until_s = client.genesis.created_ms / 1000 + FIRST_PROOF_S
+    has_said = False
     while method_of(draft.proof).is_proved and 0 < until_s - time.time() <= FIRST_PROOF_S:
+        from quorate.market.shortage import NO_PROVER
+
         if not (await client.quote(draft)).detail.startswith(NO_PROVER):
             return
         if not has_said:
@@ -78,10 +77,9 @@ async def _require_ledger(client: Client) -> None:
 
 async def unused_channel(client: Client, fitted: Fitted) -> str:
     """Says why no open channel pays for a job of one provider, if they are all too small. Else it is empty."""
-    from quorate.verify.methods import method_of
 
     draft = fitted.draft
-    if draft.is_here or draft.buy or draft.call or method_of(draft.proof).places > 1 or crowd_as_data(client):
+    if draft.is_here or draft.buy or draft.call or method_of(draft.proof).places > 1 or client.sender_facts():
         return ""
     needs = {one.provider: one.most_micro + one.attempt_micro for one in fitted.quote.offers}
     own = []
@@ -114,7 +112,7 @@ async def print_quote_of(client: Client, draft: Draft, share: int, details: bool
             found = replace(found, ways=(*found.ways, *away.quote.ways))
     if output.json:
         render.say_json(
-            asdict(found) | crowd_as_data(client) | (draft.origin.runtime_as_data() if draft.origin else {})
+            asdict(found) | client.sender_facts() | (draft.origin.runtime_as_data() if draft.origin else {})
         )
     elif details:
         print_quote(found, as_friend=is_favour(draft))

@@ -12,23 +12,20 @@ from msgspec.structs import replace
 
 from quorate import errors
 from quorate.api.error_codes import exit_code
-from quorate.cli import render, summary
+from quorate.cli import products, render, summary
 from quorate.cli.bytecode_output import shown_call
 from quorate.cli.files_out import require_place, write_whole
 from quorate.cli.global_options import OutputOptions
-from quorate.cli.job_ids import crowd_as_data
 from quorate.cli.plain_errors import sentence_of
 from quorate.client.formatting.run_endings import RunTerms, limit_reached, program_error, stopped
 from quorate.client.models.results import ModelResult
 from quorate.client.models.split_results import SplitResult
 from quorate.client.result_files import SavedFile, save_files
 from quorate.client.run_record import RunRecord
-from quorate.client.split.wording import privacy_line
 from quorate.model.contract_call import CALL_OUTCOME
 from quorate.model.media_types import is_of_media
 from quorate.model.trap import RunStatus
 from quorate.privacy.tiers import tier_called
-from quorate.products.shares.cli.output import operators_line, print_result
 from quorate.verify.methods import method_named
 
 if TYPE_CHECKING:
@@ -71,7 +68,7 @@ def require_no_files(out: Path | None) -> None:
         raise errors.ContradictoryOptions("a job on shares makes no files", field="out", fix="> FILE saves its answer")
 
 
-async def hand_out(
+async def write_result(
     client: Client,
     view: JobView,
     where: Destination,
@@ -83,11 +80,9 @@ async def hand_out(
     """If the program failed, its output comes first and the error after it. `ran`: this command ran the job. `live` may
     have printed a part of the output."""
     found = await client.result(view.job)
-    if found.operators:
+    if print_value := products.result_printer(found):
         require_no_files(where.folder or where.stdout)
-        if not output.json:
-            render.note(operators_line(found.operators, "computed"))
-        print_result(found, output)
+        print_value(found, output)
         return 0
     if found.status == RunStatus.STOPPED:
         raise stopped(view.job)
@@ -118,7 +113,7 @@ async def hand_out(
     if output.json:
         written = None if where.stdout is None else {"out": str(where.stdout), "bytes": len(plaintext)}
         render.say_json(
-            _opened(found, view, parts, written) | facts | {"files": saved_as_data(saved)} | crowd_as_data(client)
+            _opened(found, view, parts, written) | facts | {"files": saved_as_data(saved)} | client.sender_facts()
         )
         return ended(error, parts, where, output)
     if where.stdout is not None:
@@ -133,6 +128,8 @@ async def hand_out(
     for line in record.notes():
         render.note_field("note", line)
     if isinstance(found, SplitResult) and found.terms.epsilon_milli:
+        from quorate.client.split.wording import privacy_line
+
         render.note_field("privacy", privacy_line(found.terms, found.left_milli))
     if ran and error is None:
         render.note_field("done", summary.end_line(view, saved, check_line))

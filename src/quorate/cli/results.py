@@ -10,6 +10,7 @@ from cyclopts import Parameter
 
 from quorate import errors
 from quorate.cli import render
+from quorate.cli.files_out import require_place, write_whole
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import ENDED, FOUND, WORLD, epilogue
 from quorate.cli.job_ids import JobArgument, OfPrivacy, job_named, with_sender
@@ -28,7 +29,7 @@ EXIT_CODE_HELP = "If the program ends with an exit code of its own, end with tha
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
-class Handing:
+class ResultOptions:
     """The options that say how a result is handed out."""
 
     out: Annotated[Path | None, Parameter(help=OUT_HELP)] = None
@@ -37,13 +38,13 @@ class Handing:
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
-class LaterHanding(Handing):
+class LaterResultOptions(ResultOptions):
     """Those of `result`. A command that starts a job has --skip-missing among the job's options."""
 
     skip_missing: Annotated[bool, Parameter(help=SKIP_HELP)] = False
 
 
-AS_USUAL, LATER_AS_USUAL = Handing(), LaterHanding()
+AS_USUAL, LATER_AS_USUAL = ResultOptions(), LaterResultOptions()
 RECEIPT = Path("receipt.json")
 RESULT_PAGE = epilogue(
     "quorate result > counts.txt\nquorate result 3fa41b2c --out results",
@@ -70,7 +71,7 @@ RECEIPT_PAGE = epilogue(
 def result(
     job: JobArgument = None,
     *,
-    handing: LaterHanding = LATER_AS_USUAL,
+    result_options: LaterResultOptions = LATER_AS_USUAL,
     sealed: bool = False,
     decrypt: bool = False,
     privacy: OfPrivacy = None,
@@ -85,19 +86,19 @@ def result(
     decrypt
         An older spelling. With it, --out names a file for the program's standard output.
     """
-    from quorate.cli.result_output import destination, hand_out
+    from quorate.cli.result_output import destination, write_result
 
-    if sealed and (decrypt or handing != LATER_AS_USUAL):
+    if sealed and (decrypt or result_options != LATER_AS_USUAL):
         said = "given with --out, --exit-code, --skip-missing or --decrypt"
         raise errors.ContradictoryOptions(said, field="sealed", fix="leave it out")
-    where = destination(handing.out, older=decrypt)._replace(exit_code=handing.exit_code)
-    where = where._replace(on_unsent=lambda unsent: None) if handing.skip_missing else where
+    where = destination(result_options.out, older=decrypt)._replace(exit_code=result_options.exit_code)
+    where = where._replace(on_unsent=lambda unsent: None) if result_options.skip_missing else where
 
     async def work(client: Client) -> int:
         view = await job_named(client, job, privacy)
         if sealed:
             return await _print_sealed(view, output)
-        return await hand_out(client, view, where, output)
+        return await write_result(client, view, where, output)
 
     return with_sender(job, work)
 
@@ -157,7 +158,6 @@ def receipt(
 
 
 def _write_receipt(job: str | None, out: Path, privacy: str | None, output: OutputOptions) -> int:
-    from quorate.cli.files_out import write_whole
     from quorate.receipt.verify import to_json
 
     async def work(client: Client) -> int:
@@ -186,7 +186,6 @@ def _write_receipt(job: str | None, out: Path, privacy: str | None, output: Outp
 
 
 async def _write_proof(client: Client, job: str, receipt_file: Path) -> Path:
-    from quorate.cli.files_out import require_place, write_whole
     from quorate.client.proofs.files import PROOF_SUFFIX, proof_beside
 
     if receipt_file.suffix == PROOF_SUFFIX:

@@ -5,22 +5,22 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import sys
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Iterator
 from typing import TYPE_CHECKING, Annotated, Any
 
 from cyclopts import Parameter
 
 from quorate import errors
-from quorate.cli import foreground, render
+from quorate.cli import foreground, products, render
 from quorate.cli.foreground import with_client
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import ASKED, ENDED, FILES, PAID, WORLD, epilogue
-from quorate.cli.job_ids import crowd_as_data
+from quorate.cli.hooks import Work
 from quorate.cli.job_options import CLOCKS, WHAT, JobOptions, per_mille
 from quorate.cli.live_log import LiveLog
-from quorate.cli.progress import Teller, ending, follow, passing_teller
+from quorate.cli.progress import ProgressDisplay, ending, follow, transient_display
 from quorate.cli.quote import fitted_soon, print_quote_of, unused_channel
-from quorate.cli.results import AS_USUAL, Handing
+from quorate.cli.results import AS_USUAL, ResultOptions
 from quorate.client.formatting.run_endings import blame_hold
 from quorate.market.amounts import in_credits
 from quorate.node.home import has_no_user, home_path
@@ -96,30 +96,21 @@ QUOTE_PAGE = epilogue("quorate quote sales.py --file sales.csv --colluders 20%",
 def run(
     *words: ProgramWords,
     options: JobOptions = NO_OPTIONS,
-    handing: Annotated[Handing, Parameter(group=WHAT)] = AS_USUAL,
+    result_options: Annotated[ResultOptions, Parameter(group=WHAT)] = AS_USUAL,
     here: Annotated[bool, Parameter(group=WHAT, help=HERE_HELP)] = False,
     key: Key = "",
     output: OutputOptions = PLAIN,
 ) -> int:
     """Run a program here or on other machines, print its output, and save the files that it made."""
     from quorate.cli.job_draft import tier_asked, with_options
-    from quorate.cli.result_output import destination, require_no_files
+    from quorate.cli.result_output import destination
     from quorate.client.drafting.run import builder_of
     from quorate.client.drafting.unsent_files import RunAgain
     from quorate.client.reruns import RunAllowance
 
-    if tier_asked(options).is_joint:
-        from quorate.products.shares.cli import run as verbs
-
-        require_no_files(handing.out)
-        if handing.exit_code:
-            raise errors.ContradictoryOptions("given with --privacy shares", field="exit-code", fix="leave it out")
-        return (
-            verbs.preview(options, words, key, output)
-            if here
-            else verbs.run(verbs.call_of(options, words), output, key)
-        )
-    where = destination(handing.out, older=options.wasm is not None)._replace(exit_code=handing.exit_code)
+    if runner := products.job_runner(tier_asked(options)):
+        return runner.run(options, words, result_options, here, key, output)
+    where = destination(result_options.out, older=options.wasm is not None)._replace(exit_code=result_options.exit_code)
     if not here and has_no_user(home_path()):
         from quorate.cli.run_here import is_on_own_server
 
@@ -139,7 +130,7 @@ def run(
             return stand_in(ready, where, output, live)
         return _run_as_job(ready, options, where, key, output, reruns)
 
-    with _telling_cost(reruns, is_free=here):
+    with _reporting_cost(reruns, is_free=here):
         while True:
             # A key names one job, so there is no second one with more files.
             where = where._replace(on_unsent=None if key else draft.on_unsent)
@@ -155,7 +146,7 @@ def run(
 
 
 @contextlib.contextmanager
-def _telling_cost(reruns: RunAllowance, *, is_free: bool) -> Iterator[None]:
+def _reporting_cost(reruns: RunAllowance, *, is_free: bool) -> Iterator[None]:
     try:
         yield
     finally:
@@ -166,13 +157,13 @@ def _telling_cost(reruns: RunAllowance, *, is_free: bool) -> Iterator[None]:
 def _run_as_job(
     draft: Draft, options: JobOptions, where: Destination, key: str, output: OutputOptions, reruns: RunAllowance
 ) -> int:
-    from quorate.cli.result_output import hand_out
+    from quorate.cli.result_output import write_result
     from quorate.client.drafting.unsent_files import RunAgain
     from quorate.client.reruns import PRICE_WAIT_S
 
     async def handed(client: Client, view: JobView, log: LiveLog | None = None) -> int:
         try:
-            return await hand_out(client, view, where, output, ran=True, live=log)
+            return await write_result(client, view, where, output, ran=True, live=log)
         except RunAgain:
             with contextlib.suppress(errors.WorldError):
                 view = view if view.settled else await client.wait_settled(view.job, PRICE_WAIT_S)
@@ -186,7 +177,7 @@ def _run_as_job(
             from quorate.cli.market.preemptible import followed_legs
 
             return await handed(client, await followed_legs(client, job, sent, key, output, finished))
-        shown = passing_teller(sys.stderr)
+        shown = transient_display(sys.stderr)
         log = LiveLog(("stdout", "stderr") if sys.stdout.isatty() and not where.stdout else ("stderr",), shown.note)
         view = await finished(client, job, output, shown, log)
         try:
@@ -196,17 +187,13 @@ def _run_as_job(
                 blame_hold(error, "--budget")
             raise
 
-    return _asking(work, draft, options, output, key)
+    return _with_chosen_sender(work, draft, options, output, key)
 
 
-def _asking(
-    work: Callable[[Client], Awaitable[int]], draft: Draft, options: JobOptions, output: OutputOptions, key: str | None
-) -> int:
-    if not options.anonymous:
-        return with_client(work)
-    from quorate.products.anonymity.cli.tickets import with_fresh_identity
-
-    return with_fresh_identity(work, draft, options, output, key)
+def _with_chosen_sender(work: Work, draft: Draft, options: JobOptions, output: OutputOptions, key: str | None) -> int:
+    if senders := products.job_senders(options):
+        return senders[0].with_identity(work, draft, options, output, key)
+    return with_client(work)
 
 
 def _draft(options: JobOptions, words: tuple[str, ...], key: str, output: OutputOptions) -> Draft:
@@ -223,7 +210,7 @@ def _draft(options: JobOptions, words: tuple[str, ...], key: str, output: Output
     return draft_of(options, words)
 
 
-async def finished(client: Client, job: str, output: OutputOptions, shown: Teller, live: LiveLog) -> JobView:
+async def finished(client: Client, job: str, output: OutputOptions, shown: ProgressDisplay, live: LiveLog) -> JobView:
     """Waits until the job has a result, and passes the program's log on. Only a terminal gets it live: pipes and files
     get nothing but what was agreed on. Raises the error that ended the job."""
     view = await follow(client, job, shown, log=live if sys.stderr.isatty() and not output.json else None)
@@ -250,22 +237,20 @@ def submit(
         from quorate.cli.run_here import forced_here
 
         options = forced_here(options, "")
-    if tier_asked(options).is_joint:
-        from quorate.products.shares.cli import run as verbs
-
-        return verbs.submit(verbs.call_of(options, words), key, output)
+    if runner := products.job_runner(tier_asked(options)):
+        return runner.submit(options, words, key, output)
     draft = _draft(options, words, key, output)
 
     async def work(client: Client) -> int:
         job, sent = await submitted(client, draft, key, output)
         if output.json:
-            render.say_json(_taken(job, sent) | crowd_as_data(client))
+            render.say_json(_taken(job, sent) | client.sender_facts())
             return 0
         render.note_field("next", f"quorate status {render.short(job)} --watch")
         render.say(job)
         return 0
 
-    return _asking(work, draft, options, output, key)
+    return _with_chosen_sender(work, draft, options, output, key)
 
 
 async def submitted(client: Client, draft: Draft, key: str, output: OutputOptions) -> tuple[str, Draft]:
@@ -327,13 +312,13 @@ def quote(
     """
     from quorate.cli.job_draft import tier_asked
 
-    if tier_asked(options).is_joint:
-        from quorate.products.shares.cli import run as verbs
-
-        return verbs.quote(verbs.call_of(options, words), per_mille(colluders), details, output)
+    if runner := products.job_runner(tier_asked(options)):
+        return runner.quote(options, words, colluders, details, output)
     if tier_asked(options).follows_shares:
         from quorate.cli.split import SplitCall
 
         return SplitCall(options, words).quote_both(per_mille(colluders), details, output)
     share, draft = per_mille(colluders), _draft(options, words, "", output)
-    return _asking(lambda client: print_quote_of(client, draft, share, details, output), draft, options, output, None)
+    return _with_chosen_sender(
+        lambda client: print_quote_of(client, draft, share, details, output), draft, options, output, None
+    )

@@ -12,8 +12,7 @@ from quorate.cli import foreground, render, summary
 from quorate.cli.bytecode_output import shown_call
 from quorate.cli.files_out import write_whole
 from quorate.cli.global_options import OutputOptions
-from quorate.cli.job_options import JobOptions
-from quorate.cli.network_options import FOR_NETWORKS
+from quorate.cli.job_options import FOR_NETWORKS, JobOptions
 from quorate.cli.result_output import (
     Destination,
     bad_end,
@@ -120,7 +119,9 @@ def stand_in(draft: Draft, where: Destination, output: OutputOptions, live: Pass
         summary.announce_packages(draft)
     began = time.monotonic()
     parts, logs, fuel = _run_shown(draft, None if output.json else live)
-    elapsed_ms, log, limits = int(1000 * (time.monotonic() - began)), b"".join(logs), draft.limits
+    elapsed_ms = int(1000 * (time.monotonic() - began))
+    log = b"".join(logs)
+    limits = draft.limits
     terms = _Terms(limits.memory_bytes, limits.fuel, limits.run_ms, limits.output_bytes, draft.output_media)
     error, text = bad_end(terms, LIMITS_MAX, parts, log, draft.origin), log.decode(errors="replace")
     record = RunRecord(draft.origin, parts)

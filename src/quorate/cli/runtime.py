@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import time
 from pathlib import Path
@@ -13,11 +14,13 @@ from quorate import errors
 from quorate.cli import render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
+from quorate.execute.runtimes.published import PublishedRuntime, published, runtime_named
+from quorate.execute.runtimes.store import RuntimeStore
+from quorate.model.discovery import WANTED
 from quorate.model.program import NATIVE, Program
+from quorate.model.workspace import NO_WORKSPACE
 
 if TYPE_CHECKING:
-    from quorate.execute.runtimes.published import PublishedRuntime
-    from quorate.execute.runtimes.store import RuntimeStore
     from quorate.model.views import Quote
 
 OFFERED_WITHIN_S = 5.0
@@ -56,15 +59,11 @@ def add(
     wheel
         Take the runtime's package from this file, and download nothing. For native, the folder of its packages.
     """
-    import asyncio
-
     from quorate.client.packages import from_peers
     from quorate.execute.native.install import add_native
     from quorate.execute.native.program import NO_WHEELS, native_program
     from quorate.execute.native.store import NativeStore
     from quorate.execute.runtimes.install import Installer
-    from quorate.execute.runtimes.published import runtime_named
-    from quorate.execute.runtimes.store import RuntimeStore
     from quorate.node.roles.provider.memory import memory_available
 
     if name == NATIVE:
@@ -73,10 +72,10 @@ def add(
         added = _plain_native()
         title = f"native Python {added['version']}"
     else:
-        known, shelf = runtime_named(name), RuntimeStore()
-        asyncio.run(Installer(shelf, known, render.note).add(wheel, memory_available(), from_peers))
+        known, store = runtime_named(name), RuntimeStore()
+        asyncio.run(Installer(store, known, render.note).add(wheel, memory_available(), from_peers))
         _wait_for_offers(known.program, known.description)
-        added = _plain(known, shelf)
+        added = _plain(known, store)
         title = known.title
     if output.json:
         render.say_json(added)
@@ -88,18 +87,15 @@ def add(
 @app.command(name="list", help_epilogue=epilogue("quorate runtime list\nquorate runtime list --json"))
 def list_runtimes(*, output: OutputOptions = PLAIN) -> int:
     """Show the runtimes, and which of them are installed here. With --json, also the versions of their packages."""
-    from quorate.execute.runtimes.published import published
-    from quorate.execute.runtimes.store import RuntimeStore
-
-    shelf = RuntimeStore()
-    found = [*(_plain(known, shelf) for known in published()), _plain_native()]
+    store = RuntimeStore()
+    found = [*(_plain(known, store) for known in published()), _plain_native()]
     if output.json:
         render.say_json({"runtimes": found})
         return 0
     rows = [(row["name"], row["version"], row["state"], row["digest"][:16], row["contents"]) for row in found]
     render.say_table(("runtime", "version", "state", "digest", "has"), rows)
-    render.note(f"`quorate runtime add NAME` installs one in {shelf.folder}")
-    for known in filter(shelf.is_for_another_build, published()):
+    render.note(f"`quorate runtime add NAME` installs one in {store.folder}")
+    for known in filter(store.is_for_another_build, published()):
         render.note(f"{known.name} was prepared for another build of the engine; fix: quorate runtime add {known.name}")
     return 0
 
@@ -113,13 +109,9 @@ def remove(name: str, /, *, output: OutputOptions = PLAIN) -> int:
     name
         The runtime, as `quorate runtime list` names it.
     """
-    import asyncio
-
     from quorate.execute.native.install import remove_native
     from quorate.execute.native.store import NativeStore
     from quorate.execute.runtimes.install import Installer
-    from quorate.execute.runtimes.published import runtime_named
-    from quorate.execute.runtimes.store import RuntimeStore
 
     if name == NATIVE:
         removed = remove_native(NativeStore())
@@ -132,15 +124,15 @@ def remove(name: str, /, *, output: OutputOptions = PLAIN) -> int:
     return 0
 
 
-def _plain(known: PublishedRuntime, shelf: RuntimeStore) -> dict[str, Any]:
+def _plain(known: PublishedRuntime, store: RuntimeStore) -> dict[str, Any]:
     return {
         "name": known.name,
         "version": known.runtime.version,
-        "state": "ready" if shelf.has(known) else "incomplete" if shelf.store(known.name) else "not installed",
+        "state": "ready" if store.has(known) else "incomplete" if store.store(known.name) else "not installed",
         "digest": known.program.digest.hex(),
         "contents": known.contents,
         "packages": dict(known.packages),
-        "folder": str(shelf.folder / known.name),
+        "folder": str(store.folder / known.name),
     }
 
 
@@ -173,8 +165,6 @@ def _wait_for_offers(program: Program, description: bytes) -> None:
     from quorate import connect
     from quorate.client.drafting.builder import Builder
     from quorate.client.drafting.defaults import AskedLimits, least_demanding
-    from quorate.model.discovery import WANTED
-    from quorate.model.workspace import NO_WORKSPACE
 
     builder = Builder().program(program, description).workspace(NO_WORKSPACE).array([b""])
     draft = least_demanding(builder.everyday(AskedLimits()).build())

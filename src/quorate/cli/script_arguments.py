@@ -53,28 +53,28 @@ class Command(NamedTuple):
 
 def divided(given: list[str]) -> list[str]:
     """The words as cyclopts needs them. Those for other programs stay as they are. Raises WrongUsage."""
-    verb_at = 0
-    while verb_at < len(given) and given[verb_at].partition("=")[0] in ("--home", "--as", "compute"):
-        verb_at += 2 if given[verb_at] in ("--home", "--as") else 1
-    if verb_at >= len(given) or (verb := given[verb_at]) not in TAKE_PROGRAMS:
+    at = 0
+    while at < len(given) and given[at].partition("=")[0] in ("--home", "--as", "compute"):
+        at += 2 if given[at] in ("--home", "--as") else 1
+    if at >= len(given) or (subcommand := given[at]) not in TAKE_PROGRAMS:
         return given
-    known = _options_of(verb)
-    if not (command := _command(given, verb_at + 1, known)):
+    known = _options_of(subcommand)
+    if not (command := _command(given, at + 1, known)):
         return given
     program = " ".join(command.program[-2:]) if command.program[-2:-1] == ["-m"] else command.program[-1]
     is_plain = command.program == [program] and not any(item.words[0].startswith("-") for item in command.between)
     if is_plain or not _is_script(program, list(_items(command.head, known))):
         return given
-    _refuse_doubts(command, program, known, verb)
+    _refuse_doubts(command, program, known, subcommand)
     return command.words(program=[program]) if _is_script(program, command.between) else given
 
 
-def _options_of(verb: str) -> dict[str, bool]:
+def _options_of(subcommand: str) -> dict[str, bool]:
     """Whether each option takes a value. cyclopts knows that too, but asking it takes longer than sealing a job."""
     from quorate.cli import run
 
     defaults: dict[str, object] = {}
-    for name, parameter in inspect.signature(getattr(run, verb)).parameters.items():
+    for name, parameter in inspect.signature(getattr(run, subcommand)).parameters.items():
         if dataclasses.is_dataclass(parameter.default):
             defaults |= {field.name: field.default for field in dataclasses.fields(parameter.default)}
         elif parameter.kind is parameter.KEYWORD_ONLY:
@@ -124,7 +124,7 @@ def _is_script(program: str, items: Sequence[Phrase]) -> bool:
     return not is_other and is_python(program) and not is_contract(Path(program))
 
 
-def _refuse_doubts(command: Command, program: str, known: Mapping[str, bool], verb: str) -> None:
+def _refuse_doubts(command: Command, program: str, known: Mapping[str, bool], subcommand: str) -> None:
     shared = [item for item in command.between if item.option and not _is_settled(item, command.behind)]
     unknown = [item.words[0].partition("=")[0] for item in command.between if not item.option]
     unknown = [name for name in unknown if name.startswith("--")]
@@ -134,14 +134,14 @@ def _refuse_doubts(command: Command, program: str, known: Mapping[str, bool], ve
     if both := [item for item in shared if declared.takes(item.option) and not _is_alike(item, declared)]:
         what = f"{' and '.join(dict.fromkeys(item.option for item in both))}: known to both Quorate and {name}"
         theirs, ours = command_of(command.words(both)), command_of(command.words())
-        raise WrongUsage(what, verb, fix=f"for the script, `{theirs}`; for Quorate, `{ours}`")
+        raise WrongUsage(what, subcommand, fix=f"for the script, `{theirs}`; for Quorate, `{ours}`")
     for option in (option for option in unknown if not declared.takes(option)):
         fix = f"if it is for the script, `{command_of(command.words())}`"
         if meant := _meant(option, known):
-            raise WrongUsage(f"Unknown option: {option}. Did you mean {meant}?", verb, fix=f"correct it; {fix}")
+            raise WrongUsage(f"Unknown option: {option}. Did you mean {meant}?", subcommand, fix=f"correct it; {fix}")
         if not declared.reads_arguments and not program.startswith("-m "):
             what = f"Unknown option: {option}, and {name} reads no arguments"
-            raise WrongUsage(what, verb, fix=f"see quorate {verb} --help; {fix}")
+            raise WrongUsage(what, subcommand, fix=f"see quorate {subcommand} --help; {fix}")
 
 
 def _is_settled(item: Phrase, behind: Sequence[str] | None) -> bool:

@@ -6,11 +6,11 @@ import contextlib
 from typing import Any
 
 from quorate.api import endpoints
+from quorate.cli.job_ids import client_of_job
 from quorate.client.address import api_client_for
 from quorate.model.outcome import Delivered
 from quorate.node.config import home_folder
 from quorate.node.home import FIRST_JOBS
-from quorate.products.anonymity.client.anonymous import client_of_job
 
 
 async def sealed_copies(job: str) -> list[dict[str, Any]]:
@@ -23,8 +23,8 @@ async def sealed_copies(job: str) -> list[dict[str, Any]]:
             for old in archive.beginning(job):
                 copies = outcome_of(archive.row(old)).delivered
                 return [_described(copy, archive.blob(copy.result_digest) or b"") for copy in copies]
-    anonymous = client_of_job(job)
-    api = anonymous.courier if anonymous else api_client_for(home_folder())
+    sender = client_of_job(job)
+    api = sender.api if sender else api_client_for(home_folder())
     try:
         view = await api.ask(endpoints.result, endpoints.JobName(job))
         return [_described(copy, await api.get(copy.result_digest)) for copy in view.delivered]

@@ -10,12 +10,11 @@ from quorate.cli import foreground, job_draft, render
 from quorate.cli.global_options import OutputOptions
 from quorate.cli.job_options import JobOptions
 from quorate.cli.quote import fitted_soon, print_quote_of
-from quorate.cli.summary import price_line
+from quorate.cli.summary import operators_line, price_line
 from quorate.client.drafting.run import companions_of, is_model
 from quorate.errors import ContradictoryOptions
 from quorate.execute.models.split.messages import CutPlaces
 from quorate.execute.models.workers import require_packages
-from quorate.products.shares.cli.output import operators_line
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -38,7 +37,8 @@ class SplitCall:
     """The model and the input of one command."""
 
     def __init__(self, options: JobOptions, words: Sequence[str]) -> None:
-        self._options, self._request = options, job_draft.request_of(options, words)
+        self._options = options
+        self._request = job_draft.request_of(options, words)
         request, places = self._request, places_of(options.cut)
         if request.container or not is_model(request.program):
             raise ContradictoryOptions("only a model can be split", field="privacy", fix="name an .onnx file")
@@ -78,9 +78,10 @@ class SplitCall:
     def _first_result(self, key: str, output: OutputOptions) -> Result:
         if key:
             raise ContradictoryOptions("it names one job, and shares,split makes two", field="key", fix="leave it out")
-        (first, second), results = self._both(), []
+        (first, second) = self._both()
+        results = []
 
-        def tell(job: str, operators: tuple[str, ...]) -> None:
+        def on_submitted(job: str, operators: tuple[str, ...]) -> None:
             foreground.follow(job)
             if not output.json:
                 render.note_field("shares", f"job {render.short(job)}: {operators_line(operators)}")
@@ -90,7 +91,7 @@ class SplitCall:
             found = (await fitted_soon(client, first)).quote
             if not output.json:
                 render.note_field("price", f"{price_line(found)} for the first layers")
-            results.append(await client.run(first, submitted=tell))
+            results.append(await client.run(first, submitted=on_submitted))
             return 0
 
         foreground.with_client(work)

@@ -15,6 +15,7 @@ import sys
 
 from quorate.cli import render
 from quorate.errors import TooLarge
+from quorate.model.job import INPUT_BYTES_MAX
 
 PATIENCE_S = 1.0
 
@@ -56,8 +57,6 @@ def _is_output_of_a_process(pipe: os.stat_result) -> bool:
 
 def read_all(option: str) -> bytes:
     """Standard input to its end. Raises TooLarge for `option`."""
-    from quorate.model.job import INPUT_BYTES_MAX
-
     data = sys.stdin.buffer.read(INPUT_BYTES_MAX + 1)
     if len(data) > INPUT_BYTES_MAX:
         fix = "save it to a file, and send that with quorate data add"

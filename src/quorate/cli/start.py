@@ -18,7 +18,7 @@ INTERRUPTED = 130
 def start() -> int:
     """Runs the command of this process; the answer is the exit code."""
     # Loading makes many objects and almost no garbage. A short command so ends before the first search.
-    gc.set_threshold(100_000, 20, 20)
+    gc.set_threshold(300_000, 20, 20)
     given = sys.argv[1:]
     try:
         if (code := hand_over(given)) is not None:

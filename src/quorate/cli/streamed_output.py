@@ -31,7 +31,9 @@ class _Stream:
 
     def __init__(self, write: Callable[[bytes], None]) -> None:
         self._write = write
-        self.position, self.last, self.digest = 0, b"", blake2b()
+        self.position = 0
+        self.last = b""
+        self.digest = blake2b()
 
     def show(self, tail: Tail, *, may_skip: bool) -> None:
         """A program can write faster than anybody looks. Unless it `may_skip`, the stream then waits for the end."""
@@ -40,14 +42,16 @@ class _Stream:
             if not may_skip:
                 return
             self._write(GAP)
-            self.position, self.last = tail.end - len(data), b""
+            self.position = tail.end - len(data)
+            self.last = b""
         self.add(data[: codecs.utf_8_decode(data, "replace", False)[1]])  # a character may be incomplete
 
     def add(self, data: bytes) -> None:
         if data:
             self._write(data)
             self.digest.update(data)
-            self.position, self.last = self.position + len(data), (self.last + data)[-KIB:]
+            self.position = self.position + len(data)
+            self.last = (self.last + data)[-KIB:]
 
     def rest(self, whole: bytes) -> bytes:
         """A long log has lost its middle, and a run that reached a limit may have lost all, so places may differ."""
@@ -61,9 +65,11 @@ class _Stream:
 class PassingOn:
     def __init__(self, *, with_output: bool) -> None:
         self._with_output = self._shows_output = with_output
-        self._output, self._log = _Stream(render.write_output), _Stream(render.write_log)
+        self._output = _Stream(render.write_output)
+        self._log = _Stream(render.write_log)
 
-        self._lock, self._earlier = threading.Lock(), False
+        self._lock = threading.Lock()
+        self._earlier = False
         self._held: list[Tail] = []
         self._hold = None if sys.stdout.isatty() else threading.Timer(HOLD_S, self.release)
 
@@ -93,11 +99,15 @@ class PassingOn:
     def again(self) -> None:
         """For a second run. A terminal shows its output anew. A pipe cannot take back what it got, and waits for the
         rest."""
-        self._log, self._earlier = _Stream(render.write_log), not sys.stdout.isatty()
+        self._log = _Stream(render.write_log)
+        self._earlier = not sys.stdout.isatty()
         if sys.stdout.isatty():
-            self._output, self._with_output = _Stream(render.write_output), self._shows_output
+            self._output = _Stream(render.write_output)
+            self._with_output = self._shows_output
         elif not self._output.position:
-            self._with_output, self._held, self._earlier = self._shows_output, [], False
+            self._with_output = self._shows_output
+            self._held = []
+            self._earlier = False
             self._hold = threading.Timer(HOLD_S, self.release)
 
     def fits(self, output: bytes) -> bool:

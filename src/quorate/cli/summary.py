@@ -14,12 +14,12 @@ from typing import TYPE_CHECKING
 
 from quorate.cli import render
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, QUORUM, SMALL_QUORUM
-from quorate.client.split.wording import cut_line
 from quorate.execute.kinds import kind_of
 from quorate.execute.native.root import PYTHON_VERSION
 from quorate.market.amounts import in_credits
 from quorate.model.codec import decode
 from quorate.model.contract_call import CALL_OUTCOME
+from quorate.model.mpc_session import TWO_CAN_READ
 from quorate.model.workspace import PACKAGES, RUN_INPUT, RunInput
 from quorate.verify.methods import method_named, method_of
 
@@ -57,6 +57,8 @@ def announce(draft: Draft, quote: Quote) -> None:
         size = render.file_size(len(draft.module)) + (" of its middle" if draft.split else "")
         render.note_field("model", f"{size}, not sealed: the provider can keep it")
     if draft.split:
+        from quorate.client.split.wording import cut_line
+
         render.note_field("split", cut_line(draft.split.terms))
     if limit_matters(draft):
         render.note_field("price", favour_line(quote) if is_favour(draft) else price_line(quote))
@@ -68,7 +70,8 @@ def announce_packages(draft: Draft) -> None:
         return
     shown = draft.lanes.packing.named[:PACKAGES_MAX]
     parts = [f"{name} {'.'.join(versions[name].split('.')[:2])}".strip() for name in shown]
-    parts += [f"{len(versions) - len(shown)} more"] * (len(versions) > len(shown))
+    if len(versions) > len(shown):
+        parts.append(f"{len(versions) - len(shown)} more")
     listed = " and ".join(filter(None, (", ".join(parts[:-1]), *parts[-1:])))
     render.note_field("python", f"{PYTHON_VERSION}{f' with {listed}' if listed else ''}; native")
 
@@ -93,8 +96,14 @@ def favour_line(quote: Quote) -> str:
 
 
 def price_line(quote: Quote) -> str:
-    proving = f", of which up to {in_credits(quote.proving_most_micro)} for the proof" * bool(quote.proving_most_micro)
+    proof_micro = quote.proving_most_micro
+    proving = f", of which up to {in_credits(proof_micro)} for the proof" if proof_micro else ""
     return f"at most {in_credits(quote.most_micro + quote.attempts_micro)}{proving}"
+
+
+def operators_line(operators: Sequence[str], verb: str = "compute") -> str:
+    names = f": {', '.join(sorted(operators))}" if operators else ""
+    return f"3 operators {verb}{names}. {TWO_CAN_READ}"
 
 
 def sent_line(draft: Draft) -> str:

@@ -19,6 +19,7 @@ import msgspec
 
 from quorate import __version__
 from quorate.api import endpoints
+from quorate.api.endpoints import operations
 from quorate.cli import foreground
 from quorate.client.api_client import ApiClient
 from quorate.errors import QuorateError
@@ -83,7 +84,7 @@ async def _process(folder: Path) -> dict[str, Any]:
             state = await api.ask(endpoints.node_state, None)
             found["state"] = msgspec.structs.replace(state, node=state.node[:8], network=state.network[:8])
             found["metrics"] = [
-                line for line in (await api.ask(endpoints.metrics, None)).splitlines() if line[0] != "#"
+                line for line in (await api.ask(operations.metrics, None)).splitlines() if line[0] != "#"
             ]
     except (QuorateError, TimeoutError) as fault:
         found["error"] = f"{type(fault).__name__}: {fault}"

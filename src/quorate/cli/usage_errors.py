@@ -10,8 +10,8 @@ TAKE_PROGRAMS = {"run", "submit", "quote"}
 class WrongUsage(Exception):
     """Wrong usage that cyclopts cannot see, such as an argument that is needed unless an option is given."""
 
-    def __init__(self, what: str, verb: str, fix: str = "") -> None:
-        super().__init__(f"{what}; fix: " + (fix or f"see quorate {verb} --help"))
+    def __init__(self, what: str, command: str, fix: str = "") -> None:
+        super().__init__(f"{what}; fix: " + (fix or f"see quorate {command} --help"))
 
 
 def usage_line(error: CycloptsError) -> str:

@@ -16,7 +16,7 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.api import error_codes
-from quorate.cli import render
+from quorate.cli import products, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.cli.proofs.verify import NO_DEMANDS, ProofDemands, check_proof, print_proof_check
@@ -26,7 +26,6 @@ from quorate.model.units import Millis, digest_named
 
 if TYPE_CHECKING:
     from quorate.model.units import Digest
-    from quorate.products.clauses.audit.case_check import CaseCheck
     from quorate.receipt.service import AnswerCheck
     from quorate.receipt.verify import ReceiptCheck
 
@@ -100,12 +99,13 @@ def verify(
     archive_key
         For a case: the SLH-DSA key that must have sealed it, 64 hexadecimal characters.
     """
-    asked = VerifyQuestion(file, network_id, log_key, archive_key, demands, evidence, output)
-    return next(check for is_such, check in FILE_KINDS if is_such(asked))(asked)
+    asked = VerifyRequest(file, network_id, log_key, archive_key, demands, evidence, output)
+    kinds = (*((kind.applies, kind.verify) for kind in products.file_kinds()), *FILE_KINDS)
+    return next(check for applies, check in kinds if applies(asked))(asked)
 
 
 @dataclass(frozen=True)
-class VerifyQuestion:
+class VerifyRequest:
     """A file, and all options of the command."""
 
     file: Path
@@ -120,46 +120,44 @@ class VerifyQuestion:
     def data(self) -> bytes:
         """The file may be a pipe, so it is read once."""
         is_large = _is_proof_file(self.file, self.demands)
-        return _read_some(self.file, PROOF_FILE_BYTES_MAX + 1) if is_large else _read(self.file)
+        return read_some(self.file, PROOF_FILE_BYTES_MAX + 1) if is_large else _read(self.file)
 
     def refuse_demands(self) -> None:
         fix = f"leave it out, or check the proof of the job: quorate verify {proof_beside(self.file)}"
-        _refuse([name for name in self.demands.given() if name != "verifier"], "is for a proof, not for a receipt", fix)
+        refuse_options(
+            [name for name in self.demands.given() if name != "verifier"], "is for a proof, not for a receipt", fix
+        )
 
 
-def _is_case(asked: VerifyQuestion) -> bool:
-    return bool(asked.log_key or asked.archive_key) or (asked.file.suffix != PROOF_SUFFIX and _is_zip(asked.file))
-
-
-def _is_answer(asked: VerifyQuestion) -> bool:
+def _is_answer(asked: VerifyRequest) -> bool:
     from quorate.model.service_receipt import SERVICE_FORMAT
 
     return SERVICE_FORMAT.encode() in asked.data[:256]
 
 
-def _is_note(asked: VerifyQuestion) -> bool:
+def _is_note(asked: VerifyRequest) -> bool:
     from quorate.model.note import NOTE_FORMAT
 
     return NOTE_FORMAT.encode() in asked.data[:256]
 
 
-def _verify_note(asked: VerifyQuestion) -> int:
+def _verify_note(asked: VerifyRequest) -> int:
     from quorate.receipt.note import check_note_receipt
 
-    _refuse(asked.demands.given(), "is for a proof, not for the receipt of a note")
+    refuse_options(asked.demands.given(), "is for a proof, not for the receipt of a note")
     pinned, source = pinned_network(asked.network_id)
     report = check_note_receipt(asked.data, pinned)
     if asked.output.json:
         render.say_json({**msgspec.to_builtins(report), "pinned_by": source})
     else:
-        _say_outcome(render.printable(report.line), report.outcome)
-        _say_trust(report.trust)
+        say_outcome(render.printable(report.line), report.outcome)
+        say_trust(report.trust)
     return CODES[report.outcome]
 
 
-def _verify_report(asked: VerifyQuestion) -> int:
+def _verify_report(asked: VerifyRequest) -> int:
     asked.refuse_demands()
-    _refuse(asked.demands.given(), "is for a proof, not for a report")
+    refuse_options(asked.demands.given(), "is for a proof, not for a report")
     if asked.network_id:
         raise errors.ContradictoryOptions("a report belongs to no network", field="network-id", fix="leave it out")
     check = asked.evidence.question().check(asked.data)
@@ -167,10 +165,10 @@ def _verify_report(asked: VerifyQuestion) -> int:
     return CODES[check.outcome]
 
 
-def _verify_answer(asked: VerifyQuestion) -> int:
+def _verify_answer(asked: VerifyRequest) -> int:
     from quorate.receipt.service import check_service_receipt
 
-    _refuse(asked.demands.given(), "is for a proof, not for the receipt of a service")
+    refuse_options(asked.demands.given(), "is for a proof, not for the receipt of a service")
     pinned, source = pinned_network(asked.network_id)
     report = check_service_receipt(asked.data, pinned)
     if asked.output.json:
@@ -181,19 +179,19 @@ def _verify_answer(asked: VerifyQuestion) -> int:
 
 
 def _print_answer(report: AnswerCheck, source: str) -> None:
-    _say_outcome(report.line, report.outcome)
+    say_outcome(report.line, report.outcome)
     if report.outcome == "invalid":
         return
     moment = datetime.fromtimestamp(report.time_ms // 1000, UTC)
     render.say(f"request    {render.printable(report.request[:200])}, at {moment:%Y-%m-%d %H:%M:%S} UTC")
     render.say(f"reply      {report.status}, signed by {', '.join(report.operators)}; --json shows both bodies")
     render.say(f"network    {report.network}" + (f" (pinned by {source})" if source else " (not pinned)"))
-    _say_trust(report.trust)
+    say_trust(report.trust)
     if not source:
         render.note("to authenticate it: quorate verify --network-id ID, with the id from someone you trust")
 
 
-def _verify_job(asked: VerifyQuestion) -> int:
+def _verify_job(asked: VerifyRequest) -> int:
     asked.refuse_demands()
     pinned, source = _first_network(asked) or pinned_network(asked.network_id)
     report = _with_proof(check_data(asked.data, pinned), asked.data, pinned, asked.file, asked.demands.verifier)
@@ -204,7 +202,7 @@ def _verify_job(asked: VerifyQuestion) -> int:
     return CODES[report.outcome]
 
 
-def _first_network(asked: VerifyQuestion) -> tuple[Digest, str] | None:
+def _first_network(asked: VerifyRequest) -> tuple[Digest, str] | None:
     """For a receipt of release 0.1.0: the id that the network of this home has, or had before its migration."""
     from quorate.node.home import home_path
     from quorate.receipt.verify import is_of_first_release
@@ -221,77 +219,45 @@ def _is_proof_file(path: Path, demands: ProofDemands) -> bool:
     """Who asks about a proof must never hear that some other kind of file is valid."""
     if path.suffix == PROOF_SUFFIX or (demands != NO_DEMANDS and path.suffix != ".json"):
         return True
-    return path.is_file() and is_proof(_read_some(path, 32))
+    return path.is_file() and is_proof(read_some(path, 32))
 
 
-def _verify_proof(asked: VerifyQuestion) -> int:
-    _refuse(["network-id"] if asked.network_id else [], "a proof belongs to no network")
+def _verify_proof(asked: VerifyRequest) -> int:
+    refuse_options(["network-id"] if asked.network_id else [], "a proof belongs to no network")
     given = [name for name, it in vars(asked.evidence).items() if it and name != "nonce"]
-    _refuse(given, "is for the report of an enclave")
+    refuse_options(given, "is for the report of an enclave")
     check = check_proof(asked.data, asked.file, asked.demands, asked.evidence.nonce)
     print_proof_check(check, COLOURS[check.outcome], asked.output)
     return CODES[check.outcome]
 
 
-def _refuse(options: list[str], why: str, fix: str = "leave it out") -> None:
+def refuse_options(options: list[str], why: str, fix: str = "leave it out") -> None:
     if options:
         raise errors.ContradictoryOptions(why, field=options[0], fix=fix)
 
 
-def _is_zip(path: Path) -> bool:
-    """A pipe is not looked at, because it can be read only once."""
-    return path.suffix == ".zip" or (path.is_file() and _read_some(path, 4) == b"PK\x03\x04")
-
-
-def _verify_case(asked: VerifyQuestion) -> int:
-    from quorate.products.clauses.client.exports import verify_case
-
-    _refuse(asked.demands.given(), "is for a proof, not for a case")
-    if asked.evidence != NO_EVIDENCE:
-        raise errors.ContradictoryOptions("a case is no report", field="file", fix="leave out the report's options")
-    network, source = pinned_network(asked.network_id)
-    keys = {"network_id": (network or b"").hex(), "log_key": asked.log_key, "archive_key": asked.archive_key}
-    report = verify_case(asked.file, **keys)
-    if asked.output.json:
-        render.say_json({**report.to_dict(), "pinned_by": source})
-    else:
-        _print_case(report)
-    return CODES[report.outcome]
-
-
-FILE_KINDS: tuple[tuple[Callable[[VerifyQuestion], bool], Callable[[VerifyQuestion], int]], ...] = (
-    (_is_case, _verify_case),
+FILE_KINDS: tuple[tuple[Callable[[VerifyRequest], bool], Callable[[VerifyRequest], int]], ...] = (
     (lambda asked: is_proof(asked.data) or _is_proof_file(asked.file, asked.demands), _verify_proof),
     (lambda asked: is_report(asked.data, asked.evidence), _verify_report),
     (_is_answer, _verify_answer),
     (_is_note, _verify_note),
     (lambda asked: True, _verify_job),
 )
-"""How a kind of file is told, and how it is checked. The first that fits counts."""
+"""How a kind of file is recognised and checked. The first that fits counts, after those of the products."""
 
 
-def _say_outcome(line: str, outcome: str) -> None:
+def say_outcome(line: str, outcome: str) -> None:
     if sys.stdout.isatty():
         render.console().print(line, style=f"bold {COLOURS[outcome]}", soft_wrap=True)
     else:
         render.say(line)  # loading the console takes longer than checking a receipt
 
 
-def _say_trust(sentences: tuple[str, ...]) -> None:
+def say_trust(sentences: tuple[str, ...]) -> None:
     if sentences:
         render.say("\nWhat you still trust")
     for sentence in sentences:
         render.say_wrapped(sentence)
-
-
-def _print_case(report: CaseCheck) -> None:
-    _say_outcome(report.line, report.outcome)
-    width = max(len(link.name) for link in report.links)
-    for link in report.links if len(report.links) > 1 else ():
-        render.say(f"{link.name:<{width}}  {link.standing:<20}  {link.sentence}")
-    _say_trust(report.trust)
-    if report.outcome == "unauthenticated":
-        render.note("to authenticate it: --network-id ID --log-key KEY, with both from someone you trust")
 
 
 def pinned_network(given: str) -> tuple[Digest | None, str]:
@@ -330,19 +296,19 @@ def _with_proof(
     """Checks again with the file beside the receipt, if that names a proof. Another receipt may have left one there.
     The genesis names the verifier, so a file of that digest needs no further word."""
     if not report.proof:
-        _refuse(["verifier"] if verifier and report.outcome != "invalid" else [], "this receipt has no proof")
+        refuse_options(["verifier"] if verifier and report.outcome != "invalid" else [], "this receipt has no proof")
         return report
     if not (path := proof_beside(file)).is_file():
         note = f"put the proof at {path}; quorate receipt {report.job[:8]} writes it beside the receipt"
         return msgspec.structs.replace(report, notes=(*report.notes, note))
-    system = _read_some(verifier, PROOF_FILE_BYTES_MAX) if verifier else None
-    report = check_data(data, network, _read_some(path, PROOF_FILE_BYTES_MAX + 1), system)
+    system = read_some(verifier, PROOF_FILE_BYTES_MAX) if verifier else None
+    report = check_data(data, network, read_some(path, PROOF_FILE_BYTES_MAX + 1), system)
     compare = f"quorate verify {path} --program YOUR_COPY --job {report.job}"
     note = f"the requester chose the program, and any program can have a function of this name; compare it: {compare}"
     return msgspec.structs.replace(report, notes=(*report.notes, note)) if report.seal else report
 
 
-def _read_some(path: Path, most: int) -> bytes:
+def read_some(path: Path, most: int) -> bytes:
     try:
         with path.open("rb") as file:
             return file.read(most)
@@ -355,7 +321,7 @@ def _read_some(path: Path, most: int) -> bytes:
 def _read(path: Path) -> bytes:
     from quorate.receipt.verify import JSON_BYTES_MAX
 
-    data = _read_some(path, JSON_BYTES_MAX + 1)
+    data = read_some(path, JSON_BYTES_MAX + 1)
     if len(data) > JSON_BYTES_MAX:
         raise errors.TooLarge(
             f"{path} is too large", field="receipt", limit=f"{JSON_BYTES_MAX} bytes", fix="name a receipt"

@@ -1,1 +1,1 @@
-"""The commands for tenants, tokens and the access log."""
+"""The commands for tenants, tokens, credentials and the access log."""

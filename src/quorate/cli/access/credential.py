@@ -11,11 +11,17 @@ from typing import TYPE_CHECKING, Annotated
 from cyclopts import App, Parameter
 
 from quorate import errors
+from quorate.api.endpoints import admission
 from quorate.cli import broken_pipe, foreground, render
+from quorate.cli.files_out import require_place, write_whole
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.times import typed_time_ms
+from quorate.client.drafting.sources import content_of
+from quorate.client.keyring import pseudonym_keyring
 from quorate.model.credential_views import CREDENTIAL_DAYS, CredentialKind, CredentialView, IssuerPapers
-from quorate.products.clauses.cli.times import typed_time_ms
+from quorate.model.grant import DID, did_of
+from quorate.node.config import home_folder
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -43,8 +49,6 @@ def _credential_store() -> CredentialStore:
 
 
 def _content(path: Path, bytes_max: int = 128 * 1024) -> bytes:
-    from quorate.client.drafting.sources import content_of
-
     return content_of(path, "file", bytes_max)
 
 
@@ -59,30 +63,21 @@ def _given(credential: str) -> str:
 
 
 def _write(out: Path | None, text: str, *, secret: bool) -> None:
-    from quorate.cli.files_out import write_whole
-
     if out is not None:
         write_whole(out, text.strip().encode() + b"\n", secret=secret)
 
 
 def _require_place(*places: Path | None) -> None:
-    from quorate.cli.files_out import require_place
-
     for place in filter(None, places):
         require_place(place)
 
 
 def _did_of(kind: str, name: str) -> str:
-    from quorate.api import endpoints
-    from quorate.client.keyring import pseudonym_keyring
-    from quorate.model.grant import DID, did_of
-    from quorate.node.config import home_folder
-
     if name.startswith("did:"):
         return name
     if kind == "person":
         return did_of(pseudonym_keyring(home_folder(), name).identity().node_id)
-    members = (one for one in foreground.ask(endpoints.members, None) if one.state != "removed")
+    members = (one for one in foreground.ask(admission.members, None) if one.state != "removed")
     found = [one.id for one in members if one.name == name or (len(name) >= 8 and one.id.startswith(name))]
     if len(found) != 1:
         said = f"{len(found)} nodes are called {name[:64]!a}"
@@ -178,16 +173,16 @@ def show(
     """
     from quorate.credentials.tokens import read_credential
 
-    cabinet = _credential_store()
+    store = _credential_store()
     if credential is not None:
-        text = cabinet.text(_given(credential))
-        view = cabinet.check(
+        text = store.text(_given(credential))
+        view = store.check(
             text, issuer or [read_credential(text).fields.iss], None if at is None else typed_time_ms(at, "at")
         )
         return _say(view, f"held at {at}" if at else "holds", output)
     if issuer or at is not None:
         raise errors.ContradictoryOptions("only for one credential", field="issuer" if issuer else "at", fix="name it")
-    views = list({one.id: one for one in (*cabinet.issued(), *cabinet.held())}.values())
+    views = list({one.id: one for one in (*store.issued(), *store.held())}.values())
     rows = [(one.id, one.kind, one.subject.rpartition(":")[2][:12], _said(one), one.fault or "holds") for one in views]
     if output.json:
         render.say_json({"credentials": views})
@@ -220,10 +215,10 @@ def present(
     return _say(view, f"is presented{where}", output)
 
 
-def _changed(papers: IssuerPapers, said: str, out: Path | None, output: OutputOptions) -> int:
-    _write(out, papers.status_list, secret=False)
+def _changed(published: IssuerPapers, said: str, out: Path | None, output: OutputOptions) -> int:
+    _write(out, published.status_list, secret=False)
     if output.json:
-        render.say_json(papers)
+        render.say_json(published)
         return 0
     render.say(f"{said} on this machine")
     how = f"quorate credential add {out}" if out else "quorate credential issuer --status-list FILE writes it"
@@ -245,8 +240,8 @@ def revoke(credential: str, /, *, suspend: bool = False, out: OutFile = None, ou
         Write the new status list to this file.
     """
     _require_place(out)
-    papers = _credential_store().set_status(credential, "suspended" if suspend else "revoked")
-    return _changed(papers, f"{credential} is {'suspended' if suspend else 'revoked'}", out, output)
+    published = _credential_store().set_status(credential, "suspended" if suspend else "revoked")
+    return _changed(published, f"{credential} is {'suspended' if suspend else 'revoked'}", out, output)
 
 
 @app.command(help_epilogue=epilogue("quorate credential resume ID", *REFUSED))
@@ -276,8 +271,8 @@ def add(file: Path, /, *more: Path, output: OutputOptions = PLAIN) -> int:
     more
         Further files.
     """
-    cabinet = _credential_store()
-    added = [cabinet.add(_content(path)) for path in (file, *more)]
+    store = _credential_store()
+    added = [store.add(_content(path)) for path in (file, *more)]
     if output.json:
         render.say_json({"added": added})
     else:
@@ -335,15 +330,15 @@ def own_name(
         Write your newest status list to this file.
     """
     _require_place(document, status_list)
-    papers = _credential_store().issuer(web=web, rotate=rotate, revoke_key=revoke_key)
-    if document and not papers.document:
+    published = _credential_store().issuer(web=web, rotate=rotate, revoke_key=revoke_key)
+    if document and not published.document:
         raise errors.InvalidField("a did:key has none", field="document", fix="leave it out, or give --web")
-    _write(document, papers.document, secret=False)
-    _write(status_list, papers.status_list, secret=False)
+    _write(document, published.document, secret=False)
+    _write(status_list, published.status_list, secret=False)
     if output.json:
-        render.say_json(papers)
+        render.say_json(published)
     else:
-        render.say(papers.issuer)
+        render.say(published.issuer)
     return 0
 
 
@@ -391,13 +386,13 @@ def audit(
 
     if every is not None and not 0 < every < 1e9:
         raise errors.InvalidField(str(every), field="every", limit="more than 0 seconds", fix="such as 3600")
-    cabinet, did = _credential_store(), node and _did_of("node", node)
+    store, did = _credential_store(), node and _did_of("node", node)
 
     async def work(client: Client) -> int:
         def job() -> Builder:
             return builder_of(RunRequest(program=program, files=file, inputs=[challenge()]))
 
-        async for found in audits(client, cabinet, job, every or 1, did):
+        async for found in audits(client, store, job, every or 1, did):
             _say_audit(found, output)
             if every is None:
                 return {"right": 0, "wrong": _code(errors.WrongResult)}.get(found.found, _code(errors.JobFailed))

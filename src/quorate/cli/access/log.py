@@ -8,10 +8,13 @@ from datetime import UTC, datetime
 from cyclopts import App
 
 from quorate import errors
+from quorate.api.endpoints import access
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.client.address import api_client_for
 from quorate.model.access_views import AccessLine
+from quorate.node.config import home_folder
 
 SHOWN = 10
 EXAMPLE = "quorate tenant log --refused\nquorate tenant log --export > access.jsonl"
@@ -49,11 +52,9 @@ def log(*, limit: int | None = None, refused: bool = False, export: bool = False
 
 
 async def _read(take: Callable[[AccessLine], None], limit: int | None, *, refused: bool) -> None:
-    from quorate.api.endpoints import access
-    from quorate.client.address import api_client_for
-    from quorate.node.config import home_folder
-
-    api, before, taken = api_client_for(home_folder()), 0, 0
+    api = api_client_for(home_folder())
+    before = 0
+    taken = 0
     try:
         while True:
             page = await api.ask(access.access_log, access.AccessPlace(access.LINES_MAX, before))

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-import time
-
 from cyclopts import App
 
 from quorate import errors
+from quorate.api.endpoints import access
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.times import now_ms
+from quorate.client.access import in_range, token_named
 from quorate.model.access_views import TOKEN_DAYS, TokenOrder, TokenView
 
 REFUSALS = (errors.InvalidField, errors.NotSignedIn, errors.NotAllowed, errors.UnknownAccess, *WORLD)
@@ -36,9 +37,6 @@ def new(
     tenant
         Whose jobs it sees (default: those that you see).
     """
-    from quorate.api.endpoints import access
-    from quorate.client.access import in_range
-
     scopes = tuple(word for given in scope for word in given.split(","))
     foreground.on_interruption("interrupted; nobody has seen this token, so nobody can use it")
     made = foreground.ask(access.new_token, in_range(TokenOrder(name, scopes, days, tenant)))
@@ -54,8 +52,6 @@ def new(
 @app.command(name="list", help_epilogue=epilogue("quorate token list", *REFUSALS))
 def listing(*, output: OutputOptions = PLAIN) -> int:
     """Show the valid tokens, without their secrets."""
-    from quorate.api.endpoints import access
-
     views = foreground.ask(access.tokens, None)
     if output.json:
         render.say_json({"tokens": views})
@@ -67,7 +63,7 @@ def listing(*, output: OutputOptions = PLAIN) -> int:
 
 
 def _row(view: TokenView) -> tuple[str, ...]:
-    left = render.age(view.expires_ms - time.time_ns() // 1_000_000)
+    left = render.age(view.expires_ms - now_ms())
     return view.id, view.name, view.tenant or "(all)", " ".join(view.scopes), left
 
 
@@ -80,9 +76,6 @@ def revoke(token: str, /, *, output: OutputOptions = PLAIN) -> int:
     token
         Its id or name from `quorate token list`, or the token itself.
     """
-    from quorate.api.endpoints import access
-    from quorate.client.access import token_named
-
     foreground.on_interruption("interrupted; quorate token list shows whether it is revoked")
     view = foreground.ask(access.revoke_token, token_named(token))
     if output.json:

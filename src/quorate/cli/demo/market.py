@@ -18,7 +18,7 @@ from pathlib import Path
 from quorate import errors
 from quorate.cli.demo.lying_provider import start_liar
 from quorate.cli.demo.prompt import Prompt
-from quorate.cli.demo.stage import Telling
+from quorate.cli.demo.stage import Narrator
 from quorate.cli.examples import example
 from quorate.cli.render import short
 from quorate.client.blocking import connect
@@ -49,9 +49,9 @@ class Played:
     held_micro: int
 
 
-def play(home: Path, tell: Telling) -> Played:
+def play(home: Path, narrator: Narrator) -> Played:
     """Plays all scenes on a new network under `home`. Raises WorldError if one does not go as told."""
-    prompt = Prompt(home, tell)
+    prompt = Prompt(home, narrator)
     _lay_out(prompt.folder)
     _here_and_away(prompt)
     _function(prompt)
@@ -70,24 +70,24 @@ def _lay_out(folder: Path) -> None:
 
 
 def _here_and_away(prompt: Prompt) -> None:
-    prompt.tell.step(f"A local network with four providers: {', '.join(OPERATORS)}. Your node is a server")
+    prompt.narrator.step(f"A local network with four providers: {', '.join(OPERATORS)}. Your node is a server")
     founding = FOUNDING._replace(operators=OPERATORS)
     localnet.up(prompt.home, len(OPERATORS), founding=founding, switches=Switches(runs_jobs=True))
     prompt.show(RUN, expect="here, free")
-    prompt.tell.step("The same command, with your node started again in class Minimal, like a small board")
+    prompt.narrator.step("The same command, with your node started again in class Minimal, like a small board")
     control.down(prompt.home)
     localnet.up(prompt.home, switches=Switches(device_class="Minimal"))
     prompt.show(RUN, expect=" of 4 agree")
 
 
 def _function(prompt: Prompt) -> None:
-    prompt.tell.step("The providers sell a function by the minute. You send no program")
+    prompt.narrator.step("The providers sell a function by the minute. You send no program")
     prompt.show("function add search --per-minute 600")
     prompt.show('run search "river AND flood" --dir reports', expect="may.txt")
 
 
 def _auction(prompt: Prompt) -> None:
-    prompt.tell.step("An auction: the lowest sealed bid wins")
+    prompt.narrator.step("An auction: the lowest sealed bid wins")
     for process, floor in (("provider-2", 5), ("provider-3", 2)):
         prompt.show(f"node price --of {process} --floor {floor}", without=("price ", "rule "))
     prompt.show(f"{RUN} --buy auction --proof trust", expect="at cobalt")
@@ -96,16 +96,17 @@ def _auction(prompt: Prompt) -> None:
 def _channel(prompt: Prompt) -> tuple[int, int]:
     """How many jobs ran without the ledger, and what they have cost the buyer."""
     had_micro = _balance(prompt.home)
-    prompt.tell.step(f"A channel: paid jobs go on while the sequencer is stopped for {LEDGER_AWAY_S} s")
+    prompt.narrator.step(f"A channel: paid jobs go on while the sequencer is stopped for {LEDGER_AWAY_S} s")
     prompt.show("channel open provider-1 100000")
     with _frozen(prompt.home, "sequencer"):
-        until, jobs = time.monotonic() + LEDGER_AWAY_S, 1
+        until = time.monotonic() + LEDGER_AWAY_S
+        jobs = 1
         prompt.show(f"{RUN} --proof trust", expect="at acme")
         while time.monotonic() < until:
             prompt.quietly(f"{RUN} --proof trust")
             jobs += 1
             time.sleep(PAUSE_S)
-    prompt.tell.line(f"{jobs} such jobs were run and paid. Now the sequencer is back")
+    prompt.narrator.line(f"{jobs} such jobs were run and paid. Now the sequencer is back")
     prompt.show("channel close provider-1", expect="has ended")
     return jobs, had_micro - _balance(prompt.home)
 
@@ -127,7 +128,7 @@ def _frozen(home: Path, name: str) -> Iterator[None]:
 
 
 def _jury(prompt: Prompt) -> None:
-    prompt.tell.step("dune begins to lie. Anybody may have a public result judged by a jury")
+    prompt.narrator.step("dune begins to lie. Anybody may have a public result judged by a jury")
     start_liar(prompt.home, "provider-4")
     prompt.show(f"{RUN} --public --proof trust --operators dune", expect="a lie")
     prompt.show(f"dispute {short(prompt.asked('status')['job'])}", expect="refuted")
@@ -142,9 +143,9 @@ def _audit(prompt: Prompt) -> tuple[int, int]:
         accounts = [client.account(node_id(account.bundle).hex()) for account in founders]
     free, staked = sum(one.balance_micro for one in accounts), sum(one.stake_micro for one in accounts)
     held = free + staked + sum(one.channels_micro for one in accounts)
-    prompt.tell.step("Every credit is accounted for")
-    prompt.tell.line(f"{len(accounts)} accounts have {free:,} free and {staked:,} at stake: {held:,} micro-credits")
-    prompt.tell.line(f"the genesis gave out {given:,}")
+    prompt.narrator.step("Every credit is accounted for")
+    prompt.narrator.line(f"{len(accounts)} accounts have {free:,} free and {staked:,} at stake: {held:,} micro-credits")
+    prompt.narrator.line(f"the genesis gave out {given:,}")
     if held != given:
         raise errors.QuorateError(f"the accounts have {held:,} micro-credits of {given:,}", field="demo")
     return given, held

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from quorate import errors
-from quorate.cli.demo.stage import Telling
+from quorate.cli.demo.stage import Narrator
 
 QUORATE = (sys.executable, "-m", "quorate")
 PREFACE = ("sealed ", "public ", "price ")
@@ -22,8 +22,8 @@ COMMAND_S_MAX = 90
 class Prompt:
     """Runs commands in a folder with the files of the story."""
 
-    def __init__(self, home: Path, tell: Telling) -> None:
-        self.home, self.tell = home, tell
+    def __init__(self, home: Path, narrator: Narrator) -> None:
+        self.home, self.narrator = home, narrator
         self.typed: list[dict[str, str]] = []
         self.folder = home / "desk"
         self.folder.mkdir()
@@ -32,12 +32,12 @@ class Prompt:
 
     def show(self, command: str, *, expect: str = "", without: tuple[str, ...] = PREFACE) -> None:
         """Prints a command and its output, but no line that begins with a word of `without`."""
-        self.tell.line(f"$ quorate {command}")
+        self.narrator.line(f"$ quorate {command}")
         output = self.quietly(command)
         self.typed.append({"command": f"quorate {command}", "output": output})
         for line in output.splitlines():
             if line and not line.startswith(without):
-                self.tell.line(f"  {line}")
+                self.narrator.line(f"  {line}")
         if expect not in output:
             raise errors.WorldError(f"quorate {command} did not say {expect!r}", field="demo", fix="report it")
 

@@ -1,4 +1,4 @@
-"""What every demonstration needs: a folder that is removed at the end, and a way to tell what happens."""
+"""What every demonstration needs: a folder that is removed at the end, and a narrator."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ FOLDER_BYTES_MAX = 60
 ENDINGS = (signal.SIGTERM, signal.SIGHUP)
 
 
-class Telling:
+class Narrator:
     """Prints progress, unless the output is JSON."""
 
     def __init__(self, quiet: bool) -> None:

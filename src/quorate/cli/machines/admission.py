@@ -3,22 +3,29 @@
 from __future__ import annotations
 
 import shlex
-import time
 from typing import TYPE_CHECKING, Literal
 
 import msgspec
 from cyclopts import App
 
 from quorate import errors
+from quorate.api.endpoints import admission
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.machines.network_upgrade import asked_releases, release_cells, say_protocol
-from quorate.model.admission_views import USUAL_MINUTES, InvitationOrder, RemovalOrder
+from quorate.cli.times import now_ms
+from quorate.model.admission_views import (
+    USUAL_MINUTES,
+    InvitationOrder,
+    InvitationView,
+    MemberView,
+    NewInvitation,
+    RemovalOrder,
+)
 from quorate.model.unreachable import NAT_ADVICE
 
 if TYPE_CHECKING:
-    from quorate.model.admission_views import InvitationView, MemberView, NewInvitation
     from quorate.model.upgrade_views import MemberRelease
 
 REFUSALS = (errors.InvalidField, errors.PolicyRefused, *WORLD)
@@ -62,10 +69,8 @@ def invite(
     minutes
         How long the line is good.
     """
-    from quorate.api import endpoints
-
     foreground.on_interruption("interrupted; nobody has seen the line of this invitation, so nobody can use it")
-    made = foreground.ask(endpoints.invite, InvitationOrder(operator, neighbourhood, role or "", machines, minutes))
+    made = foreground.ask(admission.invite, InvitationOrder(operator, neighbourhood, role or "", machines, minutes))
     if output.json:
         render.say_json(made)
     else:
@@ -75,10 +80,8 @@ def invite(
 
 def say_invitation(made: NewInvitation, minutes: int = USUAL_MINUTES) -> None:
     command = "ledger" if made.roles == ("validator",) else "node"
-    render.say(
-        f"join with: quorate {command} join {shlex.quote(made.line)}"
-        + " --role requester" * (made.roles == ("requester",))
-    )
+    role = " --role requester" if made.roles == ("requester",) else ""
+    render.say(f"join with: quorate {command} join {shlex.quote(made.line)}{role}")
     uses = "one use" if made.machines == 1 else f"{made.machines} uses"
     near = f" in {made.neighbourhood}" if made.neighbourhood != made.operator else ""
     render.say(f"{uses}, {render.plural(minutes, 'minute')}; {' or '.join(made.roles)} of {made.operator}{near}")
@@ -88,9 +91,7 @@ def say_invitation(made: NewInvitation, minutes: int = USUAL_MINUTES) -> None:
 @invitations_app.default
 def invitations(*, output: OutputOptions = PLAIN) -> int:
     """Show the invitations, without their secrets. Run it on the founder's machine."""
-    from quorate.api import endpoints
-
-    views = foreground.ask(endpoints.invitations, None)
+    views = foreground.ask(admission.invitations, None)
     if output.json:
         render.say_json({"invitations": views})
     elif views:
@@ -101,7 +102,7 @@ def invitations(*, output: OutputOptions = PLAIN) -> int:
 
 
 def _row(view: InvitationView) -> tuple[str, ...]:
-    left = f" for {render.age(view.expires_ms - time.time_ns() // 1_000_000)}" if view.state == "open" else ""
+    left = f" for {render.age(view.expires_ms - now_ms())}" if view.state == "open" else ""
     used = f"{view.used} of {view.machines}"
     return view.id, view.operator, view.neighbourhood, " or ".join(view.roles), used, view.state + left
 
@@ -115,10 +116,8 @@ def revoke(invitation: str, /, *, output: OutputOptions = PLAIN) -> int:
     invitation
         The id that `quorate network invitations` shows.
     """
-    from quorate.api import endpoints
-
     foreground.on_interruption("interrupted; quorate network invitations shows whether it is revoked")
-    view = foreground.ask(endpoints.revoke_invitation, endpoints.invitation_named(invitation))
+    view = foreground.ask(admission.revoke_invitation, admission.invitation_named(invitation))
     if output.json:
         render.say_json(view)
     else:
@@ -135,9 +134,7 @@ def members(*, removed: bool = False, output: OutputOptions = PLAIN) -> int:
     removed
         Show former members too.
     """
-    from quorate.api import endpoints
-
-    views = [view for view in foreground.ask(endpoints.members, None) if removed or view.state != "removed"]
+    views = [view for view in foreground.ask(admission.members, None) if removed or view.state != "removed"]
     releases = asked_releases()
     told = {one.id: one for one in releases.members} if releases else {}
     if output.json:
@@ -174,10 +171,8 @@ def remove(node: str, /, *, keep_invitation: bool = False, output: OutputOptions
     keep_invitation
         Do not revoke the invitation with which it joined, although it could come back with it under new keys.
     """
-    from quorate.api import endpoints
-
     foreground.on_interruption("interrupted; the removal may go on: see quorate network members")
-    view = foreground.ask(endpoints.remove_member, RemovalOrder(node, keep_invitation))
+    view = foreground.ask(admission.remove_member, RemovalOrder(node, keep_invitation))
     if output.json:
         render.say_json(view)
         return 0

@@ -7,8 +7,7 @@ from typing import Annotated, TypeVar
 from cyclopts import App, Parameter
 
 from quorate import errors
-from quorate.api.endpoints import Endpoint
-from quorate.api.endpoints import friends as verbs
+from quorate.api.endpoints import Endpoint, friends
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
@@ -18,7 +17,7 @@ from quorate.client.formatting.friends import friend_line
 from quorate.client.friends import node_named
 from quorate.model.friends import FriendList, FriendOrder, Repayment
 
-Question = TypeVar("Question")
+Request = TypeVar("Request")
 NodeName = Annotated[str, Parameter(help="A name or an id from `quorate network members`.")]
 Whose = Annotated[str, Parameter(help="In a local network: whose friends, such as provider-1 (default: your node).")]
 
@@ -59,29 +58,29 @@ def add(
     vouch
         It may use a tenth of your own credit at others. What it has not paid after 30 days, you owe.
     """
-    return _shown(of, output, verbs.add_friend, FriendOrder(node_named(node), free, credit, vouch))
+    return _shown(of, output, friends.add_friend, FriendOrder(node_named(node), free, credit, vouch))
 
 
 @app.command(name="list", help_epilogue=epilogue("quorate friend list", *WORLD))
 def listing(*, of: Whose = "", output: OutputOptions = PLAIN) -> int:
     """Show your friends, their friends, and who owes what."""
-    return _shown(of, output, verbs.friends, None)
+    return _shown(of, output, friends.friends, None)
 
 
 @app.command(help_epilogue=epilogue("quorate friend remove anna", errors.UnknownFriend, errors.UnknownAccount, *WORLD))
 def remove(node: NodeName, /, *, of: Whose = "", output: OutputOptions = PLAIN) -> int:
     """End the rule for a friend. Its debt stays."""
-    return _shown(of, output, verbs.remove_friend, verbs.FriendName(node_named(node)))
+    return _shown(of, output, friends.remove_friend, friends.FriendName(node_named(node)))
 
 
 @app.command(help_epilogue=epilogue("quorate friend paid ben 5000", errors.InvalidField, errors.UnknownAccount, *WORLD))
 def paid(node: NodeName, amount: Amount, /, *, of: Whose = "", output: OutputOptions = PLAIN) -> int:
     """Note that a friend has paid back, for example with `quorate account send`."""
-    return _shown(of, output, verbs.note_repayment, Repayment(node_named(node), amount))
+    return _shown(of, output, friends.note_repayment, Repayment(node_named(node), amount))
 
 
-def _shown(of: str, output: OutputOptions, verb: Endpoint[Question, FriendList], question: Question) -> int:
-    views = foreground.ask(verb, question, process=of).friends
+def _shown(of: str, output: OutputOptions, endpoint: Endpoint[Request, FriendList], request: Request) -> int:
+    views = foreground.ask(endpoint, request, process=of).friends
     if output.json:
         render.say_json({"friends": views})
     elif not views:

@@ -8,12 +8,16 @@ from typing import TYPE_CHECKING, Annotated
 from cyclopts import App, Parameter
 
 from quorate import errors
+from quorate.api import endpoints
+from quorate.api.endpoints import admission
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.machines.admission import REFUSALS, say_invitation
 from quorate.cli.machines.node_join import JOIN_REFUSALS, become_member, read_invitation
+from quorate.cli.times import now_ms
 from quorate.model.admission_views import USUAL_MINUTES, InvitationOrder
+from quorate.node.config import home_folder
 
 if TYPE_CHECKING:
     from quorate.model.views import LedgerView
@@ -51,9 +55,7 @@ def invite(*, operator: str = "", minutes: int = USUAL_MINUTES, output: OutputOp
     minutes
         How long the line is good.
     """
-    from quorate.api import endpoints
-
-    made = foreground.ask(endpoints.invite, InvitationOrder(operator=operator, role="validator", minutes=minutes))
+    made = foreground.ask(admission.invite, InvitationOrder(operator=operator, role="validator", minutes=minutes))
     if output.json:
         render.say_json(made)
     else:
@@ -87,8 +89,6 @@ def join(
     consensus_key
         A file with a new key for its votes, if the network uses ML-DSA (default: an Ed25519 key is made).
     """
-    from quorate.api import endpoints
-    from quorate.node.config import home_folder
     from quorate.node.deployment import control
     from quorate.node.deployment import join as joining
 
@@ -104,8 +104,6 @@ def join(
 @status_app.default
 def status(*, output: OutputOptions = PLAIN) -> int:
     """Show who orders the ledger, and whether it goes on, as the node of this machine sees it."""
-    from quorate.api import endpoints
-
     view = foreground.ask(endpoints.ledger_state, None)
     _say(view, output)
     if view.halted and not output.json:
@@ -121,13 +119,10 @@ def confirm_clock(*, output: OutputOptions = PLAIN) -> int:
     """
     import time
 
-    from quorate.api import endpoints
-    from quorate.node.config import home_folder
-
-    keeper = next((name for name in ("sequencer", "validator") if (home_folder() / name).is_dir()), "")
-    foreground.ask(endpoints.confirm_clock, None, process=keeper)
+    replica = next((name for name in ("sequencer", "validator") if (home_folder() / name).is_dir()), "")
+    foreground.ask(endpoints.confirm_clock, None, process=replica)
     if output.json:
-        render.say_json({"confirmed_ms": time.time_ns() // 1_000_000})
+        render.say_json({"confirmed_ms": now_ms()})
     else:
         render.say(f"the ledger believes this clock: {time.strftime('%Y-%m-%d %H:%M %Z')}")
     return 0

@@ -16,12 +16,14 @@ from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.job_ids import member_names, named
 from quorate.cli.job_options import whole_number
 from quorate.cli.machines.scores import show_scores
+from quorate.client.client import Client, aconnect
+from quorate.client.keyring import USER
 from quorate.market.amounts import in_credits
+from quorate.node.config import home_folder, load_config
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from quorate.client.client import Client
     from quorate.model.money import AccountView
 
 LEAVING_LINES = 3
@@ -87,8 +89,6 @@ def scores(*, recompute: bool = False, of: Owner = "", output: OutputOptions = P
     recompute
         Work them out from the ledger's events, and compare.
     """
-    from quorate.client.client import aconnect
-
     return show_scores(lambda: aconnect(user=folder_of(of)), output, recompute=recompute)
 
 
@@ -118,7 +118,6 @@ def _done(
     headline: Callable[[AccountView], str] | None = None,
 ) -> int:
     """Asks, and shows the account. A command that moves money has a `headline`."""
-    from quorate.client.client import aconnect
 
     async def asked() -> tuple[AccountView, dict[str, str]]:
         async with await aconnect(user=folder_of(of)) as client:
@@ -138,7 +137,7 @@ def _done(
         render.say_field("account", view.account)
     if view.name and not headline:
         role = f"{view.role} of {view.operator}" if view.operator else view.role
-        render.say_field("name", f"{view.name}, {'former ' * view.removed}{role}")
+        render.say_field("name", f"{view.name}, {'former ' if view.removed else ''}{role}")
     _say_money(view)
     if not headline:
         _say_record(view, names)
@@ -155,22 +154,17 @@ def _say_record(view: AccountView, names: dict[str, str]) -> None:
         render.say_field("earned", ", ".join(f"{in_credits(one.earned_micro)} by {one.name}" for one in view.machines))
     for moved in view.movements:
         job = f"job {moved.job[:8]}" if moved.job else ""
-        amount = "+" * (moved.amount_micro >= 0) + in_credits(moved.amount_micro, unit=False)
+        amount = ("+" if moved.amount_micro >= 0 else "") + in_credits(moved.amount_micro, unit=False)
         render.say(f"{amount:<9} {job:<14} {named(moved.line, names)}")
 
 
 def _staker(of: str) -> str:
     """A machine that sells and buys has two accounts. That of its node has the stake."""
-    from quorate.node.config import home_folder, load_config
-
     path = home_folder() / "node" / "config.json"
     return "node" if not of and path.exists() and {"provider", "requester"} <= {*load_config(path).roles} else of
 
 
 def folder_of(of: str) -> str:
-    from quorate.client.keyring import USER
-    from quorate.node.config import home_folder
-
     if os.sep in of:
         return str(Path(of).absolute())
     return of or (USER if (home_folder() / USER).is_dir() else "node")

@@ -9,15 +9,19 @@ from typing import Literal
 from cyclopts import App, Parameter
 
 from quorate import errors
+from quorate.api.endpoints import admission
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
-from quorate.cli.listener_options import ListenerOptions, door_json, say_listener
+from quorate.cli.listener_options import ListenerOptions, listener_json, say_listener
 from quorate.cli.localnet import (
     rules_of,
     up_to,
 )
 from quorate.cli.machines.node_control import BUCKET_SEES
+from quorate.model.admission_views import InvitationOrder
+from quorate.model.network import PUZZLE_BITS_MAX
+from quorate.node.config import home_folder
 
 create_app = App(
     name="create",
@@ -106,12 +110,8 @@ def create(
     mainnet
         Always refused: there is no public main network.
     """
-    from quorate.api import endpoints
     from quorate.cli.machines.admission import say_invitation
-    from quorate.model.admission_views import InvitationOrder
-    from quorate.model.network import PUZZLE_BITS_MAX
     from quorate.node.addresses import is_loopback
-    from quorate.node.config import home_folder
     from quorate.node.deployment import control
     from quorate.node.deployment.external_services import extras_of
     from quorate.node.deployment.new_network import found
@@ -125,7 +125,7 @@ def create(
         validators=_has_validators(rules),
         consensus_key=rules.consensus_key,
         hubs=rules.hubs,
-        extras=replace(extras_of(extras.bucket, door=extras.tcp_door()), runs_jobs=extras.runs_jobs),
+        extras=replace(extras_of(extras.bucket, door=extras.tcp_listener()), runs_jobs=extras.runs_jobs),
         puzzle_bits=up_to(PUZZLE_BITS_MAX, rules.puzzle_bits, "puzzle-bits"),
     )
     home = home_folder()
@@ -134,10 +134,10 @@ def create(
     render.note("made the network's keys and rules; starting the ledger, your node and the authority")
     control.start(home)
     view = control.await_service(home, render.note)
-    made = foreground.ask(endpoints.invite, InvitationOrder())
+    made = foreground.ask(admission.invite, InvitationOrder())
     if output.json:
         where = {"home": str(home), "addresses": [str(address) for address in addresses]}
-        render.say_json({"network": view.network, **where, **door_json(home), "invitation": made.line})
+        render.say_json({"network": view.network, **where, **listener_json(home), "invitation": made.line})
         return 0
     render.say(f"network {view.network}")
     render.say(f"others must reach TCP ports {addresses[0].port} to {addresses[-1].port} of {addresses[0].host}")

@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from cyclopts import App
 
 from quorate import errors
+from quorate.api.endpoints import upgrades
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.model.protocols import NEWEST
-from quorate.model.upgrade_views import UpgradeOrder
-
-if TYPE_CHECKING:
-    from quorate.model.upgrade_views import MemberRelease, ReleasesView
+from quorate.model.upgrade_views import MemberRelease, ReleasesView, UpgradeOrder
 
 upgrade_app = App(
     name="upgrade",
@@ -41,13 +37,11 @@ def upgrade(*, to: int = NEWEST, skip_absent: bool = False, output: OutputOption
     skip_absent
         Do not wait for members that cannot be reached. They need the new release before they work again.
     """
-    from quorate.api import endpoints
-
     if not 0 < to <= NEWEST:
         fix = "leave it out, or first install a newer release"
         raise errors.InvalidField(f"protocol {to}", field="to", limit=f"at most {NEWEST}", fix=fix)
     foreground.on_interruption("interrupted; quorate network members shows which protocol is in force")
-    done = foreground.ask(endpoints.upgrade_network, UpgradeOrder(to, skip_absent), wait_ms=60_000)
+    done = foreground.ask(upgrades.upgrade_network, UpgradeOrder(to, skip_absent), wait_ms=60_000)
     if output.json:
         render.say_json(done)
     elif done.before == done.protocol:
@@ -61,10 +55,8 @@ def upgrade(*, to: int = NEWEST, skip_absent: bool = False, output: OutputOption
 
 def asked_releases() -> ReleasesView | None:
     """None for a tenant, and at a node of release 0.2.0."""
-    from quorate.api import endpoints
-
     try:
-        return foreground.ask(endpoints.releases, None)
+        return foreground.ask(upgrades.releases, None)
     except errors.UserError:
         return None
 

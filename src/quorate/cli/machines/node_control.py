@@ -15,7 +15,7 @@ from quorate.cli import render
 from quorate.cli.foreground import on_interruption
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
-from quorate.cli.listener_options import door_json
+from quorate.cli.listener_options import listener_json
 from quorate.cli.localnet import (
     NONE_GIVEN,
     KeptOptions,
@@ -25,7 +25,10 @@ from quorate.cli.localnet import (
     require_containers,
     stop_deployment,
 )
+from quorate.model.device_profiles import profile_named
+from quorate.model.offer import RAY_WEAKENS
 from quorate.model.unreachable import NAT_ADVICE
+from quorate.node.config import home_of_any_age, load_config, load_genesis
 from quorate.node.home import spans_machines
 
 if TYPE_CHECKING:
@@ -99,7 +102,6 @@ def start(*, foreground: bool = False, kept: KeptOptions = NONE_GIVEN, output: O
 @status_app.default
 def status(*, output: OutputOptions = PLAIN) -> int:
     """Show who this machine is in its network, whether it does its work, and its processes."""
-    from quorate.node.config import load_genesis
     from quorate.node.deployment import control
 
     home = _own_site()
@@ -142,7 +144,6 @@ def stop(*, purge: bool = False, yes: bool = False, output: OutputOptions = PLAI
 
 
 def _own_site() -> Path:
-    from quorate.node.config import home_of_any_age
     from quorate.node.deployment.localnet import require_no_tenant
 
     home = home_of_any_age()  # all but `stop` then load the genesis, which refuses a home of 0.1.0
@@ -166,9 +167,6 @@ def _confirm_end(home: Path) -> None:
 def say_node(home: Path, view: NodeView | None, output: OutputOptions) -> None:
     from msgspec import structs
 
-    from quorate.model.device_profiles import profile_named
-    from quorate.model.offer import RAY_WEAKENS
-    from quorate.node.config import load_config
     from quorate.node.deployment import control
 
     config = load_config(home / "node" / "config.json")
@@ -177,14 +175,14 @@ def say_node(home: Path, view: NodeView | None, output: OutputOptions) -> None:
         processes = [plain_process(process) for process in control.status(home)]
         site = {"home": str(home), "listen": listen, "supervised": control.is_supervised(home), "processes": processes}
         site["profile"] = config.device_profile
-        render.say_json({**(structs.asdict(view) if view else {}), **site, **door_json(home)})
+        render.say_json({**(structs.asdict(view) if view else {}), **site, **listener_json(home)})
     elif view:
         operator = f" of operator {view.operator}" if view.operator else ""
         _say("node", f"{view.name} ({view.node[:8]}), {' and '.join(view.roles)}{operator}")
         _say("network", view.network)
         _say("peers", f"{view.peers}; " + (f"listens at {listen}" if listen else "only dials out"))
         _say("state", f"{_state(view)}; {render.plural(view.jobs_open, 'job')} under way")
-        for url in door_json(home).values():
+        for url in listener_json(home).values():
             _say("door", url)
         if view.copies:
             _say("copies", view.copies)

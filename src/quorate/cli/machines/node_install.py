@@ -12,6 +12,7 @@ from quorate import errors
 from quorate.cli import render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
+from quorate.node.config import home_folder, load_genesis
 
 install_app = App(
     name="install",
@@ -36,7 +37,6 @@ def install(*, to: Path | None = None, system: bool = False, output: OutputOptio
     system
         Make a unit of the system although you are not root. Needs --to.
     """
-    from quorate.node.config import home_folder, load_genesis
     from quorate.node.deployment import control
     from quorate.node.deployment.systemd_unit import unit_folder, unit_text
 

@@ -17,7 +17,9 @@ from quorate.cli.help_pages import epilogue
 from quorate.cli.listener_options import ListenerOptions
 from quorate.cli.machines.network_create import no_main_network
 from quorate.cli.machines.node_control import INVITATION_VARIABLE, say_node
+from quorate.model.device_profiles import profile_named
 from quorate.model.offer import DeviceClass, tiers_of
+from quorate.node.config import home_folder
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -63,7 +65,7 @@ class JoinOptions(ListenerOptions, CapOptions):
     listen: str | None = None
     """HOST:PORT at which other members reach it, or none to only dial out (default: a free port)."""
     hub: bool = False
-    """Carry the letters of others, in a network with hubs. Needs --listen."""
+    """Carry the messages of others, in a network with hubs. Needs --listen."""
     bucket: str = ""
     """Copy blobs to s3://BUCKET or https://HOST/BUCKET, with the key in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."""
     ray: str = ""
@@ -81,7 +83,6 @@ class JoinOptions(ListenerOptions, CapOptions):
     def has_own_workers(self) -> bool:
         """A requester's node runs what it can. A small board buys, and so does a machine without a jail."""
         from quorate.execute.machine_report import machine_report
-        from quorate.model.device_profiles import profile_named
 
         if self.role == "both" and self.runs_jobs is not None:
             what, fix = "with --role both, your jobs share the provider's workers", "leave it out; --away buys a job"
@@ -117,7 +118,6 @@ def join(
     no_start
         Only become a member. Then start it with quorate node start, or by systemd.
     """
-    from quorate.node.config import home_folder
     from quorate.node.deployment import configs, control, external_services
     from quorate.node.deployment import join as joining
 
@@ -128,7 +128,7 @@ def join(
     )
     wishes = wishes._replace(
         extras=replace(
-            external_services.extras_of(options.bucket, options.ray, options.tcp_door()),
+            external_services.extras_of(options.bucket, options.ray, options.tcp_listener()),
             sim_enclave=options.sim_enclave,
             caps=options.caps(),
             runs_jobs=options.has_own_workers(),

@@ -9,11 +9,15 @@ from pathlib import Path
 from cyclopts import App
 
 from quorate import errors
+from quorate.api.endpoints.drain import drain as drain_endpoint
+from quorate.api.endpoints.drain import leave as leave_endpoint
+from quorate.api.endpoints.drain import resume as resume_endpoint
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.node.config import home_folder
 
-LOOK_S = 0.5
+POLL_S = 0.5
 
 drain_app = App(name="drain", help_epilogue=epilogue("quorate node drain --wait", errors.PolicyRefused, *WORLD))
 resume_app = App(name="resume", help_epilogue=epilogue("quorate node resume", errors.TooFewCredits, *WORLD))
@@ -43,15 +47,13 @@ def drain(*, wait: bool = False, output: OutputOptions = PLAIN) -> int:
     wait
         Return only when no job is under way any more.
     """
-    from quorate.api import endpoints
-
     foreground.on_interruption("interrupted; quorate node status shows whether the node is drained")
-    view = foreground.ask(endpoints.drain, None)
+    view = foreground.ask(drain_endpoint, None)
     if wait and view.jobs_open:
         render.note(f"waiting for {render.plural(view.jobs_open, 'job')}")
     while wait and view.jobs_open:
-        time.sleep(LOOK_S)
-        view = foreground.ask(endpoints.drain, None)
+        time.sleep(POLL_S)
+        view = foreground.ask(drain_endpoint, None)
     if output.json:
         render.say_json(view)
         return 0
@@ -63,16 +65,13 @@ def drain(*, wait: bool = False, output: OutputOptions = PLAIN) -> int:
 @resume_app.default
 def resume(*, output: OutputOptions = PLAIN) -> int:
     """Take jobs again after a drain."""
-    from quorate.api import endpoints
-
     foreground.on_interruption("interrupted; quorate node status shows whether the node serves")
-    foreground.ask(endpoints.resume, None)
+    foreground.ask(resume_endpoint, None)
     return _show_node(output)
 
 
 def _show_node(output: OutputOptions) -> int:
     from quorate.cli.machines.node_control import say_node
-    from quorate.node.config import home_folder
     from quorate.node.deployment import control
 
     view = control.await_service(home_folder(), render.note)
@@ -88,12 +87,10 @@ def leave(*, output: OutputOptions = PLAIN) -> int:
 
     A node that has money stays a member, so that you can still send it. Without money, its membership ends for ever.
     """
-    from quorate.api import endpoints
-    from quorate.node.config import home_folder
     from quorate.node.deployment import control
 
     foreground.on_interruption("interrupted; run quorate node leave again")
-    view = foreground.ask(endpoints.leave, None)
+    view = foreground.ask(leave_endpoint, None)
     control.down(home_folder())
     if output.json:
         render.say_json(view)
@@ -120,7 +117,6 @@ def backup(file: Path, /, *, output: OutputOptions = PLAIN) -> int:
     file
         A new file. It is not encrypted: whoever reads it has your keys and your money.
     """
-    from quorate.node.config import home_folder
     from quorate.node.deployment.backup import write_backup
 
     made = write_backup(home_folder(), file)
@@ -155,7 +151,6 @@ def restore(
     old_node_is_gone
         Go on although the founder cannot be asked about the old node. Two copies of a validator lose its stake.
     """
-    from quorate.node.config import home_folder
     from quorate.node.deployment import control
     from quorate.node.deployment.backup import lacks_of, restore_backup
 

@@ -11,6 +11,7 @@ from quorate.cli import render
 from quorate.cli.foreground import on_interruption
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
+from quorate.node.config import home_of_any_age
 from quorate.node.home import start_command
 
 migrate_app = App(
@@ -32,7 +33,6 @@ def migrate(*, output: OutputOptions = PLAIN) -> int:
 
     A start does this by itself, but for a home of release 0.1.0. Nothing is started here.
     """
-    from quorate.node.config import home_of_any_age
     from quorate.node.deployment import control
     from quorate.node.home_format import FIRST, format_of
 

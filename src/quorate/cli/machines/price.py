@@ -8,9 +8,11 @@ from typing import Annotated
 from cyclopts import App, Parameter
 
 from quorate import errors
+from quorate.api.endpoints import prices
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.model.price_views import PriceOrder
 
 price_app = App(
     name="price",
@@ -52,16 +54,13 @@ def price(
     of
         A provider of a local network, such as provider-1.
     """
-    from quorate.api import endpoints
-    from quorate.model.price_views import PriceOrder
-
     order = PriceOrder(floor, standing, auto, proof, proofs)
     try:
         if order == PriceOrder():
-            view = foreground.ask(endpoints.own_price, None, process=of)
+            view = foreground.ask(prices.own_price, None, process=of)
         else:
             foreground.on_interruption("interrupted; quorate node price shows whether the price has changed")
-            view = foreground.ask(endpoints.set_price, order, process=of)
+            view = foreground.ask(prices.set_price, order, process=of)
     except errors.PolicyRefused:
         fix = "run it on a provider's machine; on a local network, add --of provider-1"
         raise errors.PolicyRefused("it is no provider, so it has no price", field="node", fix=fix) from None

@@ -32,5 +32,5 @@ def show_scores(connect: Callable[[], Awaitable[Client]], output: OutputOptions 
         ranked = sorted(scores, key=lambda name: (-scores[name], name))
         render.say_table(("operator", "score"), [(name, scores[name]) for name in ranked])
     checked = "; recomputed from the ledger's events" if recompute else ""
-    render.say(f"all {'other ' * bool(scores)}operators have 500 of 10,000{checked}")
+    render.say(f"all {'other ' if scores else ''}operators have 500 of 10,000{checked}")
     return 0

@@ -40,7 +40,8 @@ def give_way_to_buy(builder: Builder, options: JobOptions) -> None:
             machines=options.machines,
         )
     except UserError as fault:
-        fault.field, fault.fix = OPTION_OF_TERM.get(fault.field, fault.field), re.sub("^buy ", "--buy ", fault.fix)
+        fault.field = OPTION_OF_TERM.get(fault.field, fault.field)
+        fault.fix = re.sub("^buy ", "--buy ", fault.fix)
         raise
 
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 from cyclopts import App, Parameter
 
 from quorate import errors
+from quorate.api.endpoints.channels import ChannelName, channels, close_channel, require_channel_id
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
@@ -57,9 +58,7 @@ def open_(provider: str, amount: Amount, /, *, of: Owner = "", output: OutputOpt
 @app.command(name="list", help_epilogue=epilogue("quorate channel list\nquorate channel list --of provider-1", *WORLD))
 def list_(*, of: OfProvider = "", output: OutputOptions = PLAIN) -> int:
     """Show the channels that have not ended. On a provider's machine, those that pay it."""
-    from quorate.api import endpoints
-
-    views = foreground.ask(endpoints.channels, None, process=of).channels
+    views = foreground.ask(channels, None, process=of).channels
     if output.json:
         render.say_json({"channels": views})
     elif views:
@@ -78,19 +77,18 @@ def close(channel: str, /, *, of: OfProvider = "", output: OutputOptions = PLAIN
     channel
         An id from `quorate channel list`, or its beginning. The provider's name will do if it has one channel.
     """
-    from quorate.api import endpoints
-
-    views = foreground.ask(endpoints.channels, None, process=of).channels
+    views = foreground.ask(channels, None, process=of).channels
     named = [view.channel for view in views if view.payee_name == channel] or [channel]
     if len(named) > 1:
-        said, fix = f"{channel} has {len(named)} channels", "give an id from quorate channel list"
+        said = f"{channel} has {len(named)} channels"
+        fix = "give an id from quorate channel list"
         raise errors.UnknownChannel(said, field="channel", fix=fix)
-    endpoints.require_channel_id(named[0])
+    require_channel_id(named[0])
     foreground.on_interruption("interrupted; the node goes on by itself: quorate channel list")
-    view = foreground.ask(endpoints.close_channel, endpoints.ChannelName(named[0]), process=of)
+    view = foreground.ask(close_channel, ChannelName(named[0]), process=of)
     while view.stage != "ended" and view.jobs_open:
         render.note_field("waiting", f"for {render.plural(view.jobs_open, 'job')} of the channel")
-        view = foreground.ask(endpoints.close_channel, endpoints.ChannelName(view.channel), process=of)
+        view = foreground.ask(close_channel, ChannelName(view.channel), process=of)
     if output.json:
         render.say_json(view)
     elif view.stage == "ended":

@@ -13,9 +13,11 @@ from quorate.cli import render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.client.formatting.rates import rates
+from quorate.model.offer import FunctionOffer, Prices, prices_of
+from quorate.node.config import BASE_MICRO, MEGA_FUEL_MICRO, home_folder
+from quorate.node.home import is_local
 
 if TYPE_CHECKING:
-    from quorate.model.offer import FunctionOffer, Prices
     from quorate.node.roles.provider.functions import FunctionStore
 
 OFFERED_WITHIN_S = 20.0
@@ -67,11 +69,9 @@ def add(
     per_mega_fuel
         The price of a million of fuel. A function counts no instructions: a second of the processor is 5,000 million.
     """
-    from quorate.model.offer import prices_of
-
     given = {"base": per_call, "minute": per_minute, "mebibyte": per_mebibyte, "mega_fuel": per_mega_fuel}
     named = {what: amount for what, amount in given.items() if amount is not None}
-    function = _shelf().add(name, prices_of(**named) if named else usual_prices())
+    function = _store().add(name, prices_of(**named) if named else usual_prices())
     _wait_for_offers(name, function)
     if output.json:
         render.say_json(_plain(function))
@@ -81,9 +81,6 @@ def add(
 
 
 def usual_prices() -> Prices:
-    from quorate.model.offer import prices_of
-    from quorate.node.config import BASE_MICRO, MEGA_FUEL_MICRO
-
     return prices_of(BASE_MICRO, MEGA_FUEL_MICRO)
 
 
@@ -92,7 +89,7 @@ def list_functions(*, output: OutputOptions = PLAIN) -> int:
     """Show the functions of the installed packages, and which of them you sell."""
     from quorate.execute.functions.installed import installed_functions
 
-    sold = {one.name: one for one in _shelf().listed()}
+    sold = {one.name: one for one in _store().listed()}
     packages = dict.fromkeys(sold, "not installed") | {one.name: one.package for one in installed_functions()}
     rows = [(name, package, sold.get(name)) for name, package in sorted(packages.items())]
     if output.json:
@@ -113,7 +110,7 @@ def remove(name: str, /, *, output: OutputOptions = PLAIN) -> int:
     name
         The function, as `quorate function list` names it.
     """
-    if removed := _shelf().remove(name):
+    if removed := _store().remove(name):
         _wait_for_offers(name, None)
     if output.json:
         render.say_json({"name": name, "removed": removed})
@@ -122,8 +119,7 @@ def remove(name: str, /, *, output: OutputOptions = PLAIN) -> int:
     return 0
 
 
-def _shelf() -> FunctionStore:
-    from quorate.node.config import home_folder
+def _store() -> FunctionStore:
     from quorate.node.roles.provider.functions import FunctionStore
 
     return FunctionStore(home_folder())
@@ -141,8 +137,6 @@ def _wait_for_offers(name: str, function: FunctionOffer | None) -> None:
     from quorate import connect
     from quorate.client.drafting.builder import Builder
     from quorate.client.drafting.defaults import AskedLimits, least_demanding
-    from quorate.node.config import home_folder
-    from quorate.node.home import is_local
 
     if not is_local(str(home_folder())):
         return

@@ -9,22 +9,22 @@ from typing import TYPE_CHECKING
 from quorate.cli import foreground, render
 from quorate.cli.global_options import OutputOptions
 from quorate.cli.live_log import LiveLog
-from quorate.cli.progress import passing_teller
+from quorate.cli.market.reservations import reserved_lines
+from quorate.cli.progress import ProgressDisplay, transient_display
 from quorate.cli.quote import fitted_soon
+from quorate.client.client import Client, aconnect
 from quorate.client.preemption import last_leg
 from quorate.market.amounts import in_credits
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from quorate.cli.progress import Teller
-    from quorate.client.client import Client
     from quorate.client.draft import Draft
     from quorate.client.results import Result
     from quorate.model.preemption import ReservationView
     from quorate.model.views import JobView
 
-    Finished = Callable[[Client, str, OutputOptions, Teller, LiveLog], Awaitable[JobView]]
+    Finished = Callable[[Client, str, OutputOptions, ProgressDisplay, LiveLog], Awaitable[JobView]]
 
 
 async def followed_legs(
@@ -35,7 +35,7 @@ async def followed_legs(
     keys = (key and f"{job} leg {number}" for number in count(2))
 
     async def wait(leg: str) -> Result:
-        shown = passing_teller(sys.stderr)
+        shown = transient_display(sys.stderr)
         await finished(client, leg, output, shown, LiveLog(("stderr",), shown.note))
         return await client.wait(leg)
 
@@ -57,8 +57,6 @@ async def on_reserved(client: Client, draft: Draft, key: str, output: OutputOpti
     """Reserves machines if the draft needs them, and says so."""
 
     def told(view: ReservationView, is_new: bool) -> None:
-        from quorate.cli.market.reservations import reserved_lines
-
         foreground.on_interruption("interrupted; the reservation stays: quorate reservation list")
         for name, text in () if output.json else reserved_lines(view, is_new):
             render.note_field(name, text)
@@ -67,8 +65,6 @@ async def on_reserved(client: Client, draft: Draft, key: str, output: OutputOpti
 
 
 def resumed_draft(draft: Draft, job: str) -> Draft:
-    from quorate.client.client import aconnect
-
     async def asked() -> Draft:
         async with await aconnect() as client:
             return await client.resumed(draft, job)

@@ -46,7 +46,7 @@ def confinement(pid: int) -> bytes:
 
 def socket_name(kind: int) -> str:
     """The name of the socket for processes like this one. It only finds the warm process: both sides compare the whole
-    texts afterwards. Its path is shorter than that of the door, so it fits wherever the door fits."""
+    texts afterwards. Its path is shorter than that of the API's socket, so it fits wherever that fits."""
     return f"{zlib.crc32(interpreter() + confinement(os.getpid()), kind):08x}"
 
 

@@ -20,7 +20,7 @@ from quorate.cli.warm.messages import BEGUN, COMMAND_BYTES_MAX, DESCRIPTORS_MAX,
 PATIENCE_S = 10.0
 
 
-def attend(connection: socket.socket, listener: socket.socket, keeper: socket.socket | None) -> NoReturn:
+def attend(connection: socket.socket, listener: socket.socket, server: socket.socket | None) -> NoReturn:
     """Runs the command of the front at `connection`. Every refusal just ends the connection; the front then runs the
     command itself."""
     try:
@@ -29,8 +29,8 @@ def attend(connection: socket.socket, listener: socket.socket, keeper: socket.so
         signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
         command, received = _receive(connection)
         own, lifeline, folder, *inherited = _moved_above(max(command.numbers), [connection.detach(), *received])
-        if keeper:
-            _use_workers_of(*_moved_above(max(command.numbers), [keeper.detach()]))
+        if server:
+            _use_workers_of(*_moved_above(max(command.numbers), [server.detach()]))
         connection = socket.socket(fileno=own)
         connection.setblocking(True)
         _die_with_front(lifeline)
@@ -65,11 +65,11 @@ def _moved_above(number: int, descriptors: list[int]) -> list[int]:
     return moved
 
 
-def _use_workers_of(keeper: int) -> None:
+def _use_workers_of(server: int) -> None:
     from quorate.cli import run_here
     from quorate.cli.warm.workers import run_kept
 
-    run_here.kept = partial(run_kept, keeper)
+    run_here.kept = partial(run_kept, server)
 
 
 def _die_with_front(lifeline: int) -> None:
@@ -90,7 +90,9 @@ def _take_place(command: HandedCommand, folder: int, inherited: list[int]) -> No
     for descriptor, number in zip(inherited, command.numbers, strict=True):
         os.dup2(descriptor, number)
         os.close(descriptor)
-    sys.stdin, sys.stdout, sys.stderr = _reopened(sys.stdin), _reopened(sys.stdout), _reopened(sys.stderr)
+    sys.stdin = _reopened(sys.stdin)
+    sys.stdout = _reopened(sys.stdout)
+    sys.stderr = _reopened(sys.stderr)
 
 
 def _reopened(stream: TextIO) -> TextIO:

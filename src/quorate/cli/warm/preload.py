@@ -10,22 +10,25 @@ from collections.abc import Callable
 from functools import partial
 from importlib import import_module
 
+from quorate.cli import products
+from quorate.cli.command_tree import OPTIONS, app
+from quorate.cli.option_cache import PreparedApp
+
 EMPTY_MODULE = b"\0asm\1\0\0\0"
 LATE_IMPORTS = (
     "concurrent.futures.thread",
     "cryptography.hazmat.backends.openssl.backend",
     "cryptography.hazmat.primitives.kdf.hkdf",
     "quorate.cli.job_draft",
+    "quorate.cli.plain_run",
     "quorate.cli.result_output",
     "quorate.cli.script_arguments",
-    "quorate.products.anonymity.client.anonymous",
     "quorate.client.client",
     "quorate.client.drafting.python.native.packing",
     "quorate.client.packages",
     "quorate.client.reruns",
     "quorate.execute.native.install",
     "quorate.execute.native.selftest",
-    "quorate.market.shortage",
     "rich.progress",
 )
 """Modules that a command imports only when it gets to them."""
@@ -33,25 +36,20 @@ LATE_IMPORTS = (
 
 def preload_shares() -> list[Callable[[], object]]:
     """Loads what only jobs on shares need. Without the extra, each fork says that it is missing."""
-    from quorate.cli.command_tree import OPTIONS, app
-    from quorate.cli.option_cache import PreparedApp
-    from quorate.products.shares.cli.commands import FUNCTIONS
 
     os.environ["OPENBLAS_NUM_THREADS"] = "1"  # numpy would start threads
     try:
-        for name in ("quorate.products.shares.cli.run", "quorate.mpc.dealer", "encodings.utf_8_sig"):
+        for name in (*products.PRELOADED_WITH_NUMPY, "quorate.mpc.dealer", "encodings.utf_8_sig"):
             import_module(name)
     except ImportError:
         return []
-    commands = (app["shares"][function["name"]] for function in FUNCTIONS)
+    commands = (app["shares"][name] for name in app["shares"] if not name.startswith("-"))
     return [partial(command.prepare, OPTIONS) for command in commands if isinstance(command, PreparedApp)]
 
 
 def preload() -> list[Callable[[], object]]:
     """Loads the code. Returns small chores that save each fork some work; the first command need not wait for them."""
     from quorate.api.body_formats import form_of
-    from quorate.cli.command_tree import OPTIONS, app
-    from quorate.cli.option_cache import PreparedApp
     from quorate.client.drafting.programs import outline_of
     from quorate.client.drafting.python.starter import packed_sources
     from quorate.crypto import ristretto
@@ -61,6 +59,7 @@ def preload() -> list[Callable[[], object]]:
 
     for name in LATE_IMPORTS:
         import_module(name)
+    products.job_senders()
     ristretto.library()
     outline_of(EMPTY_MODULE, "program")  # makes the engine that validates programs
     commands = (app[name] for name in ("run", "submit", "quote"))
@@ -68,7 +67,8 @@ def preload() -> list[Callable[[], object]]:
     views = [partial(form_of, kind) for kind in (JobList, JobView, LiveView, NetworkView, Quote)]
     return [
         *options,
-        packed_sources,
+        partial(packed_sources, False),
+        partial(packed_sources, True),
         partial(entry, ""),
         *views,
         *(partial(prepare, kind) for kind in Value.__subclasses__()),

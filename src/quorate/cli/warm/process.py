@@ -2,7 +2,7 @@
 
 It loads the code and forks for each connection. It never reads from a connection and opens no key file, so it has no
 secret to keep. It ends when it is idle, when its socket or the node's API is gone, or when its code has changed.
-The one for `run --here` needs no API, but its keeper of workers. Commands that have begun go on without it.
+The one for `run --here` needs no API, but its pool server. Commands that have begun go on without it.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from quorate.cli.warm.fingerprint import PLAIN, WITH_NUMPY, WITH_WORKERS, socket
 from quorate.cli.warm.preload import preload, preload_shares
 from quorate.node.home import has_listener
 
-LOOK_S = 1.0
+POLL_S = 1.0
 
 
 class LoadedFiles:
@@ -50,20 +50,22 @@ def serve(listener: socket.socket, path: Path, bound_ns: int, idle_s: int) -> No
     """Loads the code, and forks for each connection, until there is a reason to end."""
     gc.set_threshold(50_000, 20, 20)
     chores = (preload_shares() if path.name == socket_name(WITH_NUMPY) else []) + preload()
-    keeper = _fork_keeper(listener) if path.name == socket_name(WITH_WORKERS) else None
-    files, used, home = LoadedFiles(bound_ns), time.monotonic(), str(path.parent.parent)
-    while _changed_ns(path) == bound_ns and (keeper or has_listener(home)) and time.monotonic() - used < idle_s:
-        if select.select([listener], [], [], 0 if chores else LOOK_S)[0]:
-            if files.have_changed() or (keeper and select.select([keeper], [], [], 0)[0]):  # readable once it is gone
+    server = _fork_pool_server(listener) if path.name == socket_name(WITH_WORKERS) else None
+    files = LoadedFiles(bound_ns)
+    used = time.monotonic()
+    home = str(path.parent.parent)
+    while _changed_ns(path) == bound_ns and (server or has_listener(home)) and time.monotonic() - used < idle_s:
+        if select.select([listener], [], [], 0 if chores else POLL_S)[0]:
+            if files.have_changed() or (server and select.select([server], [], [], 0)[0]):  # readable once it is gone
                 return
-            _fork_for_next(listener, keeper)
+            _fork_for_next(listener, server)
             used = time.monotonic()
         elif chores:
             chores.pop(0)()
 
 
-def _fork_keeper(listener: socket.socket) -> socket.socket:
-    """The way to a new keeper of workers."""
+def _fork_pool_server(listener: socket.socket) -> socket.socket:
+    """The way to a new pool server."""
     from quorate.cli import run_here  # noqa: F401 - loaded for the forks
     from quorate.cli.warm.workers import keep
 
@@ -77,11 +79,11 @@ def _fork_keeper(listener: socket.socket) -> socket.socket:
     return ours
 
 
-def _fork_for_next(listener: socket.socket, keeper: socket.socket | None) -> None:
+def _fork_for_next(listener: socket.socket, server: socket.socket | None) -> None:
     with listener.accept()[0] as connection:
         if os.fork() == 0:
             gc.freeze()  # a search for garbage among the inherited objects would copy every page
-            fork.attend(connection, listener, keeper)
+            fork.attend(connection, listener, server)
 
 
 def _reset_signals() -> None:

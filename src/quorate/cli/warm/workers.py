@@ -1,11 +1,11 @@
 """Keeps the workers of `quorate run --here` between commands, as a provider keeps them between jobs.
 
 Starting a worker and verifying the files of a runtime cost ten times as much as a small script. So a warm process forks
-one keeper, which has an ordinary pool. Only the forks of that warm process can reach it, through a socket without a
+one server with an ordinary pool. Only the forks of that warm process can reach it, through a socket without a
 name, and it ends when they and the warm process are gone. If anything is in the way, a command starts its own pool.
 
     fork    a new connection, as a descriptor; on it the `TaskOrder`
-    keeper  any number of `TaskSeen`, then the `TaskEnded`
+    server  any number of `TaskSeen`, then the `TaskEnded`
 
 A connection that closes ends its guest.
 """
@@ -36,7 +36,7 @@ _LENGTH_BYTES = 4
 
 class TaskOrder(msgspec.Struct, tag=True):
     task: Task
-    shelf: bytes
+    runtime_folder: bytes
 
 
 class TaskSeen(msgspec.Struct, tag=True):
@@ -47,8 +47,8 @@ class TaskEnded(msgspec.Struct, tag=True):
     execution: Execution
 
 
-async def run_kept(keeper: int, task: Task, watch: Watch) -> Execution | None:
-    """Runs a script at the keeper behind this descriptor. None for other tasks, and if it fails: a pool of one's own
+async def run_kept(server: int, task: Task, watch: Watch) -> Execution | None:
+    """Runs a script at the server behind this descriptor. None for other tasks, and if it fails: a pool of one's own
     then says why."""
     if type(task) is not Task or task.module or task.blocks or task.limits.memory_bytes > MEMORY_BYTES:
         return None
@@ -56,8 +56,8 @@ async def run_kept(keeper: int, task: Task, watch: Watch) -> Execution | None:
     reader, writer = await asyncio.open_connection(sock=ours)
     with contextlib.closing(writer):
         try:
-            with theirs, socket.socket(fileno=os.dup(keeper)) as door:
-                socket.send_fds(door, [b"."], [theirs.fileno()])
+            with theirs, socket.socket(fileno=os.dup(server)) as inbox:
+                socket.send_fds(inbox, [b"."], [theirs.fileno()])
         except OSError:
             return None
         await _send(writer, TaskOrder(task, os.fsencode(RuntimeStore().folder)))
@@ -83,14 +83,14 @@ async def _received(reader: asyncio.StreamReader) -> TaskOrder | TaskSeen | Task
     return message
 
 
-class _Keeper:
+class _PoolServer:
     def __init__(self) -> None:
         self._pools: dict[bytes, WorkerPool] = {}
         self._starting = asyncio.Lock()
 
-    async def serve(self, door: socket.socket) -> None:
+    async def serve(self, inbox: socket.socket) -> None:
         async with asyncio.TaskGroup() as commands:
-            while descriptors := (await asyncio.to_thread(socket.recv_fds, door, 1, 1))[1]:
+            while descriptors := (await asyncio.to_thread(socket.recv_fds, inbox, 1, 1))[1]:
                 commands.create_task(self._attend(socket.socket(fileno=descriptors[0])))
         for pool in self._pools.values():
             await pool.close()
@@ -106,27 +106,27 @@ class _Keeper:
 
     async def _run(self, order: TaskOrder, writer: asyncio.StreamWriter) -> None:
         with contextlib.closing(writer), contextlib.suppress(QuorateError):
-            pool = await asyncio.shield(self._pool_for(order.shelf))
+            pool = await asyncio.shield(self._pool_for(order.runtime_folder))
             task = msgspec.structs.replace(order.task, id=os.urandom(16))
             execution = await watched(
                 pool.run(task), lambda: pool.glimpse(task.id), lambda seen: _send(writer, TaskSeen(seen))
             )
             await _send(writer, TaskEnded(execution))
 
-    async def _pool_for(self, shelf: bytes) -> WorkerPool:
+    async def _pool_for(self, runtime_folder: bytes) -> WorkerPool:
         async with self._starting:
-            if shelf not in self._pools:
-                installed = RuntimeStore(Path(os.fsdecode(shelf))).files
+            if runtime_folder not in self._pools:
+                installed = RuntimeStore(Path(os.fsdecode(runtime_folder))).files
                 pool = WorkerPool(pool_settings(SLOTS, MEMORY_BYTES), installed=installed)
                 await pool.start()
-                self._pools[shelf] = pool
-            return self._pools[shelf]
+                self._pools[runtime_folder] = pool
+            return self._pools[runtime_folder]
 
 
-def keep(door: socket.socket) -> NoReturn:
-    """The life of the keeper."""
+def keep(inbox: socket.socket) -> NoReturn:
+    """The life of the server."""
     try:
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-        asyncio.run(_Keeper().serve(door))
+        asyncio.run(_PoolServer().serve(inbox))
     finally:
         os._exit(0)

@@ -1,7 +1,7 @@
-"""Goes through a script in the order of a run, without running it, and notes what it does with files.
+"""An abstract interpreter: follows a script without running it, and notes what it does with files.
 
 Texts, paths, small numbers and lists of them are followed through variables, functions, objects and the user's own
-modules. Everything else is UNKNOWN. A use of a file is sure unless an unknown condition leads to it. The rehearsal may
+modules. Everything else is UNKNOWN. A use of a file is sure unless an unknown condition leads to it. The analysis may
 miss a file, because the run itself records what it lacked; it must not claim one.
 """
 
@@ -201,7 +201,8 @@ class _Rehearsal:
     def _inexact(self, *, is_sure: bool) -> Iterator[None]:
         """For code that runs an unknown number of times."""
         before = self._is_sure, self._is_exact
-        self._is_sure, self._is_exact = self._is_sure and is_sure, False
+        self._is_sure = self._is_sure and is_sure
+        self._is_exact = False
         try:
             yield
         finally:
@@ -209,7 +210,9 @@ class _Rehearsal:
 
     def _perhaps(self, bodies: list[list[ast.stmt]], names: Bindings, *, first_is_sure: bool = False) -> None:
         """One of the bodies runs. A variable stays known if all that go on agree on it."""
-        before, ends, may_skip = names.values, [], False
+        before = names.values
+        ends = []
+        may_skip = False
         for place, body in enumerate(bodies):
             names.values = dict(before)
             try:
@@ -407,7 +410,9 @@ class _Rehearsal:
 
     def _run(self, function: OwnFunction, given: list[Any] | None, named: dict[str, Any]) -> Any:
         """Without `given`, the arguments are unknown."""
-        node, signature, outer = function.node, function.node.args, function.names
+        node = function.node
+        signature = function.node.args
+        outer = function.names
         if node in self._calling or len(self._calling) >= DEPTH_MAX:
             return UNKNOWN
         self._uncalled.pop(node, None)

@@ -1,4 +1,4 @@
-"""The values that a rehearsal of a script knows, and what Python's operators and builtins make of them."""
+"""The values that the abstract interpreter knows, and what Python's operators and builtins make of them."""
 
 from __future__ import annotations
 

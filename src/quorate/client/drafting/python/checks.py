@@ -65,7 +65,8 @@ def problems_in(file: PythonFile, reach: Reach, sent: Iterable[str], is_alone: b
             if any(map(_JPEG_NAME.fullmatch, texts)):
                 obstacle = JPEG
             elif has_jpeg and name.endswith("open") and not any(texts):
-                obstacle, surely = JPEG, min(surely, Reach.PERHAPS)
+                obstacle = JPEG
+                surely = min(surely, Reach.PERHAPS)
         if obstacle is _PROCESSES and call in caught:  # the script would go on with its fallback
             surely = min(reach, Reach.PERHAPS)
         if (name in _OF_32_BITS and call not in unseen) or _has_c_long(file, name, call):

@@ -58,9 +58,12 @@ def settled(
 
 class _Needs:
     def __init__(self, request: RunRequest, script: Script, own: Mapping[str, bytes], in_data: Sequence[str]) -> None:
-        self.request, self.folders, self.sieve = request, set[str](), Sieve()
+        self.request = request
+        self.folders = set[str]()
+        self.sieve = Sieve()
         self.listed_folders = set[str]()
-        self._script, self._name = script, script.function or script.module or script.path
+        self._script = script
+        self._name = script.function or script.module or script.path
         self._given = listed(request.files, request.folders, walked := Sieve())
         self._sources = {file.path: file.source for file in self._given}
         self._has = {*self._sources, *own, *in_data}
@@ -116,7 +119,8 @@ class _Needs:
             elif is_sure and "list" in unknown:
                 yield PathUse("list", word, "**/*", sees_hidden=False)
             if "write" in unknown or not self._script.source:  # a later argument may be the output
-                unknown, is_hidden = set(), False
+                unknown = set()
+                is_hidden = False
 
     def found(self) -> Iterator[Need]:
         for at, (use, place) in enumerate(self._uses):
@@ -167,7 +171,8 @@ class _Needs:
     def _with_named(self, files: list[LocalFile], *, is_stated: bool) -> list[LocalFile]:
         """Adds those that the user has named already, if under another path or only with their folder. Returns the
         others."""
-        rest, given = [], {os.path.abspath(file.source) for file in self._given} if files else set()
+        rest = []
+        given = {os.path.abspath(file.source) for file in self._given} if files else set()
         for file in files:
             whole = Path(os.path.abspath(file.source))
             top = next((str(each) for each in (whole, *whole.parents) if str(each) in self._named), "")
@@ -250,7 +255,8 @@ def _need(place: Target, files: list[LocalFile]) -> Need:
     is_clear = len({placed(named)[0].casefold() for _, named in typed}) == len(files)
     is_clear = is_clear and not any(os.path.lexists(file.source.name) for file in files)
     if len(files) > OPTIONS_MAX and place.source.parts[:1] in (("..",), ("/",)):
-        typed, is_clear = [("dir", common_name(files))], True
+        typed = [("dir", common_name(files))]
+        is_clear = True
     return Need(place.shown, files, options, is_stated=not place.pattern, typed=typed if is_clear else ())
 
 

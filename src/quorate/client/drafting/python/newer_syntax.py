@@ -57,10 +57,12 @@ class OlderText:
         return head + " \\\n" * self._source.count("\n", found.end(), end), end
 
     def _string(self, found: re.Match[str]) -> tuple[str, int]:
-        prefix, quote, at = (found["prefix"] or "").lower(), found["quote"], found.end()
+        prefix = (found["prefix"] or "").lower()
+        quote = found["quote"]
+        at = found.end()
         escapes = r"\\[^{}]" if "r" in prefix else r"\\N\{[^}]*\}|\\[^{}]"
         fields = r"|\{\{|\{" if {"f", "t"} & set(prefix) else ""
-        marks = re.compile(rf"{escapes}|{quote}{fields}" + r"|\n" * (len(quote) == 1))
+        marks = re.compile(rf"{escapes}|{quote}{fields}" + (r"|\n" if len(quote) == 1 else ""))
         if "t" in prefix:
             self.needs = max(self.needs, (3, 14))
         older = prefix.replace("t", "f") + quote

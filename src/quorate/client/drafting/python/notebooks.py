@@ -77,7 +77,9 @@ class Notebook:
                     raise
                 command, following = found[3], at + 1
                 while command.endswith("\\") and following < len(lines):
-                    command, lines[following], following = command[:-1] + lines[following], "", following + 1
+                    command = command[:-1] + lines[following]
+                    lines[following] = ""
+                    following = following + 1
                 lines[at] = found[1] + self._statement(found[2] or "", command.strip(), fault.field)
 
     def _statement(self, target: str, command: str, place: str) -> str:

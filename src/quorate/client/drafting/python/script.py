@@ -160,7 +160,9 @@ class ScriptSources:
         for name, place, reach, _ in self.own.foreign:
             if not (script.notebook and script.notebook.provides(name)):
                 self.imported.append(ImportedModule(name.partition(".")[0], place, min(reach, most)))
-        self._sent, self._is_newer, self._is_alone = sent, is_newer, script.is_alone
+        self._sent = sent
+        self._is_newer = is_newer
+        self._is_alone = script.is_alone
 
     @cached_property
     def problems(self) -> list[ScriptFault]:

@@ -53,7 +53,7 @@ def starter_file(
 ) -> RunFile:
     """`place` has the settings of the working folder, and `parts` a plain value for the `begin` of each part, in their
     order. `files` are those of the job."""
-    core, sources, adapted = packed_sources()[is_native]
+    core, sources, adapted = packed_sources(is_native)
     texts = [file.content for file in files if file.path == start.script or _is_source(file.path)]
     texts.append(" ".join(start.needs).encode())
     settings = {
@@ -78,11 +78,7 @@ def starter_file(
 
 
 @cache
-def packed_sources() -> dict[bool, tuple[str, dict[str, str], list[str]]]:
-    return {is_native: _packed(is_native) for is_native in (False, True)}
-
-
-def _packed(is_native: bool) -> tuple[str, dict[str, str], list[str]]:
+def packed_sources(is_native: bool) -> tuple[str, dict[str, str], list[str]]:
     """The text of the first module, the starter's `sources`, and the modules that have an adapter."""
     texts = {path.stem: path.read_text("utf-8") for path in sorted(Path(starter.__file__).parent.glob("*.py"))}
     core, plain = texts.pop("__init__"), {name: texts.pop(name) for name in _IN_EACH_RUN}

@@ -1,1 +1,1 @@
-"""TODO: what this folder holds."""
+"""`quorate note`, `quorate ticket`, and `--anonymous`."""

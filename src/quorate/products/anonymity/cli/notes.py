@@ -16,8 +16,10 @@ from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.job_options import whole_number
 from quorate.cli.machines.money import Owner, folder_of
+from quorate.client.keyring import pseudonym_keyring
 from quorate.model.note import CROWD_ACCOUNTS_MIN, CROWD_NOTES_MIN, NOTE_FEE_MICRO
 from quorate.model.ticket import AMOUNTS_MICRO
+from quorate.node.config import home_folder
 
 if TYPE_CHECKING:
     from quorate.products.anonymity.client.notes.client import Notes
@@ -191,9 +193,6 @@ def spend(note: str, /, *, to: str, out: Path | None = None, of: Owner = "", out
 
 def receiver_named(to: str) -> str:
     """A pseudonym is looked up on this machine. Asking the node for its name would link it to you."""
-    from quorate.client.keyring import pseudonym_keyring
-    from quorate.node.config import home_folder
-
     try:
         return pseudonym_keyring(home_folder(), to).identity().node_id.hex()
     except (errors.MissingKey, errors.InvalidField):

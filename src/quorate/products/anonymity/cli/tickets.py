@@ -1,9 +1,9 @@
-"""`quorate ticket`, and what `--anonymous` says."""
+"""`quorate ticket`: buy, list and refund tickets."""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Annotated
 
 from cyclopts import App, Parameter
@@ -12,17 +12,13 @@ from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
-from quorate.cli.job_options import JobOptions, whole_number
+from quorate.cli.job_options import whole_number
 from quorate.model.ticket import AMOUNTS_MICRO, PUZZLE_BITS_MAX, TicketTerms
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
-    from quorate.client.draft import Draft
-    from quorate.products.anonymity.client.anonymous import AnonymousClient
     from quorate.products.anonymity.client.tickets.client import TicketView
 
-RECENT_MS = 600_000
-STILL_SEEN = "your node sees your network address and the time; the ledger shows node, program, limits and sizes"
 EXAMPLE = "quorate ticket buy 5\nquorate run sales.py --file sales.csv --anonymous"
 
 app = App(
@@ -30,36 +26,6 @@ app = App(
     help="Buy tickets that pay for jobs without your name.",
     help_epilogue=epilogue(f"{EXAMPLE}\nquorate ticket list", *WORLD),
 )
-
-
-def with_fresh_identity(
-    work: Callable[[Client], Awaitable[int]], draft: Draft, options: JobOptions, output: OutputOptions, key: str | None
-) -> int:
-    """Runs `work` for `--anonymous`. A quote has no `key`, and buys nothing."""
-    from quorate.products.anonymity.client.anonymous import aconnect_anonymously, require_nameless
-
-    require_nameless(draft, key or "")
-
-    async def inside() -> int:
-        foreground.on_interruption("interrupted; no note or ticket is lost")
-        async with await aconnect_anonymously(budget_micro=options.budget or 0, buy=key is not None) as client:
-            if not output.json:
-                render.note_field("crowd", crowd_line(client))
-                render.note_field("seen", STILL_SEEN)
-            return await work(client)
-
-    return foreground.run(inside)
-
-
-def crowd_line(client: AnonymousClient) -> str:
-    age_ms = _now_ms() - client.bought_ms
-    is_note = client.paper == "note"
-    crowd = "added such notes" if is_note else "bought such tickets at this node"
-    line = f"you are one of {client.buyers} accounts that {crowd}"
-    if age_ms < RECENT_MS:
-        fix = "add notes ahead" if is_note else "buy ahead"
-        return f"{line}; BUT yours is only {render.duration(age_ms)} old, so the time points to you: {fix}"
-    return line
 
 
 @app.command(help_epilogue=epilogue(EXAMPLE, errors.InvalidField, errors.TooFewCredits, errors.PolicyRefused, *WORLD))
@@ -199,7 +165,3 @@ def terms(
 
 def _day(time_ms: int) -> str:
     return time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(time_ms / 1000))
-
-
-def _now_ms() -> int:
-    return time.time_ns() // 1_000_000

@@ -1,1 +1,1 @@
-"""The commands for clauses and all that belongs to them: events, cases, agents, policies, credentials, witnesses."""
+"""The commands for clauses and all that belongs to them: events, cases, agents, policies, covers, witnesses."""

@@ -10,6 +10,8 @@ from quorate import errors
 from quorate.cli import render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.client.keyring import AS_VARIABLE, pseudonym_folder
+from quorate.node.config import home_folder
 from quorate.node.home import MAIN_AGENT
 from quorate.products.clauses.cli.agent_requests import AgentName, with_agent
 
@@ -30,8 +32,6 @@ def up(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
 
     It keeps the keys of its first start, and pays for steps from their account. --as names other keys than yours.
     """
-    from quorate.client.keyring import AS_VARIABLE, pseudonym_folder
-    from quorate.node.config import home_folder
     from quorate.products.clauses.agent.control import start_agent
 
     purpose = os.environ.get(AS_VARIABLE)
@@ -57,7 +57,6 @@ def status(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
 @app.command(help_epilogue=epilogue("quorate agent down", errors.InvalidField, done="the agent does not run"))
 def down(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
     """Stop the agent. Its jobs run on, and it loses nothing. Events are refused until it is up again."""
-    from quorate.node.config import home_folder
     from quorate.node.deployment.agents import stop_agents
 
     stopped = stop_agents(home_folder(), agent or MAIN_AGENT)

@@ -4,25 +4,22 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Annotated, TypeVar
+from typing import Annotated, TypeVar
 
 from cyclopts import Parameter
 
 from quorate.cli import foreground, render
+from quorate.client.address import api_client_for
 from quorate.errors import NoNetwork
-
-if TYPE_CHECKING:
-    from quorate.products.clauses.client.clauses import Clauses
+from quorate.node.config import home_folder
+from quorate.node.home import MAIN_AGENT, is_of_tenant
+from quorate.products.clauses.client.clauses import Clauses
 
 T = TypeVar("T")
 AgentName = Annotated[str, Parameter(help="A further agent of this machine (default: main, which the node relays to).")]
 
 
 def with_agent(agent: str, work: Callable[[Clauses], Awaitable[T]]) -> T:
-    from quorate.client.address import api_client_for
-    from quorate.node.config import home_folder
-    from quorate.products.clauses.client.clauses import Clauses
-
     async def inside() -> T:
         async with api_client_for(home := home_folder()) as api:
             return await work(Clauses(api).of_agent(home, agent) if agent else Clauses(api))
@@ -43,8 +40,6 @@ def say_next(words: str) -> None:
 
 def start_if_needed(agent: str) -> None:
     """The machine of a tenant has no agent of its own."""
-    from quorate.node.config import home_folder
-    from quorate.node.home import MAIN_AGENT, is_of_tenant
     from quorate.products.clauses.agent.control import start_agent
 
     if not is_of_tenant(str(home := home_folder())):

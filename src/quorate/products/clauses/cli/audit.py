@@ -11,9 +11,10 @@ from quorate import errors
 from quorate.cli import render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.times import typed_time_ms
+from quorate.client.formatting.units import plural
 from quorate.model.audit_views import EntryKind
 from quorate.products.clauses.cli.agent_requests import AgentName, with_agent
-from quorate.products.clauses.cli.times import typed_time_ms
 
 if TYPE_CHECKING:
     from quorate.products.clauses.client.audits import Audits
@@ -134,8 +135,6 @@ def reindex(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
 @app.command(help_epilogue=epilogue("quorate audit check", errors.BrokenLog, *WORLD))
 def check(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
     """Check the whole log against its checkpoint and the ledger. Find entries without a cause, and lost files."""
-    from quorate.client.formatting.units import plural
-
     report = with_audits(agent, lambda audits: audits.check())
     if output.json:
         render.say_json(report)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import shlex
 from collections.abc import Iterable
 from pathlib import Path
@@ -11,11 +12,13 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import broken_pipe, foreground, render
+from quorate.cli.files_out import write_whole
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.model.case_views import CaseLine, CaseStanding, CaseView
 from quorate.products.clauses.cli import rerun
 from quorate.products.clauses.cli.agent_requests import AgentName, say_next, with_agent
+from quorate.texts.strict_parsers import time_text
 
 if TYPE_CHECKING:
     from quorate.products.clauses.client.clauses import Clauses
@@ -80,8 +83,6 @@ def listing(
     limit
         The most to show.
     """
-    from quorate.texts.strict_parsers import time_text
-
     found = with_agent(agent, lambda clauses: clauses.cases(clause, state, limit))
     if output.json:
         render.say_json(found)
@@ -160,7 +161,6 @@ def export(
     archive
         Seal the zip with SLH-DSA too, for checks in decades.
     """
-    from quorate.cli.files_out import write_whole
     from quorate.products.clauses.audit.manifest import contents_of
     from quorate.products.clauses.audit.zips import unzipped
 
@@ -182,8 +182,6 @@ def export(
 
 
 async def _watched(clauses: Clauses, case: str, output: OutputOptions) -> CaseView:
-    import asyncio
-
     printed, reason, hint = 0, "", None
     async for view in clauses.watch(case):
         if output.json:

@@ -3,20 +3,34 @@
 from __future__ import annotations
 
 import os
-import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import foreground, render
+from quorate.cli.files_out import write_whole
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
-
-if TYPE_CHECKING:
-    from quorate.products.clauses.rules.clause import Clause
-    from quorate.products.clauses.rules.dry_run import TriedEvent
+from quorate.cli.times import now_ms
+from quorate.client.drafting.sources import content_of, module_of
+from quorate.client.formatting.units import plural
+from quorate.client.keyring import keyring_of
+from quorate.client.signed_text_files import (
+    FILE_BYTES_MAX,
+    kept_signatures,
+    own_name,
+    signatures_path,
+    text_at,
+    with_signatures,
+)
+from quorate.node.config import home_folder
+from quorate.node.home import is_local
+from quorate.products.clauses.rules.clause import SALT, Clause
+from quorate.products.clauses.rules.dry_run import TriedEvent, tried_events
+from quorate.products.clauses.rules.parser import read_clause
+from quorate.texts.signed import CLAUSE_TYPE, signers_of
 
 ClauseFile = Annotated[Path, Parameter(help="The file of the clause.")]
 EVENTS_BYTES_MAX = 64 << 20
@@ -52,10 +66,7 @@ def new(
     """
     if describe is not None:
         raise errors.InvalidField(NO_MODEL, field="describe", fix="change a template: quorate clause new flood")
-    from quorate.cli.files_out import write_whole
-    from quorate.node.config import home_folder
     from quorate.node.deployment.control import is_up
-    from quorate.node.home import is_local
     from quorate.products.clauses.cli import templates
 
     chosen, home = templates.template_named(template), home_folder()
@@ -106,19 +117,14 @@ def check(
     events
         A file with one event on each line: which of them would start a case? Signatures and age are not judged.
     """
-    from quorate.client.drafting.sources import content_of
-    from quorate.client.formatting.units import plural
-    from quorate.client.signed_text_files import text_at
     from quorate.products.clauses.cli.wheels import new_wheel_lists
-    from quorate.products.clauses.rules.dry_run import tried_events
-    from quorate.products.clauses.rules.parser import read_clause
 
     unbound: list[str] = []
     clause = read_clause(text_at(file), str(file), unbound)
     digests = _checked_files(file, clause, new_wheel_lists(file, clause)) | _pinned_files(file, clause, salts=False)
     notes = _notes(file, clause, digests, unbound)
     lines = None if events is None else content_of(events, "try", EVENTS_BYTES_MAX)
-    tried = [] if lines is None else list(tried_events(clause, lines, time.time_ns() // 1_000_000))
+    tried = [] if lines is None else list(tried_events(clause, lines, now_ms()))
     starting, refused = ([one for one in tried if one.outcome == word] for word in ("starts", "refused"))
     if refused and len(refused) == len(tried):
         said = f"{clause.id} would refuse every event; line {refused[0].line}: {refused[0].words}"
@@ -147,8 +153,6 @@ def _say_some(tried: list[TriedEvent]) -> None:
 
 def _checked_files(file: Path, clause: Clause, unwritten: dict[str, bytes]) -> dict[str, str]:
     """The digests of the public files. Each program is checked as `quorate run` would check it."""
-    from quorate.client.drafting.sources import content_of, module_of
-    from quorate.client.signed_text_files import FILE_BYTES_MAX
     from quorate.products.clauses.cli.wheels import files_of_script
     from quorate.products.clauses.rules.log_entries import file_name
 
@@ -173,11 +177,7 @@ def _checked_files(file: Path, clause: Clause, unwritten: dict[str, bytes]) -> d
 def _pinned_files(file: Path, clause: Clause, *, salts: bool) -> dict[str, str]:
     """The salted digests of the pinned files. With `salts`, a file that has no digest yet gets its salt. Then each file
     must be here, because a signer vouches for its content."""
-    from quorate.cli.files_out import write_whole
-    from quorate.client.drafting.sources import content_of
-    from quorate.client.signed_text_files import FILE_BYTES_MAX
     from quorate.products.clauses.audit.files import SALT_BYTES
-    from quorate.products.clauses.rules.clause import SALT
 
     digests = {}
     for path in clause.pinned_paths:
@@ -207,8 +207,6 @@ def _payment_notes(clause: Clause) -> list[str]:
 
 
 def _notes(file: Path, clause: Clause, digests: dict[str, str], unbound: list[str]) -> list[str]:
-    from quorate.client.signed_text_files import kept_signatures
-
     notes = _payment_notes(clause) if clause.steps[-1].kind == "pay" else []
     if chosen := ", ".join(clause.unpinned_paths):
         notes.append(f"no signature binds a sealed file without `pin`, so whoever publishes chooses it: {chosen}")
@@ -237,17 +235,11 @@ def sign(file: ClauseFile, /, *, pin: bool = False, output: OutputOptions = PLAI
     pin
         A program or a pinned file has changed on purpose: write its new digest. Earlier signatures become void.
     """
-    from quorate.cli.files_out import write_whole
-    from quorate.client.keyring import keyring_of
-    from quorate.client.signed_text_files import kept_signatures, own_name, signatures_path, text_at, with_signatures
-    from quorate.node.config import home_folder
     from quorate.node.trust_store import TrustStore
-    from quorate.products.clauses.rules.parser import read_clause
-    from quorate.texts.signed import CLAUSE_TYPE, signers_of
 
     home, before = home_folder(), text_at(file)
     identity, data = keyring_of(home).identity(), _completed(file, before, home, pin=pin)
-    clause, resolve = read_clause(data, str(file)), TrustStore(home).trust().resolver(time.time_ns() // 1_000_000)
+    clause, resolve = read_clause(data, str(file)), TrustStore(home).trust().resolver(now_ms())
     dids, needed = clause.authorities
     me = own_name(identity, dids, resolve)
     if me not in dids and clause.version == 1:
@@ -277,11 +269,9 @@ def sign(file: ClauseFile, /, *, pin: bool = False, output: OutputOptions = PLAI
 
 def _completed(file: Path, data: bytes, home: Path, *, pin: bool) -> bytes:
     """A second signer must not bind another program than the first one did, unless that is meant."""
-    from quorate.cli.files_out import write_whole
     from quorate.products.clauses.cli.templates import known_names
     from quorate.products.clauses.cli.wheels import new_wheel_lists
     from quorate.products.clauses.rules.name_pins import pinned
-    from quorate.products.clauses.rules.parser import read_clause
 
     unbound: list[str] = []
     draft = read_clause(data, str(file), unbound)

@@ -10,6 +10,12 @@ from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.client.money import checked_amount
+from quorate.model.contract import ID_BYTES
+from quorate.node.config import home_folder
+from quorate.products.clauses.client import covers
+from quorate.products.clauses.client.covers import cover_called, read_cover
+from quorate.products.clauses.rules.cover import CoverTerms
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -59,12 +65,6 @@ def new(
     fund
         Micro-credits to pay in now.
     """
-    from quorate.client.money import checked_amount
-    from quorate.model.contract import ID_BYTES
-    from quorate.node.config import home_folder
-    from quorate.products.clauses.client import covers
-    from quorate.products.clauses.rules.cover import CoverTerms
-
     home = home_folder()
     if covers.name_file(home, name).exists():
         raise errors.NameTaken(f"you have a cover {name}", field="name", fix=f"quorate cover fund {name} AMOUNT")
@@ -99,10 +99,6 @@ def top_up(name: CoverName, amount: int, /, *, output: OutputOptions = PLAIN) ->
     amount
         Micro-credits.
     """
-    from quorate.client.money import checked_amount
-    from quorate.node.config import home_folder
-    from quorate.products.clauses.client import covers
-
     contract, amount_micro = covers.cover_called(home_folder(), name), checked_amount(amount)
 
     async def work(client: Client) -> int:
@@ -115,16 +111,11 @@ def top_up(name: CoverName, amount: int, /, *, output: OutputOptions = PLAIN) ->
 @app.command(help_epilogue=epilogue("quorate cover show cover", *KNOWN, *WORLD))
 def show(name: CoverName, /, *, output: OutputOptions = PLAIN) -> int:
     """Show the terms of a cover, its money, and what it has paid."""
-    from quorate.node.config import home_folder
-    from quorate.products.clauses.client.covers import cover_called
-
     contract = cover_called(home_folder(), name)
     return foreground.with_client(lambda client: _shown(client, name, contract, output))
 
 
 async def _shown(client: Client, name: str, contract: str, output: OutputOptions) -> int:
-    from quorate.products.clauses.client.covers import read_cover
-
     cover = await read_cover(client, contract)
     terms, paid = cover.terms, cover.payouts()
     paid_micro = sum(one.amount_micro for one in paid)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from pathlib import Path
 from typing import Annotated
 
@@ -10,9 +9,17 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import render
+from quorate.cli.files_out import write_whole
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.times import now_ms
+from quorate.client.drafting.sources import content_of
+from quorate.client.keyring import keyring_of
+from quorate.client.signed_text_files import signatures_path
+from quorate.node.config import home_folder
 from quorate.products.clauses.cli.agent_requests import AgentName, say_next, with_agent
+from quorate.texts.signed import ENVELOPE_BYTES_MAX
+from quorate.texts.strict_parsers import read_json
 
 EXAMPLE = "quorate event send rain.json --as met-office"
 app = App(name="event", help="Signed events start the cases of clauses.", help_epilogue=epilogue(EXAMPLE, *WORLD))
@@ -52,7 +59,7 @@ def send(file: Path, /, *, did: str = "", agent: AgentName = "", output: OutputO
             done = f"case {effect.short} started" if effect.case else "no case"
             render.say(f"{answer.id}: {effect.reading}: {done}{under}")
             if effect.case:
-                say_next(f"quorate case show {effect.short} --watch" + f" --agent {agent}" * bool(agent))
+                say_next(f"quorate case show {effect.short} --watch" + (f" --agent {agent}" if agent else ""))
     return 0
 
 
@@ -83,9 +90,6 @@ def sign(
     did
         Sign under this did:web, whose document names your key.
     """
-    from quorate.cli.files_out import write_whole
-    from quorate.client.signed_text_files import signatures_path
-
     out = out or signatures_path(file)
     write_whole(out, _envelope(file, did, takes_signed=False), secret=False)
     if output.json:
@@ -98,12 +102,7 @@ def sign(
 
 
 def _envelope(file: Path, did: str, *, takes_signed: bool = True) -> bytes:
-    from quorate.client.drafting.sources import content_of
-    from quorate.client.keyring import keyring_of
-    from quorate.node.config import home_folder
     from quorate.products.clauses.rules.events import signed_event
-    from quorate.texts.signed import ENVELOPE_BYTES_MAX
-    from quorate.texts.strict_parsers import read_json
 
     content = content_of(file, "file", ENVELOPE_BYTES_MAX)
     fields = read_json(content, str(file), errors.BadEvent, ENVELOPE_BYTES_MAX)
@@ -114,4 +113,4 @@ def _envelope(file: Path, did: str, *, takes_signed: bool = True) -> bytes:
             raise errors.ContradictoryOptions("the event is signed already", field="did", fix="leave it out")
         return content
     sender = keyring_of(home_folder()).identity()
-    return signed_event(content, sender, time.time_ns() // 1_000_000, str(file), did).to_bytes()
+    return signed_event(content, sender, now_ms(), str(file), did).to_bytes()

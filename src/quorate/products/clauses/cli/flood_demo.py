@@ -6,20 +6,29 @@ Each command and each witness is a process. All parties share one machine here, 
 from __future__ import annotations
 
 import contextlib
+import os
 import shlex
 import subprocess
 import time
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from functools import partial
 from pathlib import Path
+from typing import Annotated
+
+from cyclopts import App, Parameter
 
 from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.demo.commands import add_runtime
 from quorate.cli.demo.prompt import COMMAND_S_MAX, QUORATE, Prompt
-from quorate.cli.demo.stage import Telling
+from quorate.cli.demo.stage import Narrator, temporary_home
 from quorate.cli.files_out import write_whole
+from quorate.cli.global_options import PLAIN, OutputOptions
+from quorate.cli.help_pages import epilogue
 from quorate.client.blocking import connect
 from quorate.client.keyring import pseudonym_keyring
+from quorate.credentials.openvc import require_library
 from quorate.node.addresses import LOOPBACK, kept_or_free
 from quorate.node.config import TcpDoor
 from quorate.node.deployment import control, localnet
@@ -55,10 +64,53 @@ class FloodPlayed:
     verify: str
 
 
-def play(home: Path, tell: Telling, out: Path) -> FloodPlayed:
+app = App(
+    name="flood",
+    help_epilogue=epilogue(
+        "quorate demo flood\nquorate demo flood -o flood.zip",
+        errors.InvalidField,
+        errors.MissingExtra,
+        errors.WorldError,
+        errors.PortTaken,
+        errors.DiskFull,
+        errors.UnsupportedMachine,
+        done="the farmers were paid once, and the export is valid",
+    ),
+)
+
+
+@app.default
+def flood(
+    *, out: Annotated[Path, Parameter(name=("--out", "-o"))] = Path("case.zip"), output: OutputOptions = PLAIN
+) -> int:
+    """
+    Parameters
+    ----------
+    out
+        Where the export of the case stays. A file of this name is replaced.
+    """
+
+    began, out = time.monotonic(), out.absolute()
+    if out.is_dir() or not os.access(out.parent, os.W_OK):
+        raise errors.InvalidField(f"{out} cannot be written", field="out", fix="name a file in a folder of yours")
+    require_library()
+    foreground.on_interruption("interrupted; the network is stopped and its folder is removed")
+    narrator = Narrator(quiet=output.json)
+    with temporary_home() as home:
+        add_runtime(narrator)
+        played = play(home, narrator, out)
+    took_ms = round(1000 * (time.monotonic() - began))
+    if output.json:
+        render.say_json(asdict(played) | {"took_ms": took_ms})
+    narrator.step(f"Done in {render.duration(took_ms)}. Nothing is running. Check the case yourself, on any machine:")
+    narrator.line(played.verify)
+    return 0
+
+
+def play(home: Path, narrator: Narrator, out: Path) -> FloodPlayed:
     """Plays the story on a new network under `home`. Raises WorldError if it does not go as told."""
-    prompt = Prompt(home, tell)
-    tell.step(f"A local network with {len(REGIONS)} providers. The office writes a clause")
+    prompt = Prompt(home, narrator)
+    narrator.step(f"A local network with {len(REGIONS)} providers. The office writes a clause")
     address = _free_address()
     net = localnet.up(home, len(REGIONS), switches=Switches(door=TcpDoor(address)))
     prompt.show("clause new flood", without=("next: ", "after publishing", "  quorate witness"))
@@ -70,25 +122,25 @@ def play(home: Path, tell: Telling, out: Path) -> FloodPlayed:
         case = _case(prompt)
         said = {name: _last_words(prompt, name) for name in WITNESSES}
         paid_micro = _again(prompt, case)
-    tell.step("The office exports the case")
+    narrator.step("The office exports the case")
     prompt.show(f"case export {case} -o case.zip --disclose loss.output", without=("quorate verify", "check "))
     stopped = control.down(home)
-    tell.step(f"An auditor checks it. All {len(stopped)} processes are stopped")
+    narrator.step(f"An auditor checks it. All {len(stopped)} processes are stopped")
     pins = f"--network-id {net.network.hex()} --log-key {key}"
     prompt.show(f"verify case.zip {pins}", expect="valid: rain -> flood -> loss -> payment", without=TRUST_LINES)
-    tell.line("it also lists what you still trust: the authorities, the feed, the witnesses, and the sealed input")
+    narrator.line("it also lists what you still trust: the authorities, the feed, the witnesses, and the sealed input")
     write_whole(out, (prompt.folder / "case.zip").read_bytes(), secret=False, field="out")
     verify = f"quorate verify {shlex.quote(out.name if out.parent == Path.cwd() else str(out))} {pins}"
     return FloodPlayed(prompt.typed, said, paid_micro, str(out), net.network.hex(), key, verify)
 
 
 def _free_address() -> str:
-    """The witnesses come through a door on TCP, as strangers without a token."""
+    """The witnesses come through the TCP listener, as strangers without a token."""
     return kept_or_free(LOOPBACK, [""])[0]
 
 
 def _credentials(prompt: Prompt) -> None:
-    prompt.tell.step("The ministry certifies where the providers stand. Each shows its region, and hides its owner")
+    prompt.narrator.step("The ministry certifies where the providers stand. Each shows its region, and hides its owner")
     prompt.quietly("credential issuer --web did:web:ministry.example --as ministry")
     for number, region in enumerate(REGIONS, 1):
         if region:
@@ -97,11 +149,13 @@ def _credentials(prompt: Prompt) -> None:
             typed = partial(prompt.show, without=("node ", "issuer ", "until ")) if number == 1 else prompt.quietly
             typed(issue)
             typed(f"credential present {number}.jwt --claim region")
-    prompt.tell.line("and so on: provider-1 to provider-4 stand in TG, provider-5 in GH; provider-6 has no credential")
+    prompt.narrator.line(
+        "and so on: provider-1 to provider-4 stand in TG, provider-5 in GH; provider-6 has no credential"
+    )
 
 
 def _texts(prompt: Prompt) -> None:
-    prompt.tell.step("Two of three authorities sign the clause and the policy")
+    prompt.narrator.step("Two of three authorities sign the clause and the policy")
     for type_tag, file in (("clause", "flood.toml"), ("policy", "policy.toml")):
         for authority in ("office", "insurer"):
             prompt.show(f"{type_tag} sign {file} --as {authority}")
@@ -110,12 +164,12 @@ def _texts(prompt: Prompt) -> None:
 
 @contextlib.contextmanager
 def _witnesses(prompt: Prompt, url: str, key: str) -> Iterator[None]:
-    prompt.tell.step("Three witnesses follow the log, each with its own key and account")
+    prompt.narrator.step("Three witnesses follow the log, each with its own key and account")
     (prompt.folder / "witness.toml").write_text(WITNESS_POLICY)
     with contextlib.ExitStack() as running:
         for name in WITNESSES:
             command = f"witness follow {url} --as {name} --clause flood.toml --policy witness.toml"
-            prompt.tell.line(f"$ quorate {command} --log-key KEY &")
+            prompt.narrator.line(f"$ quorate {command} --log-key KEY &")
             with _diary(prompt, name).open("wb") as diary:
                 child = subprocess.Popen(
                     [*QUORATE, *shlex.split(command), "--log-key", key],
@@ -159,12 +213,12 @@ def _await_words(prompt: Prompt, name: str, words: tuple[str, ...]) -> list[str]
 def _last_words(prompt: Prompt, name: str) -> list[str]:
     lines = _await_words(prompt, name, ("cosigned ",))
     said = next((line for line in lines if line.startswith("approved ")), "was not needed: two had agreed first")
-    prompt.tell.line(f"{name:<14} {said}")
+    prompt.narrator.line(f"{name:<14} {said}")
     return lines
 
 
 def _case(prompt: Prompt) -> str:
-    prompt.tell.step("It rains")
+    prompt.narrator.step("It rains")
     prompt.show("event send rain.json --as met-office", expect="started")
     case: str = prompt.asked("case list")["cases"][0]["short"]
     prompt.show(f"case show {case} --watch", expect=f"{LOSS_MICRO:,} to farmers-fund, once")
@@ -173,11 +227,11 @@ def _case(prompt: Prompt) -> str:
 
 def _again(prompt: Prompt, case: str) -> int:
     """What the ledger says that the farmers have."""
-    prompt.tell.step("The same event comes again, and starts nothing")
+    prompt.narrator.step("The same event comes again, and starts nothing")
     prompt.show("event send rain.json --as met-office", expect=f"known: case {case}")
     with connect(prompt.home) as client:
         farmers = client.account(pseudonym_keyring(prompt.home, "farmers-fund").identity().node_id.hex())
-    prompt.tell.line(f"the ledger says: farmers-fund has {farmers.balance_micro:,} micro-credits")
+    prompt.narrator.line(f"the ledger says: farmers-fund has {farmers.balance_micro:,} micro-credits")
     if farmers.balance_micro != LOSS_MICRO:
         raise errors.QuorateError(f"the farmers have {farmers.balance_micro:,}, not {LOSS_MICRO:,}", field="demo")
     return farmers.balance_micro

@@ -12,6 +12,7 @@ from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.client.drafting.sources import content_of
 from quorate.products.clauses.cli.agent_requests import AgentName
 from quorate.products.clauses.cli.audit import with_audits
 
@@ -49,7 +50,6 @@ def rerun(
     elif agent:
         raise errors.ContradictoryOptions("an export runs without an agent", field="agent", fix="leave it out")
     else:
-        from quorate.client.drafting.sources import content_of
         from quorate.products.clauses.agent.rerun import rerun_export
         from quorate.products.clauses.audit.zips import EXPORT_BYTES_MAX
 

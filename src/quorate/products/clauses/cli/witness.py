@@ -12,6 +12,14 @@ from quorate import errors
 from quorate.cli import broken_pipe, foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.client.api_client import ApiClient
+from quorate.client.drafting.sources import content_of
+from quorate.client.signed_text_files import text_at
+from quorate.model.access import DoorAddress
+from quorate.node.config import home_folder
+from quorate.node.home import DOOR, is_local
+from quorate.policy.read import read_policy
+from quorate.texts.strict_parsers import time_ms
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -81,16 +89,16 @@ def follow(
     import signal
 
     url, log_key = _office(url, options.log_key)
-    charter = _charter(options, log_key)
+    witness_policy = _witness_policy(options, log_key)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     foreground.on_interruption("the witness has stopped; it goes on where it was when you start it again")
-    return foreground.with_client(lambda client: broken_pipe.while_read(_follow(client, url, charter, options, output)))
+    return foreground.with_client(
+        lambda client: broken_pipe.while_read(_follow(client, url, witness_policy, options, output))
+    )
 
 
 def _office(url: str, log_key: str) -> tuple[str, str]:
     """On a localnet one person plays all parties. Anywhere else, an office's own word for its key proves nothing."""
-    from quorate.node.config import home_folder
-    from quorate.node.home import DOOR, is_local
     from quorate.products.clauses.cli.audit import with_audits
 
     if url and log_key:
@@ -102,9 +110,7 @@ def _office(url: str, log_key: str) -> tuple[str, str]:
     return f"unix:{home / DOOR}", log_key or with_audits("", lambda audits: audits.log()).key
 
 
-def _charter(options: FollowOptions, log_key: str) -> WitnessPolicy:
-    from quorate.client.signed_text_files import text_at
-    from quorate.policy.read import read_policy
+def _witness_policy(options: FollowOptions, log_key: str) -> WitnessPolicy:
     from quorate.products.clauses.audit.signed_checkpoints import log_point
     from quorate.products.clauses.rules.parser import read_clause
     from quorate.products.clauses.witness.policy import WitnessPolicy
@@ -117,34 +123,30 @@ def _charter(options: FollowOptions, log_key: str) -> WitnessPolicy:
 
 
 async def _follow(
-    client: Client, url: str, charter: WitnessPolicy, options: FollowOptions, output: OutputOptions
+    client: Client, url: str, witness_policy: WitnessPolicy, options: FollowOptions, output: OutputOptions
 ) -> int:
     import dataclasses
 
-    from quorate.client.api_client import ApiClient
-    from quorate.client.drafting.sources import content_of
-    from quorate.model.access import DoorAddress
-    from quorate.products.clauses.witness.process import run_witness, witness_folder
-    from quorate.texts.strict_parsers import time_ms
+    from quorate.products.clauses.witness.wiring import run_witness, witness_folder
 
     pem = content_of(options.authority, "authority", AUTHORITY_BYTES_MAX) if options.authority else b""
     api = ApiClient(DoorAddress(url, authority=pem.decode(errors="replace")))
     since_ms = time_ms(options.since, "since", errors.InvalidField) if options.since else None
-    await _require_seats(client, charter)
-    charter = dataclasses.replace(charter, trust=client.policies.trust)
+    await _require_seats(client, witness_policy)
+    witness_policy = dataclasses.replace(witness_policy, trust=client.policies.trust)
     if not output.json:
-        render.note(f"your checkpoint and any evidence are kept in {witness_folder(client, charter.log_key)}")
+        render.note(f"your checkpoint and any evidence are kept in {witness_folder(client, witness_policy.log_key)}")
     async with api:
         await run_witness(
-            client, api, charter, lambda deed: _say(deed, output), lambda: _peers(options.compare), since_ms
+            client, api, witness_policy, lambda deed: _say(deed, output), lambda: _peers(options.compare), since_ms
         )
     return 0
 
 
-async def _require_seats(client: Client, charter: WitnessPolicy) -> None:
+async def _require_seats(client: Client, witness_policy: WitnessPolicy) -> None:
     from quorate.products.clauses.client.covers import read_cover
 
-    for clause in charter.clauses.values():
+    for clause in witness_policy.clauses.values():
         if (await read_cover(client, clause.steps[-1].contract)).terms.seat_of(client.parties.requester) is None:
             said = f"the cover of {clause.id} does not name your key as a witness"
             raise errors.NotAllowed(said, field="as", fix="choose the key that it names: --as NAME")

@@ -11,16 +11,17 @@ from cyclopts import Group, Parameter
 from quorate import errors
 from quorate.api import error_codes
 from quorate.cli import foreground, render
+from quorate.cli.bytecode_output import outcome_as_data
 from quorate.cli.foreground import with_client
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import ASKED, ENDED, PAID, WORLD, epilogue
 from quorate.cli.job_options import CLOCKS
+from quorate.client.drafting.contract_calls import function_named
 from quorate.client.formatting.units import PARTS, odds, readable
 from quorate.errors import InvalidField
 from quorate.model.demands import ProofMethod
 from quorate.products.contracts.cli.inputs import arguments_of, read_file
-from quorate.products.contracts.cli.outcomes import exit_code, plain, show
-from quorate.products.contracts.client.call_drafts import function_named
+from quorate.products.contracts.cli.outcomes import exit_code, show
 from quorate.verify.methods import method_of
 
 if TYPE_CHECKING:
@@ -99,9 +100,9 @@ def deploy(
     proof
         quorum (the default), or trust. With trust, one provider alone decides about the contract's state and money.
     """
+    from quorate.client.drafting.contract_calls import check_born_with
     from quorate.execute.contract_declaration import contract_of
     from quorate.language.state import EMPTY_STATE
-    from quorate.products.contracts.client.call_drafts import check_born_with
     from quorate.products.contracts.client.deployment import chosen_proof
 
     program = read_file(file)
@@ -187,7 +188,9 @@ def call(
         result = await client.wait(job)
         outcome = result.call()
         if output.json:
-            render.say_json({"job": job, "contract": contract, "paid_micro": result.paid_micro, **plain(outcome)})
+            render.say_json(
+                {"job": job, "contract": contract, "paid_micro": result.paid_micro, **outcome_as_data(outcome)}
+            )
         else:
             show(outcome, "name it with --account")
             render.say(f"{'paid':<9} {render.money(result.paid_micro)}")

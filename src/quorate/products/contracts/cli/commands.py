@@ -14,6 +14,7 @@ from cyclopts import App, Parameter
 from quorate import errors
 from quorate.api import error_codes
 from quorate.cli import render
+from quorate.cli.bytecode_output import outcome_as_data
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.errors import InvalidField
@@ -27,7 +28,7 @@ from quorate.products.contracts.cli.inputs import (
     read_text,
     write_file,
 )
-from quorate.products.contracts.cli.outcomes import exit_code, plain, show
+from quorate.products.contracts.cli.outcomes import exit_code, show
 
 app = App(
     name="contract",
@@ -235,7 +236,7 @@ def run(
         write_file(state, before.updated(outcome.changes).encode())
     value = outcome_value(outcome, before)
     if output.json:
-        render.say_json(plain(value))
+        render.say_json(outcome_as_data(value))
     else:
         show(value, "give it with --balance")
     return exit_code(value)

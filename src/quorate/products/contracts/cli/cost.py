@@ -14,14 +14,13 @@ from quorate.cli import render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.errors import InvalidField
+from quorate.language.host import Call, CallEnd
 from quorate.products.contracts.cli.inputs import NO_ONE, context_of, load_or_compile, local_arguments, read_state
+from quorate.products.contracts.cli.prices import Tariff, prices_of
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
-    from quorate.language.host import CallEnd
     from quorate.language.verify import VerifiedContract
-    from quorate.products.contracts.cli.prices import Tariff
-
 PRICE_MAX = 10**15
 
 app = App(
@@ -88,7 +87,6 @@ def cost(
         Show the prices of the providers on the running network that could run the contract now.
     """
     from quorate.language import reference
-    from quorate.language.host import Call
 
     contract = load_or_compile(file)
     tariffs = _tariffs(price_base, price_per_mega_cycle) + (_tariffs_of_network(contract) if providers else [])
@@ -156,23 +154,17 @@ def _say_all(contract: VerifiedContract, tariffs: list[Tariff], output: OutputOp
 
 
 def _range(tariff: Tariff, least: int | None, most: int) -> str:
-    from quorate.products.contracts.cli.prices import prices_of
-
     (low,), (high,) = prices_of(least, most, [tariff]), prices_of(most, most, [tariff])
     return f"{_known(low)} to {high}" if low != high else str(low)
 
 
 def _priced(tariffs: list[Tariff], limit: int, *cycles: int | None) -> list[dict[str, object]]:
     """What each provider asks for so many cycles, in micro-credits."""
-    from quorate.products.contracts.cli.prices import prices_of
-
     asked = [prices_of(one, limit, tariffs) for one in cycles]
     return [{"provider": one.provider, "micro": [row[i] for row in asked]} for i, one in enumerate(tariffs)]
 
 
 def _say_call(function: str, outcome: CallEnd, limit: int, tariffs: list[Tariff], output: OutputOptions) -> None:
-    from quorate.products.contracts.cli.prices import prices_of
-
     if output.json:
         told = {"function": function, "status": outcome.status.value, "trap": outcome.trap.name, "code": outcome.code}
         render.say_json({**told, "cycles": outcome.cycles, "prices": _priced(tariffs, limit, outcome.cycles)})

@@ -6,6 +6,7 @@ import re
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from quorate.client.drafting.contract_calls import function_named, require_parameters, usage
 from quorate.errors import (
     BadContract,
     InvalidField,
@@ -14,12 +15,11 @@ from quorate.errors import (
     UnreadableFile,
     WrongArguments,
 )
-from quorate.products.contracts.client.call_drafts import function_named, require_parameters, usage
+from quorate.language.host import Argument, Context
+from quorate.language.state import ContractState
+from quorate.language.verify import VerifiedContract, load
 
 if TYPE_CHECKING:
-    from quorate.language.host import Argument, Context
-    from quorate.language.state import ContractState
-    from quorate.language.verify import VerifiedContract
     from quorate.model.contract import FunctionSignature, Parameter
 
 FILE_BYTES_MAX = 32 << 20
@@ -63,7 +63,6 @@ def load_contract(file: Path) -> VerifiedContract:
     workers of a network's nodes."""
     from quorate.execute.contract_declaration import WASM_MAGIC
     from quorate.language.binary import MAGIC
-    from quorate.language.verify import load
 
     program = read_file(file)
     if file.suffix in BUILT_BY and not program.startswith(MAGIC):
@@ -88,15 +87,12 @@ def load_or_compile(file: Path) -> VerifiedContract:
     if file.suffix != SOURCE_SUFFIX:
         return load_contract(file)
     from quorate.language.compiler.program import compile_contract
-    from quorate.language.verify import load
 
     return load(compile_contract(read_text(file), file.name).binary)
 
 
 def read_state(file: Path | None) -> ContractState:
     """The state in a file. Without a file, the state is empty."""
-    from quorate.language.state import ContractState
-
     if file is None or not file.exists():
         return ContractState.of({})
     try:
@@ -115,8 +111,6 @@ def bytes_of(text: str) -> bytes:
 def context_of(contract: VerifiedContract, self_id: str, sender: str, epoch: int, balance: int | None) -> Context:
     """Everything that the call may know. If `self_id` is empty, the contract's id is the beginning of its address. If
     `balance` is None, a contract that asks for its balance stops."""
-    from quorate.language.host import Context
-
     own = bytes_of(self_id) if self_id else contract.address[:16]
     return Context.of(own, bytes_of(sender), epoch, {} if balance is None else {own: balance})
 

@@ -1,9 +1,8 @@
-"""Shows how a contract call ended: as text for people and as data for scripts. Local and network calls look the
-same."""
+"""Shows how a contract call ended. Local and network calls look the same."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from quorate import errors
 from quorate.api import error_codes
@@ -17,24 +16,6 @@ if TYPE_CHECKING:
 def exit_code(outcome: CallOutcome) -> int:
     """A call that failed has the exit code of a failed job."""
     return error_codes.OK if outcome.status == "ok" else error_codes.TABLE[errors.JobFailed].exit_code
-
-
-def plain(outcome: CallOutcome) -> dict[str, Any]:
-    """The outcome as data for JSON, with bytes in hexadecimal."""
-    changes = [(change.key.hex(), None if change.value is None else change.value.hex()) for change in outcome.changes]
-    return {
-        "status": outcome.status,
-        "trap": outcome.trap,
-        "code": outcome.code,
-        "pc": outcome.pc,
-        "cycles": outcome.cycles,
-        "results": list(outcome.results),
-        "logs": [record.hex() for record in outcome.logs],
-        "emitted": outcome.emitted.hex(),
-        "state": outcome.state.hex(),
-        "changes": changes,
-        "transfers": [[transfer.to.hex(), transfer.amount_micro] for transfer in outcome.transfers],
-    }
 
 
 def show(outcome: CallOutcome, unresolved: str) -> None:

@@ -1,1 +1,1 @@
-"""`quorate serve` and `quorate service`."""
+"""`quorate serve`, `quorate service` and `quorate gateway`."""

@@ -134,7 +134,7 @@ def send(
     reply = _ask(lambda services: services.send(name, data, path, method.upper(), headers))
     number, text = header_of(reply, "quorate-message"), reply.body.decode(errors="replace")
     if reply.status >= 400:
-        said = f"{name} answers {reply.status}{f' to message {number}' * bool(number)}: {text[:300]}"
+        said = f"{name} answers {reply.status}{f' to message {number}' if number else ''}: {text[:300]}"
         raise errors.JobFailed(render.printable(" ".join(said.split())), field="service")
     if output.json:
         shown = {one.name: one.value for one in reply.headers}
@@ -143,7 +143,7 @@ def send(
         )
     else:
         render.say_bytes(reply.body, before_notes=True)
-        render.note(f"status {reply.status}" + f", message {number}" * bool(number))
+        render.note(f"status {reply.status}" + (f", message {number}" if number else ""))
     return 0
 
 

@@ -14,6 +14,7 @@ from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.node.config import GATEWAY_SOCKET, home_folder
 
 if TYPE_CHECKING:
     from ssl import SSLContext
@@ -124,7 +125,6 @@ def _public(
     proxy: str,
     output: OutputOptions,
 ) -> int:
-    from quorate.node.config import GATEWAY_SOCKET, home_folder
     from quorate.node.deployment.tcp_listener import listen_tcp
     from quorate.products.services.api.gateway.app import serve_gateway
     from quorate.products.services.api.gateway.domains import OwnDomains

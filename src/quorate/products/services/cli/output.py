@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -11,6 +10,8 @@ from cyclopts import Parameter
 from quorate.cli import render
 from quorate.cli.global_options import OutputOptions
 from quorate.cli.job_options import whole_number
+from quorate.cli.times import now_ms
+from quorate.hosting.money import ends_ms, spent_today
 
 if TYPE_CHECKING:
     from quorate.model.service import ServiceRecord
@@ -44,8 +45,6 @@ def operators(record: ServiceRecord) -> str:
 
 
 def standing(found: ServiceStanding) -> str:
-    from quorate.hosting.money import ends_ms
-
     record = found.record
     if found.state == "too_few_members":
         return f"not answering: {found.answering} of {render.plural(len(record.seats), 'member')} reached"
@@ -83,8 +82,6 @@ def place(url: str) -> str:
 
 
 def plain_record(record: ServiceRecord) -> dict[str, Any]:
-    from quorate.hosting.money import ends_ms, spent_today
-
     leader = record.seat_of(record.leader)
     return {
         "name": record.name,
@@ -97,7 +94,7 @@ def plain_record(record: ServiceRecord) -> dict[str, Any]:
         "copies": sorted(seat.operator for seat in record.copies),
         "terms": record.terms,
         "balance_micro": record.balance_micro,
-        "spent_today_micro": spent_today(record, time.time_ns() // 1_000_000),
+        "spent_today_micro": spent_today(record, now_ms()),
         "ends_ms": ends_ms(record),
     }
 
@@ -115,7 +112,9 @@ def plain_serving(serving: Serving, url: str) -> dict[str, Any]:
 
 
 def say_serving(serving: Serving, found: ServiceStanding, url: str) -> None:
-    record, head, plain = serving.record, serving.head, plain_record(serving.record)
+    record = serving.record
+    head = serving.head
+    plain = plain_record(serving.record)
     render.say_field("service", f"{record.name}, {standing(found)}; {place(url)}")
     if serving.halted:
         render.say_field("refuses", serving.halted)

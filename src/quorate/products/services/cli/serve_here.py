@@ -25,7 +25,7 @@ from quorate.products.services.client.release_builder import PackOptions, packed
 from quorate.products.services.rules.slot_execution import version_name
 from quorate.products.services.runtime.workers import local_runner
 
-LOOK_S = 0.3
+POLL_S = 0.3
 WATCHED_MAX = 20_000
 UNWATCHED = ("__pycache__", "node_modules", "target", "venv")
 USUAL_NAMES = ("", "app", "main", "src", "wsgi")
@@ -78,9 +78,10 @@ def _listener(port: int | None) -> socket.socket:
 
 async def _watch(service: HereService, target: str, options: PackOptions, seen: set[tuple[str, int, int]]) -> None:
     """A change that does not reach the release gives no new version, and an error is said once."""
-    quiet, said = options._replace(note=lambda line: None), ""
+    quiet = options._replace(note=lambda line: None)
+    said = ""
     while True:
-        await asyncio.sleep(LOOK_S)
+        await asyncio.sleep(POLL_S)
         if (now := await asyncio.to_thread(_marks, target, options)) == seen:
             continue
         seen = now

@@ -17,7 +17,7 @@ from quorate.cli.foreground import with_client
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import FOUND, PAID, WORLD, epilogue
 from quorate.cli.job_ids import JobArgument, job_named
-from quorate.cli.job_options import LibraryOptions
+from quorate.cli.job_options import CHECKED, CLOCKS, OPERATORS_HELP, TableOptions, whole_number
 from quorate.cli.option_cache import PreparedApp
 from quorate.model.demands import allowed_parts
 from quorate.model.mpc_session import TWO_CAN_READ
@@ -52,6 +52,23 @@ class LinearModel:
     bias: Annotated[str, Parameter(allow_leading_hyphen=True)] = "0"
     """The number that is added to the score, or one for each class."""
     public_weights: PublicWeights = False
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class LibraryOptions(TableOptions):
+    """The options that each function of `quorate shares` has."""
+
+    operators: Annotated[str | None, Parameter(group=CHECKED, help=OPERATORS_HELP)] = None
+    allow: Annotated[tuple[str, ...], Parameter(group=CHECKED)] = ()
+    """As for quorate run."""
+    here: Annotated[bool, Parameter(group=CHECKED)] = False
+    """Compute it on this machine with plain numpy. That needs no network and costs nothing."""
+    quote: Annotated[bool, Parameter(group=CLOCKS)] = False
+    """Only show the price, the bytes, the rounds, and who could read your data."""
+    budget: Annotated[int | None, Parameter(group=CLOCKS, converter=whole_number)] = None
+    """The most that may be held for one attempt, in micro-credits."""
+    output: OutputOptions = PLAIN
 
 
 USUAL = LibraryOptions()
@@ -219,7 +236,7 @@ def _linear(name: str, file: Path, model: LinearModel, options: LibraryOptions) 
     weights = weights_of(list(itertools.zip_longest(*classes)) if classes[1:] else classes[0], "weights", public=public)
     bias = weights_of(numbers_of(model.bias, "bias"), "bias", public=public)
     on = _titles(table, model.on)
-    return _compute(name, options, "the weights" * public, table=table, on=on, weights=weights, bias=bias)
+    return _compute(name, options, "the weights" if public else "", table=table, on=on, weights=weights, bias=bias)
 
 
 @_function("search clients.csv --column name --find client-017 --get debt")
@@ -259,7 +276,7 @@ def network(
     from quorate.products.shares.cli.arguments import layers_of
 
     table, layers = _table(file, options), layers_of(model, public=public_weights)
-    public = "the weights" * public_weights
+    public = "the weights" if public_weights else ""
     return _compute("network", options, public, table=table, on=_titles(table, on), layers=layers)
 
 

@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from quorate.cli import foreground, render
 from quorate.cli.foreground import with_client
 from quorate.cli.global_options import OutputOptions
 from quorate.cli.quote import fitted_soon, print_quote_of
-from quorate.cli.summary import price_line
+from quorate.cli.summary import operators_line, price_line
+from quorate.client.job_hook import ATTEMPTS
 from quorate.errors import InvalidField
 from quorate.market.amounts import in_credits
-from quorate.products.shares.cli.output import operators_as_data, operators_line, print_result, print_value
+from quorate.products.shares.cli.output import operators_as_data, print_result, print_value
 from quorate.products.shares.client.drafts import PlanOptions, draft_of
-from quorate.products.shares.client.sessions.retries import ATTEMPTS
 from quorate.products.shares.client.tables import Column, DataTable
 
 if TYPE_CHECKING:
@@ -32,7 +32,9 @@ class ReadyCall(NamedTuple):
     attempts: int
 
 
-def ready(program: SharesProgram, arguments: dict[str, Any], options: PlanOptions, public: str = "") -> ReadyCall:
+def ready(
+    program: SharesProgram, arguments: dict[str, Any], options: Mapping[str, object], public: str = ""
+) -> ReadyCall:
     """`public` names the arguments that are not secret. What the command line leaves out, the decorator decides."""
     for name in sorted(program.stated.keys() & {"home", "submitted"}):
         raise InvalidField("it works only in Python", field=name, fix="move it from @qs.program to the call of run")
@@ -94,7 +96,7 @@ def run(call: ReadyCall, output: OutputOptions, key: str = "", *, brief: bool = 
     """A `key` names one job, so there is one attempt. `brief` leaves out the price and the time."""
     jobs: list[str] = []
 
-    def tell(job: str, operators: tuple[str, ...]) -> None:
+    def on_submitted(job: str, operators: tuple[str, ...]) -> None:
         foreground.follow(job)
         if jobs:
             said = f"the session failed, so the data is split anew; quorate shares blame {render.short(jobs[-1])}"
@@ -108,10 +110,10 @@ def run(call: ReadyCall, output: OutputOptions, key: str = "", *, brief: bool = 
         await _announce(client, call, key, output, brief=brief)
         if key:
             job = await client.submit(call.draft, key)
-            tell(job, client.operators_of(job))
+            on_submitted(job, client.operators_of(job))
             result = await client.wait(job)
         else:
-            result = await client.run(call.draft, call.attempts, tell)
+            result = await client.run(call.draft, call.attempts, on_submitted)
         print_result(result, output)
         if not (output.json or brief):
             took = render.duration(1000 * (time.monotonic() - began))

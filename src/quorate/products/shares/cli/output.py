@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from quorate.cli import render
 from quorate.cli.global_options import OutputOptions
+from quorate.cli.summary import operators_line
 from quorate.client.formatting.values import plain_value, value_lines
 from quorate.model.mpc_session import TWO_CAN_READ
 
@@ -14,12 +15,14 @@ if TYPE_CHECKING:
     from quorate.client.results import Result
 
 
-def operators_line(operators: Sequence[str], verb: str = "compute") -> str:
-    return f"3 operators {verb}{': ' * bool(operators)}{', '.join(sorted(operators))}. {TWO_CAN_READ}"
-
-
 def operators_as_data(operators: Sequence[str]) -> dict[str, Any]:
     return {"privacy": "shares", "operators": sorted(operators), "who_could_read": TWO_CAN_READ}
+
+
+def print_with_operators(result: Result, output: OutputOptions) -> None:
+    if not output.json:
+        render.note(operators_line(result.operators, "computed"))
+    print_result(result, output)
 
 
 def print_result(result: Result, output: OutputOptions) -> None:

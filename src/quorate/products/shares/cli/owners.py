@@ -92,7 +92,7 @@ def propose(
             render.say_json({"proposal": reading.id, "folder": str(folder), "reading": reading.lines})
             return 0
         _show(reading)
-        own = " TABLE" * (len(owners) < len(proposed.columns))
+        own = " TABLE" if len(owners) < len(proposed.columns) else ""
         _field("next", f"they: quorate shares join {folder} TABLE; you: quorate shares gather {folder}{own}")
         return 0
 
@@ -107,7 +107,7 @@ def _proposed(study: str, owners: list[str], terms: ProposeOptions, average: Ave
     given: dict[str, Any] = {one.name: getattr(average, one.name) for one in fields(average)}
     given = {name: value for name, value in given.items() if value is not None}
     if study != AVERAGE:
-        for name in (*given, *["least"] * (terms.least is not None)):
+        for name in given if terms.least is None else (*given, "least"):
             raise errors.ContradictoryOptions("only an average has it", field=name, fix="leave it out")
         with as_script(Path(study)):
             return proposing.study_of(function_in(Path(study), terms.entry)[1])
@@ -154,7 +154,9 @@ def join(
     from quorate import shares  # noqa: F401
     from quorate.products.shares.client.owners.blocking import joiner_of, require_agreed
 
-    joiner, how, job = joiner_of(proposal), how or OwnerOptions(), ""
+    joiner = joiner_of(proposal)
+    how = how or OwnerOptions()
+    job = ""
     joiner.epsilon_budget = how.epsilon_budget
     if how.agree:
         require_agreed(joiner, how.agree)
@@ -216,14 +218,16 @@ def gather(
     """
     from quorate import shares  # noqa: F401
     from quorate.cli.explain_output import print_quote
-    from quorate.products.shares.cli.output import operators_as_data, operators_line, print_value
+    from quorate.cli.summary import operators_line
+    from quorate.products.shares.cli.output import operators_as_data, print_value
     from quorate.products.shares.client.owners.gather import Gatherer
 
     asked = how or GatherOptions()
 
     async def work(client: Client) -> int:
         gatherer = Gatherer(client, proposal, lambda line: render.note_field("waiting", line))
-        gatherer.keys_minutes, gatherer.budget_micro = asked.keys_minutes, asked.budget
+        gatherer.keys_minutes = asked.keys_minutes
+        gatherer.budget_micro = asked.budget
         if asked.quote:
             (render.say_json if output.json else print_quote)(await gatherer.quote())
             return 0

@@ -1,4 +1,4 @@
-"""`run`, `submit` and `quote` with `--privacy shares`. Each of their options is honoured, or refused by its name."""
+"""The `JobRunner` of `--privacy shares`. Each option of a job is honoured, or refused by its name."""
 
 from __future__ import annotations
 
@@ -8,19 +8,20 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from quorate.cli import job_draft as drafting
+from quorate.cli import job_draft
 from quorate.cli.global_options import OutputOptions
-from quorate.cli.job_options import FOR_SHARES, JobOptions
+from quorate.cli.job_options import FOR_SHARES, JobOptions, per_mille
+from quorate.cli.result_output import require_no_files
+from quorate.cli.results import ResultOptions
 from quorate.cli.run_here import refuse_network_options
 from quorate.cli.usage_errors import WrongUsage
 from quorate.errors import ContradictoryOptions, WrongArguments
 from quorate.model.job import PARTS
+from quorate.products.shares.cli import function_call
 from quorate.products.shares.cli.arguments import named, secrets_of, value_of
-from quorate.products.shares.cli.function_call import ReadyCall, previewed, quote, ready, run, submit
+from quorate.products.shares.cli.function_call import ReadyCall, previewed, ready
 from quorate.products.shares.cli.scripts import as_script, function_in
 from quorate.products.shares.client.program import SharesProgram
-
-__all__ = ["call_of", "preview", "quote", "run", "submit"]
 
 HONOURED = (
     *FOR_SHARES,
@@ -36,16 +37,33 @@ REASONS = {
 }
 
 
+def run(
+    options: JobOptions, words: Sequence[str], result: ResultOptions, here: bool, key: str, output: OutputOptions
+) -> int:
+    require_no_files(result.out)
+    if result.exit_code:
+        raise ContradictoryOptions("given with --privacy shares", field="exit-code", fix="leave it out")
+    return _preview(options, words, key, output) if here else function_call.run(call_of(options, words), output, key)
+
+
+def submit(options: JobOptions, words: Sequence[str], key: str, output: OutputOptions) -> int:
+    return function_call.submit(call_of(options, words), key, output)
+
+
+def quote(options: JobOptions, words: Sequence[str], colluders: str, details: bool, output: OutputOptions) -> int:
+    return function_call.quote(call_of(options, words), per_mille(colluders), details, output)
+
+
 def call_of(options: JobOptions, words: Sequence[str]) -> ReadyCall:
     path = _script(options, words)
-    terms = drafting.terms_on_shares(options)
+    terms = job_draft.terms_on_shares(options)
     with as_script(path):
         program, arguments = _bound(path, options)
         terms["name"] = program.stated.get("name", path.name)
         return ready(program, arguments, terms, ", ".join(entry.partition("=")[0] for entry in options.arg))
 
 
-def preview(options: JobOptions, words: Sequence[str], key: str, output: OutputOptions) -> int:
+def _preview(options: JobOptions, words: Sequence[str], key: str, output: OutputOptions) -> int:
     refuse_network_options(options, key, "hours", "run_seconds")
     with as_script(path := _script(options, words)):
         program, arguments = _bound(path, options)
@@ -60,7 +78,7 @@ def _script(options: JobOptions, words: Sequence[str]) -> Path:
             why = next((why for names, why in REASONS.items() if name in names), "operators run a plan, not your code")
             fix = f"leave it out: {why}"
             raise ContradictoryOptions("given with --privacy shares", field=name.replace("_", "-"), fix=fix)
-    drafting.refuse_contradictions(options)
+    job_draft.refuse_contradictions(options)
     if not words:
         raise WrongUsage("PROGRAM: missing", "run")
     if words[1:]:

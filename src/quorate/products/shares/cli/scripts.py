@@ -58,7 +58,8 @@ def as_script(path: Path) -> Iterator[None]:
         lines = [frame.lineno for frame in traceback.extract_tb(fault.__traceback__) if frame.filename == str(path)]
         if not lines:
             raise
-        said, fix = f"{type(fault).__name__}: {fault}", "correct that line, or the arguments"
+        said = f"{type(fault).__name__}: {fault}"
+        fix = "correct that line, or the arguments"
         raise BadScript(said, field=f"{path}, line {lines[-1]}", fix=fix) from None
     finally:
         sys.path.remove(folder)

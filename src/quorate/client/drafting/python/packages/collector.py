@@ -75,7 +75,8 @@ class PackageGathering:
         given = self.runtimes
         self.runtimes = [each for each in given if pythons.contains(each.runtime.version)]
         if not self.runtimes:
-            limit, fix = ", ".join(each.title for each in given), "allow one of these versions"
+            limit = ", ".join(each.title for each in given)
+            fix = "allow one of these versions"
             raise MissingPackage(str(pythons), field="requires-python", limit=limit, fix=fix)
         having = [each for each in given if compiled <= each.packages.keys()]
         if having and not any(each in self.runtimes for each in having):
@@ -176,14 +177,17 @@ class PackageGathering:
         names.sort(key=lambda name: (name != module, module not in name, -SequenceMatcher(None, module, name).ratio()))
         if one.reach is not Reach.SURELY or advice_on_own(one.name, [project.folder]):
             names = [name for name in names if module in (*name.split("-"), name, name.removeprefix("py"))]
-        runtimes, first = self.runtimes, None
+        runtimes = self.runtimes
+        first = None
         for name in names[:TRIES_MAX]:
             is_likely = module in name
             reach = one.reach if is_likely else Reach.PERHAPS
             fault = self._fault_of(partial(self.add_fetched, self._wanting([name]), reach))
             if one.name in self.modules:
                 return
-            self._packages, self.runtimes, first = before, runtimes, first or (fault if is_likely else None)
+            self._packages = before
+            self.runtimes = runtimes
+            first = first or (fault if is_likely else None)
             if first and name == module:
                 break
         if first:
@@ -200,7 +204,9 @@ class PackageGathering:
 
     def _wanting(self, names: Iterable[str]) -> Package:
         """The project with only these of its packages. The script imports them, whatever a marker says."""
-        project, needs, place = self._project, [], self._script.path
+        project = self._project
+        needs = []
+        place = self._script.path
         for name in names:
             stated = project.bounds(name) if project else []
             stated = [need for need in stated if applies(need, self.runtimes[0])] or [Requirement(name)]
@@ -230,7 +236,8 @@ class PackageGathering:
                 larger = [
                     one for one in self.runtimes[place + 1 :] if also_fit([wanting, *found.values()], runtime, one)
                 ]
-                self._packages, self.runtimes = self._packages | found, [runtime, *larger]
+                self._packages = self._packages | found
+                self.runtimes = [runtime, *larger]
                 return
 
     @staticmethod

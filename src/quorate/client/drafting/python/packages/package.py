@@ -44,7 +44,9 @@ class Package:
 
 def described(metadata: str) -> Package:
     """A package without its files, from the text of its METADATA. Old packages have lines that no tool reads today."""
-    headers, needs, pythons = HeaderParser().parsestr(metadata.partition("\n\n")[0]), [], SpecifierSet()
+    headers = HeaderParser().parsestr(metadata.partition("\n\n")[0])
+    needs = []
+    pythons = SpecifierSet()
     for line in headers.get_all("Requires-Dist", []):
         with suppress(InvalidRequirement):
             needs.append(Requirement(line))

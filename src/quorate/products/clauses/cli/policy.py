@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections import Counter
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -10,17 +9,34 @@ from typing import TYPE_CHECKING, Annotated
 from cyclopts import App, Parameter
 
 from quorate import errors
+from quorate.api.endpoints.policies import adopt_policy, list_policies
 from quorate.cli import foreground, render
+from quorate.cli.files_out import write_whole
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.times import now_ms
+from quorate.client.client import aconnect
+from quorate.client.formatting.units import plural
+from quorate.client.keyring import keyring_of
+from quorate.client.policies import rulebook_in
+from quorate.client.signed_text_files import own_name, signatures_path, text_at, with_signatures
+from quorate.model.grant import DID
+from quorate.node.config import home_folder
+from quorate.node.home import has_listener, has_no_user, home_path, is_of_tenant
+from quorate.node.trust_store import TrustStore
+from quorate.policy.read import Policy, is_order, read_order, read_policy, unbound_names
+from quorate.policy.review import facts_given, reviewed, supposed, tried, warnings_of
+from quorate.policy.rulebook import content_of, view_of
 from quorate.products.clauses.cli.agent_requests import AgentName, start_if_needed, with_agent
+from quorate.products.clauses.cli.templates import known_names
+from quorate.products.clauses.rules.log_entries import file_name
+from quorate.products.clauses.rules.name_pins import pinned
+from quorate.texts.signed import ORDER_TYPE, POLICY_TYPE, SignedText
+from quorate.texts.strict_parsers import time_text
 
 if TYPE_CHECKING:
     from quorate.model.policy_views import PolicyView
     from quorate.policy.facts import Fields, JobQuestion
-    from quorate.policy.read import Policy
-    from quorate.texts.signed import SignedText
-
 File = Annotated[Path, Parameter(help="The file of the policy.")]
 TextFile = Annotated[Path, Parameter(help="The file of the policy, or of an emergency order.")]
 Of = Annotated[str, Parameter(help="Only this process of a local network, such as provider-1.")]
@@ -34,13 +50,9 @@ app = App(name="policy", help_epilogue=epilogue("quorate policy publish policy.t
 @app.command(help_epilogue=epilogue("quorate policy check policy.toml", *UNREAD))
 def check(file: TextFile, /, *, output: OutputOptions = PLAIN) -> int:
     """Try each rule on samples that have every field, and show where an allow and a deny meet. It sends nothing."""
-    from quorate.client.formatting.units import plural
-    from quorate.policy.read import is_order, read_order, read_policy
-    from quorate.policy.review import reviewed, warnings_of
-
     if is_order(data := _completed(file, stand_ins=True), str(file)):
         order = read_order(data, str(file))
-        order.require_running(_now_ms())
+        order.require_running(now_ms())
         return _say(
             output, {"order": order.id, "raises": order.raises, "until_ms": order.until_ms}, f"good; {order.line}"
         )
@@ -65,14 +77,9 @@ def dry_run(file: File, /, *facts: str, output: OutputOptions = PLAIN) -> int:
     facts
         Such as job.purpose=flood, offer.proven.region=TG or reader.tenant=press. Others are empty, false or 1.
     """
-    from quorate.client.policies import rulebook_in
-    from quorate.node.config import home_folder
-    from quorate.policy.read import read_policy
-    from quorate.policy.review import facts_given, supposed, tried
-
     policy, given = read_policy(_completed(file, stand_ins=True), str(file)), facts_given(facts)
     question = _live_question(policy, given, facts) or supposed(policy, given)
-    found = tried(policy, rulebook_in(home_folder()), question, given, _now_ms())
+    found = tried(policy, rulebook_in(home_folder()), question, given, now_ms())
     if output.json:
         render.say_json({"policy": policy.id, "places": found})
     for place, decisions in () if output.json else found.items():
@@ -84,9 +91,6 @@ def dry_run(file: File, /, *facts: str, output: OutputOptions = PLAIN) -> int:
 
 def _live_question(policy: Policy, given: dict[str, Fields], facts: tuple[str, ...]) -> JobQuestion | None:
     from msgspec.structs import replace
-
-    from quorate.client.client import aconnect
-    from quorate.node.home import has_listener, has_no_user, home_path, is_of_tenant
 
     async def asked() -> JobQuestion:
         async with await aconnect() as client:
@@ -102,9 +106,6 @@ def _live_question(policy: Policy, given: dict[str, Fields], facts: tuple[str, .
 @app.command(help_epilogue=epilogue("quorate policy compare policy.toml", *UNREAD, *WORLD))
 def compare(file: File, /, *, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
     """Show which decisions in the log would change if this policy had stood in place of its earlier versions."""
-    from quorate.client.formatting.units import plural
-    from quorate.policy.read import read_policy
-
     policy = read_policy(data := _completed(file, stand_ins=True), str(file))
     found = with_agent(agent, lambda clauses: clauses.compare_policy(data))
     lines = [f"{policy.id} would change {found.changed:,} of {plural(found.decisions, 'decision')}"]
@@ -122,19 +123,11 @@ def sign(file: TextFile, /, *, output: OutputOptions = PLAIN) -> int:
 
     First it writes the DIDs of those of your keys that the policy names.
     """
-    from quorate.cli.files_out import write_whole
-    from quorate.client.keyring import keyring_of
-    from quorate.client.policies import rulebook_in
-    from quorate.client.signed_text_files import own_name, signatures_path, text_at
-    from quorate.node.config import home_folder
-    from quorate.node.trust_store import TrustStore
-    from quorate.policy.rulebook import content_of
-
     home = home_folder()
     text, book = _text(file, _completed(file, stand_ins=False)), rulebook_in(home)
     content, identity = content_of(text), keyring_of(home).identity()
     own, earlier = book.asked_to_sign(content)
-    me = own_name(identity, (*own.dids, *earlier.dids), TrustStore(home).trust().resolver(_now_ms()))
+    me = own_name(identity, (*own.dids, *earlier.dids), TrustStore(home).trust().resolver(now_ms()))
     if own.dids and me not in own.dids and content.version == 1:
         raise errors.BadText(f"you are no authority for {content.id}", field="as", fix="add --as AUTHORITY")
     text = text.signed_by(identity, me)
@@ -155,13 +148,6 @@ def publish(file: TextFile, /, *, of: Of = "", agent: AgentName = "", output: Ou
     On a provider's machine it decides which jobs the provider takes. On a user's machine it holds for node, client and
     agent, and goes into the log. A policy that names no authorities needs no signature.
     """
-    from quorate.api.endpoints.policies import adopt_policy
-    from quorate.client.signed_text_files import signatures_path, text_at
-    from quorate.node.home import has_no_user, home_path
-    from quorate.policy.read import Policy
-    from quorate.policy.review import reviewed, warnings_of
-    from quorate.policy.rulebook import content_of
-
     if of and agent:
         raise errors.ContradictoryOptions("a process of --of has no agent", field="agent", fix="leave one out")
     text = _text(file, text_at(file))
@@ -181,13 +167,6 @@ def publish(file: TextFile, /, *, of: Of = "", agent: AgentName = "", output: Ou
 
 
 def _published_by_user(text: SignedText, agent: str) -> PolicyView:
-    from quorate.client.client import aconnect
-    from quorate.client.keyring import keyring_of
-    from quorate.client.policies import rulebook_in
-    from quorate.node.config import home_folder
-    from quorate.node.home import is_of_tenant
-    from quorate.policy.rulebook import view_of
-
     async def for_client() -> PolicyView:
         async with await aconnect() as client:
             return await client.policies.adopt(text)
@@ -203,16 +182,9 @@ def _published_by_user(text: SignedText, agent: str) -> PolicyView:
 @app.command(name="list", help_epilogue=epilogue("quorate policy list", *WORLD))
 def listing(*, of: Of = "", output: OutputOptions = PLAIN) -> int:
     """Show the policies and orders by which your node decides. For a tenant, those of its own client."""
-    from quorate.api.endpoints.policies import list_policies
-    from quorate.client.policies import rulebook_in
-    from quorate.node.config import home_folder
-    from quorate.node.home import is_of_tenant
-    from quorate.policy.rulebook import view_of
-    from quorate.texts.strict_parsers import time_text
-
     if is_of_tenant(str(home_folder())) and not of:
         book = rulebook_in(home_folder())
-        views = tuple(view_of(book, digest) for digest in book.in_force(_now_ms()))
+        views = tuple(view_of(book, digest) for digest in book.in_force(now_ms()))
     else:
         views = foreground.ask(list_policies, None, process=of).texts
     if output.json or not views:
@@ -231,10 +203,6 @@ def _signed(view: PolicyView) -> str:
 
 def _text(file: Path, data: bytes) -> SignedText:
     """Reads it once, so that an error names the file."""
-    from quorate.client.signed_text_files import with_signatures
-    from quorate.policy.read import is_order, read_order, read_policy
-    from quorate.texts.signed import ORDER_TYPE, POLICY_TYPE
-
     read, payload_type = (read_order, ORDER_TYPE) if is_order(data, str(file)) else (read_policy, POLICY_TYPE)
     read(data, str(file))
     return with_signatures(file, payload_type, data)
@@ -242,14 +210,6 @@ def _text(file: Path, data: bytes) -> SignedText:
 
 def _completed(file: Path, *, stand_ins: bool) -> bytes:
     """The text with the DIDs of the keys that it names. With `stand_ins`, an unknown name gets a key of nobody."""
-    from quorate.client.signed_text_files import text_at
-    from quorate.model.grant import DID
-    from quorate.node.config import home_folder
-    from quorate.policy.read import unbound_names
-    from quorate.products.clauses.cli.templates import known_names
-    from quorate.products.clauses.rules.log_entries import file_name
-    from quorate.products.clauses.rules.name_pins import pinned
-
     if not (unbound := unbound_names(data := text_at(file), str(file))):
         return data
     nobody = {word: DID + file_name(word.encode()) for word in unbound if stand_ins}
@@ -267,7 +227,3 @@ def _say(output: OutputOptions, found: object, *lines: str) -> int:
     for line in () if output.json else lines:
         render.say(line)
     return 0
-
-
-def _now_ms() -> int:
-    return time.time_ns() // 1_000_000

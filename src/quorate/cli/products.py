@@ -1,0 +1,88 @@
+"""What the products add to the command line. A product is loaded only when a command needs it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from quorate.cli.hooks import Command, FileKind, JobRunner, JobSender
+
+if TYPE_CHECKING:
+    from quorate.cli.global_options import OutputOptions
+    from quorate.cli.job_options import JobOptions
+    from quorate.client.results import Result
+    from quorate.privacy.tier import Tier
+
+PACKAGE = "quorate.products"
+COMMANDS: dict[str, list[Command]] = {
+    "Privacy": [
+        Command(
+            "shares",
+            "shares.cli.commands",
+            "Compute on a table that none of three operators can read alone. Any two of them together could.",
+        ),
+        Command(
+            "note", "anonymity.cli.notes", "Put credits or a result into a pool, and spend them without your name."
+        ),
+        Command("ticket", "anonymity.cli.tickets", "Buy tickets that pay for jobs without your name."),
+    ],
+    "Services and contracts": [
+        Command("serve", "services.cli.serve", "Put up a web app, a site or a game that stays."),
+        Command("service", "services.cli.commands", "Show, pay, replay and stop your services."),
+        Command("gateway", "services.cli.gateway", "Show the services of the network to browsers."),
+        Command("contract", "contracts.cli.commands", "Build, run, deploy and call contracts."),
+    ],
+    "Clauses": [
+        Command("clause", "clauses.cli.clause", "Write, sign and publish rules that start jobs."),
+        Command("event", "clauses.cli.event", "Sign an event; send it to the clauses that wait for it."),
+        Command("case", "clauses.cli.case", "Follow what an event has started."),
+        Command("agent", "clauses.cli.agent", "Start and stop the process that runs cases."),
+        Command("audit", "clauses.cli.audit", "Search and check the log of all cases."),
+        Command("witness", "clauses.cli.witness", "Follow the log of an office; approve its payments."),
+        Command("cover", "clauses.cli.cover", "Put money aside that witnesses pay out, once an event."),
+    ],
+    "Access": [Command("policy", "clauses.cli.policy", "Say by signed rules what may run where, and who reads it.")],
+}
+"""By their group in `quorate --help`."""
+DEMOS = [
+    Command(
+        "flood",
+        "clauses.cli.flood_demo",
+        "Show a clause on a local network: rain starts two models, witnesses pay once, "
+        "and an outsider checks the case.",
+    ),
+]
+PRELOADED_WITH_NUMPY = ["quorate.products.shares.cli.run", "quorate.products.shares.client.sessions.job_hook"]
+"""Modules for the warm process that has numpy."""
+
+
+def job_runner(tier: Tier) -> JobRunner | None:
+    if tier.is_joint:
+        from quorate.products.shares.cli import run
+
+        return run
+    return None
+
+
+def result_printer(result: Result) -> Callable[[Result, OutputOptions], None] | None:
+    """For a result that is a value, without output and files."""
+    if result.operators:
+        from quorate.products.shares.cli.output import print_with_operators
+
+        return print_with_operators
+    return None
+
+
+def job_senders(options: JobOptions | None = None) -> list[JobSender]:
+    """Those that the options ask for. Without options, all of them."""
+    if options is None or options.anonymous:
+        from quorate.products.anonymity.cli.anonymous import AnonymousSender
+
+        return [AnonymousSender()]
+    return []
+
+
+def file_kinds() -> list[FileKind]:
+    from quorate.products.clauses.cli import verify_case
+
+    return [verify_case]

@@ -1,0 +1,50 @@
+"""The `JobSender` of `--anonymous`: a fresh identity, which a note or a ticket pays."""
+
+from __future__ import annotations
+
+from quorate.cli import foreground, render
+from quorate.cli.global_options import OutputOptions
+from quorate.cli.hooks import Work
+from quorate.cli.job_options import JobOptions
+from quorate.cli.times import now_ms
+from quorate.client.draft import Draft
+from quorate.products.anonymity.client.anonymous import (
+    AnonymousClient,
+    aconnect_anonymously,
+    client_of_job,
+    require_nameless,
+)
+
+RECENT_MS = 600_000
+STILL_SEEN = "your node sees your network address and the time; the ledger shows node, program, limits and sizes"
+
+
+class AnonymousSender:
+    client_of_job = staticmethod(client_of_job)
+
+    def with_identity(
+        self, work: Work, draft: Draft, options: JobOptions, output: OutputOptions, key: str | None
+    ) -> int:
+        """A quote buys nothing."""
+        require_nameless(draft, key or "")
+
+        async def inside() -> int:
+            foreground.on_interruption("interrupted; no note or ticket is lost")
+            async with await aconnect_anonymously(budget_micro=options.budget or 0, buy=key is not None) as client:
+                if not output.json:
+                    render.note_field("crowd", crowd_line(client))
+                    render.note_field("seen", STILL_SEEN)
+                return await work(client)
+
+        return foreground.run(inside)
+
+
+def crowd_line(client: AnonymousClient) -> str:
+    age_ms = now_ms() - client.bought_ms
+    is_note = client.paper == "note"
+    crowd = "added such notes" if is_note else "bought such tickets at this node"
+    line = f"you are one of {client.buyers} accounts that {crowd}"
+    if age_ms < RECENT_MS:
+        fix = "add notes ahead" if is_note else "buy ahead"
+        return f"{line}; BUT yours is only {render.duration(age_ms)} old, so the time points to you: {fix}"
+    return line

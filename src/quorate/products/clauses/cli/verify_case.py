@@ -1,0 +1,50 @@
+"""The `FileKind` with which `quorate verify` checks the export of a case."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from quorate import errors
+from quorate.cli import render
+from quorate.cli.verify import CODES, VerifyRequest, pinned_network, read_some, refuse_options, say_outcome, say_trust
+from quorate.cli.verify_enclave import NO_EVIDENCE
+from quorate.client.proofs.files import PROOF_SUFFIX
+
+if TYPE_CHECKING:
+    from quorate.products.clauses.audit.case_check import CaseCheck
+
+
+def applies(asked: VerifyRequest) -> bool:
+    return bool(asked.log_key or asked.archive_key) or (asked.file.suffix != PROOF_SUFFIX and _is_zip(asked.file))
+
+
+def _is_zip(path: Path) -> bool:
+    """A pipe is not looked at, because it can be read only once."""
+    return path.suffix == ".zip" or (path.is_file() and read_some(path, 4) == b"PK\x03\x04")
+
+
+def verify(asked: VerifyRequest) -> int:
+    from quorate.products.clauses.client.exports import verify_case
+
+    refuse_options(asked.demands.given(), "is for a proof, not for a case")
+    if asked.evidence != NO_EVIDENCE:
+        raise errors.ContradictoryOptions("a case is no report", field="file", fix="leave out the report's options")
+    network, source = pinned_network(asked.network_id)
+    keys = {"network_id": (network or b"").hex(), "log_key": asked.log_key, "archive_key": asked.archive_key}
+    report = verify_case(asked.file, **keys)
+    if asked.output.json:
+        render.say_json({**report.to_dict(), "pinned_by": source})
+    else:
+        _print_case(report)
+    return CODES[report.outcome]
+
+
+def _print_case(report: CaseCheck) -> None:
+    say_outcome(report.line, report.outcome)
+    width = max(len(link.name) for link in report.links)
+    for link in report.links if len(report.links) > 1 else ():
+        render.say(f"{link.name:<{width}}  {link.standing:<20}  {link.sentence}")
+    say_trust(report.trust)
+    if report.outcome == "unauthenticated":
+        render.note("to authenticate it: --network-id ID --log-key KEY, with both from someone you trust")
