@@ -62,7 +62,7 @@
     │   ├── InvitationRefused     an invitation is unknown, used, expired, revoked, or for another role
     │   ├── NameTaken             another member has this name
     │   ├── AlreadyJoined         this machine, or one of its keys, belongs to a network already
-    │   ├── WrongNetwork          a certificate, or the desk at an address, belongs to another network
+    │   ├── WrongNetwork          a certificate, or the authority at an address, belongs to another network
     │   ├── NotAMember            the network has no such member, or has removed it
     │   ├── NotSignedIn           no session or token, or one that has ended
     │   ├── NotAllowed            the caller lacks the scope
@@ -125,8 +125,6 @@
 
 Exit codes and HTTP statuses of every class are in `quorate.api.error_codes`, one table.
 Traps of guests and refusals of the ledger are values, not exceptions.
-
-Longer than 500 lines because each error has a class of its own, and callers find all of them in one place.
 """
 
 from __future__ import annotations

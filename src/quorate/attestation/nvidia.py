@@ -31,10 +31,16 @@ def verify(evidence: Attestation, policy: EvidencePolicy, now_ms: int, roots: Ro
     if evidence.collateral:
         raise MalformedEvidence("no collateral is read for NVIDIA", fix="leave it out")
     report = ReportCursor(evidence.report)
-    request, nonce, _slot, answer = report.take(4), report.take(32), report.take(1), report.take(4)
+    request = report.take(4)
+    nonce = report.take(32)
+    _slot = report.take(1)
+    answer = report.take(4)
     if request != REQUEST or not answer.startswith(ANSWER):
         raise MalformedEvidence("this is no report of a GPU", limit="all measurements, in SPDM 1.1")
-    count, measurements, _own_nonce, opaque = report.number(1), report.sized(3), report.take(32), report.sized(2)
+    count = report.number(1)
+    measurements = report.sized(3)
+    _own_nonce = report.take(32)
+    opaque = report.sized(2)
     signed, signature = evidence.report[: report.at], report.take(96)
     report.finish()
     chain = chain_of(evidence.certificates, roots, 5)

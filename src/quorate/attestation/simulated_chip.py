@@ -70,7 +70,9 @@ class SimulatedChip:
         report = bytearray(snp.REPORT_BYTES)
         report[snp.VERSION.start], report[snp.ALGORITHM.start] = 2, 1
         report[snp.GUEST_POLICY] = (_RESERVED_BIT | snp.DEBUG_BIT * debug).to_bytes(8, "little")
-        report[snp.REPORT_DATA], report[snp.MEASUREMENT], report[snp.CHIP_ID] = report_data, measurement, self._id
+        report[snp.REPORT_DATA] = report_data
+        report[snp.MEASUREMENT] = measurement
+        report[snp.CHIP_ID] = self._id
         for at in snp.PLACES.values():
             report[snp.FIRMWARE.start + at] = FIRMWARE_VERSION
         return self.signed(bytes(report))

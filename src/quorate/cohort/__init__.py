@@ -1,1 +1,1 @@
-"""Agreement -> Assignment: who is drawn, and in which order."""
+"""The draw of the providers that run a job."""

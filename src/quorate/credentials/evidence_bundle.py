@@ -16,7 +16,7 @@ from quorate.credentials.tokens import read_credential, read_list
 from quorate.credentials.verify import ProvedClaims, TrustFiles, proved
 from quorate.errors import BadCredential
 
-DOSSIER_BYTES_MAX = 160 * 1024
+BUNDLE_BYTES_MAX = 160 * 1024
 
 
 class Dossier(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -35,8 +35,8 @@ def dossier_of(presentation: str, trust: TrustFiles, at_ms: int) -> bytes:
 
 
 def read_dossier(data: bytes) -> Dossier:
-    if len(data) > DOSSIER_BYTES_MAX:
-        raise BadCredential(f"{len(data):,} bytes", field="dossier", limit=f"{DOSSIER_BYTES_MAX:,} bytes")
+    if len(data) > BUNDLE_BYTES_MAX:
+        raise BadCredential(f"{len(data):,} bytes", field="dossier", limit=f"{BUNDLE_BYTES_MAX:,} bytes")
     try:
         return msgspec.json.decode(data, type=Dossier)
     except (msgspec.DecodeError, UnicodeDecodeError) as fault:
@@ -45,6 +45,6 @@ def read_dossier(data: bytes) -> Dossier:
 
 def proved_by(data: bytes, issuers: Collection[str], at_ms: int) -> ProvedClaims:
     """What the evidence bundle proves at that time."""
-    dossier = read_dossier(data)
-    documents = documents_of([dossier.document.encode()] if dossier.document else [])
-    return proved(dossier.presentation, TrustFiles(documents, (read_list(dossier.status_list),)), issuers, at_ms)
+    bundle = read_dossier(data)
+    documents = documents_of([bundle.document.encode()] if bundle.document else [])
+    return proved(bundle.presentation, TrustFiles(documents, (read_list(bundle.status_list),)), issuers, at_ms)

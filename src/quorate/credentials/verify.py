@@ -108,7 +108,8 @@ def signed_content(presentation: str, documents: Documents, at_ms: int) -> Prove
 
 def status_of(fields: CredentialFields, trust: TrustFiles, at_ms: int) -> CredentialStatus:
     """A revocation in any list is final. A suspension holds until a newer list lifts it."""
-    lists, fix = trust.lists_for(fields, at_ms), "quorate credential add FILE, with the issuer's newest status list"
+    lists = trust.lists_for(fields, at_ms)
+    fix = "quorate credential add FILE, with the issuer's newest status list"
     if not lists:
         raise BadCredential(f"no list of {fields.iss} is here", field="status list", fix=fix)
     index, newest = fields.status.status_list.idx, lists[-1][0].fields

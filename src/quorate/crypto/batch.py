@@ -45,9 +45,7 @@ def sign_batch(
         raise InvalidField(f"{len(leaves)} leaves", field="batch", limit=f"1 to {BATCH_MAX}")
     if len(salts) != len(leaves) or any(len(salt) != SALT_BYTES for salt in salts):
         raise InvalidField("one per leaf is needed", field="salts", limit=f"{SALT_BYTES} bytes each")
-    tree = merkle.levels(
-        [leaf_digest(salt, type_tag, body) for salt, (type_tag, body) in zip(salts, leaves, strict=True)]
-    )
+    tree = merkle.levels([leaf_digest(salt, *leaf) for salt, leaf in zip(salts, leaves, strict=True)])
     stamp = _stamp(identity, network, len(leaves), tree[-1][0])
     return [
         Signature(stamp=stamp, index=index, salt=salt, path=merkle.path(tree, index))

@@ -51,7 +51,8 @@ def faults_tolerated(validators: ValidatorSet) -> int:
 def tolerance(validators: ValidatorSet, wording: Wording = SHOWN) -> str:
     """One sentence about what these validators survive."""
     count, faults = len(validators.seats), faults_tolerated(validators)
-    return wording.say("tolerates" if faults else "tolerates_none", faults=faults, count=count, s="s" * (count > 1))
+    plural = "s" if count > 1 else ""
+    return wording.say("tolerates" if faults else "tolerates_none", faults=faults, count=count, s=plural)
 
 
 def last_era(proofs: Iterable[Proven | None]) -> int:
@@ -102,17 +103,17 @@ class ValidatorHistory:
 
 
 def agreed_checkpoint(
-    checkpoints: Sequence[Signed], lineage: ValidatorHistory, check: Callable[[Signed], None]
+    checkpoints: Sequence[Signed], history: ValidatorHistory, check: Callable[[Signed], None]
 ) -> Checkpoint:
     """The checkpoint that enough keys of its era have signed. Raises PeerError if there are too few. `check` verifies
     one signature."""
     if {(signed.noun, signed.body) for signed in checkpoints} != {("checkpoint", checkpoints[0].body)}:
         raise BadSignature("the signatures are not over one checkpoint", field="checkpoint")
     checkpoint = decode(checkpoints[0].body, Checkpoint)
-    _require_enough([signed.signer for signed in checkpoints], lineage.of(checkpoint.era), "checkpoint")
+    _require_enough([signed.signer for signed in checkpoints], history.of(checkpoint.era), "checkpoint")
     for signed in checkpoints:
         check(signed)
-    if checkpoint.network != lineage.network:
+    if checkpoint.network != history.network:
         raise BadSignature("of another network", field="checkpoint")
     return checkpoint
 

@@ -119,9 +119,9 @@ def remembered_digest(value: Value) -> Digest:
     return value_digest(value)
 
 
-def body_digest(type_tag_of_body: str, body: bytes) -> Digest:
+def body_digest(tag: str, body: bytes) -> Digest:
     """The digest of a value in its encoded form. It equals the `value_digest` of the decoded value."""
-    return digest(type_tag_of_body, body)
+    return digest(tag, body)
 
 
 def blob_digest(data: bytes) -> Digest:

@@ -49,7 +49,8 @@ class PairKeys:
 
     def __init__(self, identity: Identity, network: bytes, note: bytes, draw: RandomBytes) -> None:
         self._identity, self._network, self._note, self._draw = identity, network, note, draw
-        self._secret, self._serials = draw(KEY_BYTES), count(1)
+        self._secret = draw(KEY_BYTES)
+        self._serials = count(1)
         self._asked: dict[NodeId, tuple[SealKey, bytes]] = {}
         self._writing: dict[NodeId, _Writing] = {}
         self._read: dict[tuple[NodeId, int], tuple[int, int]] = {}

@@ -1,10 +1,10 @@
 """A threshold coin: one value for each name, which enough holders can show and fewer cannot guess (docs/adr/0084).
 
 The coin is that of Cachin, Kursawe and Shoup (2000). Nobody has its key, which is the sum of several dealings
-(Pedersen, 1991). A holder has one share of it for each lot. All forms are rows of 32-byte points and scalars:
+(Pedersen, 1991). A holder has several numbered shares of it. All forms are rows of 32-byte points and scalars:
 
-    dealing     a one-time key, a commitment to each coefficient, a masked share for each lot, three proofs
-    toss        for each lot of the holder: the name's point times its share, and a proof
+    dealing     a one-time key, a commitment to each coefficient, each share under a mask, three proofs
+    toss        for each share of the holder: the name's point times the share, and a proof
     complaint   the secret that holder and dealer have in common, and a proof; it unmasks a wrong share
 
 Bad bytes raise PeerError. libsodium does all arithmetic with secrets.
@@ -38,18 +38,18 @@ class _Dealing(NamedTuple):
 
 
 class Holders(NamedTuple):
-    """Who shares a coin: their public keys, and how many lots each has. `threshold` lots show the coin. `context`
+    """Who shares a coin: their public keys, and how many shares each has. `threshold` shares show the coin. `context`
     must differ whenever one of the other fields does."""
 
     context: bytes
     keys: tuple[Point, ...]
-    lots: tuple[int, ...]
+    weights: tuple[int, ...]
     threshold: int
 
-    def lots_of(self, holder: int) -> range:
-        """Lots count from 1, because the key is the value at 0."""
-        first = 1 + sum(self.lots[:holder])
-        return range(first, first + self.lots[holder])
+    def indexes_of(self, holder: int) -> range:
+        """Indexes of shares count from 1, because the key is the value at 0."""
+        first = 1 + sum(self.weights[:holder])
+        return range(first, first + self.weights[holder])
 
     def deal(self, seed: bytes) -> bytes:
         """Always the same bytes, so a dealer has nothing to remember."""
@@ -57,7 +57,7 @@ class Holders(NamedTuple):
         words = [ristretto.base_times(secret) for secret in (one_time, *coefficients)]
         for holder, key in enumerate(self.keys):
             common = ristretto.times(one_time, key)
-            words += (scalar_add(_share_at(coefficients, at), self._mask(common, at)) for at in self.lots_of(holder))
+            words += (scalar_add(_share_at(coefficients, at), self._mask(common, at)) for at in self.indexes_of(holder))
         return self.signed(seed, b"".join(words))
 
     def signed(self, seed: bytes, body: bytes) -> bytes:
@@ -80,14 +80,14 @@ class Holders(NamedTuple):
             check_logs(proof, [GENERATOR], [point], context)
 
     def read(self, dealing: bytes) -> _Dealing:
-        words = _cut(dealing[: -_DEALING_PROOFS * PROOF_BYTES], POINT_BYTES, 1 + self.threshold + sum(self.lots))
+        words = _cut(dealing[: -_DEALING_PROOFS * PROOF_BYTES], POINT_BYTES, 1 + self.threshold + sum(self.weights))
         return _Dealing(words[0], words[1 : 1 + self.threshold], words[1 + self.threshold :])
 
     def unmasked(self, dealing: _Dealing, holder: int, common: Point) -> list[Scalar] | None:
         """The holder's shares of one dealing, or None if one is wrong."""
         shares = {
             at: scalar_add(dealing.masked[at - 1], scalar_times(scalar(-1), self._mask(common, at)))
-            for at in self.lots_of(holder)
+            for at in self.indexes_of(holder)
         }
         fit = all(ristretto.base_times(share) == _point_at(dealing.commitments, at) for at, share in shares.items())
         return list(shares.values()) if fit else None
@@ -96,8 +96,8 @@ class Holders(NamedTuple):
         numbers = map(scalar, range(1 + self.threshold))
         return [ristretto.hash_to_scalar("coin dealing", seed, self.context, number) for number in numbers]
 
-    def _mask(self, common: Point, lot: int) -> Scalar:
-        return ristretto.hash_to_scalar("coin mask", self.context, common, scalar(lot))
+    def _mask(self, common: Point, index: int) -> Scalar:
+        return ristretto.hash_to_scalar("coin mask", self.context, common, scalar(index))
 
     def _signed_text(self, dealer: Point, body: bytes) -> bytes:
         return digest("coin dealing signed", self.context, dealer, body)
@@ -116,11 +116,13 @@ class Coin:
         self._dealings = {dealer: holders.read(data) for dealer, data in dealings}
         columns = zip(*(dealing.commitments for dealing in self._dealings.values()), strict=True)
         summed = [reduce(ristretto.add, column) for column in columns]
-        self._key_of = cache(lambda lot: _point_at(summed, lot))
+        self._key_of = cache(lambda index: _point_at(summed, index))
         self._shares_of = cache(self._received)
 
     def _received(self, seed: bytes) -> list[Scalar] | Complaint:
-        holders, secret, rows = self._holders, _secret(seed), []
+        holders = self._holders
+        secret = _secret(seed)
+        rows = []
         holder = holders.keys.index(public_key(seed))
         for dealer, dealing in self._dealings.items():
             common = ristretto.times(secret, dealing.one_time)
@@ -139,8 +141,8 @@ class Coin:
 
     def check_toss(self, holder: int, name: bytes, toss: bytes) -> None:
         bases = [GENERATOR, self._base(name)]
-        for lot, part in self._parts(holder, toss):
-            check_logs(part[POINT_BYTES:], bases, [self._key_of(lot), part[:POINT_BYTES]], name)
+        for index, part in self._parts(holder, toss):
+            check_logs(part[POINT_BYTES:], bases, [self._key_of(index), part[:POINT_BYTES]], name)
 
     def check_complaint(self, holder: int, complaint: Complaint) -> None:
         holders, dealing = self._holders, self._dealings.get(complaint.dealer)
@@ -152,16 +154,16 @@ class Coin:
             raise BadSignature("the shares are right", field="complaint")
 
     def value(self, tosses: Mapping[int, bytes]) -> Point | None:
-        """The same for any checked tosses of one name, by their holders. None if they have too few lots."""
+        """The same for any checked tosses of one name, by their holders. None if they have too few shares."""
         parts = [part for holder, toss in tosses.items() for part in self._parts(holder, toss)]
         if len(parts) < self._holders.threshold:
             return None
-        points = {lot: part[:POINT_BYTES] for lot, part in parts[: self._holders.threshold]}
+        points = {index: part[:POINT_BYTES] for index, part in parts[: self._holders.threshold]}
         return reduce(ristretto.add, (ristretto.times(_lagrange(at, points), point) for at, point in points.items()))
 
     def _parts(self, holder: int, toss: bytes) -> Iterable[tuple[int, bytes]]:
-        lots = self._holders.lots_of(holder)
-        return zip(lots, _cut(toss, _PROVED_BYTES, len(lots)), strict=True)
+        indexes = self._holders.indexes_of(holder)
+        return zip(indexes, _cut(toss, _PROVED_BYTES, len(indexes)), strict=True)
 
     def _base(self, name: bytes) -> Point:
         return ristretto.hash_to_point("coin name", self._holders.context, name)
@@ -177,14 +179,14 @@ def _cut(data: bytes, size: int, count: int) -> list[bytes]:
     return [data[at : at + size] for at in range(0, len(data), size)]
 
 
-def _share_at(coefficients: Sequence[Scalar], lot: int) -> Scalar:
-    return reduce(lambda high, low: scalar_add(scalar_times(scalar(lot), high), low), reversed(coefficients))
+def _share_at(coefficients: Sequence[Scalar], index: int) -> Scalar:
+    return reduce(lambda high, low: scalar_add(scalar_times(scalar(index), high), low), reversed(coefficients))
 
 
-def _point_at(commitments: Sequence[Point], lot: int) -> Point:
-    return reduce(lambda high, low: ristretto.add(ristretto.times(scalar(lot), high), low), reversed(commitments))
+def _point_at(commitments: Sequence[Point], index: int) -> Point:
+    return reduce(lambda high, low: ristretto.add(ristretto.times(scalar(index), high), low), reversed(commitments))
 
 
-def _lagrange(lot: int, lots: Iterable[int]) -> Scalar:
-    others = [other for other in lots if other != lot]
-    return scalar(prod(others) * pow(prod(other - lot for other in others), -1, ORDER))
+def _lagrange(index: int, indexes: Iterable[int]) -> Scalar:
+    others = [other for other in indexes if other != index]
+    return scalar(prod(others) * pow(prod(other - index for other in others), -1, ORDER))

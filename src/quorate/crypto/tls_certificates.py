@@ -203,7 +203,7 @@ def _moment(at_ms: Millis) -> datetime:
 
 def _key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
     return x509.KeyUsage(
-        digital_signature=True,  # the authority too signs handshakes, at its desk
+        digital_signature=True,  # the authority too signs handshakes, at its admission endpoint
         content_commitment=False,
         key_encipherment=False,
         data_encipherment=False,

@@ -1,4 +1,4 @@
-"""What a service costs, and whether it may work (docs/adr/0138). The ledger and the members reckon alike.
+"""The costs and spending limits of a service (docs/adr/0138). The ledger and the members use this same code.
 
 A seat is paid for each minute with a message, for fuel, and for storage. A copy is paid for every minute, and for
 storage. Reads are not paid, because only one member sees each.

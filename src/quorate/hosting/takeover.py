@@ -48,7 +48,7 @@ def is_sound_vow(record: ServiceRecord, signed: SignedVow) -> bool:
 
 
 def next_start(record: ServiceRecord, vows: Iterable[SignedVow]) -> Takeover | None:
-    """None while the vows are not enough. Pass only sound vows. Of two vows of one member, the later one counts."""
+    """None while the vows are not enough. Pass only valid vows. Of two vows of one member, the later one counts."""
     said = {one.by.member: one.vow for one in vows}
     start = max((_reached(record, vow) for vow in said.values()), key=_height, default=record.start)
     kept = record.first if start == record.start else None

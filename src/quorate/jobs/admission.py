@@ -11,13 +11,7 @@ from functools import lru_cache
 
 from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import value_digest
-from quorate.errors import (
-    AboveCap,
-    ConsumerTooSmall,
-    ContradictoryOptions,
-    InvalidField,
-    PolicyRefused,
-)
+from quorate.errors import AboveCap, ConsumerTooSmall, ContradictoryOptions, InvalidField, PolicyRefused
 from quorate.execute.kinds import kind_of
 from quorate.jobs.preemption import require_holdable
 from quorate.market.matching import term_ms
@@ -61,7 +55,7 @@ def _network(job: Job, genesis: Genesis, now_ms: Millis) -> None:
 
 def _available(job: Job, genesis: Genesis, now_ms: Millis) -> None:
     core = job.core
-    # Each dial refuses what it does not have.
+    # Each registry refuses what it does not have.
     kind_of(core.program)
     tier_of(core)
     if method_of(core.proof).is_proved and genesis.verifier is None:
@@ -160,10 +154,8 @@ def _require_way_to_buy(core: JobCore) -> None:
         raise ContradictoryOptions("the job does not choose its providers", field="buy", fix="leave it out")
     require_holdable(core)
     if core.buy.answer_ms >= core.timeouts.match_ms:
-        said, limit = (
-            f"{core.timeouts.match_ms} ms",
-            f"more than the {core.buy.answer_ms} ms that providers have to answer",
-        )
+        said = f"{core.timeouts.match_ms} ms"
+        limit = f"more than the {core.buy.answer_ms} ms that providers have to answer"
         raise ContradictoryOptions(said, field="match_ms", limit=limit, fix="raise it, or lower --bid-seconds")
 
 

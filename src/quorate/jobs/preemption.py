@@ -1,4 +1,4 @@
-"""What stoppable and reserved jobs cannot have, and what they cost (docs/adr/0116)."""
+"""The restrictions and prices of preemptible and reserved jobs (docs/adr/0116)."""
 
 from __future__ import annotations
 

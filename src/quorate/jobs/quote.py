@@ -1,4 +1,4 @@
-"""Quotes a job before anything is spent: its cost, who would see what, and how it could go wrong (design 4.2, 4.4).
+"""Quotes a job before anything is spent: its cost, who would see what, and how it could go wrong.
 
 The quote uses the match that the job would get now, so its numbers are those of the real roster. It lists every privacy
 tier with its price, and every proof method.

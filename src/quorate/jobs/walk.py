@@ -1,4 +1,4 @@
-"""THE PATH: a job from submission to settlement as seven calls, one for each folder of the package.
+"""The path of a job from submission to settlement as seven calls, one for each folder of the package.
 
     admit ──▶ match ──▶ assign ──▶ run ──▶ tally ──▶ settle ──▶ conclude
     Job       Agreement  Assignment Claim   Verdict   Settlement Outcome

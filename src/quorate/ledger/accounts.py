@@ -12,14 +12,7 @@ from quorate.ledger.quotas import MOVES, OFFERS, used
 from quorate.ledger.reputation import score_of
 from quorate.ledger.rule import BlockContext, Done, Incoming
 from quorate.ledger.stakes import seats_of, sent_back
-from quorate.ledger.state import (
-    RETAIN_MS,
-    State,
-    credited,
-    replace,
-    with_account,
-    withdrawn,
-)
+from quorate.ledger.state import RETAIN_MS, State, credited, replace, with_account, withdrawn
 from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.ledger.uptime import observed
 from quorate.model.codec import decode

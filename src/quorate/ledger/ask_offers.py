@@ -36,7 +36,8 @@ def answering(state: State, now: int, order: OpenEscrow, core: JobCore) -> tuple
     refuse_if(asked != due, Status.OFFER_CHANGED, "the ask is for another buyer or job")
     refuse_if(ask.holds_until_ms <= now, Status.OFFER_EXPIRED, f"the offers ended {now - ask.holds_until_ms} ms ago")
     refuse_if(ask.holds_until_ms > now + HOLDS_MS_MAX, Status.TERM_TOO_LONG, f"{HOLDS_MS_MAX} ms")
-    key, offers = value_digest(ask), {body_digest("offer", signed.body): _read(signed) for signed in order.offers}
+    key = value_digest(ask)
+    offers = {body_digest("offer", signed.body): _read(signed) for signed in order.offers}
     named = [entry.offer for entry in order.roster.entries] if order.roster else []
     refuse_if(not offers or sorted(named) != sorted(offers), Status.OFFER_CHANGED, "the roster names other offers")
     refuse_if(len(offers) < len(order.offers), Status.OFFER_CHANGED, "an offer comes twice")

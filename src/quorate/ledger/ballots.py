@@ -23,7 +23,7 @@ from quorate.market.pricing import NO_METER, Meter
 from quorate.model.agreement import Agreement, Roster
 from quorate.model.assignment import Assignment, CancelAck
 from quorate.model.claim import Commit, DeliveryAck, Opening, RoundAbort, RoundClose
-from quorate.model.codec import decode
+from quorate.model.codec import V, decode
 from quorate.model.evidence import Signed
 from quorate.model.offer import Prices
 from quorate.model.units import Digest, NodeId
@@ -121,7 +121,7 @@ NOTHING = Ballots()
 
 def gathered(terms: JudgedTerms, evidence: Sequence[Signed], openings: Sequence[Opening], verify: Verify) -> Ballots:
     """Sorts and checks the evidence of one party. Raises Refusal."""
-    statements = [_read(signed) for signed in evidence]
+    statements = [read_statement(signed, KINDS) for signed in evidence]
     _check_each(terms, evidence, statements, openings)
     draft = _Draft(terms)
     draft.seat_members(statements)
@@ -141,8 +141,9 @@ def check_signatures(evidence: Iterable[Signed], verify: Verify) -> None:
             raise Refusal(Status.BAD_SIGNATURE, f"{signed.noun}: {fault.field}") from None
 
 
-def _read(signed: Signed) -> Statement:
-    kind = KINDS.get(signed.noun)
+def read_statement(signed: Signed, kinds: Mapping[str, type[V]]) -> V:
+    """Decodes a statement that a transaction quotes. Refuses it unless `kinds` has its type tag."""
+    kind = kinds.get(signed.noun)
     if kind is None:
         raise Refusal(Status.MALFORMED, signed.noun)
     try:

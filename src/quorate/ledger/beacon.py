@@ -15,7 +15,7 @@ from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.threshold_coin import Coin, Complaint, Holders, public_key
 from quorate.errors import BadSignature, PeerError
 from quorate.ledger.validator_set import Council
-from quorate.ledger.weighted_key_shares import lots_for
+from quorate.ledger.weighted_key_shares import shares_for
 from quorate.model.codec import decode, encode
 from quorate.model.consensus import Extension
 from quorate.model.units import Digest, NodeId
@@ -51,12 +51,14 @@ class VotedBlock:
 
     def __init__(self, network: Digest, council: Council, era: int, coin: DealtCoin, block: tuple[int, bytes]) -> None:
         """`block` is its height and its hash."""
-        self._council, self._validators, self._dealings = council, council.of(era), coin.of(era)
+        self._council = council
+        self._validators = council.of(era)
+        self._dealings = coin.of(era)
         self._name = digest("draw share", block[0].to_bytes(8, "big"), block[1])
         seats, known = self._validators.seats, dict(council.keys)
         keys = tuple(known[seat.account].draw for seat in seats)
         context = digest("coin of an era", network, value_digest(self._validators), *keys)
-        self.holders = Holders(context, keys, *lots_for(tuple(seat.power for seat in seats)))
+        self.holders = Holders(context, keys, *shares_for(tuple(seat.power for seat in seats)))
 
     def share(self, seed: bytes) -> bytes:
         """What a validator adds to its vote."""

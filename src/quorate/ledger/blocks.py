@@ -3,12 +3,12 @@
 produce(state, journal, batch, context, verify) ──▶ Produced: new state, block, checkpoint to be signed, an answer for
 each transaction
 
-The shell saves `block`, signs `checkpoint`, and turns each `Logged` event into a `Proven`. Only then does it answer. If
+The node saves `block`, signs `checkpoint`, and turns each `Logged` event into a `Proven`. Only then does it answer. If
 it cannot save the block, it drops the new state and calls `journal.truncate(produced.size_before)`. A batch that
 changes nothing makes no block; the last checkpoint proves its answers. While something waits for the next block
-(`State.awaits_block`), the shell makes it at once, even without transactions.
+(`State.awaits_block`), the node makes it at once, even without transactions.
 
-A stored block has every transaction as it was signed, with the stamps that the shell adds. So anybody can replay the
+A stored block has every transaction as it was signed, with the stamps that the node adds. So anybody can replay the
 blocks with `Signers` and check every signature and every result. Statements that a transaction quotes were verified
 before the block was made, and their stamps are not stored. A ledger that reads its own blocks does not need `Signers`.
 """

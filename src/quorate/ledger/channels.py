@@ -12,9 +12,8 @@ from __future__ import annotations
 import msgspec
 
 from quorate.crypto.digests import digest
-from quorate.errors import PeerError
 from quorate.ledger.accounts import refuse_out_of_term
-from quorate.ledger.ballots import check_signatures
+from quorate.ledger.ballots import check_signatures, read_statement
 from quorate.ledger.movements import movement, noted
 from quorate.ledger.quotas import MOVES, used
 from quorate.ledger.rewards import with_fee
@@ -22,7 +21,6 @@ from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import ChannelRecord, State, credited, replace, with_account
 from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.model.channel import CHANNELS_MAX, ChannelDrawn, ChannelOpened, DrawChannel, OpenChannel, Voucher
-from quorate.model.codec import decode
 from quorate.model.evidence import Signed
 from quorate.model.units import Digest, MicroCredits, Millis, NodeId
 
@@ -103,11 +101,7 @@ def draw_channel(state: State, call: Incoming[DrawChannel]) -> Done:
 
 
 def _vouched(call: Incoming[DrawChannel], opened: ChannelOpened, signed: Signed) -> int:
-    refuse_if(signed.noun != "voucher", Status.MALFORMED, signed.noun)
-    try:
-        voucher = decode(signed.body, Voucher)
-    except PeerError as fault:
-        raise Refusal(Status.MALFORMED, f"voucher: {fault.field}") from None
+    voucher = read_statement(signed, {"voucher": Voucher})
     refuse_if((voucher.network, voucher.channel) != (opened.network, opened.channel), Status.VOUCHER_FOREIGN)
     refuse_if(signed.signer != opened.node, Status.WRONG_SIGNER, "only the payer's node signs vouchers")
     check_signatures((signed,), call.verify)

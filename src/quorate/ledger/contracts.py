@@ -18,7 +18,7 @@ import msgspec
 from quorate.crypto.digests import body_digest
 from quorate.crypto.sealing import public_result_tag
 from quorate.errors import PeerError
-from quorate.ledger.ballots import check_signatures
+from quorate.ledger.ballots import check_signatures, read_statement
 from quorate.ledger.contract_panels import panel_of
 from quorate.ledger.movements import movement, noted
 from quorate.ledger.rule import Done, Incoming, checked_method
@@ -44,11 +44,7 @@ def deploy(state: State, call: Incoming[Deploy]) -> Done:
     """Gives a contract its first head: the first state that it declares, version 0 and no balance. The deployer
     pays for the storage, because the ledger keeps contracts in memory for ever."""
     signed = call.value.deployment
-    refuse_if(signed.noun != "deployment", Status.MALFORMED, signed.noun)
-    try:
-        deployment = decode(signed.body, Deployment)
-    except PeerError as fault:
-        raise Refusal(Status.MALFORMED, f"deployment: {fault.field}") from None
+    deployment = read_statement(signed, {"deployment": Deployment})
     refuse_if(deployment.network != state.network, Status.OTHER_NETWORK)
     key = body_digest("deployment", signed.body)
     refuse_if(key in state.contracts, Status.ALREADY_DEPLOYED)

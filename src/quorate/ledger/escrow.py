@@ -3,7 +3,7 @@ requester's balance (message 3).
 
 The requester has signed the job with its budget, its node has signed the agreement, and each provider has signed its
 offer. The ledger checks that they fit together, so nobody has to negotiate. A job has one escrow: the same agreement
-gets the first event again, and another agreement is refused. `ledger.drawing` draws the members.
+gets the first event again, and another agreement is refused. `ledger.cohort_draw` draws the members.
 
 A contract call has no roster. Its members come from the contract's panel, and the event names them. Nor has a
 jury (`ledger.jury`).
@@ -18,11 +18,11 @@ from typing import NamedTuple
 from quorate.cohort.selection import operators
 from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import body_digest, remembered_digest, value_digest
-from quorate.errors import PeerError, PolicyRefused
+from quorate.errors import PolicyRefused
 from quorate.execute.kinds import agreed_engine
 from quorate.ledger import jury
 from quorate.ledger.ask_offers import answering
-from quorate.ledger.ballots import check_signatures
+from quorate.ledger.ballots import check_signatures, read_statement
 from quorate.ledger.cohort_draw import NEXT_BLOCK_DRAWS, drawn
 from quorate.ledger.contract_panels import least_of, members_of, shown
 from quorate.ledger.contracts import check_call
@@ -33,10 +33,8 @@ from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.market.offer_fit import broken_terms, lacks_function
 from quorate.market.pricing import escrow_micro, job_price_at_most, meter_of, priced, spend_at_most, term_ms_least
 from quorate.model.agreement import Agreement, Roster, RosterEntry
-from quorate.model.codec import V, decode
 from quorate.model.contract_call import ContractCall
 from quorate.model.demands import OWN_SEQUENCER
-from quorate.model.evidence import Signed
 from quorate.model.job import Job, JobCore
 from quorate.model.offer import Offer
 from quorate.model.transaction import OpenEscrow
@@ -69,8 +67,8 @@ def open_escrow(state: State, call: Incoming[OpenEscrow]) -> Done:
     _check_terms(state, call.block.time_ms, asked)
     state, answers = answering(state, call.block.time_ms, call.value, asked.job.core)
     if asked.job.core.disputes:
-        docket = jury.checked_docket(state, call.block.time_ms, asked.job, asked.agreement, call.value.roster)
-        record = _chosen(state, docket.offers, asked.agreement)
+        jury_case = jury.checked_case(state, call.block.time_ms, asked.job, asked.agreement, call.value.roster)
+        record = _chosen(state, jury_case.offers, asked.agreement)
         _check_tier(record, asked)
         _check_offers(record, asked)
     elif asked.job.core.call:
@@ -119,17 +117,9 @@ def _undrawn(state: State, call: Incoming[OpenEscrow], asked: _Asked, record: Ro
     )
 
 
-def _decoded(signed: Signed, kind: type[V], type_tag: str) -> V:
-    refuse_if(signed.noun != type_tag, Status.MALFORMED, signed.noun)
-    try:
-        return decode(signed.body, kind)
-    except PeerError as fault:
-        raise Refusal(Status.MALFORMED, f"{type_tag}: {fault.field}") from None
-
-
 def _read(state: State, call: Incoming[OpenEscrow]) -> _Asked:
     value = call.value
-    job = _decoded(value.job, Job, "job")
+    job = read_statement(value.job, {"job": Job})
     agreement = value.agreement
     networks = {job.core.network, agreement.network, value.roster.network if value.roster else state.network}
     refuse_if(networks != {state.network}, Status.OTHER_NETWORK)

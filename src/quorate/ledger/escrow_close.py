@@ -67,7 +67,7 @@ def settle(state: State, call: Incoming[Settle]) -> Done:
         return closed(state, escrow, ruling, "settle", call.block, (value.outcome,))
     own_side = call.signer in (escrow.agreement.node, escrow.agreement.requester)
     refuse_if(not own_side, Status.UNDECIDED)
-    refuse_if(escrow.pending is not None and not may_go_on(escrow, call.block), Status.WINDOW_OPEN)
+    refuse_if(escrow.pending is not None and not may_continue(escrow, call.block), Status.WINDOW_OPEN)
     return wait(state, escrow, ballots, "settle", call.block)
 
 
@@ -89,7 +89,7 @@ def cancel(state: State, call: Incoming[Cancel]) -> Done:
     if call.signer in escrow.terms.members and (is_cancelled or not own_side):
         return _had_started(state, escrow, call)
     refuse_if(not own_side, Status.NOT_AUTHORISED)
-    refuse_if(escrow.pending is not None and not may_go_on(escrow, call.block), Status.WINDOW_OPEN)
+    refuse_if(escrow.pending is not None and not may_continue(escrow, call.block), Status.WINDOW_OPEN)
     ballots = gathered(escrow.terms, call.value.evidence, (), call.verify)
     committed = any(ballot.seats for ballot in ballots.rounds)
     if not committed and ballots.excused.issuperset(escrow.terms.members):
@@ -161,12 +161,12 @@ def expire(state: State, call: Incoming[Expire]) -> Done:
 def _close_pending(state: State, escrow: Escrow, block: BlockContext) -> Done:
     pending = escrow.pending
     assert pending is not None
-    refuse_if(block.time_ms <= pending.reveal_by_ms or may_go_on(escrow, block), Status.TOO_EARLY)
+    refuse_if(block.time_ms <= pending.reveal_by_ms or may_continue(escrow, block), Status.TOO_EARLY)
     ruling = judged(escrow.terms, pending.ballots, pay_commits=pending.cause == "cancel")
     return closed(state, escrow, ruling, "force" if pending.forced else pending.cause, block, pending.outputs)
 
 
-def may_go_on(escrow: Escrow, block: BlockContext) -> bool:
+def may_continue(escrow: Escrow, block: BlockContext) -> bool:
     """Whether the windows of a forced round are over and have not ended the agreement. A result that is paid for ends
     it, unless it is a single claim that another member may still be re-executing. A call or a jury has only one
     round, so its windows always end it."""

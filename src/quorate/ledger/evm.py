@@ -1,4 +1,4 @@
-"""What a signer of the ledger may say to an EVM contract (docs/adr/0143). It changes nothing in the ledger.
+"""The statements that the ledger may sign for an EVM contract (docs/adr/0143). They change no state.
 
 All of it follows from the signer's own state. The asker only shows bytes whose digests that state has. The state keeps
 a settled escrow for a day, and a refutation for a day after its jury. Later, the signers say nothing.

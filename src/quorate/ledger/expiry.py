@@ -1,4 +1,4 @@
-"""What time alone does to the ledger: rows expire, and money that only had to wait is paid out."""
+"""Expiry: as ledger time passes, rows are removed, and money that only had to wait is paid out."""
 
 from __future__ import annotations
 

@@ -11,8 +11,8 @@ transfer and run clocks of the round have run out, so that one member cannot end
 are accepted only after all commitments, so nobody can copy a vote. A member that posted its commitment itself loses its
 bond if it does not open before the end of the reveal window.
 
-If the ledger cannot pay for a result after the windows, the agreement stays open (`closing.may_go_on`), and members of
-other rounds may force theirs.
+If the ledger cannot pay for a result after the windows, the agreement stays open (`escrow_close.may_continue`), and
+members of other rounds may force theirs.
 
 A posted result replaces a DeliveryAck. It has at most 256 KiB. For a larger result, a member can enforce only the
 attempt fee.
@@ -24,7 +24,7 @@ import msgspec
 
 from quorate.crypto.digests import blob_digest
 from quorate.ledger.ballots import NOTHING, Ballot, Ballots, Seat, gathered, merged, opened, short
-from quorate.ledger.escrow_close import may_go_on, open_escrow_of
+from quorate.ledger.escrow_close import may_continue, open_escrow_of
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import Escrow, OpenWindows, State, with_escrow
 from quorate.ledger.status import Refusal, Status, refuse_if
@@ -41,7 +41,7 @@ def force_round(state: State, call: Incoming[ForceRound]) -> Done:
     that evidence is kept."""
     escrow = open_escrow_of(state, call.value.agreement)
     before = escrow.pending
-    refuse_if(before is not None and before.forced and not may_go_on(escrow, call.block), Status.WINDOW_OPEN)
+    refuse_if(before is not None and before.forced and not may_continue(escrow, call.block), Status.WINDOW_OPEN)
     base = before.ballots if before else NOTHING
     own = gathered(escrow.terms, call.value.evidence, (), call.verify)
     ballots = _at_stake(merged(escrow.terms, base, own), call.value, call.signer)

@@ -49,7 +49,8 @@ def _first_contracts(
             raise InvalidField("its id is taken", field="contracts", fix="name each contract once")
         holders = (genesis.joining.authority,)
         record = ContractRecord(item.deployment, item.state, item.version, item.balance_micro, holders, storage_micro=0)
-        contracts, ids = contracts.put(item.contract, record), ids.put(item.contract[:ID_BYTES], item.contract)
+        contracts = contracts.put(item.contract, record)
+        ids = ids.put(item.contract[:ID_BYTES], item.contract)
     return contracts, ids
 
 

@@ -1,4 +1,4 @@
-"""Who judges a disputed job, and on which terms (docs/adr/0118). `ledger.refuting` has what follows from the verdict.
+"""Who judges a disputed job, and on which terms (docs/adr/0118). `ledger.refutations` has the penalties.
 
     settled public job ──within a day──▶ a copy with `disputes` ──▶ the ledger draws 2K+1 members ──▶ one round
 
@@ -42,7 +42,7 @@ PRIVATE, INEXACT, STOPPABLE, LONG, PROVED = "private", "inexact", "stoppable", "
 """Why no jury can judge a job. Escrows and answers have these words."""
 
 
-class Docket(NamedTuple):
+class JuryCase(NamedTuple):
     """A case, its job, and one offer of each operator that may be drawn for it."""
 
     case: Case
@@ -74,12 +74,12 @@ def disputable_until_ms(genesis: Genesis, agreement: Agreement) -> int:
 def news_of(state: State, now: int, job: JobId) -> CaseNews:
     """What the ledger would say to a dispute of `job` at `now`."""
     try:
-        return CaseNews(state.network, job, Status.OK.value, "", docket_of(state, max(now, state.time_ms), job).case)
+        return CaseNews(state.network, job, Status.OK.value, "", case_of(state, max(now, state.time_ms), job).case)
     except Refusal as refusal:
         return CaseNews(state.network, job, refusal.status.value, refusal.detail, None)
 
 
-def docket_of(state: State, now: int, key: JobId) -> Docket:
+def case_of(state: State, now: int, key: JobId) -> JuryCase:
     """Raises Refusal unless a jury can judge the job now."""
     escrow = _disputable(state, now, key)
     job, dispute = decode(escrow.job, Job), _dispute_of(escrow)
@@ -102,7 +102,7 @@ def docket_of(state: State, now: int, key: JobId) -> Docket:
         holders=tuple(dict.fromkeys((escrow.agreement.node, *worked)))[:COHORT_MAX],
         until_ms=Millis(escrow.until_ms),
     )
-    return Docket(case, job, offers)
+    return JuryCase(case, job, offers)
 
 
 def _disputable(state: State, now: int, key: JobId) -> Escrow:
@@ -163,19 +163,19 @@ def _fitting(state: State, now: int, provider: NodeId, core: JobCore, engine: st
     return None
 
 
-def checked_docket(state: State, now: int, job: Job, agreement: Agreement, roster: Roster | None) -> Docket:
+def checked_case(state: State, now: int, job: Job, agreement: Agreement, roster: Roster | None) -> JuryCase:
     """Checks that `job` is a true copy of the one that it disputes, on the terms of its jury. Raises Refusal."""
     dispute = job.core.disputes
     assert dispute is not None
-    docket = docket_of(state, now, dispute.job)
-    refuse_if(dispute != docket.case.dispute, Status.DISPUTE_MISMATCH, "disputes")
-    refuse_if(agreement.proof != docket.case.proof, Status.DISPUTE_MISMATCH, "proof")
-    fault = copy_fault(job, docket.job)
+    jury_case = case_of(state, now, dispute.job)
+    refuse_if(dispute != jury_case.case.dispute, Status.DISPUTE_MISMATCH, "disputes")
+    refuse_if(agreement.proof != jury_case.case.proof, Status.DISPUTE_MISMATCH, "proof")
+    fault = copy_fault(job, jury_case.job)
     refuse_if(bool(fault), Status.DISPUTE_MISMATCH, fault)
     named = agreement.roster != dispute.agreement or roster is not None
     refuse_if(named, Status.ROSTER_MISMATCH, "the ledger draws a jury")
     refuse_if((agreement.rounds, agreement.reserves) != (1, 0), Status.ROUNDS_OUT_OF_RANGE, "a jury has one round")
-    return docket
+    return jury_case
 
 
 def pledge_due_micro(state: State, core: JobCore) -> int:

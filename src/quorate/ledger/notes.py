@@ -70,7 +70,9 @@ def _added(state: State, value: AddNote, owner: NodeId) -> Done:
 
 def spend_note(state: State, call: Incoming[SpendNote]) -> Done:
     """The proof costs most, so it comes last. Every earlier root counts, because no leaf ever leaves its tree."""
-    value, key, amount = call.value, value_digest(call.value.kind), call.value.kind.amount_micro
+    value = call.value
+    key = value_digest(call.value.kind)
+    amount = call.value.kind.amount_micro
     refuse_if(amount > 0 and value.receiver not in state.accounts, Status.ACCOUNT_UNKNOWN, value.receiver.hex())
     refuse_if(not state.accounts[call.signer].name, Status.NOT_AUTHORISED)
     refuse_if(root_at(state, key, value.size) != value.root, Status.NOTE_ROOT_UNKNOWN)

@@ -1,4 +1,4 @@
-"""Who has an account, and who is a member (docs/adr/0069).
+"""The rules that register accounts, and admit and remove members (docs/adr/0069).
 
 Anybody may register a key for itself. Such an account can hold money, but no node talks to it. Only the authority makes
 members. One transaction makes the account, that of its user, and the payment of the treasury, so nobody is half joined.
@@ -74,7 +74,9 @@ def with_components(state: State, account: NodeId, bundle: KeyBundle) -> State:
 
 def _admit(state: State, call: Incoming[Register]) -> Done:
     """The first stake is only lent, and a puzzle earns nothing. Each gift costs a use of an invitation."""
-    value, rule, key = call.value, state.genesis.joining, node_id(call.value.bundle)
+    value = call.value
+    rule = state.genesis.joining
+    key = node_id(call.value.bundle)
     stake = gift = MicroCredits(0)
     if value.operator != UNINVITED:
         stake, gift = rule.funds(value.role, has_user=value.user is not None)

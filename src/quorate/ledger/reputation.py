@@ -62,7 +62,8 @@ def with_reputation(state: State, events: tuple[ReputationEvent, ...]) -> State:
     """Changes the scores by `events`. The offers of an operator that falls below the gate become invalid."""
     gate = state.genesis.reputation_gate
     for event in events:
-        name, before = scorer(event.account, state.accounts[event.account].operator), score_of(state, event.account)
+        name = scorer(event.account, state.accounts[event.account].operator)
+        before = score_of(state, event.account)
         score = moved(before, event.kind, gate)
         if score != before:
             state = replace(state, scores=state.scores.put(name, score))

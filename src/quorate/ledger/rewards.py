@@ -29,8 +29,11 @@ def shared(state: State) -> State:
     if state.pot_hour == state.swept_hour or not state.earners:
         return state
     weights = {key: earned * score_of(state, key) for key, earned in state.earners.items()}
-    pot, total, left = state.pot_micro, sum(weights.values()) or 1, state.pot_micro
+    pot = state.pot_micro
+    total = sum(weights.values()) or 1
+    left = state.pot_micro
     for key, weight in weights.items():
         share = pot * weight // total
-        state, left = noted(credited(state, key, share), key, movement(state, share, "reward")), left - share
+        state = noted(credited(state, key, share), key, movement(state, share, "reward"))
+        left = left - share
     return replace(state, pot_micro=left, earners=Table())

@@ -3,95 +3,18 @@ function that checks quoted signatures."""
 
 from __future__ import annotations
 
-from typing import Generic, NamedTuple, Protocol, TypeAlias, TypeVar, cast
+from typing import Generic, NamedTuple, Protocol, TypeVar, cast
 
-from quorate.crypto.digests import body_digest
-from quorate.errors import InvalidField, MalformedBytes
+from quorate.errors import InvalidField
 from quorate.ledger.ballots import Verify
 from quorate.ledger.state import State
 from quorate.ledger.status import Refusal, Status
-from quorate.model.anchor import Anchor
-from quorate.model.channel import DrawChannel, OpenChannel
-from quorate.model.codec import Value, decode, type_tag
+from quorate.model.codec import Value
 from quorate.model.demands import Proof
 from quorate.model.evidence import Signed
-from quorate.model.note import AddNote, SpendNote
-from quorate.model.recovery import HoldShares, NameRecovery, ReplaceKeys
-from quorate.model.service import ChangeService, NameLeader, OpenService
-from quorate.model.service_bill import PostBill
-from quorate.model.ticket import BuyTicket, RedeemTicket, SignTicket, TicketKey
-from quorate.model.transaction import (
-    CallRoll,
-    Cancel,
-    CheckProof,
-    CloseForced,
-    Deploy,
-    DepositStake,
-    DrawPanel,
-    Equivocation,
-    Expire,
-    ForceCommit,
-    ForceReveal,
-    ForceRound,
-    OpenEscrow,
-    PostOffer,
-    Present,
-    Register,
-    Remove,
-    Settle,
-    TakeStake,
-    TransferCredits,
-    WithdrawOffer,
-)
 from quorate.model.units import Digest, NodeId
-from quorate.model.upgrade import Upgrade
-from quorate.model.validators import Endorse, TakeSeat
 from quorate.verify.method import Method
 from quorate.verify.methods import method_of
-
-Transaction: TypeAlias = (
-    Register
-    | Remove
-    | HoldShares
-    | NameRecovery
-    | ReplaceKeys
-    | TransferCredits
-    | TakeStake
-    | DepositStake
-    | Deploy
-    | PostOffer
-    | WithdrawOffer
-    | OpenEscrow
-    | Settle
-    | Cancel
-    | Expire
-    | ForceRound
-    | ForceCommit
-    | ForceReveal
-    | CloseForced
-    | CheckProof
-    | Equivocation
-    | DrawPanel
-    | CallRoll
-    | Present
-    | TakeSeat
-    | Endorse
-    | TicketKey
-    | BuyTicket
-    | SignTicket
-    | RedeemTicket
-    | AddNote
-    | SpendNote
-    | OpenChannel
-    | DrawChannel
-    | Anchor
-    | OpenService
-    | ChangeService
-    | NameLeader
-    | PostBill
-    | Upgrade
-)
-KINDS: dict[str, type[Transaction]] = {type_tag(kind): kind for kind in Transaction.__args__}
 
 
 class _OfOneNetwork(Protocol):
@@ -114,14 +37,6 @@ class AuthenticatedTx(NamedTuple):
     def network(self) -> Digest:
         """Every type of transaction has this field."""
         return cast(_OfOneNetwork, self.value).network
-
-
-def read_transaction(signed: Signed) -> AuthenticatedTx:
-    """The transaction in a signed statement. Raises MalformedBytes if it is not one."""
-    kind = KINDS.get(signed.noun)
-    if kind is None:
-        raise MalformedBytes("not a transaction", field="noun", evidence=signed.body[:256])
-    return AuthenticatedTx(body_digest(signed.noun, signed.body), signed, decode(signed.body, kind))
 
 
 class BlockContext(NamedTuple):

@@ -1,8 +1,9 @@
-"""Pays the members of a service (docs/adr/0138).
+"""The rule that pays the members of a service for a bill (docs/adr/0138).
 
-A bill has sums since the first message, and the ledger pays what they have grown by. So nothing is paid twice. It never
-pays more than the balance, or than the limit of the day. It owes the rest, and pays it with later bills if it can.
-After the end there are no later days. So a limit that the owner has lowered since the work does not hold then.
+A bill states totals since the service began. The ledger pays only their growth since the previous bill, so members
+cannot bill the same work twice. It pays at most the balance and the owner's daily limit. It records the rest as debts
+for later bills: if it forgave them, the owner could lower the limit before each bill. An ended service has no later
+day, so its members may claim up to the highest limit under which they worked unpaid.
 """
 
 from __future__ import annotations
@@ -27,11 +28,12 @@ from quorate.model.units import AMOUNT_MAX, DAY_MS, MINUTE_MS, MicroCredits, Mil
 DEBTS_MAX = 32
 """The ledger remembers only so many debts of a service, the largest ones."""
 LAST_BILL_EARLY_MS = MINUTE_MS
-"""The last bill may stop so long before the end. A seat could have held back an older one, for the owner."""
+"""A bill is the last one only if it reaches to within this time of the service's end. Otherwise a seat that sides with
+the owner could post an old bill as the last, and the ledger would refund money that the members have earned since."""
 
 
 def post_bill(state: State, call: Incoming[PostBill]) -> Done:
-    """A service that has ended gets one last bill. Then its owner gets the rest."""
+    """Pays a bill that enough seats have signed. After the last bill, the ledger refunds the balance to the owner."""
     bill = call.value.bill
     row = state.services.get(bill.service)
     if row is None or row.is_refunded:
@@ -44,7 +46,7 @@ def post_bill(state: State, call: Incoming[PostBill]) -> Done:
     if not row.is_live and bill.until_ms >= row.ended_ms - LAST_BILL_EARLY_MS:
         return published(*refunded(*_paid(state, row, bill)))
     state, row = _paid(used(state, BILLS, bill.service), row, bill)
-    # Copies that join now are there from the start of the next bill.
+    # The ledger adds read replicas after it has paid, so that it pays none for the time before it joined.
     return published(state, with_copies(state, row, bill.copies, call.block, bill.missing), is_billed=True)
 
 
@@ -76,11 +78,12 @@ def _paid(state: State, row: ServiceRow, bill: ServiceBill) -> tuple[State, Serv
         owed_micro=MicroCredits(sum(left for _, left in debts)),
     )
     row = changed(row, meter=meter, balance_micro=record.balance_micro - paid)
-    is_settled = not debts and until >= row.time_ms  # it reaches past the last change of the record
+    # The ledger forgets a former, higher limit only when all work before the record's last change is paid.
+    is_settled = not debts and until >= row.time_ms
     return state, replace(row, debts=debts, parted=(), former_day_micro=0 if is_settled else row.former_day_micro)
 
 
 def _shares(due: Counter[NodeId], most_micro: int) -> Counter[NodeId]:
-    """If there is not enough for all, each gets the same part of what it is due."""
+    """If there is not enough for all, each member gets the same fraction of what it is due."""
     total = due.total()
     return due if total <= most_micro else Counter({member: own * most_micro // total for member, own in due.items()})

@@ -21,8 +21,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from quorate.errors import PeerError
-from quorate.ledger.ballots import check_signatures
+from quorate.ledger.ballots import check_signatures, read_statement
 from quorate.ledger.movements import movement, noted
 from quorate.ledger.reputation import with_reputation, withdraw_unbacked
 from quorate.ledger.rule import Done, Incoming
@@ -30,7 +29,6 @@ from quorate.ledger.stakes import forfeited
 from quorate.ledger.state import Escrow, State, credited, with_escrow
 from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.model.claim import Commit, DeliveryAck, RoundAbort, RoundClose
-from quorate.model.codec import decode
 from quorate.model.evidence import Signed
 from quorate.model.ledger_events import Slashed
 from quorate.model.settlement import Payment, ReputationEvent
@@ -55,13 +53,7 @@ class _Said(NamedTuple):
 
 
 def _read(signed: Signed) -> _Said:
-    kind = KINDS.get(signed.noun)
-    refuse_if(kind is None, Status.MALFORMED, signed.noun)
-    assert kind is not None
-    try:
-        value = decode(signed.body, kind)
-    except PeerError as fault:
-        raise Refusal(Status.MALFORMED, f"{signed.noun}: {fault.field}") from None
+    value = read_statement(signed, KINDS)
     if isinstance(value, Commit):
         return _Said(value, signed.signer, ("commit", value.agreement, value.member, value.round, value.assignment))
     phase = "delivery" if isinstance(value, DeliveryAck) else "round end"

@@ -1,4 +1,4 @@
-"""Stake on its way back (docs/adr/0069).
+"""Unbonding: stake that waits before it returns to the free balance (docs/adr/0069).
 
     free ──DepositStake──▶ stake ──TakeStake, Remove──▶ leaving ──the delay──▶ free
 

@@ -102,9 +102,9 @@ class Account(msgspec.Struct, frozen=True):
 
 class PanelRecord(msgspec.Struct, frozen=True):
     """The panel of a contract. Its calls are run by the first members of `order` with a valid offer for `engine` that
-    costs at most `cost_max_micro` (`ledger.panels`). `engine` is empty if each member may run another one. `beacon`
-    decided the order. `operators` is the number of operators in the draw. `divided`: the members have contradicted each
-    other so that no outcome could win."""
+    costs at most `cost_max_micro` (`ledger.contract_panels`). `engine` is empty if each member may run another one.
+    `beacon` decided the order. `operators` is the number of operators in the draw. `divided`: the members have
+    contradicted each other so that no outcome could win."""
 
     order: tuple[NodeId, ...]
     beacon: Digest

@@ -1,4 +1,4 @@
-"""What the state of a ledger says about its validators. `ledger.seats` has the rules that change it."""
+"""The validator set in the ledger's state. `ledger.validator_changes` has the rules that change it."""
 
 from __future__ import annotations
 

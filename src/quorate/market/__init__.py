@@ -1,1 +1,1 @@
-"""Job -> Agreement: prices, matching, the book of standing offers."""
+"""The market, without IO: offers, prices, auctions and channels. `matching` makes the agreement for a job."""

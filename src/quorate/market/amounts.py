@@ -11,7 +11,8 @@ def in_credits(micro: int, *, unit: bool = True, rough: bool = False) -> str:
     size = abs(micro)
     if rough and size >= ROUGH_MICRO:
         size = (size + ROUGH_MICRO // 2) // ROUGH_MICRO * ROUGH_MICRO
-    number = "-" * (micro < 0) + f"{size // MICRO:,}.{size % MICRO:06}".rstrip("0").removesuffix(".")
+    sign = "-" if micro < 0 else ""
+    number = sign + f"{size // MICRO:,}.{size % MICRO:06}".rstrip("0").removesuffix(".")
     return f"{number} {'credit' if size == MICRO else 'credits'}" if unit else number
 
 

@@ -281,7 +281,8 @@ def _tick(state: ChannelState, event: ChannelTick, now: Millis) -> ChannelStep:
         effects.append(AskChannel(opened.network, opened.channel, opened.height, state.proof is None, now))
     if 0 < state.remind_ms <= now:
         state = replace(state, remind_ms=now + max(REMIND_MS, now - state.owing_ms) if state.owed_micro else 0)
-        effects += [Send(opened.node, AskVoucher(opened.network, opened.channel))] * bool(state.owed_micro)
+        if state.owed_micro:
+            effects.append(Send(opened.node, AskVoucher(opened.network, opened.channel)))
     if 0 < state.post_ms <= now:
         post = _post_as_payer if state.side == "payer" else _post_as_payee
         state, more = post(replace(state, post_ms=0), opened.channel in event.busy, now)
@@ -352,7 +353,8 @@ def check_voucher(opened: ChannelOpened, voucher: Voucher, signer: bytes) -> Non
         limit = f"node {opened.node.hex()[:12]}"
         raise BadVoucher(f"{signer.hex()[:12]} may not sign for channel {name}", field="signer", limit=limit, fix=fix)
     if voucher.paid_micro > opened.amount_micro:
-        said, limit = f"{voucher.paid_micro:,} is more than channel {name} holds", f"{opened.amount_micro:,}"
+        said = f"{voucher.paid_micro:,} is more than channel {name} holds"
+        limit = f"{opened.amount_micro:,}"
         raise BadVoucher(said, field="paid_micro", limit=f"{limit} micro-credits", fix=fix)
 
 

@@ -1,4 +1,4 @@
-"""What a node has seen of each operator, for each kind of work. It never leaves the node.
+"""A node's private score of each operator, for each kind of work. It never leaves the node.
 
 Experience leaves operators out, and it chooses among them where the buyer chooses. It never changes a weight in a draw,
 because rosters are public.

@@ -20,11 +20,13 @@ OWN_FIELDS = frozenset(
     {"requester", "node", "proof", "budget_micro", "buy", "timeouts", "expires_ms", "nonce", "disputes"}
     | {"resources", "regions", "demands"}
 )
-"""The fields that the job of a jury need not copy. It copies all others, also those that are added later."""
+"""The fields in which the job of a jury may differ. The accuser must copy all others, also fields of later protocols:
+with a changed job it could get another result, and honest members would lose their bonds."""
 
 
 def jury_proof(genesis: Genesis, replicas: int, agreed: int) -> Proof | None:
-    """2K+1 members. The network's share of them must agree, and always more than had agreed on the disputed result.
+    """The size and threshold of the jury for a job of K replicas: 2K+1 jurors, of which the network's share must agree.
+    More must agree than had `agreed` on the disputed result, or a smaller group could overrule a larger one.
     None if the network allows no cohort so large."""
     size, (part, whole) = 2 * replicas + 1, genesis.threshold
     if size > min(COHORT_MAX, genesis.caps.replicas):
@@ -33,21 +35,22 @@ def jury_proof(genesis: Genesis, replicas: int, agreed: int) -> Proof | None:
 
 
 def pledge_micro(genesis: Genesis, dispute: Dispute) -> int:
-    """What the draw of a jury costs unless the result is refuted. It is all that a false verdict could win. So whoever
-    needs a second draw to get its friends has gained nothing."""
+    """What the accuser deposits for the draw of a jury, and gets back only if the jury refutes the result. Without it,
+    an accuser could dispute job after job until its accomplices are drawn. It equals the bonds that a false verdict
+    would win, so one lost draw costs the whole gain."""
     return genesis.bond_micro * len(dispute.members)
 
 
 def without_wishes(core: JobCore) -> JobCore:
-    """The job without its demands on members, because nobody may choose a jury. Its storage stays: a guest that writes
-    more ends in a trap."""
+    """The job without its demands on members, with which an accuser could narrow the jury to its accomplices. The
+    storage limit stays: a guest that exceeds it traps, so another limit could give another result."""
     resources = msgspec.structs.replace(PLAIN, storage_bytes=core.resources.storage_bytes)
     return msgspec.structs.replace(core, resources=resources, regions=(), demands=NO_DEMANDS, buy=None)
 
 
 def copy_fault(copy: Job, first: Job) -> str:
-    """The first field in which the job of a jury is no true copy of `first`, or an empty text. The copy may have more
-    time, because a run that is too slow is no vote."""
+    """The first field in which the job of a jury is no true copy of `first`, or an empty text. The accuser may raise
+    the time limit: a juror that runs out of time casts no vote, so more time cannot change a result."""
     core = copy.core
     if core.resources != without_wishes(first.core).resources:
         return "resources"
@@ -65,13 +68,14 @@ def copy_fault(copy: Job, first: Job) -> str:
 
 
 def with_first_requester_harmed(dispute: Dispute) -> Dispute:
-    """For an appeal that finds a third result. Those whom the jury had refuted were wrong too, and get nothing."""
+    """The dispute for an appeal that finds a third result. The members that the first jury refuted were wrong too, so
+    the ledger compensates the requester of the first job and not them."""
     return msgspec.structs.replace(dispute, harmed=(dispute.sender,))
 
 
 def repayments(dispute: Dispute, accuser: NodeId, jury_micro: int, lost: Mapping[NodeId, int]) -> tuple[Payment, ...]:
-    """Where the `lost` bonds go. They first give the accuser back what the jury was paid. The harmed share the rest,
-    and the first of them gets the remainder."""
+    """How the ledger pays out the bonds that refuted members have `lost`. It first repays the accuser the cost of the
+    jury, or a true accusation would lose money. The harmed share the rest, and the first gets the remainder."""
     left, total = dict(lost), sum(lost.values())
     share, rest = divmod(max(0, total - jury_micro), len(dispute.harmed))
     shares = ((one, share + (0 if place else rest)) for place, one in enumerate(dispute.harmed))

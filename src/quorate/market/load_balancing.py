@@ -40,7 +40,8 @@ def spread(found: Match, places: Counter[NodeId], offer_of: Callable[[NodeId], O
     entries = found.roster.entries
     is_open = len(entries) > 1 and all(entry.weight <= SCORE_MAX for entry in entries)
     if is_open and any(places[entry.provider] for entry in entries):
-        favourite, total = _favourite(entries, places, offer_of, seed), sum(entry.weight for entry in entries)
+        favourite = _favourite(entries, places, offer_of, seed)
+        total = sum(entry.weight for entry in entries)
         weighed = tuple(
             msgspec.structs.replace(
                 entry, weight=FAVOURITE_WEIGHT if entry is favourite else max(1, entry.weight * OTHERS_WEIGHT // total)

@@ -1,8 +1,8 @@
-"""Job -> Agreement: finds the offers that fit a job, and makes the terms (protocol message 3, design 4.5).
+"""Job -> Agreement: finds the offers that fit a job, and makes the terms (protocol message 3).
 
-Each offer must pass the rules here and in `market.fitting`. The first rule that it fails removes it, and
+Each offer must pass the rules here and in `market.offer_fit`. The first rule that it fails removes it, and
 `explain` prints this rule. Then the remaining offers are reduced together: to those that are not much more expensive
-than most (`market.majority`), to one engine, to the nearest ones (`market.finding`), and to the budget, by
+than most (`market.majority`), to one engine, to the nearest ones (`market.discovery`), and to the budget, by
 removing the most expensive ones. The others are the roster, sorted by provider, each with its weight in the draw.
 Roster and budget decide how many rounds and reserves there are (R7).
 
@@ -159,10 +159,11 @@ def _sifted(
 
     def rank(listing: Listing) -> tuple[int, int, bool, NodeId]:
         one = listing.offer.provider
-        heavy = weight(standing.reputation.get(one, 0), standing.load_per_mille.get(one, 0))
-        return distance(standing.answer_ms.get(one)), -heavy, one < request.node, one
+        return distance(standing.answer_ms.get(one)), -_weight(listing, standing), one < request.node, one
 
-    seats, fitting, removed = Seats(request.job.core), list[Listing](), list[Removal]()
+    seats = Seats(request.job.core)
+    fitting = list[Listing]()
+    removed = list[Removal]()
     ranked, refused = iter(sorted(listings, key=rank)), standing.refused(request.job.core, listings)
     while not seats.are_full and (listing := next(ranked, None)):
         if removal := _removal(request, listing, standing) or refused.get(listing.offer.provider):
@@ -333,7 +334,9 @@ def _alike(request: MatchRequest, listings: list[Listing]) -> _Alike:
 def _on_engine(request: MatchRequest, listings: list[Listing], engine: str) -> tuple[list[Listing], list[Removal]]:
     """Keeps the offers on `engine`. Engines count fuel differently, so claims from two of them could not
     agree."""
-    kind, same, others = request.job.core.program.kind, list[Listing](), list[Removal]()
+    kind = request.job.core.program.kind
+    same = list[Listing]()
+    others = list[Removal]()
     for item in listings:
         if agreed_engine(kind, item.offer.engine) == engine:
             same.append(item)
@@ -367,7 +370,9 @@ def _without_dear(request: MatchRequest, listings: list[Listing]) -> tuple[list[
     """Removes offers that cost many times as much as most others, whether the job uses all of its fuel or hardly any.
     For a call, only the first counts, as in the ledger. If an operator has several offers, its most expensive one is
     compared."""
-    core, kept, removed = request.job.core, listings, list[Removal]()
+    core = request.job.core
+    kept = listings
+    removed = list[Removal]()
     meter = meter_of(request.job)
     for fuel in (core.fuel_most,) if core.call else (core.fuel_most, core.fuel_least):
         costs = [price_at_most(item.offer.prices, fuel, meter) + item.offer.prices.attempt_micro for item in kept]
@@ -389,7 +394,7 @@ def _without_dear(request: MatchRequest, listings: list[Listing]) -> tuple[list[
 
 def _weight(listing: Listing, standing: Scores) -> int:
     provider = listing.offer.provider
-    return weight(standing.reputation[provider], standing.load_per_mille.get(provider, 0))
+    return weight(standing.reputation.get(provider, 0), standing.load_per_mille.get(provider, 0))
 
 
 class _WorstCase(NamedTuple):
@@ -470,7 +475,9 @@ def _entry(listing: Listing, standing: Scores) -> RosterEntry:
 
 
 def _agreement(request: MatchRequest, listings: Sequence[Listing], roster: Roster, terms: _WorstCase) -> Agreement:
-    core, genesis, tier = request.job.core, request.genesis, tier_of(request.job.core)
+    core = request.job.core
+    genesis = request.genesis
+    tier = tier_of(request.job.core)
     width, runs = method_of(core.proof).places, method_of(core.proof).runs_in_a_row(terms.rounds)
     term = term_ms(core.timeouts, runs, genesis.windows)
     return Agreement(

@@ -1,7 +1,7 @@
 """The book of offers: the newest offer of each provider, and older ones while there is room (protocol message 1).
 
 An offer is binding until it expires, and rosters name offers by digest. So matching uses the newest offer, but `named`
-still finds the older one that an agreement was made with. The shell verifies the signature of an offer before it gets
+still finds the older one that an agreement was made with. The node verifies the signature of an offer before it gets
 here. The book is in memory and its size is limited.
 """
 

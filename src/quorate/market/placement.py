@@ -1,4 +1,4 @@
-"""Here or away: whether the requester's own node runs a job, or the job is bought.
+"""Placement: whether the requester's own node runs a job, or the job is bought.
 
 This comes before matching, which rightly leaves out the requester's node. The client asks `place` before it seals a
 job, because only the client may decide who reads the input. The node asks `hindrance` again before it takes the job.

@@ -1,4 +1,4 @@
-"""What a provider asks for its work: its standing price, its bids, and the rule by which the price follows the load.
+"""A provider's standing price, its bids, and the rule by which the price follows the load.
 
 The operator names prices for 10^6 of fuel. The prices for a run and for an attempt move in proportion. Functions keep
 their own prices.

@@ -43,7 +43,8 @@ def require_bookable(hold: Hold, now_ms: int) -> None:
         limit = f"1 to {minutes_in(LENGTH_MS_MAX):,} min after the start"
         raise InvalidField(f"{length_ms / MINUTE_MS:.1f} min", field="until", limit=limit, fix="name another end")
     if hold.from_ms > now_ms + LEAD_MS_MAX:
-        what, limit = f"in {minutes_in(hold.from_ms - now_ms):,} min", f"{minutes_in(LEAD_MS_MAX):,} min from now"
+        what = f"in {minutes_in(hold.from_ms - now_ms):,} min"
+        limit = f"{minutes_in(LEAD_MS_MAX):,} min from now"
         raise InvalidField(what, field="from", limit=limit, fix="reserve later")
     if not 1 <= hold.machines <= MACHINES_MAX:
         raise InvalidField(str(hold.machines), field="machines", limit=f"1 to {MACHINES_MAX}", fix="name fewer")

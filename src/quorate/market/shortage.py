@@ -57,10 +57,8 @@ def _lack(core: JobCore, found: int, listings: Sequence[Listing]) -> str:
     if offered and method_of(core.proof).is_proved and not any(one.offer.prices.prove_micro for one in listings):
         fix = "--proof quorum; or wait a minute if they are new, because they test their prover first"
         return f"{NO_PROVER}; fix: {fix}"
-    code, codes = (
-        core.demands.enclave_code,
-        {o.offer.enclave.measurement for o in listings if o.offer.enclave},
-    )
+    code = core.demands.enclave_code
+    codes = {o.offer.enclave.measurement for o in listings if o.offer.enclave}
     if code and codes and code not in codes:
         return (
             f"no enclave runs the code {code.hex()[:8]} that you have; fix: install the providers' version of Quorate"

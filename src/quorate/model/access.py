@@ -1,4 +1,4 @@
-"""What a person sends to sign in at a node and to join one of its tenants."""
+"""The messages with which a person signs in at a node and joins one of its tenants."""
 
 from typing import Annotated
 

@@ -1,4 +1,4 @@
-"""What callers say and see of tenants, tokens and the access log. It travels as JSON."""
+"""JSON views of tenants, tokens and the access log."""
 
 from typing import Annotated, Literal, TypeAlias
 

@@ -1,5 +1,4 @@
-"""What a newcomer and the authority's admission endpoint say to each other. None of it reaches the ledger or the
-mesh."""
+"""The messages between a newcomer and the authority's admission endpoint. None reaches the ledger or the mesh."""
 
 from typing import Annotated, Literal
 

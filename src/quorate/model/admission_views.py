@@ -1,4 +1,4 @@
-"""What the owner of a node says and sees of invitations and members. It travels as JSON."""
+"""JSON views of invitations and members."""
 
 from typing import Literal
 

@@ -1,4 +1,4 @@
-"""What a chip says about the code that it runs, as its vendor wrote it. `attestation/` verifies it."""
+"""Attestation evidence of a chip, in its vendor's format. `attestation/` verifies it."""
 
 from typing import Annotated, Literal
 

@@ -1,4 +1,4 @@
-"""What an agent says about its log."""
+"""Views of an agent's audit log."""
 
 from typing import Annotated, Literal
 

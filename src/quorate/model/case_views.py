@@ -1,4 +1,4 @@
-"""What an agent shows of itself, its signed texts and its cases, and what its owner orders."""
+"""Views of an agent, its signed texts and its cases, and the requests of its owner."""
 
 from typing import Annotated, Literal, TypeAlias
 

@@ -1,4 +1,4 @@
-"""Why a job exists, and what it is about. Both are the requester's word, and providers and the ledger can read both."""
+"""The cause and labels of a job. Both are the requester's word, and providers and the ledger can read both."""
 
 import re
 from collections.abc import Mapping

@@ -1,4 +1,4 @@
-"""What a consensus engine and the ledger tell each other (`ports.Application`). None of it travels between nodes."""
+"""The types between a consensus engine and the ledger (`ports.Application`). None travels between nodes."""
 
 from __future__ import annotations
 

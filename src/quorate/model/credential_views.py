@@ -1,4 +1,4 @@
-"""What users send and see when they issue, present, check and revoke credentials."""
+"""Requests and views for issuing, presenting, checking and revoking credentials."""
 
 from typing import Annotated, Literal
 

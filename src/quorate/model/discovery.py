@@ -1,4 +1,4 @@
-"""What nodes ask each other on the mesh, and how much of it (docs/adr/0110).
+"""The discovery queries between nodes, and their limits (docs/adr/0110).
 
 A topic has four words: subject, neighbourhood, region and slice. A pattern may have `*` in place of any word.
 """

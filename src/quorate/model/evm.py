@@ -1,4 +1,4 @@
-"""What the signers of the ledger say to an EVM contract about a public job (docs/adr/0143)."""
+"""The statements about a public job that the ledger signs for an EVM contract (docs/adr/0143)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a node shows of the market. Amounts are micro-credits. Providers state their regions, and nobody checks them."""
+"""Views of the market. Amounts are micro-credits. Providers state their regions, and nobody checks them."""
 
 from typing import Literal, NamedTuple
 

@@ -1,4 +1,4 @@
-"""What an account has, as the ledger tells it, and the order that moves it."""
+"""The holdings and movements of an account, and the order that moves its money."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the three parties of a shares job tell each other beside their frames, and what each tells the client."""
+"""The messages of the three parties of a shares job: to each other beside their frames, and to the client."""
 
 from typing import Annotated, Literal
 

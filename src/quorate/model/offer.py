@@ -33,7 +33,7 @@ from quorate.model.units import (
 DeviceClass = Literal["Minimal", "Community", "Gateway", "Backbone", "Inference"]
 DEVICE_CLASSES = ("Minimal", "Community", "Gateway", "Backbone", "Inference")
 TIER_CLASSES = {"light": "Community", "full": "Gateway"}
-"""The lowest device class that may offer each tier of WebAssembly (from the source documents on MHR-Compute)."""
+"""The lowest device class that may offer each tier of WebAssembly."""
 SIM_ENCLAVE: Final = "sim-enclave"
 """The family of the simulated enclave. It is also its capability, and the word with which a job allows it."""
 ON_RAY = "runs-on:ray"

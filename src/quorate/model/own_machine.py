@@ -1,4 +1,4 @@
-"""What a node can run for its owner, without asking anybody."""
+"""The view of what a node can run for its owner without buying it."""
 
 from quorate.model.codec import Value
 from quorate.model.offer import DeviceClass, Offer

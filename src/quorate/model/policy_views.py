@@ -1,4 +1,4 @@
-"""What a node and an agent say about policies."""
+"""Views of the policies of a node or an agent."""
 
 from typing import Annotated, Literal
 

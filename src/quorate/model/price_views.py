@@ -1,4 +1,4 @@
-"""What an operator says about the price of a provider, and what it answers. Prices are for 10^6 of fuel."""
+"""Requests and views for a provider's price. Prices are for 10^6 of fuel."""
 
 import msgspec
 

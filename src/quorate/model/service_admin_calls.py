@@ -26,7 +26,7 @@ PieceDigests: TypeAlias = Annotated[tuple[Hash, ...], msgspec.Meta(max_length=CA
 class SealedCall(Value, frozen=True, tag="sealed_call"):
     """A question for `member`. A sender that is no member needs a permit."""
 
-    size_max = 5 * MIB  # a door takes more than a mebibyte only of a value that asks for more than the usual room
+    size_max = 5 * MIB  # the API takes over a mebibyte only for a type whose limit is above the usual one
 
     service: Hash
     member: Node

@@ -1,4 +1,4 @@
-"""What the owner of a service and its node tell each other at the API."""
+"""The API requests and responses between the owner of a service and its node."""
 
 from __future__ import annotations
 

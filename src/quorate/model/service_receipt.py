@@ -1,4 +1,4 @@
-"""What proves the record of a service, and one of its answers, to somebody who asks no node (docs/adr/0140)."""
+"""The receipt that proves the record of a service, and one of its answers, offline (docs/adr/0140)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a STARK proves: this function of this program, called with these arguments, ended like this."""
+"""The statement of a STARK: this function of this program, called with these arguments, ended like this."""
 
 from typing import Annotated, Final, Literal, TypeAlias
 

@@ -1,4 +1,4 @@
-"""The messages between a client and the requester's node. They go through an API, which knows who calls.
+"""The messages between a client and the requester's node. They go through the API, which knows who calls.
 Everything that others must believe is signed."""
 
 from typing import Annotated

@@ -1,4 +1,4 @@
-"""What a user is told about members that a node cannot reach. It cannot see whether they are down or behind NAT."""
+"""The sentences about members that a node cannot reach. It cannot see whether they are down or behind NAT."""
 
 UNREACHABLE = "unreachable"
 """The rule of matching that leaves them out."""

@@ -2,8 +2,8 @@
 
     AskRelease ──▶ ReleaseReport, of every member ──▶ Upgrade, by the authority ──▶ Upgraded, to every member
 
-None of these values ever gets a later field, because a node that is too old must still read them. The two letters are
-signed: release 0.2.0 passes over a signed letter that it does not know, but drops the envelope of an unsigned one.
+None of these values ever gets a later field, because a node that is too old must still read them. The two messages are
+signed: release 0.2.0 passes over a signed message that it does not know, but drops the envelope of an unsigned one.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What the owner of a node says and sees of releases and upgrades. It travels as JSON."""
+"""JSON views of releases and upgrades."""
 
 import msgspec
 

@@ -1,4 +1,4 @@
-"""What an agent answers to witnesses."""
+"""An agent's responses to witnesses."""
 
 import msgspec
 

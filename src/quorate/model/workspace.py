@@ -1,4 +1,4 @@
-"""What a program finds when it starts: its files, its environment, its arguments and its standard input.
+"""The workspace of a program: its files, environment, arguments and standard input.
 
 All of this is the job's input, so a private job seals it. Errors of this file name paths: a provider must not pass
 their text on.

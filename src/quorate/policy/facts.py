@@ -1,4 +1,4 @@
-"""What the rules of a policy may read at each of the four places where it is asked.
+"""The facts that the rules of a policy may read, at each of the four places where it is asked.
 
 Every field is always there, so a rule can only miss a field that is mistyped. The claims of credentials are the
 exception: `offer.proven` and `reader.proven` always have `region`, and any other claim only if it was shown.

@@ -128,7 +128,9 @@ def _like(usual: Any, literals: list[Any], is_compared: bool) -> list[Any]:
 
 def _comparisons(tokens: list[str]) -> Iterator[tuple[list[str], list[Any]]]:
     """The fields and the literals between two of && and ||."""
-    paths, literals, padded = list[str](), list[Any](), [*tokens, "&&", *[""] * 4]
+    paths = list[str]()
+    literals = list[Any]()
+    padded = [*tokens, "&&", *[""] * 4]
     for at, token in enumerate(padded[:-4]):
         if token in ("&&", "||"):
             yield paths, literals

@@ -156,7 +156,8 @@ class Rulebook:
 
 def _require_newer(new: Policy | EmergencyOrder, old: Policy | EmergencyOrder) -> None:
     if new.version <= old.version:
-        said, fix = f"version {new.version} is not above {old.id}", f"write version = {old.version + 1}, and sign again"
+        said = f"version {new.version} is not above {old.id}"
+        fix = f"write version = {old.version + 1}, and sign again"
         raise StaleText(said, field="version", fix=fix)
 
 

@@ -1,4 +1,4 @@
-"""Decides. A deny wins over any allow, silence is a no, and a rule that fails is a no.
+"""The decision of a policy. A deny wins over any allow, silence is a no, and a rule that fails is a no.
 
 Several policies may stand side by side. Each of them must allow.
 """
@@ -80,7 +80,10 @@ def _with_only(layers: Sequence[str], offer: Fields | None) -> Fields | None:
 
 def _decisions(policy: Policy, at: AskedAt, job: Fields, others: Sequence[Fields | None]) -> list[Decision]:
     """Offers that differ only in what no rule reads are asked once."""
-    here, own, known, found = policy.at[at], BESIDE_JOB[at], dict[str, Decision](), []
+    here = policy.at[at]
+    own = BESIDE_JOB[at]
+    known = dict[str, Decision]()
+    found = []
     by_place = [
         *(Decision(rule.allows, policy.id, rule.name) for rule in here.rules),
         Decision(False, policy.id, SILENCE),

@@ -1,1 +1,1 @@
-"""TIERS: how an input is opened for a run, and how its result is sealed. A tier that is not built is refused."""
+"""Privacy tiers: how an input is opened for a run, and its result sealed. `tier` is the interface of `tiers/`."""

@@ -1,4 +1,4 @@
-"""The table that compares the tiers. Quote, doctor, dashboard and docs/privacy.md all show these rows."""
+"""The table that compares the tiers. Quote, doctor, dashboard and docs/guides/privacy/ all show these rows."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Checks receipts offline. This library needs no node, and can serve as a model for other languages."""
+"""Offline checks of receipts; begin at `verify`. They need no node, and can be a model for other languages."""

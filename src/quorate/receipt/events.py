@@ -18,26 +18,27 @@ from quorate.model.service_receipt import RecordProof
 from quorate.model.signature import Stamp
 
 
-def proving_checkpoint(proven: Proven, lineage: ValidatorHistory, check: Callable[[Signed], None]) -> Checkpoint:
+def proving_checkpoint(proven: Proven, history: ValidatorHistory, check: Callable[[Signed], None]) -> Checkpoint:
     """The checkpoint under which the event is in the log. Raises PeerError, or OtherVersion for a newer protocol."""
-    checkpoint = agreed_checkpoint(proven.checkpoints, lineage, check)
-    if checkpoint.protocol < lineage.first_protocol:
+    checkpoint = agreed_checkpoint(proven.checkpoints, history, check)
+    if checkpoint.protocol < history.first_protocol:
         raise BadSignature(f"of protocol {checkpoint.protocol}, below that of its genesis", field="checkpoint")
     require_spoken(checkpoint.protocol)
     merkle.verify(checkpoint.root, event_leaf(proven.event), proven.index, checkpoint.size, proven.path)
     return checkpoint
 
 
-def event_in(proven: Proven, kind: type[V], lineage: ValidatorHistory, stamps: Iterable[Stamp]) -> V:
+def event_in(proven: Proven, kind: type[V], history: ValidatorHistory, stamps: Iterable[Stamp]) -> V:
     """Raises PeerError unless the event is in the log, under a checkpoint that this ledger has signed."""
-    verifier, by_digest = Verifier(lineage.keys, lineage.network), {value_digest(stamp): stamp for stamp in stamps}
+    verifier = Verifier(history.keys, history.network)
+    by_digest = {value_digest(stamp): stamp for stamp in stamps}
 
     def check(signed: Signed) -> None:
         if signed.stamp not in by_digest:
             raise BadSignature("its stamp is missing", field="stamp")
         verifier.check_signed(signed, by_digest[signed.stamp])
 
-    proving_checkpoint(proven, lineage, check)
+    proving_checkpoint(proven, history, check)
     return decode(proven.event, kind)
 
 

@@ -46,26 +46,26 @@ def is_of_seat(signers: ValidatorSet, digest: bytes, signed: EvmSignature) -> bo
 
 
 def evm_receipt_of(
-    lineage: ValidatorHistory,
+    history: ValidatorHistory,
     job: JobId,
     statement: EvmStatement | None,
     stdout: bytes,
     signatures: Sequence[EvmSignature],
 ) -> EvmReceipt:
     """Raises PeerError unless a contract for the newest signers would accept these signatures and this output."""
-    signers, digest = lineage.newest, evm_digest(lineage.network, job, statement)
+    signers, digest = history.newest, evm_digest(history.network, job, statement)
     if not signers.carried_by({one.account for one in signatures if is_of_seat(signers, digest, one)}):
         raise BadSignature("too few are valid", field="signatures", limit="more than two thirds of the power")
     if (statement.output if statement else sha256().digest()) != sha256(stdout).digest():
         raise BadCommitment("not the output that was signed", field="stdout")
     return EvmReceipt(
-        network=lineage.network,
+        network=history.network,
         job=job,
         statement=statement,
         stdout=stdout,
         signatures=tuple(signatures),
-        handovers=tuple(lineage.handovers),
-        constructor=constructor_of(lineage.network, signers),
+        handovers=tuple(history.handovers),
+        constructor=constructor_of(history.network, signers),
         calldata=calldata_of(job, statement, b"".join(one.signature for one in signatures)),
     )
 

@@ -69,7 +69,7 @@ class ParsedReceipt:
         return value_digest(self.receipt.genesis)
 
     @cached_property
-    def lineage(self) -> ValidatorHistory:
+    def history(self) -> ValidatorHistory:
         """Who may sign checkpoints. Raises PeerError for a wrong handover."""
         return ValidatorHistory(self.receipt.genesis, self.receipt.handovers)
 

@@ -40,7 +40,9 @@ def check_proof(parsed: ParsedReceipt, file: bytes | None, verifier: bytes | Non
     from quorate.verify.proved_claims import CHECK_FUEL, proof_in, require_tied  # other receipts do not pay for these
     from quorate.verify.stark.statements import line_of
 
-    receipt, statement, opening = parsed.receipt, parsed.receipt.proved, _accepted(parsed.receipt)
+    receipt = parsed.receipt
+    statement = parsed.receipt.proved
+    opening = _accepted(parsed.receipt)
     if opening is None or not needs_proof(opening.body, parsed.agreement):
         return _without_proof(parsed, opening, file)
     require(statement is not None, "the accepted claim has a proof, but its statement is missing")

@@ -146,9 +146,8 @@ class _ParsedAnswer:
 def check_service_receipt(data: bytes, network: Digest | None) -> AnswerCheck:
     """The report on a file. A bad one gives a report too. Raises OtherVersion if this program cannot judge it."""
     parsed, steps = _ParsedAnswer(data, network), list[StepResult]()
-    for number, step in enumerate(
-        (parsed.form, parsed.network, parsed.seats, parsed.members, parsed.answer, parsed.trust)
-    ):
+    checks = (parsed.form, parsed.network, parsed.seats, parsed.members, parsed.answer, parsed.trust)
+    for number, step in enumerate(checks):
         steps.append(last := StepResult(number, step.__name__, *_tried(step)))
         if not last.holds:
             refuse_newer_file(data)

@@ -152,7 +152,9 @@ def check_roster(parsed: ParsedReceipt) -> str:
 
 
 def _check_offer(parsed: ParsedReceipt, signed: Signed, entry: RosterEntry | None) -> None:
-    offer, terms, name = body_of(signed, Offer), parsed.agreement, short(signed.signer)
+    offer = body_of(signed, Offer)
+    terms = parsed.agreement
+    name = short(signed.signer)
     if entry is None or body_digest("offer", signed.body) != entry.offer:
         raise StepFailed(f"the offer of {name} is not the one in the roster")
     named = (offer.network, offer.provider)
@@ -174,7 +176,7 @@ def _check_offer(parsed: ParsedReceipt, signed: Signed, entry: RosterEntry | Non
 
 def checkpoint_of(parsed: ParsedReceipt, proven: Proven, pinned: Checkpoint | None) -> Checkpoint:
     """The checkpoint that proves that an event is in the ledger's log. Raises if it does not."""
-    checkpoint = proving_checkpoint(proven, parsed.lineage, parsed.verify)
+    checkpoint = proving_checkpoint(proven, parsed.history, parsed.verify)
     if pinned is not None and pinned.size == checkpoint.size:
         require(pinned.root == checkpoint.root, f"the ledger has shown another log of {pinned.size} events")
     return checkpoint
@@ -192,7 +194,9 @@ def _check_later_keys(parsed: ParsedReceipt, proven: Proven, pinned: Checkpoint 
 
 def check_escrow(parsed: ParsedReceipt, pinned: Checkpoint | None) -> str:
     """Step 7. The ledger opened the escrow of this agreement, or its channel, while offers and job were alive."""
-    checkpoint, opened, terms = checkpoint_of(parsed, parsed.receipt.escrow, pinned), parsed.opened, parsed.agreement
+    checkpoint = checkpoint_of(parsed, parsed.receipt.escrow, pinned)
+    opened = parsed.opened
+    terms = parsed.agreement
     if isinstance(opened, EscrowOpened):
         named = (opened.network, opened.agreement, opened.job)
         require(named == (parsed.network, parsed.agreement_id, parsed.job_id), "the escrow is of another agreement")

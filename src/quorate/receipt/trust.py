@@ -1,4 +1,4 @@
-"""Lists what a reader of a receipt still has to trust, and which parts were simulated (design 5, protocol R11 to R15).
+"""Lists what a reader of a receipt still has to trust, and which parts were simulated (protocol R11 to R15).
 
 The lists follow from the signed parts. `receipt/verify.py` computes them again, so that nobody can leave a sentence
 out. A receipt carries them in the frozen wording. Reports and quotes show today's.
@@ -38,10 +38,11 @@ def data_sets(core: JobCore, wording: Wording = SHOWN) -> str:
 
 
 def _ledger(parsed: ParsedReceipt, wording: Wording) -> str:
-    genesis, own = parsed.receipt.genesis, wording["own_ledger"] * (OWN_SEQUENCER in parsed.job.core.demands.allow)
+    genesis = parsed.receipt.genesis
+    own = wording["own_ledger"] if OWN_SEQUENCER in parsed.job.core.demands.allow else ""
     if not genesis.validators:
         return wording.say("sequencer", signer=short(trust_of(genesis).signers[0]), network=genesis.name[:32]) + own
-    survived = tolerance(parsed.lineage.of(last_era([parsed.receipt.escrow])), wording)
+    survived = tolerance(parsed.history.of(last_era([parsed.receipt.escrow])), wording)
     return wording.say("validators", network=genesis.name[:32], tolerance=survived, founders=len(genesis.ledger)) + own
 
 
@@ -53,7 +54,9 @@ def trust_list(receipt: Receipt) -> tuple[str, ...]:
 def trust_lines(parsed: ParsedReceipt, wording: Wording) -> tuple[str, ...]:
     """Every assumption that the receipt rests on, in a fixed order."""
     core, terms = parsed.job.core, parsed.agreement
-    tier, kind, method = tier_of(core), kind_of(core.program), method_of(terms.proof)
+    tier = tier_of(core)
+    kind = kind_of(core.program)
+    method = method_of(terms.proof)
     choice = ("chosen", "vouched") if terms.channel else ("auction" if core.buy and core.buy.is_auction else "weights",)
     other_engines = wording.get(f"kind.{kind.word}.other_engines", kind.other_engines)
     lines = [

@@ -130,21 +130,21 @@ class ProofAtHand(NamedTuple):
 NO_PROOF = ProofAtHand()
 ReceiptStep = Callable[[ParsedReceipt, Pins], str]
 STEPS: tuple[tuple[str, ReceiptStep], ...] = (
-    ("form", lambda exam, pins: check_form(exam)),
-    ("network", lambda exam, pins: check_network(exam, pins.network)),
-    ("keys", lambda exam, pins: check_keys(exam)),
-    ("signatures", lambda exam, pins: check_signatures(exam)),
-    ("job", lambda exam, pins: check_job(exam)),
-    ("agreement", lambda exam, pins: check_agreement(exam)),
-    ("roster", lambda exam, pins: check_roster(exam)),
-    ("escrow", lambda exam, pins: check_escrow(exam, pins.checkpoint)),
-    ("members", lambda exam, pins: check_members(exam)),
-    ("ballots", lambda exam, pins: check_ballots(exam)),
-    ("verdict", lambda exam, pins: check_verdict(exam)),
-    ("delivery", lambda exam, pins: check_delivery(exam)),
-    ("settlement", lambda exam, pins: check_settlement(exam, pins.checkpoint)),
-    ("trust", lambda exam, pins: _check_trust(exam)),
-    ("simulated", lambda exam, pins: _check_simulated(exam)),
+    ("form", lambda parsed, pins: check_form(parsed)),
+    ("network", lambda parsed, pins: check_network(parsed, pins.network)),
+    ("keys", lambda parsed, pins: check_keys(parsed)),
+    ("signatures", lambda parsed, pins: check_signatures(parsed)),
+    ("job", lambda parsed, pins: check_job(parsed)),
+    ("agreement", lambda parsed, pins: check_agreement(parsed)),
+    ("roster", lambda parsed, pins: check_roster(parsed)),
+    ("escrow", lambda parsed, pins: check_escrow(parsed, pins.checkpoint)),
+    ("members", lambda parsed, pins: check_members(parsed)),
+    ("ballots", lambda parsed, pins: check_ballots(parsed)),
+    ("verdict", lambda parsed, pins: check_verdict(parsed)),
+    ("delivery", lambda parsed, pins: check_delivery(parsed)),
+    ("settlement", lambda parsed, pins: check_settlement(parsed, pins.checkpoint)),
+    ("trust", lambda parsed, pins: _check_trust(parsed)),
+    ("simulated", lambda parsed, pins: _check_simulated(parsed)),
 )
 
 
@@ -164,7 +164,9 @@ def check(
     require_spoken(receipt.genesis.version)
     if receipt.verdict.rule == (own := method_of(OWN)).rule:
         return ReceiptCheck(outcome="unauthenticated", step=-1, line=own.trusted(receipt.verdict), steps=(), network="")
-    parsed, pins, steps = ParsedReceipt(receipt), Pins(network, checkpoint), []
+    parsed = ParsedReceipt(receipt)
+    pins = Pins(network, checkpoint)
+    steps = []
     for number, (name, step) in enumerate(_steps(parsed, proof)):
         holds, sentence = _held(step, parsed, pins)
         steps.append(StepResult(number, name, holds, sentence))
@@ -220,7 +222,7 @@ def _consistent(
         line = f"consistent, unauthenticated: {UNPINNED if pins.network is None else unpaid}; it says: {result}"
     else:
         outcome = "valid_simulated" if simulated else "valid"
-        line = f"valid: {result}" + f"; {CHOSE}" * through
+        line = f"valid: {result}; {CHOSE}" if through else f"valid: {result}"
     proven = parsed.receipt.settlement or parsed.receipt.escrow
     return ReceiptCheck(
         outcome=outcome,

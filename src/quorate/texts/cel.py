@@ -50,7 +50,8 @@ class Expression:
     result_words = ""
 
     def __init__(self, text: str, variables: Sequence[str], field: str) -> None:
-        self.text, self.variables = text, tuple(variables)
+        self.text = text
+        self.variables = tuple(variables)
         _require_bounded(text, field)
         try:
             self._program = _compiled(text, self.variables)

@@ -1,1 +1,1 @@
-"""Claim -> Verdict: counting votes, the commit-then-open ballot, evidence of equivocation."""
+"""Verification of results: commit and reveal (`claims`), votes (`verdicts`), proof `methods/`, and `stark/`."""

@@ -44,7 +44,7 @@ def claim_of(order: Assignment, assignment: Digest, body: ClaimBody, nonce: byte
 
 
 def needs_check(body: ClaimBody, terms: Agreement) -> bool:
-    """Whether the claim is a vote only once `verify.proved` has checked it."""
+    """Whether the claim is a vote only once `verify.proved_claims` has checked it."""
     return method_of(terms.proof).is_proved and is_votable(body.vote.status)
 
 

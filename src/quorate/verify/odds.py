@@ -40,7 +40,9 @@ def panel_odds(pool: int, colluders: int, size: int, needed: int) -> Odds:
 def _chain(pool: int, colluders: int, size: int, needed: int, rounds: int) -> tuple[Fraction, Fraction]:
     if rounds == 0 or pool < size:
         return Fraction(0), Fraction(1)
-    wrong, stall, ways = Fraction(0), Fraction(0), comb(pool, size)
+    wrong = Fraction(0)
+    stall = Fraction(0)
+    ways = comb(pool, size)
     for bad in range(max(0, size - (pool - colluders)), min(size, colluders) + 1):
         here = Fraction(comb(colluders, bad) * comb(pool - colluders, size - bad), ways)
         if bad >= needed:

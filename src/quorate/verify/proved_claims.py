@@ -13,15 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from quorate.crypto.digests import blob_digest, body_digest, digest
-from quorate.errors import (
-    BadProof,
-    MalformedBytes,
-    PeerError,
-    ProofTooLong,
-    UnsupportedMachine,
-    UserError,
-    WorldError,
-)
+from quorate.errors import BadProof, MalformedBytes, PeerError, ProofTooLong, UnsupportedMachine, UserError, WorldError
 from quorate.execute.contracts.outcomes import arguments_of, arguments_value, ended
 from quorate.execute.engine import Execution
 from quorate.language.host import Call, CallEnd, CallStatus

@@ -15,7 +15,7 @@ from quorate.crypto.threshold_coin import Coin, Complaint, Holders
 from quorate.errors import BadSignature, PeerError
 from quorate.ledger.beacon import COMPLAINT, DealtCoin, Tossed, VotedBlock
 from quorate.ledger.validator_set import Council, vote_address
-from quorate.ledger.weighted_key_shares import lots_for
+from quorate.ledger.weighted_key_shares import shares_for
 from quorate.model.codec import encode
 from quorate.model.consensus import Extension
 from quorate.model.units import Digest, Millis, NodeId
@@ -53,7 +53,7 @@ def crooked(holders: Holders, seed: bytes, dealing: bytes, *victims: int) -> byt
     """The dealing with wrong shares for `victims`, well signed."""
     body = bytearray(dealing[: -3 * PROOF_BYTES])
     for victim in victims:
-        body[32 * (holders.threshold + holders.lots_of(victim)[0])] ^= 1
+        body[32 * (holders.threshold + holders.indexes_of(victim)[0])] ^= 1
     return holders.signed(seed, bytes(body))
 
 
@@ -94,13 +94,13 @@ def test_over_two_thirds_of_the_power_have_enough_lots_and_a_third_never_has() -
     dice = Random(1)
     for _ in range(150):
         powers = tuple(dice.randint(1, dice.choice((3, 100, 10**9))) for _ in range(dice.randint(1, 8)))
-        lots, threshold = lots_for(powers)
+        lots, threshold = shares_for(powers)
         assert sum(lots) <= 4 * len(powers)
         for group in groups(len(powers)):
             thrice = 3 * sum(powers[seat] for seat in group)
             reaches = sum(lots[seat] for seat in group) >= threshold
             assert thrice > sum(powers) if reaches else thrice <= 2 * sum(powers)
-    assert lots_for((5,) * 64) == ((1,) * 64, 43)
+    assert shares_for((5,) * 64) == ((1,) * 64, 43)
 
 
 def test_a_wrong_share_convicts_its_dealer_and_nobody_can_frame_an_honest_one() -> None:

@@ -138,7 +138,8 @@ def levels_of(
         _signer(given.tcb_info, given.tcb_info_signature, given.tcb_info_issuer_chain, roots),
         _signer(given.qe_identity, given.qe_identity_signature, given.qe_identity_issuer_chain, roots),
     ]
-    info, identity = _decoded(given.tcb_info.encode(), _TcbInfo), _decoded(given.qe_identity.encode(), _Quoting)
+    info = _decoded(given.tcb_info.encode(), _TcbInfo)
+    identity = _decoded(given.qe_identity.encode(), _Quoting)
     kinds = ("TDX", "TD_QE") if domain else ("SGX", "QE")
     if ((info.id, identity.id), bytes.fromhex(info.fmspc), bytes.fromhex(info.pce_id)) != (kinds, *chip[:2]):
         fix = f"get the {kinds[0]} collateral of the FMSPC {chip.model.hex()}"

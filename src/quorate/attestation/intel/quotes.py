@@ -105,7 +105,9 @@ def quote_of(data: bytes, family: HardwareFamily) -> IntelQuote:
     if version > 3:
         _expect(proof, _QUOTING_REPORT)
         proof = _last(proof)
-    quoting, quoting_signature, authentication = proof.take(SGX_BYTES), proof.take(64), proof.sized(2)
+    quoting = proof.take(SGX_BYTES)
+    quoting_signature = proof.take(64)
+    authentication = proof.sized(2)
     _expect(proof, _PCK_CHAIN)
     certificates = unwrapped(proof.sized(4))[:CERTIFICATES_MAX]
     proof.finish()

@@ -71,7 +71,7 @@ def _status(levels: list[TcbLevel], advisories: tuple[str, ...], policy: Evidenc
     if unknown := [status for status in weak if status not in WEAK_STATUSES]:
         raise RevokedEvidence(f"Intel calls this firmware {unknown[0]}", fix="update the firmware")
     if refused := [status for status in weak if status not in policy.allow]:
-        named = f" ({', '.join(advisories[:4])}{', ...' * (len(advisories) > 4)})" if advisories else ""
+        named = f" ({', '.join(advisories[:4])}{', ...' if len(advisories) > 4 else ''})" if advisories else ""
         raise OldFirmware(
             f"the signatures are genuine, but Intel calls this firmware {refused[0]}{named}",
             limit=UP_TO_DATE,

@@ -1,4 +1,4 @@
-"""What differs for a lease that a channel pays (docs/adr/0114). The member cannot turn to the ledger.
+"""Billing for a lease that a channel pays (docs/adr/0114). The member cannot turn to the ledger.
 
 It bills each lease once: when it opens its claim, because the opening names the result, or else when the lease ends.
 """

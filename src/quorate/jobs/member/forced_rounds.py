@@ -7,7 +7,7 @@ R7).
 
 The member waits as long as the clocks of the job allow, but never beyond `settle_by_ms`. So it does not end a job that
 others still run or that has a round left. It repeats its transactions until it knows the settlement. Otherwise it could
-lose its bond: a commitment that is posted here must be opened before the windows end. The shell adds a sealed copy of
+lose its bond: a commitment that is posted here must be opened before the windows end. The node adds a sealed copy of
 the opening, in case the member loses its store.
 
 Another member may force a round that it has lost, while the job goes on. The ledger then does not close the agreement
@@ -211,7 +211,7 @@ def _with_evidence(kind: type[ForceRound | ForceCommit], state: LeaseState, with
 
 
 def _reveal(state: LeaseState) -> Post:
-    """Posts the opening, which names the result by its digest. The shell adds the result itself if it is small."""
+    """Posts the opening, which names the result by its digest. The node adds the result itself if it is small."""
     order = state.order
     return Post(
         ForceReveal(
@@ -225,7 +225,7 @@ def _reveal(state: LeaseState) -> Post:
 
 
 def _proof(state: LeaseState) -> tuple[Post, ...]:
-    """Has the ledger check a claim that needs a proof. The shell adds the files."""
+    """Has the ledger check a claim that needs a proof. The node adds the files."""
     opening = claim(state).opening
     if state.commit is None or not needs_check(opening.body, state.terms):
         return ()

@@ -24,8 +24,7 @@ import msgspec
 from quorate.crypto.digests import body_digest
 from quorate.execute.kinds import blobs_of
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
-from quorate.jobs.member import channel_billing as billing
-from quorate.jobs.member import forced_rounds as forcing
+from quorate.jobs.member import channel_billing, forced_rounds
 from quorate.jobs.member.state import (
     Checked,
     Fetched,
@@ -132,13 +131,13 @@ def deadline(state: LeaseState) -> Millis | None:
         return Millis(state.since_ms + state.terms.timeouts.prove_ms)
     if state.stage not in BALLOT:
         return None
-    return state.terms.settle_by_ms if state.terms.channel else forcing.due(state)
+    return state.terms.settle_by_ms if state.terms.channel else forced_rounds.due(state)
 
 
 def _tick(state: LeaseState, event: LeaseTick, now: Millis) -> LeaseStep:
     if not state.terms.channel:
-        return forcing.tick(state, event, now)
-    return billing.ended(state, None, now) if now >= state.terms.settle_by_ms else (state, ())
+        return forced_rounds.tick(state, event, now)
+    return channel_billing.ended(state, None, now) if now >= state.terms.settle_by_ms else (state, ())
 
 
 def is_at_work(state: LeaseState) -> bool:
@@ -221,7 +220,7 @@ def _commit(state: LeaseState, event: Ran, now: Millis) -> LeaseStep:
 
 
 def _own_commit(state: LeaseState, event: OwnCommit, now: Millis) -> LeaseStep:
-    return forcing.show_if_closed(msgspec.structs.replace(state, commit=event.signed))
+    return forced_rounds.show_if_closed(msgspec.structs.replace(state, commit=event.signed))
 
 
 def _asked_again(state: LeaseState, event: Received, now: Millis) -> LeaseStep:
@@ -272,7 +271,7 @@ def _stop_again(state: LeaseState, event: Received, now: Millis) -> LeaseStep:
 
 def _stopped(state: LeaseState, event: Stopped, now: Millis) -> LeaseStep:
     state = _to(state, "done", now)
-    return state, (cancel_ack(state), *billing.for_attempt(state))
+    return state, (cancel_ack(state), *channel_billing.for_attempt(state))
 
 
 def _in_ballot(state: LeaseState, event: Received, now: Millis) -> LeaseStep:
@@ -299,7 +298,7 @@ def _closed(state: LeaseState, close: RoundClose, signed: Signed, now: Millis) -
         return state, ()
     if close.commits[close.members.index(order.member)] != claim(state).commit.commit:
         return state, ()
-    bill = billing.for_opening(state) if state.close is None else ()
+    bill = channel_billing.for_opening(state) if state.close is None else ()
     if state.close is None:
         state = _to(state, "opened", now, close=signed)
     elif state.close.body != signed.body and state.reported:
@@ -311,7 +310,7 @@ def _closed(state: LeaseState, close: RoundClose, signed: Signed, now: Millis) -
         return msgspec.structs.replace(state, reported=True), (Post(proof),)
     told = (state.node, *(member for member in close.members if member != order.member))
     state, effects = _deliver_if_accepted(state, now)
-    state, posts = forcing.show_if_closed(state)
+    state, posts = forced_rounds.show_if_closed(state)
     shown = (Send(member, claim(state).opening, after_save=False) for member in told)
     return state, (*final_evidence(state), *shown, *effects, *posts, *bill)
 
@@ -358,7 +357,7 @@ def _settled(state: LeaseState, event: Settled, now: Millis) -> LeaseStep:
 def _ledger_refused(state: LeaseState, event: TransactionRefused, now: Millis) -> LeaseStep:
     if event.status == "unknown_agreement":  # it was settled more than a day ago, while this member was away
         return _to(state, "done", now, force_due_ms=Millis(0)), ()
-    return forcing.refused(state, event, now)
+    return forced_rounds.refused(state, event, now)
 
 
 def _restarted(state: LeaseState, event: Restarted, now: Millis) -> LeaseStep:
@@ -371,12 +370,12 @@ def _restarted(state: LeaseState, event: Restarted, now: Millis) -> LeaseStep:
     if state.stage == "stopping":
         return state, (Stop(),)
     if state.stage == "committed":
-        return state, (Send(state.node, claim(state).commit), *forcing.resume(state))
+        return state, (Send(state.node, claim(state).commit), *forced_rounds.resume(state))
     if state.stage in ("opened", "delivered"):
         assert state.close is not None
         close = close_of(state.close.body)
         state, effects = _closed(state, close, state.close, now)
-        return state, (*effects, *forcing.resume(state))
+        return state, (*effects, *forced_rounds.resume(state))
     return state, ()
 
 
@@ -406,21 +405,21 @@ TABLE: dict[tuple[LeaseStage, type[LeaseEvent]], LeaseHandler] = {
     ("committed", TransactionRefused): _ledger_refused,
     ("opened", TransactionRefused): _ledger_refused,
     ("delivered", TransactionRefused): _ledger_refused,
-    ("new", WindowsOpened): forcing.windows,
-    ("fetching", WindowsOpened): forcing.windows,
-    ("running", WindowsOpened): forcing.windows,
-    ("proving", WindowsOpened): forcing.windows,
-    ("stopping", WindowsOpened): forcing.cancelled,
-    ("done", WindowsOpened): forcing.cancelled,
-    ("committed", WindowsOpened): forcing.windows,
-    ("opened", WindowsOpened): forcing.windows,
-    ("delivered", WindowsOpened): forcing.windows,
+    ("new", WindowsOpened): forced_rounds.windows,
+    ("fetching", WindowsOpened): forced_rounds.windows,
+    ("running", WindowsOpened): forced_rounds.windows,
+    ("proving", WindowsOpened): forced_rounds.windows,
+    ("stopping", WindowsOpened): forced_rounds.cancelled,
+    ("done", WindowsOpened): forced_rounds.cancelled,
+    ("committed", WindowsOpened): forced_rounds.windows,
+    ("opened", WindowsOpened): forced_rounds.windows,
+    ("delivered", WindowsOpened): forced_rounds.windows,
 }
 ANY: dict[type[LeaseEvent], LeaseHandler] = {
     Received: _asked_again,
     OwnCommit: _own_commit,
     Settled: _settled,
-    Vouchered: billing.ended,
+    Vouchered: channel_billing.ended,
     Restarted: _restarted,
     Abandoned: _abandoned,
 }

@@ -82,7 +82,7 @@ def opens_its_place(state: LeaseState, opening: Opening) -> bool:
 
 
 def delivery(state: LeaseState) -> Delivery:
-    """The delivery, which names the result by its digest. The shell adds small results."""
+    """The delivery, which names the result by its digest. The node adds small results."""
     assert state.body is not None
     order = state.order
     return Delivery(

@@ -1,4 +1,4 @@
-"""What the requester's node demands of the enclaves of a job (ADR 0103).
+"""The checks of a job's enclaves by the requester's node (ADR 0103).
 
 While a member works, it answers a new nonce at an interval. If its evidence is wrong or does not come, it loses its
 place. Its opening counts only with final evidence for that claim. All evidence must have the key for which the client

@@ -17,7 +17,7 @@ import msgspec
 
 from quorate.jobs.events import Received, Settled, TransactionRefused
 from quorate.jobs.ledger_refusals import FIX, refusal_words
-from quorate.jobs.requester import stops, vouchers
+from quorate.jobs.requester import vouchers
 from quorate.jobs.requester.state import (
     GOODBYE,
     Arrival,
@@ -27,6 +27,7 @@ from quorate.jobs.requester.state import (
     Stored,
     note,
     replace,
+    slot_of,
     with_all_probed,
 )
 from quorate.jobs.requester.statements import cancel_order, delivery_ack, openings, own_statements
@@ -34,6 +35,7 @@ from quorate.jobs.requester.timeouts import JOINT_PATIENCE_MS, STOP_SILENCE_MS, 
 from quorate.model.assignment import CancelAck
 from quorate.model.effects import Bill, Effect, Fetch, Post, Send
 from quorate.model.outcome import Ending
+from quorate.model.preemption import CAUSES, STOPPED_UNSAVED, Stopping
 from quorate.model.settlement import CallSettled, Settlement
 from quorate.model.transaction import Cancel, CloseForced, Settle
 from quorate.model.trap import LATE, RunStatus
@@ -81,7 +83,7 @@ def cancel(state: JobState, now: Millis) -> JobStep:
 
 def abandon(state: JobState, now: Millis) -> JobStep:
     """Ends a job from a backup. The ledger gets only statements that were saved, and so cannot differ from later ones.
-    Members that still work are told to stop at their next pulse."""
+    Members that still work are told to stop at their next heartbeat."""
     if state.ending == "completed":
         state = replace(state, ending="failed", error="JobFailed", detail=ABANDONED)
     return _conclude(note(state, now, ABANDONED), now)
@@ -142,7 +144,7 @@ def reject(state: JobState, now: Millis) -> JobStep:
     """Rejects a job when its rounds or members are used up. Every vote is attached (R7)."""
     if state.terms.is_joint:
         return _session_failed(state, now)
-    if why := stops.unsaved_stop(state):
+    if why := _unsaved_stop(state):
         state = replace(state, ending="failed", error="JobStopped", detail=why, verdict=_verdict(state))
         return _conclude(note(state, now, why), now)
     if vouchers.may_move(state):
@@ -266,7 +268,8 @@ def _complete(state: JobState, arrived: Sequence[Arrival], now: Millis) -> JobSt
     own = {a.member: a.result_digest for a in arrived}
     state = replace(state, acknowledged=tuple(sorted(set(own.values()))), verdict=_verdict(state))
     state = note(state, now, f"result of {', '.join(member.hex()[:8] for member in own)} in the store")
-    ended, receipts = state.current.tally, {result: delivery_ack(state, result) for result in state.acknowledged}
+    ended = state.current.tally
+    receipts = {result: delivery_ack(state, result) for result in state.acknowledged}
     assert ended is not None
     # A member keeps one acknowledgement. If each has its own, they can show the ledger enough of them together.
     acks = tuple(Send(member, receipts[own.get(member, state.acknowledged[0])]) for member in ended.agreed)
@@ -397,3 +400,22 @@ def refused(state: JobState, event: object, now: Millis) -> JobStep:
         return state, ()
     why, _ = refusal_words(event.status, event.detail)
     return note(state, now, f"ledger refused {event.noun.replace('_', ' ')}: {why}"), ()
+
+
+def _is_preemptible(state: JobState) -> bool:
+    buy = state.value.core.buy
+    return buy is not None and buy.hold.kind != "firm"
+
+
+def note_preemption(state: JobState, sender: NodeId, notice: Stopping, now: Millis) -> JobState:
+    """Notes that the provider will stop the job. A stop with a save is an ordinary result, of status `stopped`."""
+    if state.stage != "round" or not _is_preemptible(state) or slot_of(state.current, sender) is None:
+        return state
+    return note(state, now, f"{sender.hex()[:8]} gave {notice.notice_ms // 1000} s of notice: {CAUSES[notice.cause]}")
+
+
+def _unsaved_stop(state: JobState) -> str:
+    """The reason of a job that was stopped with nothing to show. Empty for any other job."""
+    gone = (slot.gone for past in state.rounds for slot in past.slots)
+    is_stopped = _is_preemptible(state) and any(why.endswith(STOPPED_UNSAVED) for why in gone)
+    return f"the job was {STOPPED_UNSAVED}; nothing was paid" if is_stopped else ""

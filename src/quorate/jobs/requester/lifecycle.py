@@ -1,4 +1,4 @@
-"""THE TABLE: the life of a job on the requester's node, the seven steps of `walk` as rows (stage, event) -> handler.
+"""The state machine of a job on the requester's node: the seven steps of `walk` as rows (stage, event) -> handler.
 
     matching ──Matched──▶ escrow ──Opened──▶ wraps ──Wrapped──▶ round ──all committed──▶ opening
                                    └── public job: no wraps ────▶ ▲                        │    │ threshold
@@ -24,16 +24,7 @@ from typing import TypeAlias
 
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
 from quorate.jobs.ledger_refusals import FIX, refusal_line, refusal_words
-from quorate.jobs.requester import (
-    enclave_checks,
-    endings,
-    local_jobs,
-    proofs,
-    rounds,
-    split_votes,
-    stops,
-    vouchers,
-)
+from quorate.jobs.requester import enclave_checks, endings, local_jobs, proofs, rounds, split_votes, vouchers
 from quorate.jobs.requester.state import (
     CancelAsked,
     Covered,
@@ -116,7 +107,7 @@ def deadline(state: JobState) -> Millis | None:
     if state.stage == "settling":
         return Millis(state.stage_ms + SETTLE_RETRY_MS)
     if state.stage == "collecting":
-        return split_votes.next_look(state)
+        return split_votes.next_tick_ms(state)
     return Millis(min(rounds.next_probe(state), phase_deadline(state)))
 
 
@@ -292,7 +283,7 @@ def _returned(state: JobState, event: JobEvent, now: Millis) -> JobStep:
 def _received(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     assert isinstance(event, Received)
     if isinstance(event.value, Stopping):
-        return stops.noticed(state, event.sender, event.value, now), ()
+        return endings.note_preemption(state, event.sender, event.value, now), ()
     if isinstance(event.value, MemberEvidence):
         return enclave_checks.received(state, event.sender, event.value, now)
     if (

@@ -1,7 +1,7 @@
 """Makes the receipt of a job from its state: the chain of values, every round, the proofs, the keys and the trust list
 (protocol message 12).
 
-This code signs nothing; the shell passes in the signed statements. The verdict is computed as on the ledger. The
+This code signs nothing; the node passes in the signed statements. The verdict is computed as on the ledger. The
 receipt has only the offers, stamps and key bundles that it needs, so that one state always gives the same receipt.
 """
 

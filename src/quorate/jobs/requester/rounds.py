@@ -178,11 +178,8 @@ def _close_if_ready(state: JobState, now: Millis) -> JobStep:
         audit_seed=state.audit_seed,
     )
     state = with_all_probed(with_round(state, msgspec.structs.replace(current, close=close, closed_ms=now)), now)
-    state = note(
-        replace(state, stage="opening", stage_ms=now),
-        now,
-        f"round {current.number} closed with {len(live)} commitments",
-    )
+    state = replace(state, stage="opening", stage_ms=now)
+    state = note(state, now, f"round {current.number} closed with {len(live)} commitments")
     return state, tuple(Send(member, close) for member in close.members)
 
 
@@ -300,12 +297,12 @@ def _opened(state: JobState, slot: Slot, opening: Opening, now: Millis) -> JobSt
 
 def with_opening(state: JobState, slot: Slot, opening: Opening, now: Millis) -> JobStep:
     state = with_round(state, with_slot(state.current, msgspec.structs.replace(slot, opening=opening, opened_ms=now)))
-    return _decide(state, now) if state.stage == "opening" else (_counted_late(state), ())
+    return _decide(state, now) if state.stage == "opening" else (_tallied(state), ())
 
 
-def _counted_late(state: JobState) -> JobState:
-    """Counts an opening that arrives after the decision. It cannot change the decision, but it is paid, so the tally
-    must name it as the ledger's tally does."""
+def _tallied(state: JobState) -> JobState:
+    """Counts the openings of a closed round. One that arrives after the decision cannot change it, but it is paid, so
+    the tally must name it as the ledger's tally does."""
     current = state.current
     assert current.close is not None
     ended = tally(current.number, current.close.members, openings(current), state.terms.proof, current.width)
@@ -325,11 +322,8 @@ def _decide(state: JobState, now: Millis) -> JobStep:
     ended = tally(current.number, current.close.members, opened, proof, current.width)
     state = with_round(state, msgspec.structs.replace(current, tally=ended))
     if result.outcome == "accepted":
-        state = note(
-            with_all_probed(replace(state, stage="delivering", stage_ms=now), now),
-            now,
-            f"{len(ended.agreed)} of {current.width} claims agree",
-        )
+        state = with_all_probed(replace(state, stage="delivering", stage_ms=now), now)
+        state = note(state, now, f"{len(ended.agreed)} of {current.width} claims agree")
         return endings.deliver(state, now)
     return _without_quorum(state, now)
 
@@ -423,11 +417,7 @@ def _opening_tick(state: JobState, now: Millis) -> JobStep:
 
 
 def end_opening(state: JobState, now: Millis) -> JobStep:
-    current = state.current
-    assert current.close is not None
-    ended = tally(current.number, current.close.members, openings(current), state.terms.proof, current.width)
-    state = with_round(state, msgspec.structs.replace(current, tally=ended))
-    return _without_quorum(state, now)
+    return _without_quorum(_tallied(state), now)
 
 
 def _probe(state: JobState, heard: Mapping[NodeId, Millis], now: Millis) -> JobStep:

@@ -35,7 +35,7 @@ def _fetches(state: JobState) -> tuple[Fetch, ...]:
     return tuple(Fetch((one.result_digest, one.log_digest), (one.member,)) for one in state.arrivals if not one.stored)
 
 
-def next_look(state: JobState) -> Millis:
+def next_tick_ms(state: JobState) -> Millis:
     return Millis(min(state.decided_ms + SILENCE_MS, phase_deadline(state)))
 
 
@@ -47,7 +47,7 @@ def stored(state: JobState, event: JobEvent, now: Millis) -> JobStep:
 
 def tick(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     """Two different results are enough, so a member that keeps its own back does not hold the job up."""
-    if now < next_look(state):
+    if now < next_tick_ms(state):
         return state, ()
     arrived = {one.member for one in state.arrivals if one.stored}
     votes = {one.body.vote for one in _voters(state) if one.member in arrived}

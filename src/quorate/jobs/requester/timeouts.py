@@ -38,7 +38,7 @@ STOP_PROBE_MS = 400
 """How often an order to stop is sent again."""
 STOP_SILENCE_MS = 1_500
 """A member that sends nothing for this long after an order to stop is not waited for. If its guest still runs, its next
-pulse gets the order again."""
+heartbeat gets the order again."""
 METER_TOLERANCE_MS = 1_000
 """How much longer than this node a member may have measured a call."""
 
@@ -95,7 +95,7 @@ def opening_ends(state: JobState) -> int:
     """When the round goes on without the openings that are missing. A proof has to be fetched and checked, so it gets
     most of the verify clock."""
     is_checking = any(slot.unchecked for slot in state.current.slots)
-    return state.current.closed_ms + max(OPEN_MS, is_checking * state.terms.timeouts.verify_ms * 3 // 4)
+    return state.current.closed_ms + max(OPEN_MS, state.terms.timeouts.verify_ms * 3 // 4 if is_checking else 0)
 
 
 def patience_ends(state: JobState) -> Millis:

@@ -1,1 +1,1 @@
-"""One round of questions and answers, for every way to buy but the standing price. Begin at `asking`."""
+"""One round of questions and answers, for every way to buy but the standing price. Begin at `buyer.py`."""

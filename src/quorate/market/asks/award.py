@@ -83,7 +83,9 @@ def _among(request: MatchRequest, listings: Sequence[Listing]) -> MatchRequest:
 
 
 def _counting(request: MatchRequest, asking: AskState) -> tuple[list[Listing], list[Removal]]:
-    listings, lost, most = list[Listing](), list[Removal](), asking.ask.price_micro
+    listings = list[Listing]()
+    lost = list[Removal]()
+    most = asking.ask.price_micro
     for one in sorted(asking.bidders, key=lambda one: one.provider):
         if one.loss or one.offer is None:
             lost.append(Removal(one.provider, one.loss, one.why))
@@ -137,7 +139,7 @@ def _no_deal(asking: AskState, offers: int, lost: Sequence[Removal]) -> NoMatch:
     needs = "the job needs" if ask.jobs == 1 else f"each of {ask.jobs} jobs needs"
     rules = ", ".join(f"{count} {rule}" for rule, count in sorted(Counter(one.rule for one in lost).items()))
     said = next((f" (one {one.sentence})" for one in lost if one.rule == "declined"), "")
-    needs += f" {ask.places} operator{'s' * (ask.places > 1)}"
+    needs += f" {ask.places} operator{'s' if ask.places > 1 else ''}"
     detail = f"{needs}; {offers} of {len(asking.bidders)} providers made an offer that counts"
     return NoMatch("NoDeal", f"{detail}{'; ' if lost else ''}{rules}{said}; fix: {_advice(ask, lost)}", tuple(lost))
 

@@ -121,16 +121,16 @@ def step(state: AskState, event: AskEvent, now: Millis) -> AskStep:
         return _changed(state, event.provider, loss="ledger", why=event.why), ()
     if isinstance(event, Spoken):
         state, closing = _on_time(state, now)
-        state, letters = _on_time(_said(state, event, now), now)
-        return state, (*closing, *letters)
+        state, messages = _on_time(_said(state, event, now), now)
+        return state, (*closing, *messages)
     if event == "abandoned" or (event == "restarted" and _has_missed_its_bids(state, now)):
         return _with(state, stage="done"), ()
     if event == "restarted" and state.stage == "opening":
         state = _with(state, due_ms=now + OPENING_MS)  # no bidder loses because the buyer was away
-    state, letters = _on_time(state, now)
-    if state.stage in ("asking", "opening") and not letters and now >= state.sent_ms + AGAIN_MS:
-        return _with(state, sent_ms=now), _letters(state)
-    return state, letters
+    state, messages = _on_time(state, now)
+    if state.stage in ("asking", "opening") and not messages and now >= state.sent_ms + AGAIN_MS:
+        return _with(state, sent_ms=now), _messages(state)
+    return state, messages
 
 
 def deadline(state: AskState) -> Millis | None:
@@ -152,7 +152,7 @@ def _changed(state: AskState, provider: NodeId, **changes: Any) -> AskState:
     return _with(state, bidders=tuple(each))
 
 
-def _letters(state: AskState) -> tuple[Send, ...]:
+def _messages(state: AskState) -> tuple[Send, ...]:
     value = state.ask if state.stage == "asking" else state.closing
     return tuple(Send(provider, value) for provider in state.awaited)
 
@@ -219,7 +219,7 @@ def _on_time(state: AskState, now: Millis) -> AskStep:
         state = _changed(state, provider, loss=loss, why=why)
     if state.stage == "asking" and any(one.commitment and not one.loss for one in state.bidders):
         state = _with(state, stage="opening", due_ms=now + OPENING_MS, sent_ms=now)
-        return state, _letters(state)
+        return state, _messages(state)
     return _with(state, stage="answered", due_ms=state.ask.holds_until_ms), ()
 
 

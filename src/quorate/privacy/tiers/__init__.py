@@ -1,4 +1,4 @@
-"""THE PRIVACY DIAL: one file for each tier. To add a tier, write its file and add it to `TIERS`.
+"""The registry of privacy tiers. To add a tier, write its file and add it to `TIERS`.
 
 A job that asks for a tier that is not here is refused. It never gets a weaker one.
 """

@@ -1,5 +1,5 @@
 """Jobs in an enclave: sealed like any private job, but the input key is wrapped for a key that only the enclave has
-(docs/enclaves.md). The member's side therefore runs inside the enclave.
+(docs/guides/privacy/enclaves.md). The member's side therefore runs inside the enclave.
 
 No provider can make a vendor's evidence yet. So every such job is SIMULATED, and every text about it must say so.
 """

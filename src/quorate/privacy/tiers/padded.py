@@ -1,5 +1,5 @@
 """Padded jobs are sealed jobs whose sizes, usage and price follow from their limits, and not from their data
-(docs/anonymous.md).
+(docs/guides/privacy/anonymous.md).
 
 Tags cover the bytes without padding, so a result is disclosed like that of any sealed job.
 """
@@ -64,14 +64,17 @@ class PaddedMember(SealedMember):
         """The claim is that of a run which has used up all of its limits."""
         assert opened.secret is not None
         output, log = plain_outcome(execution)
-        key, job_id, limits = out_key(opened.secret.content_key), remembered_digest(job), job.core.limits
+        key = out_key(opened.secret.content_key)
+        job_id = remembered_digest(job)
+        limits = job.core.limits
         tags = result_tag(key, job_id, place.agreement, output), log_tag(key, job_id, place.agreement, log)
 
         def sealed(part: OutputPart, data: bytes, most: int) -> bytes:
             info = output_info(job, place.agreement, place.member, part)
             return seal_to(job.core.result_key, padded(data, most + FRAME_BYTES), info, draw)
 
-        result, sealed_log = sealed("result", output, limits.output_bytes), sealed("log", log, job.core.log_bytes)
+        result = sealed("result", output, limits.output_bytes)
+        sealed_log = sealed("log", log, job.core.log_bytes)
         full = msgspec.structs.replace(
             execution,
             fuel_used=limits.fuel,

@@ -1,4 +1,4 @@
-"""THE PROOF DIAL: one file for each method.
+"""The registry of proof methods. Each method has one file.
 
 To add a method, write `NAME.py` here with a subclass of `Method` as its `METHOD`, and add NAME to `ProofMethod` in
 `model/demands.py`. That list is the registry. Decoders, the command line and the published schema read it too, so they
@@ -45,7 +45,7 @@ def method_named(name: str) -> type[Method]:
 def chosen(
     name: ProofMethod | None, replicas: int | None = None, threshold: int = 0, one_in: int | None = None
 ) -> Proof:
-    """The proof that a user asks for, at any API. Raises a UserError for a number that is out of range, or that the
+    """The proof that a user asks for. Raises a UserError for a number that is out of range, or that the
     method would ignore."""
     name = name or (DEFAULT_FOR_SEVERAL if (replicas or 1) > 1 else DEFAULT_FOR_ONE)
     require_options(name, {"threshold": bool(threshold), "one_in": one_in is not None})

@@ -41,7 +41,8 @@ class Stark(Method):
             what = f"{core.buy.way} with proof stark: a run that was stopped has no proof"
             raise ContradictoryOptions(what, field="buy", fix="leave it out")
         if core.limits.fuel > CYCLES_MAX:
-            what, limit = f"{core.limits.fuel:,} cycles are more than the largest table holds", f"{CYCLES_MAX:,}"
+            what = f"{core.limits.fuel:,} cycles are more than the largest table holds"
+            limit = f"{CYCLES_MAX:,}"
             raise NotProvable(what, field="fuel", limit=limit, fix="lower it, or choose --proof quorum")
 
     def odds(self, pool: int, colluders: int, rounds: int) -> Odds:

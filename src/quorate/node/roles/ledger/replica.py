@@ -3,8 +3,8 @@
 `quorate.ledger` has the rules of the ledger. This file adds its disk and key. Order, time and entropy of blocks are up
 to the two subclasses, the sequencer and the validator. If a block cannot be saved, the process ends.
 
-A replica starts from a snapshot (`snapshots`). Beside its loop it checks older blocks (`checking`) and removes them
-after some days (`pruning`).
+A replica starts from a snapshot (`snapshots`). Beside its loop it checks older blocks (`history_check`) and removes
+them after some days (`pruning`).
 """
 
 from __future__ import annotations
@@ -19,15 +19,7 @@ from typing import NamedTuple
 
 from quorate.errors import DiskFull
 from quorate.ledger.archive import Final, put_away, rows
-from quorate.ledger.blocks import (
-    Block,
-    Logged,
-    Overdue,
-    Produced,
-    Reply,
-    checkpoint_of,
-    encode_block,
-)
+from quorate.ledger.blocks import Block, Logged, Overdue, Produced, Reply, checkpoint_of, encode_block
 from quorate.ledger.contract_panels import is_absent
 from quorate.ledger.contracts import head_of
 from quorate.ledger.liveness_challenges import RollCalls
@@ -69,7 +61,7 @@ ROLL_AGAIN_MS = 1_000
 
 
 class Submissions(NamedTuple):
-    """Transactions for blocks, and their stamps by digest. `couriers` has the nodes that brought each one, by signer
+    """Transactions for blocks, and their stamps by digest. `submitters` has the nodes that brought each one, by signer
     and id. They get the answers."""
 
     transactions: list[AuthenticatedTx]
@@ -105,7 +97,7 @@ class LedgerReplica(Role, ABC):
         self._evm_signer = EvmSigner(node, lambda: self.state)
         self._close_overdue = node.alarm("overdue", self._overdue)
         self._call_roll = node.alarm("roll", self._call_again)
-        self._next_look = node.alarm("history", self._look_back)
+        self._history_alarm = node.alarm("history", self._on_history_alarm)
         node.telemetry.read["quorate_ledger_height"] = lambda: self.state.height
         self._resume()
 
@@ -124,10 +116,10 @@ class LedgerReplica(Role, ABC):
             pass
 
     def restore(self, turn: Turn) -> None:
-        self._next_look.set(Millis(self.node.now() + self.pace.look_ms))
-        self._speak_up()
+        self._history_alarm.set(Millis(self.node.now() + self.pace.look_ms))
+        self._start_serving()
 
-    def _speak_up(self) -> None:
+    def _start_serving(self) -> None:
         if self.state.height:
             self._checkpoint = self.node.envelope_codec.sign([checkpoint_of(self.state, self.journal)])[0]
         self._schedule()
@@ -160,19 +152,19 @@ class LedgerReplica(Role, ABC):
 
     # History --------
 
-    def _look_back(self, key: bytes, turn: Turn) -> None:
+    def _on_history_alarm(self, key: bytes, turn: Turn) -> None:
         """On a quiet ledger, the end of this turn also takes the last snapshot of a period."""
         self.node.spawn(self._tend_history())
 
     async def _tend_history(self) -> None:
         """Checks and removes old blocks. Those from before this start are checked however young they are."""
         now_ms = self.node.ports.clock.now_ms
-        with contextlib.suppress(DiskFull):  # the next look tries again
+        with contextlib.suppress(DiskFull):  # the next alarm tries again
             async with self._history:
                 await self._pruner.prune(self._believed_ms())
                 while await self._check.step(max(self._resumed_ms, now_ms() - self.pace.check_after_ms)):
                     await self._pruner.prune(self._believed_ms())
-        self._next_look.set(Millis(self.node.now() + self.pace.look_ms))
+        self._history_alarm.set(Millis(self.node.now() + self.pace.look_ms))
 
     def _believed_ms(self) -> int:
         """Removal cannot be undone, so it follows the expiry index, which distrusts a wall clock that leaps ahead."""
@@ -192,7 +184,7 @@ class LedgerReplica(Role, ABC):
         async with self._history:
             await self.snapshots.adopt(content, beside)
             self._resume()
-        self._speak_up()
+        self._start_serving()
 
     # Messages --------
 
@@ -253,31 +245,31 @@ class LedgerReplica(Role, ABC):
         self._queries.end_of_turn(turn)
         self._snapshot_if_due(turn)
 
-    def record(self, produced: Produced, batch: Sequence[AuthenticatedTx], brought: Submissions, turn: Turn) -> None:
+    def record(self, produced: Produced, batch: Sequence[AuthenticatedTx], submitted: Submissions, turn: Turn) -> None:
         """Takes the state after `batch`, saves its block, and answers."""
         self._services_before, self.state = self.state.services, produced.state
         if produced.block is not None:
             assert produced.checkpoint is not None
-            self._save_block(produced, produced.block, brought, turn)
+            self._save_block(produced, produced.block, submitted, turn)
             self._checkpoint = self.node.envelope_codec.sign([produced.checkpoint])[0]
         for reply in produced.drawn:
             submitters = self._awaiting.get(reply.answer.account + reply.answer.transaction)
-            self._tell(reply, submitters or {NodeId(reply.answer.account)}, turn)
+            self._send_reply(reply, submitters or {NodeId(reply.answer.account)}, turn)
         self._awaiting = {key: nodes for key, nodes in self._awaiting.items() if key in self.state.undrawn_services}
         for reply, tx in zip(produced.replies, batch, strict=True):
-            self._answer(reply, tx, brought.submitters[tx.signer + tx.id], turn)
+            self._answer(reply, tx, submitted.submitters[tx.signer + tx.id], turn)
         self._note(produced)
 
-    def refuse_unforeseen(self, tx: AuthenticatedTx, brought: Submissions, turn: Turn) -> None:
+    def refuse_unforeseen(self, tx: AuthenticatedTx, submitted: Submissions, turn: Turn) -> None:
         """Answers a transaction that caused an unforeseen error. No block records it."""
-        for submitter in sorted(brought.submitters[tx.signer + tx.id]):
+        for submitter in sorted(submitted.submitters[tx.signer + tx.id]):
             turn.send(submitter, answer_to(tx, Status.MALFORMED, "the ledger cannot apply it"), after_save=False)
 
-    def _save_block(self, produced: Produced, block: Block, brought: Submissions, turn: Turn) -> None:
+    def _save_block(self, produced: Produced, block: Block, submitted: Submissions, turn: Turn) -> None:
         """Saves the block and the rows that will never change again. These rows are removed from memory after the
         save."""
         keys = dict.fromkeys(posted.transaction.stamp for posted in block.transactions)
-        stored = encode_block(block, (brought.stamps[key] for key in keys))
+        stored = encode_block(block, (submitted.stamps[key] for key in keys))
         turn.save(BLOCK, height_key(block.height), stored)
         self.snapshots.work += replay_work(block, stored)
         for kind, key, row in rows(produced.final, block.height, self.journal.full_tiles()):
@@ -322,9 +314,9 @@ class LedgerReplica(Role, ABC):
         if reply.answer.status != "ok":
             text = f"{tx.signed.noun} refused: {reply.answer.status} {reply.answer.detail}"
             self.node.fault_log.tell(logging.INFO, tx.signer.hex()[:8], text, kind=reply.answer.status)
-        self._tell(reply, submitters, turn)
+        self._send_reply(reply, submitters, turn)
 
-    def _tell(self, reply: Reply, submitters: set[NodeId], turn: Turn) -> None:
+    def _send_reply(self, reply: Reply, submitters: set[NodeId], turn: Turn) -> None:
         for submitter in sorted(submitters):
             turn.send(submitter, reply.answer, after_save=True)
         for logged in reply.events:

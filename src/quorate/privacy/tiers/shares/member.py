@@ -1,4 +1,4 @@
-"""What a provider does before and after a session."""
+"""A provider's side of a job on shares, before and after the session."""
 
 from __future__ import annotations
 
@@ -22,7 +22,8 @@ from quorate.privacy.tiers.shares.parts import open_part, share_proof
 def _for_a_proposer(execution: Execution, record: SessionRecord) -> Execution:
     """A single owner gets more, because all data is its own. With one operator, a proposer could read other owners'
     numbers from an unchecked share of a false product, and test guesses at them against the digests of messages."""
-    share, log = execution.output if execution.opened else b"", encode(msgspec.structs.replace(record, lines=()))
+    share = execution.output if execution.opened else b""
+    log = encode(msgspec.structs.replace(record, lines=()))
     return msgspec.structs.replace(execution, output=share, log=log)
 
 

@@ -37,7 +37,8 @@ class OwnedInputs:
     """Which inputs of a proposal's plan each owner gives, and how many bytes of shares. Raises BadPlan."""
 
     def __init__(self, proposal: OwnersProposal) -> None:
-        self.proposal, self.id = proposal, value_digest(proposal)
+        self.proposal = proposal
+        self.id = value_digest(proposal)
         self.plan = plan = decode(proposal.plan, Plan)
         self.circuit = check(plan)
         require_closed(self.circuit)
@@ -61,7 +62,8 @@ class OwnedInputs:
         verify(owner.account, signed.bundle, *named, signed.signature)
         due = sealed_bytes(self.plain_bytes[consent.owner])
         for size in sorted({part.size_bytes for part in consent.parts} - {due}):
-            said, fix = f"its shares have {size:,} bytes", "it must join with the rows and columns of the proposal"
+            said = f"its shares have {size:,} bytes"
+            fix = "it must join with the rows and columns of the proposal"
             raise OwnerShape(said, field=f"owner {owner.name}", limit=f"{due:,} bytes", fix=fix)
 
 
@@ -120,7 +122,9 @@ def owner_wraps(job: Job, agreement: Digest, owner: NodeId, key: bytes, offers: 
 
 def open_parts(job: Job, place: Place, wrapped: bytes, blob: bytes) -> OpenedInput:
     """The shares of all owners as one part, with zeros for those without keys. Raises a PeerError."""
-    gathering, keys, stream = decode(place.program, Gathering), decode(wrapped, OwnerKeys), BytesIO(blob)
+    gathering = decode(place.program, Gathering)
+    keys = decode(wrapped, OwnerKeys)
+    stream = BytesIO(blob)
     proposal = gathering.proposal
     try:
         inputs = OwnedInputs(proposal)
