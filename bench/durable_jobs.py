@@ -1,118 +1,85 @@
-"""Durable, signed no-op jobs for one provider on a real local network, beside other systems that run the same no-op.
-
-Ours are public jobs under proof trust: submitted in batches by the Python client, sealed into signed and durable
-records by five parties' processes, run as WebAssembly in a jailed worker, settled on the ledger. The others call a
-Python function that returns at once. A figure is jobs per second from the first submission to the last result.
-Systems take turns, `ROUNDS` times; medians are compared. A system that cannot run here is named with its reason.
-
-They are run in two ways, each compared under its own name: every job under an agreement, a vote and a settlement of its
-own; and as elements of arrays, of which ARRAY_ELEMENTS share one agreement, vote and settlement, while each has its own
-input, run in a fresh store, outcome and result.
-
-DBOS on SQLite is the durable peer; Ray, Celery with Redis and Dask lose what they hold when the power fails. Where
-another system was run in two ways, the better one counts.
-"""
+"""Durable, signed no-op jobs a second at one provider, beside the tasks of Ray and the workflows of DBOS."""
 
 from __future__ import annotations
 
-import json
+import os
 import statistics
-from typing import Any
+from functools import partial
+from pathlib import Path
 
-from _machine import facts
-from _network import Network, arrays_of, drained_s, network, per_job, trust_array, trust_drafts
-from _peers import Missing, Peers, installed
+from _measure import (
+    Figure,
+    alternating,
+    report,
+    seconds_of,
+    sized,
+    versioned,
+    workplace,
+)
+from _network import network
+from _noop import ECHO, INPUT_BYTES, drained_s
+from _peers import installed, run_peer
+from _ray import local_ray
 
 import quorate
 
-ROUNDS = 3
-WARM_UP_JOBS = 200
-OUR_JOBS = 2_000
-OUR_ELEMENTS = 20_000
-PEER_JOBS = {"ray_local": 2_000, "dask_local": 1_000, "celery_redis": 1_000, "dbos_sqlite": 300}
-SYSTEMS = ("ray", "celery", "dask", "dbos")
-GOALS = {"dbos": 2.0, "ray": 1.0}
+ROUNDS = sized(3)
+JOBS = sized(1_500, 10)
+DBOS_JOBS = sized(200, 5)
+ARRAYS = sized(20)
+ELEMENTS = sized(500, 10)
 
 
-def ours(found: dict[str, list[float]], spent: list[dict[str, Any]]) -> None:
-    """One round of ours, on a network of its own so that the others do not share the cores with it."""
-    with network(1) as net, quorate.connect(net.home) as client:
-        drained_s(client, trust_drafts(WARM_UP_JOBS))
-        drafts = trust_drafts(OUR_JOBS)
-        before = net.use()
-        rate = OUR_JOBS / drained_s(client, drafts)
-        spent.append(per_job(before, net.use(), OUR_JOBS))
-        found.setdefault("quorate", []).append(rate)
-        arrays = arrays_of(trust_array, OUR_ELEMENTS)
-        found.setdefault("quorate_array", []).append(OUR_ELEMENTS / drained_s(client, arrays))
-        found.setdefault("quorate_p50_ms", []).append(one_at_a_time_ms(net, client))
+def jobs_per_s(client: quorate.Quorate) -> float:
+    jobs = (quorate.Job.builder().wasm(ECHO).public_input(os.urandom(INPUT_BYTES)) for _ in range(JOBS))
+    return JOBS / drained_s(client, [job.proof("trust").build() for job in jobs])
 
 
-def one_at_a_time_ms(net: Network, client: quorate.Quorate) -> float:
-    return statistics.median(1000 * drained_s(client, [draft]) for draft in trust_drafts(30))
+def elements_per_s(client: quorate.Quorate) -> float:
+    arrays = ([os.urandom(INPUT_BYTES) for _ in range(ELEMENTS)] for _ in range(ARRAYS))
+    drafts = [quorate.Job.builder().wasm(ECHO).array(inputs).proof("trust").build() for inputs in arrays]
+    return ARRAYS * ELEMENTS / drained_s(client, drafts)
 
 
-def attempt(peers: Peers | None, missing: dict[str, str], name: str, jobs: int) -> dict[str, float]:
-    """The figures, or none once the system has failed: the reason is kept."""
-    if peers is None or name in missing:
-        return {}
-    try:
-        return peers.run(name, jobs)
-    except Missing as fault:
-        missing[name] = str(fault)
-        return {}
+def ray_tasks_per_s() -> float:
+    with local_ray() as ray:
+        noop = ray.remote(lambda: 7)
+        (seconds,) = alternating(ROUNDS, partial(seconds_of, lambda: ray.get([noop.remote() for _ in range(JOBS)])))
+    return JOBS / seconds
 
 
-def measured(peers: Peers | None, missing: dict[str, str]) -> tuple[dict[str, float], dict[str, Any]]:
-    """The median of each figure over the rounds, and where our own time went in the last."""
-    found: dict[str, list[float]] = {}
-    spent: list[dict[str, Any]] = []
-    for _ in range(ROUNDS):
-        ours(found, spent)
-        for name, jobs in PEER_JOBS.items():
-            for figure, value in attempt(peers, missing, name, jobs).items():
-                found.setdefault(figure, []).append(value)
-    return {name: statistics.median(values) for name, values in found.items()}, spent[-1]
-
-
-def compared(medians: dict[str, float]) -> dict[str, Any]:
-    """Our rate against the better way of each system, and whether the goals are met."""
-    figures: dict[str, Any] = {
-        "quorate_jobs_per_s": round(medians["quorate"], 1),
-        "quorate_array_jobs_per_s": round(medians["quorate_array"], 1),
-    }
-    for system in SYSTEMS:
-        rates = [value for name, value in medians.items() if name.startswith(system) and not name.endswith("p50_ms")]
-        if rates:
-            figures[f"{system}_jobs_per_s"] = round(max(rates), 1)
-            figures[f"ratio_to_{system}"] = round(medians["quorate"] / max(rates), 3)
-            figures[f"array_ratio_to_{system}"] = round(medians["quorate_array"] / max(rates), 3)
-            if system in GOALS:
-                figures[f"ratio_to_{system}_goal_min"] = GOALS[system]
-    if "ray_1_workers" in medians:
-        figures["ratio_to_ray_with_one_worker"] = round(medians["quorate"] / medians["ray_1_workers"], 3)
-    return figures
+def fdatasync_ms(path: Path) -> float:
+    """The median time to append 4 KiB to a file and sync it."""
+    took = []
+    with path.open("ab", buffering=0) as file:
+        for _ in range(100):
+            file.write(bytes(4096))
+            took.append(1000 * seconds_of(lambda: os.fdatasync(file)))
+    return statistics.median(took)
 
 
 def main() -> None:
-    missing: dict[str, str] = {}
-    peers = None
-    try:
-        peers = installed()
-    except Missing as fault:
-        missing["peers"] = str(fault)
-    medians, spent = measured(peers, missing)
-    with network(1) as net:
-        machine = facts(net.home)
-    report = {
-        "figures": compared(medians),
-        "jobs per second, p50 in ms": {name: round(value, 2) for name, value in sorted(medians.items())},
-        "each of our jobs": spent,
-        "machine": machine,
-        "peers": peers.versions if peers is not None else {},
-        "missing": missing,
-    }
-    print(json.dumps(report))
+    # One system runs at a time, because an idle one uses the processor too.
+    with workplace() as folder:
+        sync_ms = fdatasync_ms(folder / "synced")
+        dbos = run_peer(installed(), "dbos_sqlite", DBOS_JOBS, ROUNDS)
+        with network(1) as net, quorate.connect(net.home) as client:
+            jobs, elements = alternating(ROUNDS, partial(jobs_per_s, client), partial(elements_per_s, client))
+        tasks = ray_tasks_per_s()
+    method = (
+        f"Public jobs at one provider: each is signed, escrowed, run in a jail and settled, and saved at every step. "
+        f"The peers call an empty Python function. Medians of {ROUNDS} batches; a sync of the disk took "
+        f"{sync_ms:.2f} ms."
+    )
+    ray = f"{versioned('Ray')}, not durable"
+    figures = [
+        Figure("Durable, signed no-op jobs", "jobs/s", jobs, ray, tasks, at_least=1),
+        Figure(
+            "The same", "jobs/s", jobs, f"DBOS {dbos['version']} on SQLite, durable", dbos["jobs_per_s"], at_least=2
+        ),
+        Figure(f"As arrays, where {ELEMENTS} runs share one settlement", "runs/s", elements, ray, tasks),
+    ]
+    report(method, figures)
 
 
 if __name__ == "__main__":

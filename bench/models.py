@@ -1,19 +1,19 @@
-"""A warm run of a model through the jailed worker, beside plain onnxruntime; and the self-test for models.
-
-Both sides take turns with the same model, on one thread each. Times are medians of the wall clock.
-"""
+"""An ONNX model in a provider's jailed worker, beside plain onnxruntime."""
 
 from __future__ import annotations
 
 import asyncio
-import json
-import statistics
-import tempfile
-import time
-from pathlib import Path
+from functools import partial
 
 import numpy as np
-from _machine import facts, use_cores
+from _measure import (
+    Figure,
+    alternating,
+    report,
+    require_equal,
+    seconds_of,
+    sized,
+)
 from onnx import TensorProto, helper, numpy_helper
 
 from quorate.crypto.digests import blob_digest
@@ -21,13 +21,17 @@ from quorate.execute.engine import FULL
 from quorate.execute.models.engine import WithModels
 from quorate.execute.models.numpy_arrays import packed_arrays
 from quorate.execute.models.onnxruntime_session import VERSION, ModelSession
-from quorate.execute.models.probe import lack_of_models
 from quorate.execute.models.task import ModelTask
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
 
-ROWS, WIDTH, LAYERS, RUNS = 128, 512, 48, 60
+ROWS, WIDTH, LAYERS = 128, 512, 48
+RUNS = sized(40)
 SETTINGS = PoolSettings(slots=1, warm=0, niceness=0)
+METHOD = (
+    f"{LAYERS} dense layers of width {WIDTH} over {ROWS} rows, on one thread, without the network. "
+    f"Medians of {RUNS} alternating runs."
+)
 
 
 def model() -> bytes:
@@ -38,40 +42,22 @@ def model() -> bytes:
     return helper.make_model(graph, opset_imports=[helper.make_opsetid("", 17)], ir_version=9).SerializeToString()
 
 
-async def runs() -> dict[str, float]:
-    made, given = model(), {"x0": np.ones((ROWS, WIDTH), "float32")}
-    task = ModelTask(id=b"", module=made, digest=blob_digest(made), stdin=packed_arrays(given), limits=FULL)
-    plain, engine = ModelSession(made), WithModels(WorkerPool(SETTINGS), SETTINGS)
-    plain_ms, jailed_ms = [], []
-    for _ in range(RUNS):
-        began = time.perf_counter()
-        plain.run(given)
-        between = time.perf_counter()
-        assert (await engine.run(task)).status == "success"
-        plain_ms.append(1000 * (between - began))
-        jailed_ms.append(1000 * (time.perf_counter() - between))
-    await engine.close()
-    figures = {
-        "plain_ms": statistics.median(plain_ms),
-        "warm_ms": statistics.median(jailed_ms),
-        "cold_ms": jailed_ms[0],
-    }
-    return figures | {"warm_ratio": figures["warm_ms"] / figures["plain_ms"], "warm_ratio_goal_max": 1.1}
-
-
-def self_test_ms(note: Path) -> float:
-    began = time.perf_counter()
-    assert not lack_of_models(SETTINGS, note)
-    return 1000 * (time.perf_counter() - began)
-
-
 def main() -> None:
-    use_cores(2)
-    with tempfile.TemporaryDirectory() as folder:
-        figures = {name: self_test_ms(Path(folder, "note")) for name in ("self_test_ms", "noted_self_test_ms")}
-        figures = {name: round(value, 2) for name, value in (figures | asyncio.run(runs())).items()}
-        name, version = VERSION.split()
-        print(json.dumps({"figures": figures, "machine": facts(Path(folder)), "peers": {name: version}}))
+    module = model()
+    inputs = {"x0": np.ones((ROWS, WIDTH), "float32")}
+    task = ModelTask(id=b"", module=module, digest=blob_digest(module), stdin=packed_arrays(inputs), limits=FULL)
+    session = ModelSession(module)
+    engine = WithModels(WorkerPool(SETTINGS), SETTINGS)
+    with asyncio.Runner() as loop:
+        jailed_s = partial(seconds_of, lambda: require_equal(loop.run(engine.run(task)).status, "success"))
+        plain_s = partial(seconds_of, lambda: session.run(inputs))
+        try:
+            ours, theirs = alternating(RUNS, jailed_s, plain_s)
+        finally:
+            loop.run(engine.close())
+    report(
+        METHOD, [Figure("A warm run of a model in the jail", "ms", 1000 * ours, VERSION, 1000 * theirs, at_most=1.1)]
+    )
 
 
 if __name__ == "__main__":

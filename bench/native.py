@@ -9,18 +9,17 @@ from __future__ import annotations
 import asyncio
 import json
 import os
-import resource
 import shutil
 import statistics
 import subprocess
-import sys
 import tempfile
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
 import rattler
-from _machine import facts, use_cores
-from _network import ROOT, Network, descendants, network
+from _measure import QUORATE, ROOT, Figure, children_cpu_s, report
+from _network import Network, network
 from uv import find_uv_bin
 
 from quorate.execute.native.root import root_packages
@@ -33,7 +32,6 @@ SCRIPTS = sorted(Path(__file__).with_name("native_scripts").glob("*.py"))
 SMALL = 'import pandas as pd\nprint(pd.DataFrame({"shop": list("aba"), "amount": [1, 2, 3]}).groupby("shop").sum())\n'
 PEER = ROOT / "build" / "bench-native"
 PYTHON = PEER / "venv" / "bin" / "python"
-QUORATE = Path(sys.executable).with_name("quorate")
 RUN = (QUORATE, "run", "--runtime", "native")
 INSTALL = (find_uv_bin(), "pip", "install", "--compile-bytecode", "--python", PYTHON)
 ONE_THREAD = dict.fromkeys(("OMP_NUM_THREADS", "POLARS_MAX_THREADS", "OPENCV_FOR_THREADS_NUM"), "1")
@@ -64,16 +62,8 @@ def install_peer() -> None:
 
 
 def provider_cpu_s(net: Network) -> float:
-    """With the processes that have ended (proc(5): cutime and cstime)."""
-    time.sleep(0.2)  # until the warden is reaped
-    top = net.pids["provider-1"]
-    lines = (Path(f"/proc/{pid}/stat").read_text() for pid in (top, *descendants(top)))
-    ticks = sum(int(field) for line in lines for field in line.rpartition(")")[2].split()[11:15])
-    return ticks / os.sysconf("SC_CLK_TCK")
-
-
-def children_cpu_s() -> float:
-    return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+    time.sleep(0.2)  # until the jail is reaped
+    return net.cpu_s("provider")
 
 
 def cpu_pair(net: Network, script: str) -> tuple[float, float]:
@@ -105,9 +95,23 @@ def medians(pairs: list[tuple[float, float]]) -> tuple[float, ...]:
     return tuple(round(statistics.median(side), 3) for side in zip(*pairs, strict=True))
 
 
+def figures(
+    cpu: dict[str, tuple[float, ...]], prompt: tuple[float, ...], first_use: tuple[float, ...]
+) -> Iterator[Figure]:
+    """Each pair has the peer's seconds, and then ours."""
+    median = statistics.median(ours / plain for name, (plain, ours) in cpu.items() if name != "small.py")
+    yield Figure("CPU time of ten native scripts, median", "%", 100 * median, "plain Python", 100, at_most=MEDIAN_GOAL)
+    for name, (plain, ours) in cpu.items():
+        what, goal = ("a two-line pandas script", SMALL_GOAL) if name == "small.py" else (f"`{name}`", WORST_GOAL)
+        yield Figure(f"CPU time of {what}", "s", ours, "plain Python", plain, at_most=goal)
+    plain, ours = prompt
+    what = f"`groups.py` at four providers, prompt to result, less {PROMPT_ALLOWANCE_S} s"
+    yield Figure(what, "s", ours - PROMPT_ALLOWANCE_S, "four plain runs at once", plain, at_most=PROMPT_GOAL)
+    plain, ours = first_use
+    yield Figure("First use of pandas", "s", ours, "`uv pip install --compile-bytecode`", plain, at_most=FIRST_USE_GOAL)
+
+
 def main() -> None:
-    use_cores(2)
-    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     install_peer()
     with tempfile.TemporaryDirectory() as folder:
         os.chdir(folder)
@@ -116,25 +120,16 @@ def main() -> None:
         with network(1) as net:
             cpu = {name: medians([cpu_pair(net, name) for _ in range(1 + PAIRS)][1:]) for name in (*names, "small.py")}
         with network(4) as net:
-            plain_s, prompt_s = medians([prompt_pair(net, "groups.py") for _ in range(1 + PAIRS)][1:])
-            machine = facts(net.home)
-        uv_s, first_s = medians([first_use_pair() for _ in range(3)])
+            prompt = medians([prompt_pair(net, "groups.py") for _ in range(1 + PAIRS)][1:])
+        first_use = medians([first_use_pair() for _ in range(3)])
         os.chdir(ROOT)
-    ratios = {name: job_s / own_s for name, (own_s, job_s) in cpu.items()}
-    measured = {
-        "small_pandas_cpu_ratio": (ratios.pop("small.py"), SMALL_GOAL),
-        "median_cpu_ratio": (statistics.median(ratios.values()), MEDIAN_GOAL),
-        "worst_cpu_ratio": (max(ratios.values()), WORST_GOAL),
-        "prompt_less_allowance_ratio": ((prompt_s - PROMPT_ALLOWANCE_S) / plain_s, PROMPT_GOAL),
-        "first_use_ratio": (first_s / uv_s, FIRST_USE_GOAL),
-    }
-    figures: dict[str, float] = {"goal_met": all(ratio <= goal for ratio, goal in measured.values())}
-    for name, (ratio, goal) in measured.items():
-        figures |= {name: round(ratio, 2), f"{name}_goal_max": goal}
-    seconds = cpu | {"prompt": (plain_s, prompt_s), "first use": (uv_s, first_s)}
     listed = json.loads(typed(find_uv_bin(), "pip", "list", "--format", "json")[0])
-    peers = {one["name"]: one["version"] for one in listed if one["name"] in PACKAGES}
-    print(json.dumps({"figures": figures, "seconds, peer and ours": seconds, "machine": machine, "peers": peers}))
+    wheels = ", ".join(f"{one['name']} {one['version']}" for one in listed if one["name"] in PACKAGES)
+    method = (
+        f"The scripts of `native_scripts/` under `quorate run --runtime native`, medians of {PAIRS} alternating runs. "
+        f"CPU time is that of a lone provider with its jails. Both sides have the same Python, and {wheels}."
+    )
+    report(method, figures(cpu, prompt, first_use))
 
 
 if __name__ == "__main__":

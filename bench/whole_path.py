@@ -1,29 +1,55 @@
-"""A numeric kernel of some seconds as a sealed job, from submission to the opened and paid result, beside the same
-module in wasmtime with its default settings: no fuel, no jail. Both sides are warm, and both count wall time.
+"""A numeric kernel as a sealed job, beside the same module in plain wasmtime.
 
-One provider runs the job, because replicas on one machine would only measure how many cores it has.
+The kernel mixes integer arithmetic, divisions, loads and stores over 1 MiB, so that the layout of memory counts. One
+provider runs the job, because replicas on one machine would only measure how many cores it has.
 """
 
 from __future__ import annotations
 
-import json
-import statistics
 import time
 from typing import Any
 
 import wasmtime
-from _machine import facts
+from _measure import (
+    Figure,
+    alternating,
+    report,
+    require_equal,
+    sized,
+    versioned,
+    workplace,
+)
 from _network import network
-from wasm_overhead import kernel
 
 import quorate
 from quorate import Job, ResourceLimits
-from quorate.execute.wasm.settings import wasmtime_version
 
-PAIRS = 5
-GOAL_RATIO = 1.1
-KERNEL_S = 3.0
-ROUNDS_FIRST = 30_000_000
+PAIRS = sized(3)
+KERNEL_MS = sized(3_000, 50)
+TRIAL_ROUNDS = 30_000_000
+METHOD = (
+    "From submission to the opened and paid result, at one provider. The peer has its default settings: no fuel and no "
+    f"jail. Both sides are warm; medians of {PAIRS} alternating runs."
+)
+KERNEL = """(module (memory (export "memory") 16)
+  (func (export "run") (result i32) (local $left i32) (local $x i32) (local $at i32) (local $y i64)
+    (local.set $left (i32.const {rounds}))
+    (local.set $x (i32.const 2463534242))
+    (loop $again
+      (local.set $x (i32.xor (local.get $x) (i32.shl (local.get $x) (i32.const 13))))
+      (local.set $x (i32.xor (local.get $x) (i32.shr_u (local.get $x) (i32.const 17))))
+      (local.set $x (i32.xor (local.get $x) (i32.shl (local.get $x) (i32.const 5))))
+      (local.set $at (i32.and (local.get $x) (i32.const 0xffffc)))
+      (i32.store (local.get $at)
+        (i32.add (i32.load (local.get $at)) (i32.wrap_i64 (local.get $y))))
+      (local.set $y (i64.div_u (i64.const -59) (i64.or (local.get $y) (i64.const 1))))
+      (local.set $y (i64.rem_u (i64.const -83) (i64.add (local.get $y) (i64.extend_i32_u (local.get $x)))))
+      (br_if $again (local.tee $left (i32.sub (local.get $left) (i32.const 1)))))
+    (i32.load (i32.const 1024))))"""
+
+
+def kernel(rounds: int) -> bytes:
+    return bytes(wasmtime.wat2wasm(KERNEL.format(rounds=rounds)))
 
 
 def direct(module: bytes) -> tuple[float, bytes]:
@@ -43,25 +69,15 @@ def as_job(client: quorate.Quorate, module: bytes) -> tuple[float, bytes]:
 
 
 def main() -> None:
-    module = kernel(int(ROUNDS_FIRST * KERNEL_S / direct(kernel(ROUNDS_FIRST))[0]))
-    pairs = []
-    with network(1) as running, quorate.connect(running.home) as client:
-        as_job(client, module)
-        for _ in range(PAIRS):
-            (job_s, output), (direct_s, value) = as_job(client, module), direct(module)
-            assert output == value, "the two sides disagree"
-            pairs.append((job_s, direct_s))
-        machine = facts(running.home)
-    ratio = statistics.median(job_s / direct_s for job_s, direct_s in pairs)
-    figures = {
-        "wall_ratio_to_wasmtime": round(ratio, 3),
-        "wall_ratio_goal_max": GOAL_RATIO,
-        "goal_met": ratio <= GOAL_RATIO,
-        "job_s": round(statistics.median(job_s for job_s, _ in pairs), 3),
-        "direct_s": round(statistics.median(direct_s for _, direct_s in pairs), 3),
-        "pairs": PAIRS,
-    }
-    print(json.dumps({"figures": figures, "machine": machine, "peers": {"wasmtime": wasmtime_version()}}))
+    trial_s, _ = direct(kernel(TRIAL_ROUNDS))
+    module = kernel(int(TRIAL_ROUNDS * KERNEL_MS / 1000 / trial_s))
+    with workplace(), network(1) as net, quorate.connect(net.home) as client:
+        require_equal(as_job(client, module)[1], direct(module)[1])
+        ours, theirs = alternating(PAIRS, lambda: as_job(client, module)[0], lambda: direct(module)[0], warm_ups=0)
+    report(
+        METHOD,
+        [Figure("A numeric kernel as a sealed WebAssembly job", "s", ours, versioned("wasmtime"), theirs, at_most=1.1)],
+    )
 
 
 if __name__ == "__main__":

@@ -1,187 +1,188 @@
-"""Run every script in `bench/` and write `bench/RESULTS.md`.
+"""Runs the benchmarks in `bench/`, and writes `bench/RESULTS.md` and the table of figures in the README.
 
-A bench script is a program `bench/<name>.py` that prints one JSON object as the last line of its standard
-output: `figures` (name to number or text), `machine` (facts of the machine) and `peers` (package to version),
-and whatever else it wants to keep. Each runs alone, in the order of its name, in a process of its own. A script
-that fails or prints something else is listed as failed and makes this program fail; the others still run.
-Names given as arguments choose scripts; the page then keeps the sections of the others.
-
-Each report is also added to `bench/history.jsonl`. `--history NAME` prints the runs of one script side by side.
+A benchmark is a program `bench/<name>.py` whose last line of output comes from `report` in `bench/_measure.py`. Each
+runs alone, on two cores, and its section is written as soon as it ends. If one fails, the others still run.
 """
 
 from __future__ import annotations
 
+import argparse
+import compileall
+import contextlib
 import json
+import math
+import os
+import platform
 import re
+import signal
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 ROOT = Path(__file__).resolve().parent.parent
-BENCH = ROOT / "bench"
-SCRIPT_SECONDS_MAX = 1800
-GOAL = re.compile(r"(.+)_goal_(min|max)(?:_.*)?$")
-NO_MEASURE = re.compile(r"goal|p90")
-HISTORY = "history.jsonl"
-MISSED = "Goals that were missed"
+CORES = 2
+SCRIPT_SECONDS_MAX = 600
+CLEAN_UP_SECONDS_MAX = 30
+COLUMNS = ("figure", "Quorate", "peer", "peer's", "ratio", "goal")
+HEADLINES = ("run_prompt", "native", "whole_path", "durable_jobs", "shares")
+"""The README shows the first row of each."""
+README_TABLE = re.compile(r"(?<=<!-- figures: written by make bench -->\n).*?(?=<!-- end of figures -->)", re.DOTALL)
 INTRODUCTION = """# Results
 
-Written by `make bench`; one section for each script in `bench/`. Figures hold for the machine that is named with them.
+Written by `make bench`. Each figure stands beside a peer from the same run. The ratio is Quorate's figure divided by
+the peer's, and a goal is a bound on it. [README.md](README.md) says how to read them.
 """
 
 
-class Outcome(NamedTuple):
-    """What one script gave: its JSON object, or the reason for none."""
-
-    name: str
-    seconds: float
-    report: dict[str, Any]
-    fault: str
+class BenchmarkFailed(Exception):
+    """A benchmark gave no figures. The text says why."""
 
 
-def read_report(output: str) -> dict[str, Any]:
-    """The JSON object on the last line of `output`. Raises ValueError when there is none."""
-    lines = output.strip().splitlines()
-    report = json.loads(lines[-1]) if lines else None
-    if not isinstance(report, dict) or not isinstance(report.get("figures"), dict):
-        raise ValueError("its last line is no JSON object with figures")
-    return report
+def number(value: float) -> str:
+    """Three significant digits, without an exponent."""
+    rounded = float(f"{value:.3g}")
+    places = max(0, 2 - math.floor(math.log10(abs(rounded)))) if rounded else 0
+    return f"{rounded:,.{places}f}"
 
 
-def run_script(script: Path) -> Outcome:
-    """Run one script and read what it printed."""
-    started = time.monotonic()
-    try:
-        done = subprocess.run(
-            [sys.executable, str(script)],
-            capture_output=True,
-            text=True,
-            cwd=ROOT,
-            timeout=SCRIPT_SECONDS_MAX,
-            check=True,
-        )
-        return Outcome(script.stem, time.monotonic() - started, read_report(done.stdout), "")
-    except subprocess.TimeoutExpired:
-        fault = f"no end after {SCRIPT_SECONDS_MAX} s"
-    except subprocess.CalledProcessError as error:
-        words = (error.stderr or "").strip().splitlines()
-        fault = f"exit code {error.returncode}: {words[-1] if words else 'no message'}"
-    except ValueError as error:
-        fault = str(error)
-    return Outcome(script.stem, time.monotonic() - started, {}, fault)
-
-
-def cell(value: object) -> str:
-    """One value as the content of a table cell."""
-    text = f"{value:.6g}" if isinstance(value, float) else value if isinstance(value, str) else json.dumps(value)
-    return text.replace("|", "\\|").replace("\n", " ")
-
-
-def section(outcome: Outcome) -> str:
-    """One outcome in Markdown: a table for each part of the report."""
-    lines = [f"## {outcome.name}", ""]
-    if outcome.fault:
-        return "\n".join([*lines, f"Failed: {outcome.fault}.", ""])
-    for part, content in outcome.report.items():
-        if isinstance(content, dict):
-            lines += [
-                f"| {part} | |",
-                "| --- | --- |",
-                *(f"| {cell(key)} | {cell(content[key])} |" for key in content),
-                "",
-            ]
-        else:
-            lines += [f"{part}: {cell(content)}", ""]
-    return "\n".join(lines)
-
-
-def missed_goals(outcome: Outcome) -> list[str]:
-    """A row for each figure beyond its goal. `speed_goal_min` is the goal of every figure with `speed` in its name."""
-    figures, rows = outcome.report.get("figures", {}), []
-    for found in filter(None, map(GOAL.match, figures)):
-        name, kind, limit = found[1], found[2], figures[found[0]]
-        measured = [figure for figure in figures if name in figure and not NO_MEASURE.search(figure)]
-        for figure in measured:
-            value = figures[figure]
-            if value < limit if kind == "min" else value > limit:
-                rows.append(f"| {outcome.name} | {figure} | {cell(value)} | {cell(limit)} |")
-    return rows
-
-
-def summary(outcomes: list[Outcome], older_rows: Iterable[str] = ()) -> str:
-    """What a reader should know before the tables."""
-    rows = sorted([*older_rows, *(row for outcome in outcomes for row in missed_goals(outcome))])
-    if not rows:
-        return "Every goal was reached.\n"
-    return "\n".join([f"## {MISSED}", "", "| script | figure | is | goal |", "| --- | --- | --- | --- |", *rows, ""])
-
-
-def page(outcomes: list[Outcome], before: str) -> str:
-    """The page with these outcomes, and with what the page `before` says of other scripts."""
-    older = {text.partition("\n")[0]: f"## {text}" for text in before.split("\n## ")[1:]}
-    missed = older.pop(MISSED, "").splitlines()
-    fresh = {outcome.name: section(outcome) for outcome in outcomes}
-    others = tuple(f"| {name} |" for name in older if name not in fresh)
-    head = summary(outcomes, (row for row in missed if row.startswith(others)))
-    return "\n".join([INTRODUCTION, head, *(text for _, text in sorted((older | fresh).items()))])
-
-
-def present_commit() -> str:
-    """With `-dirty` if files differ from it. Empty outside a repository."""
-    command = ["git", "describe", "--always", "--dirty", "--exclude=*"]
-    try:
-        return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False).stdout.strip()
-    except OSError:
+def goal(ratio: float, at_most: float | None, at_least: float | None) -> str:
+    if at_most is not None:
+        text, is_met = f"at most {at_most:g}", ratio <= at_most
+    elif at_least is not None:
+        text, is_met = f"at least {at_least:g}", ratio >= at_least
+    else:
         return ""
+    return text if is_met else f"{text}: **missed**"
 
 
-def add_to_history(outcome: Outcome, commit: str) -> None:
-    run = {"script": outcome.name, "date": time.strftime("%Y-%m-%d", time.gmtime()), "commit": commit}
-    parts = {part: outcome.report.get(part, {}) for part in ("figures", "machine", "peers")}
-    with (BENCH / HISTORY).open("a") as file:
-        file.write(json.dumps(run | parts) + "\n")
+def cells(figure: dict[str, Any]) -> tuple[str, ...]:
+    ratio = figure["ours"] / figure["theirs"]
+    ours, theirs = (f"{number(figure[side])} {figure['unit']}" for side in ("ours", "theirs"))
+    bound = goal(ratio, figure.get("at_most"), figure.get("at_least"))
+    return figure["name"], ours, figure["peer"], theirs, number(ratio), bound
 
 
-def history_of(name: str) -> str:
-    """A table with a column for each run, the oldest first: its figures, its machine and its peers."""
-    runs = [run for run in map(json.loads, (BENCH / HISTORY).read_text().splitlines()) if run["script"] == name]
-    if not runs:
-        raise SystemExit(f"bench: {HISTORY} has no run of {name}")
-    rows = [[name, *(f"{run['date']} {run['commit']}" for run in runs)], ["---"] * (len(runs) + 1)]
-    for part in ("figures", "machine", "peers"):
-        keys = dict.fromkeys(key for run in runs for key in run[part])
-        rows += [[key, *(run[part].get(key, "") for run in runs)] for key in keys]
-    return "\n".join(f"| {' | '.join(map(cell, row))} |" for row in rows)
+def table(columns: tuple[str, ...], rows: Iterable[Iterable[str]]) -> str:
+    return "".join(f"| {' | '.join(row)} |\n" for row in (columns, ["---"] * len(columns), *rows))
+
+
+def split_page(page: str) -> tuple[str, dict[str, str]]:
+    """The head of RESULTS.md, and the text of each section by its name."""
+    head, *rest = re.split(r"\n## (\w+)\n\n", page)
+    return head, dict(zip(rest[::2], rest[1::2], strict=True))
+
+
+def with_headlines(readme: str, page: str) -> str:
+    """The README with the figures of this RESULTS.md, without their goals."""
+    _, sections = split_page(page)
+    first_rows = (re.search(r"--- \|\n\| (.*) \|\n", sections.get(name, "")) for name in HEADLINES)
+    headlines = table(COLUMNS[:-1], (row[1].split(" | ")[:-1] for row in first_rows if row))
+    return README_TABLE.sub(lambda _: f"\n{headlines}\n", readme)
+
+
+def write_pages(head: str, sections: dict[str, str]) -> None:
+    page = head + "".join(f"\n## {name}\n\n{sections[name]}" for name in scripts() if name in sections)
+    (ROOT / "bench" / "RESULTS.md").write_text(page)
+    readme = ROOT / "README.md"
+    readme.write_text(with_headlines(readme.read_text(), page))
+
+
+def machine() -> str:
+    found = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
+    processor = found[1] if found else platform.machine()
+    memory_gib = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30
+    system = f"Linux {platform.release().partition('-')[0]}, Python {platform.python_version()}"
+    return f"Machine: {len(cores())} cores of {processor}, {memory_gib:.0f} GiB, {system}."
+
+
+def cores() -> list[int]:
+    return sorted(os.sched_getaffinity(0))[:CORES]
+
+
+def prepare_child() -> None:
+    os.sched_setaffinity(0, cores())
+    signal.signal(signal.SIGINT, signal.SIG_DFL)  # a shell's background job would ignore it
+
+
+def output_of(script: Path, options: list[str]) -> str:
+    """Raises BenchmarkFailed."""
+    environment = os.environ | {"PYTHONDONTWRITEBYTECODE": ""}  # or every start of Python would compile
+    command = [sys.executable, str(script), *options]
+    # A file, because the end of a pipe never comes while a stray child of the script holds it.
+    with tempfile.TemporaryFile("w+") as output:
+        process = subprocess.Popen(command, cwd=ROOT, env=environment, stdout=output, preexec_fn=prepare_child)
+        try:
+            process.wait(SCRIPT_SECONDS_MAX)
+        except subprocess.TimeoutExpired:
+            process.send_signal(signal.SIGINT)  # so that it takes its networks down
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                process.wait(CLEAN_UP_SECONDS_MAX)
+            process.kill()
+            process.wait()
+            raise BenchmarkFailed(f"no end after {SCRIPT_SECONDS_MAX} s") from None
+        if process.returncode:
+            raise BenchmarkFailed(f"exit code {process.returncode}")
+        output.seek(0)
+        return output.read()
+
+
+def rendered(output: str) -> str:
+    """The method and the table of the report on the last line. Raises BenchmarkFailed."""
+    try:
+        report = json.loads(output.splitlines()[-1])
+        return f"{report['method']}\n\n{table(COLUMNS, map(cells, report['figures']))}"
+    except (ValueError, LookupError, TypeError, ArithmeticError):
+        raise BenchmarkFailed("its last line is no report") from None
+
+
+def scripts() -> dict[str, Path]:
+    return {path.stem: path for path in sorted((ROOT / "bench").glob("[!_]*.py"))}
 
 
 def chosen_scripts(names: list[str]) -> list[Path]:
     """The scripts to run; a name that is none of them ends the program."""
-    scripts = {path.stem: path for path in sorted(BENCH.glob("*.py")) if not path.stem.startswith("_")}
-    if not scripts:
+    known = scripts()
+    if not known:
         raise SystemExit("bench: there is no script in bench/")
-    if unknown := [name for name in names if name not in scripts]:
-        raise SystemExit(f"bench: no script {', '.join(unknown)} in bench/; there are: {', '.join(scripts)}")
-    return [scripts[name] for name in names] if names else list(scripts.values())
+    if unknown := [name for name in names if name not in known]:
+        raise SystemExit(f"bench: no script {', '.join(unknown)} in bench/; there are: {', '.join(known)}")
+    return [known[name] for name in names or known]
 
 
 def main(arguments: list[str]) -> int:
-    """Run the scripts; all of them when no name is given."""
-    if arguments[:1] == ["--history"]:
-        print(*(history_of(script.stem) for script in chosen_scripts(arguments[1:])), sep="\n\n")
-        return 0
-    outcomes, commit = [], present_commit()
-    for script in chosen_scripts(arguments):
-        print(f"bench: {script.stem}", flush=True)
-        outcomes.append(run_script(script))
-        print(section(outcomes[-1]), flush=True)
-        if not outcomes[-1].fault:
-            add_to_history(outcomes[-1], commit)
-    results = BENCH / "RESULTS.md"
-    results.write_text(page(outcomes, results.read_text() if arguments and results.exists() else ""))
-    return 1 if any(outcome.fault for outcome in outcomes) else 0
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("names", nargs="*", help="run only these, and keep the sections of the others")
+    parser.add_argument("--tiny", action="store_true", help="only see that they work: small sizes, nothing is written")
+    options = parser.parse_args(arguments)
+    chosen = chosen_scripts(options.names)
+    compileall.compile_dir(ROOT / "src", quiet=2)  # as an installer does; workers write no bytecode
+
+    results = ROOT / "bench" / "RESULTS.md"
+    is_partial = options.names and results.exists()
+    head, sections = split_page(results.read_text() if is_partial else f"{INTRODUCTION}\n{machine()}\n")
+    other_machine = "" if machine() in head else f" {machine()}"
+    failed = []
+    for script in chosen:
+        name = script.stem
+        print(f"bench: {name}", flush=True)
+        began = time.monotonic()
+        try:
+            body = rendered(output_of(script, ["--tiny"] if options.tiny else []))
+        except BenchmarkFailed as fault:
+            failed.append(name)
+            body = f"Failed: {fault}.\n"
+        when = f"{time.monotonic() - began:.0f} s on {time.strftime('%Y-%m-%d', time.gmtime())}"
+        sections[name] = f"`make bench ARGS={name}` took {when}.{other_machine}\n{body}"
+        print(sections[name], flush=True)
+        if not options.tiny:
+            write_pages(head, sections)
+    if failed:
+        print(f"bench: failed: {', '.join(failed)}", file=sys.stderr)
+    return 1 if failed else 0
 
 
 if __name__ == "__main__":

@@ -1,8 +1,7 @@
-"""DBOS on SQLite: the same no-op as a durable workflow, started directly and through a queue. A peer of
-`durable_jobs.py`.
+"""DBOS on SQLite: a no-op as a durable workflow. A peer of `durable_jobs.py`: `python dbos_sqlite.py JOBS ROUNDS`.
 
-Runs in the peers' own environment: `python dbos_sqlite.py JOBS FOLDER`. SQLite's own defaults for durability stand: a
-rollback journal and `synchronous=FULL`.
+Workflows are started directly, which is faster than through a queue. SQLite's defaults for durability stand: a rollback
+journal and `synchronous=FULL`. The database lies in the working folder.
 """
 
 from __future__ import annotations
@@ -11,13 +10,11 @@ import json
 import statistics
 import sys
 import time
-from collections.abc import Callable
+from importlib.metadata import version
 from pathlib import Path
-from typing import Any
 
 from dbos import DBOS
 
-SINGLE_JOBS = 20
 WARM_UP_JOBS = 10
 
 
@@ -26,45 +23,33 @@ def noop() -> int:
     return 7
 
 
-def drained(start: Callable[[], Any], jobs: int) -> float:
-    """Jobs per second, from the first start to the last result."""
+def jobs_per_s(jobs: int) -> float:
+    """From the first start to the last result."""
     began = time.perf_counter()
-    handles = [start() for _ in range(jobs)]
+    handles = [DBOS.start_workflow(noop) for _ in range(jobs)]
     assert all(handle.get_result() == 7 for handle in handles)
     return jobs / (time.perf_counter() - began)
 
 
-def one_at_a_time_ms() -> float:
-    took = []
-    for _ in range(SINGLE_JOBS):
-        began = time.perf_counter()
-        assert noop() == 7
-        took.append(1000 * (time.perf_counter() - began))
-    return statistics.median(took)
-
-
-def main(jobs: int, folder: Path) -> None:
+def main() -> None:
+    jobs, rounds = map(int, sys.argv[1:])
     DBOS(
         config={
             "name": "noop",
-            "system_database_url": f"sqlite:///{folder}/dbos.sqlite",
+            "system_database_url": f"sqlite:///{Path.cwd()}/dbos.sqlite",
             "run_admin_server": False,
             "enable_otlp": False,
             "log_level": "ERROR",
         }
     )
     DBOS.launch()
-    queue = DBOS.register_queue("noops", polling_interval_sec=0.01)
     try:
-        drained(lambda: DBOS.start_workflow(noop), WARM_UP_JOBS)
-        direct = drained(lambda: DBOS.start_workflow(noop), jobs)
-        drained(lambda: DBOS.enqueue_workflow(queue.name, noop), WARM_UP_JOBS)
-        queued = drained(lambda: DBOS.enqueue_workflow(queue.name, noop), jobs)
-        p50 = one_at_a_time_ms()
+        jobs_per_s(WARM_UP_JOBS)
+        rate = statistics.median(jobs_per_s(jobs) for _ in range(rounds))
     finally:
         DBOS.destroy()
-    print(json.dumps({"dbos_direct": direct, "dbos_queue": queued, "dbos_p50_ms": p50}))
+    print(json.dumps({"jobs_per_s": rate, "version": version("dbos")}))
 
 
 if __name__ == "__main__":
-    main(int(sys.argv[1]), Path(sys.argv[2]))
+    main()

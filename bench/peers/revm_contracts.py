@@ -1,8 +1,7 @@
-"""The programs of `bench/contracts.py` for the Ethereum virtual machine, run by revm through pyrevm.
+"""The programs of `contracts.py` for the Ethereum virtual machine: `python revm_contracts.py NAME ARGUMENT RUNS`.
 
-Runs in the peers' own environment: `python revm_contracts.py RUNS FOLDER NAME=N...`. Prints, for each program, its
-result and the least processor seconds of RUNS runs. Each is written by hand as tightly as the machine allows: all
-variables on the stack, return addresses in `fib` on the stack too.
+Prints the answer and the least processor seconds. Each program is as tight as the machine allows: all variables are on
+the stack, and so are the return addresses of `fib`.
 """
 
 from __future__ import annotations
@@ -10,6 +9,7 @@ from __future__ import annotations
 import json
 import sys
 import time
+from importlib.metadata import version
 
 from pyrevm import EVM, AccountInfo
 
@@ -78,13 +78,9 @@ def seconds_of(name: str, argument: int, runs: int) -> tuple[int, float]:
 
 
 def main() -> None:
-    runs = int(sys.argv[1])
-    figures = {}
-    for words in sys.argv[3:]:
-        name, _, argument = words.partition("=")
-        answer, seconds = seconds_of(name, int(argument), runs)
-        figures[f"{name}_answer"], figures[f"{name}_s"] = answer, seconds
-    print(json.dumps(figures))
+    name, argument, runs = sys.argv[1:]
+    answer, seconds = seconds_of(name, int(argument), int(runs))
+    print(json.dumps({"answer": answer, "seconds": seconds, "version": version("pyrevm")}))
 
 
 if __name__ == "__main__":

@@ -1,11 +1,10 @@
-"""Accuracy over epsilon of the two examples with a bottleneck, on fresh data. It draws the curve of docs/split.md.
+"""Draws split-accuracy.svg: accuracy over epsilon of the two examples with a bottleneck, on fresh data.
 
 Each input goes through the head, the noise and the rest of the model, as in a job. Only the random numbers have a seed.
 """
 
 from __future__ import annotations
 
-import json
 import math
 import runpy
 from pathlib import Path
@@ -13,7 +12,6 @@ from random import Random
 from typing import Any
 
 import numpy as np
-from _machine import facts
 
 from quorate.client import gaussian_noise
 from quorate.execute.models.onnxruntime_session import ModelSession
@@ -76,13 +74,7 @@ def plot(curves: dict[str, dict[float, float]]) -> str:
 
 def main() -> None:
     curves = {name: curve(name) for name in COLOURS}
-    (ROOT / "docs/split-accuracy.svg").write_text(plot(curves))
-    figures = {
-        f"{name}_percent_right_{'without_noise' if epsilon == math.inf else f'at_{epsilon:g}'}": round(100 * share, 1)
-        for name, shares in curves.items()
-        for epsilon, share in shares.items()
-    }
-    print(json.dumps({"figures": figures, "machine": facts(Path(__file__).parent), "peers": {}}))
+    (ROOT / "docs/guides/privacy/split-accuracy.svg").write_text(plot(curves))
 
 
 if __name__ == "__main__":

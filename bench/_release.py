@@ -1,0 +1,56 @@
+"""This checkout and an earlier release side by side, each with its own interpreter and local network."""
+
+from __future__ import annotations
+
+import compileall
+import contextlib
+import sysconfig
+import venv
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+from _measure import ROOT, run
+
+COMMIT = "1ac817fe"
+RELEASE = "Quorate 0.2.0"
+
+
+class Installation(NamedTuple):
+    python: Path
+    home: Path
+
+    def quorate(self, *words: str, **variables: str) -> tuple[bytes, float]:
+        return run(self.python, "-P", "-m", "quorate", *words, QUORATE_HOME=str(self.home), **variables)
+
+
+@contextlib.contextmanager
+def side_by_side(folder: Path, providers: int) -> Iterator[tuple[Installation, Installation]]:
+    """This checkout and the release, while both networks are up."""
+    run("git", "-C", ROOT, "archive", "--prefix=release/", "-o", folder / "release.tar", COMMIT, "src", "examples")
+    run("tar", "-xf", folder / "release.tar", "-C", folder)
+    with (
+        _running(ROOT / "src", folder / "new", providers) as checkout,
+        _running(folder / "release" / "src", folder / "old", providers) as release,
+    ):
+        yield checkout, release
+
+
+@contextlib.contextmanager
+def _running(source: Path, home: Path, providers: int) -> Iterator[Installation]:
+    compileall.compile_dir(source, quiet=2)  # as an installer does
+    installation = Installation(_interpreter(source, home.with_suffix(".venv")), home)
+    try:
+        installation.quorate("localnet", "up", "--nodes", str(providers))
+        yield installation
+    finally:
+        installation.quorate("localnet", "down", "--purge")
+
+
+def _interpreter(source: Path, folder: Path) -> Path:
+    """A Python with the dependencies of this one that imports `quorate` from `source`. PYTHONPATH would not do: workers
+    ignore it."""
+    venv.create(folder, symlinks=True)
+    (packages,) = folder.glob("lib/python*/site-packages")
+    (packages / "quorate.pth").write_text(f"{source}\n{sysconfig.get_path('purelib')}\n")
+    return folder / "bin" / "python"
