@@ -194,7 +194,7 @@ def test_a_pseudonym_keeps_the_rules_of_its_owner(tmp_path: Path) -> None:
         (tmp_path / "enclaves.toml").write_text('refuse = ["sim-enclave"]')
         keyring = Keyring(tmp_path / pseudonym_folder("clinic"))
         with pytest.raises(errors.BrokenFamily):
-            await Client(client.parties, client._draw_verifier, keyring, client._api).submit(enclave_draft(b"abc"))
+            await Client(client.parties, client._draw_verifier, keyring, client.api).submit(enclave_draft(b"abc"))
 
     in_enclaves(story, providers=1)
 
@@ -329,7 +329,7 @@ def test_a_client_that_dies_or_meets_a_restarted_node_asks_again() -> None:
         state = state_of(world)
         bare = JobWraps(state.job_id, tuple(MemberWrap(entry.provider, b"a key") for entry in state.order), ())
         with pytest.raises(errors.InvalidField, match="evidence"):
-            await world.customers[0]._api.ask(endpoints.wrap, Wraps((bare,)))
+            await world.customers[0].api.ask(endpoints.wrap, Wraps((bare,)))
         waiting = asyncio.gather(*(world.result(state.job_id.hex()) for _ in range(2)))
         await asyncio.sleep(2)
         await world.nodes[0].kill()

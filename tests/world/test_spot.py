@@ -82,7 +82,7 @@ def test_without_a_known_answer_the_result_says_that_it_is_unchecked() -> None:
         assert result.check_line.startswith("not checked, because no known answer")
         trusted = await client.run(world.draft(b"abc", "trust"))
         with pytest.raises(InvalidField, match="no result with proof spot"):
-            await client._api.ask(endpoints.spot_checked, endpoints.SpotFinding(trusted.job, right=False))
+            await client.api.ask(endpoints.spot_checked, endpoints.SpotFinding(trusted.job, right=False))
         with pytest.raises(ContradictoryOptions, match="this one has privacy padded"):
             await client.submit(reverse(b"abc").proof("spot").privacy("padded").build())
 

@@ -61,7 +61,7 @@ async def read_by(world: World, job: str, *names: str) -> list[int]:
     for computer in (world.computers[name] for name in names):
         number = [wrap.member for wrap in state.wraps].index(computer.node_id) + 1
         place = Place(computer.node_id, state.agreement_id, computer.role._seal_key, number)
-        blob = await client._api.get(state.value.input_of(number))
+        blob = await client.api.get(state.value.input_of(number))
         part = open_part(state.value, place, state.wraps[number - 1].sealed, blob).plaintext
         shares[number] = read_part(number, part, 1, count)
     return value_at(shares, 0)[0, :3].tolist()
@@ -152,7 +152,7 @@ def test_the_key_of_one_place_opens_no_other_part_and_a_job_is_drawn_once() -> N
         place = Place(first.node_id, state.agreement_id, first.role._seal_key, 2)
         for wrap in state.wraps:
             with pytest.raises(BadSeal):
-                open_part(state.value, place, wrap.sealed, await client._api.get(state.value.input_of(2)))
+                open_part(state.value, place, wrap.sealed, await client.api.get(state.value.input_of(2)))
         places = client._keyring.places(state.job_id)
         client._keyring.save_places(state.job_id, places)
         with pytest.raises(PolicyRefused, match="drawn twice"):

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from functools import wraps
-from typing import Any, ParamSpec, TypeVar
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TypeVar
 
 import msgspec
 from msgspec.structs import replace
@@ -15,6 +14,7 @@ from quorate.api import endpoints
 from quorate.api.endpoints import access
 from quorate.api.endpoints.registry import HEX
 from quorate.client.api_client import ApiClient
+from quorate.client.blocking_methods import Blocking, blocking
 from quorate.errors import InvalidField, TooFewCredits, UnknownAccess
 from quorate.model.access_views import (
     INVITATION_DAYS,
@@ -35,7 +35,6 @@ from quorate.model.access_views import (
 from quorate.model.members import check_name, is_name
 from quorate.model.units import NodeId
 
-P = ParamSpec("P")
 T = TypeVar("T")
 
 
@@ -129,33 +128,21 @@ class Access:
         return await self._ask(access.access_log, in_range(access.AccessPlace(limit, before)))
 
 
-class Blocking:
-    """Makes plain functions of coroutines, with their signatures."""
-
-    def __init__(self, run: Callable[[Coroutine[Any, Any, Any]], Any]) -> None:
-        self._run = run
-
-    def __call__(self, method: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, T]:
-        return wraps(method)(lambda *given, **named: self._run(method(*given, **named)))
-
-
-class BlockingAccess:
+class BlockingAccess(Blocking[Access]):
     """`Access` without asyncio."""
 
-    def __init__(self, inner: Access, run: Callable[[Coroutine[Any, Any, Any]], Any]) -> None:
-        blocking = Blocking(run)
-        self.caller = blocking(inner.caller)
-        self.tenants = blocking(inner.tenants)
-        self.tenant = blocking(inner.tenant)
-        self.add_tenant = blocking(inner.add_tenant)
-        self.set_tenant = blocking(inner.set_tenant)
-        self.invite = blocking(inner.invite)
-        self.remove_person = blocking(inner.remove_person)
-        self.remove_tenant = blocking(inner.remove_tenant)
-        self.tokens = blocking(inner.tokens)
-        self.new_token = blocking(inner.new_token)
-        self.revoke_token = blocking(inner.revoke_token)
-        self.log = blocking(inner.log)
+    caller = blocking(Access.caller)
+    tenants = blocking(Access.tenants)
+    tenant = blocking(Access.tenant)
+    add_tenant = blocking(Access.add_tenant)
+    set_tenant = blocking(Access.set_tenant)
+    invite = blocking(Access.invite)
+    remove_person = blocking(Access.remove_person)
+    remove_tenant = blocking(Access.remove_tenant)
+    tokens = blocking(Access.tokens)
+    new_token = blocking(Access.new_token)
+    revoke_token = blocking(Access.revoke_token)
+    log = blocking(Access.log)
 
 
 def token_named(text: str) -> access.TokenName:

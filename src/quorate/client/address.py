@@ -1,4 +1,4 @@
-"""Finds the API of a user: the one in `door.json` beside the keys, or else the socket of the user's own node."""
+"""Finds the address of a user's node: the one in `door.json` beside the keys, or else the local socket."""
 
 from __future__ import annotations
 

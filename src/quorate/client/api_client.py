@@ -1,6 +1,6 @@
-"""Sends questions to the node, and turns its problem answers back into exceptions.
+"""Sends requests to the node, and turns its problem answers back into exceptions.
 
-Every question is idempotent, so it is asked once more if the connection breaks. At the API of a tenant, the API client
+Every request is idempotent, so it is sent once more if the connection breaks. The client of a tenant
 signs in whenever it has no session, and slows down when the node says so.
 """
 
@@ -21,7 +21,7 @@ import msgspec
 from quorate.access.credentials import OWN_SOCKET, signed_in
 from quorate.api import endpoints
 from quorate.api.body_formats import BODY, JobChanges, Parameters, form_of
-from quorate.api.endpoints import BlobName, Endpoint
+from quorate.api.endpoints import BlobName, Endpoint, access
 from quorate.api.error_codes import error_of
 from quorate.client.connection import Broken, Connection, HttpAnswer, place_of
 from quorate.crypto.signing import Identity
@@ -47,7 +47,7 @@ ANSWER_S = 60.0
 """How long the node may take to answer, beyond the time that it was asked to wait."""
 CONNECTIONS_MAX = 16
 TRIES = 8
-"""How often a question is asked that the node refuses for its rate, or because the session has ended."""
+"""How often a request is asked that the node refuses for its rate, or because the session has ended."""
 RETURN_S, RETURN_STEP_S = 30.0, 0.2
 """How long to wait for a node that went away, and how often to ask. A supervisor starts it again within seconds."""
 
@@ -65,7 +65,7 @@ class SignInKey(NamedTuple):
     url: str
 
     def answer(self, challenge: SignIn) -> SignInOrder:
-        """An API must not get a signature with which it could sign in at another one."""
+        """A node must not get a signature with which it could sign in at another one."""
         if challenge.network != self.network or self.node not in ("", challenge.node.hex()):
             raise WrongNetwork("another node answers than the one that invited you", field="door", fix="ask its owner")
         return signed_in(self.identity, challenge, self.url)
@@ -77,12 +77,12 @@ class ApiClient:
     answer_bytes_max: int | None = None
     """Set it for a node that is not your own."""
 
-    def __init__(self, door: Path | DoorAddress, key: SignInKey | None = None) -> None:
-        self._address = door
-        self.url = OWN_SOCKET if isinstance(door, Path) else door.url
-        self._door = door if isinstance(door, Path) else place_of(door)
-        if isinstance(self._door, Path):
-            check_socket_path(self._door)
+    def __init__(self, address: Path | DoorAddress, key: SignInKey | None = None) -> None:
+        self._address = address
+        self.url = OWN_SOCKET if isinstance(address, Path) else address.url
+        self._target = address if isinstance(address, Path) else place_of(address)
+        if isinstance(self._target, Path):
+            check_socket_path(self._target)
         self.signs_in = key is not None
         self._key = key
         self._authorization = ""
@@ -91,16 +91,16 @@ class ApiClient:
         self._places = asyncio.Semaphore(CONNECTIONS_MAX)
 
     def apart(self, key: SignInKey | None = None) -> ApiClient:
-        """An API client to the same API that shares no connection and no session with this one."""
+        """A client of the same node that shares no connection and no session with this one."""
         return ApiClient(self._address, key)
 
     def sign_in_with(self, identity: Identity) -> None:
         """Asks with other keys from now on."""
         self._key, self._authorization = self._key and self._key._replace(identity=identity), ""
 
-    def allow_at_once(self, questions: int) -> None:
-        """Call it while no question is under way."""
-        self._places = asyncio.Semaphore(questions)
+    def allow_at_once(self, requests: int) -> None:
+        """Call it while no request is under way."""
+        self._places = asyncio.Semaphore(requests)
 
     async def __aenter__(self) -> ApiClient:
         return self
@@ -111,23 +111,25 @@ class ApiClient:
     async def close(self) -> None:
         self._drop_idle()
 
-    async def ask(self, verb: Endpoint[Q, A], question: Q, wait_ms: int = 0) -> A:
-        """The node's answer to an endpoint. `wait_ms` is how long the question asks the node to wait."""
-        assert verb.gives is not bool, "its answer has no body to read"
-        path, body = request_of(verb, question)
+    async def ask(self, endpoint: Endpoint[Q, A], request: Q, wait_ms: int = 0) -> A:
+        """The node's answer to an endpoint. `wait_ms` is how long the request asks the node to wait."""
+        assert endpoint.gives is not bool, "its answer has no body to read"
+        path, body = request_of(endpoint, request)
         try:
-            answer: A = _read(verb.gives, await self.send(verb.method, path, body, wait_ms))
+            answer: A = _read(endpoint.gives, await self.send(endpoint.method, path, body, wait_ms))
         except UserError as refusal:
             if refusal.field == "path" and refusal.message.startswith(f"{HTTPStatus.NOT_FOUND.phrase}: "):
                 fix = "on its machine: quorate node stop, install this release, quorate node start"
-                raise OtherVersion(f"runs an older release, which lacks {verb.name}", field="node", fix=fix) from None
+                raise OtherVersion(
+                    f"runs an older release, which lacks {endpoint.name}", field="node", fix=fix
+                ) from None
             raise
         return answer
 
-    async def changes(self, verb: Endpoint[Q, JobChanges], question: Q) -> AsyncGenerator[JobChange, None]:
+    async def changes(self, endpoint: Endpoint[Q, JobChanges], request: Q) -> AsyncGenerator[JobChange, None]:
         """Yields the events that an endpoint sends, until the node ends the stream."""
         fields: dict[bytes, bytes] = {}
-        async with contextlib.aclosing(self.events(request_of(verb, question)[0])) as lines:
+        async with contextlib.aclosing(self.events(request_of(endpoint, request)[0])) as lines:
             async for line in lines:
                 name, _, text = line.partition(b": ")
                 if name in (b"id", b"data"):
@@ -149,19 +151,21 @@ class ApiClient:
                 await self._mend(refusal, used, tries := tries + 1)
 
     async def _session(self) -> str:
-        """The header with which the next question goes."""
+        """The header with which the next request goes."""
         async with self._signing:
             if self._key and not self._authorization:
-                order = self._key.answer(await self._ask_unknown(endpoints.access.challenge, None))
-                self._authorization = f"Bearer {(await self._ask_unknown(endpoints.access.sign_in, order)).token}"
+                order = self._key.answer(await self._ask_unknown(access.challenge, None))
+                self._authorization = f"Bearer {(await self._ask_unknown(access.sign_in, order)).token}"
             return self._authorization
 
-    async def _ask_unknown(self, verb: Endpoint[Q, A], question: Q) -> A:
-        answer: A = _read(verb.gives, await self._send(verb.method, *request_of(verb, question), "", ANSWER_S))
+    async def _ask_unknown(self, endpoint: Endpoint[Q, A], request: Q) -> A:
+        answer: A = _read(
+            endpoint.gives, await self._send(endpoint.method, *request_of(endpoint, request), "", ANSWER_S)
+        )
         return answer
 
     async def _mend(self, refusal: NotSignedIn | TooFast, used: str, tries: int) -> None:
-        """The node has done nothing, so the question can be asked again."""
+        """The node has done nothing, so the request can be asked again."""
         if self._key is None or tries == TRIES:
             raise refusal
         if isinstance(refusal, TooFast):
@@ -249,9 +253,9 @@ class ApiClient:
 
     async def _connect(self) -> Connection:
         try:
-            return await Connection.open(self._door)
+            return await Connection.open(self._target)
         except ssl.SSLCertVerificationError as fault:
-            said = f"the certificate of {self._door} is refused: {fault.verify_message}"
+            said = f"the certificate of {self._target} is refused: {fault.verify_message}"
             raise WrongNetwork(said, field="door", fix="ask the node's owner, and correct door.json") from None
         except OSError:
             raise self._nobody() from None
@@ -261,29 +265,29 @@ class ApiClient:
             self._idle.pop().close()
 
     def _nobody(self) -> NoNetwork:
-        if not isinstance(self._door, Path):
-            return NoNetwork(f"no node answers on {self._door}", field="door", fix="try again, or ask its owner")
+        if not isinstance(self._target, Path):
+            return NoNetwork(f"no node answers on {self._target}", field="door", fix="try again, or ask its owner")
         return NoNetwork(
-            f"no node answers on {self._door}", field="QUORATE_HOME", fix=start_command(self._door.parent.parent)
+            f"no node answers on {self._target}", field="QUORATE_HOME", fix=start_command(self._target.parent.parent)
         )
 
 
-def request_of(verb: Endpoint[Q, Any], question: Q) -> tuple[str, bytes | None]:
+def request_of(endpoint: Endpoint[Q, Any], request: Q) -> tuple[str, bytes | None]:
     """The path with its query, and the body if there is one."""
-    if not isinstance(question, Parameters):
-        return verb.path, None if question is None else form_of(verb.takes).write(question)
-    fields = msgspec.structs.asdict(question)
-    body = fields.pop(BODY, b"" if verb.method == "POST" else None)
+    if not isinstance(request, Parameters):
+        return endpoint.path, None if request is None else form_of(endpoint.takes).write(request)
+    fields = msgspec.structs.asdict(request)
+    body = fields.pop(BODY, b"" if endpoint.method == "POST" else None)
     texts = {name: quote(str(item), safe="") for name, item in fields.items()}
-    query = "&".join(f"{name}={text}" for name, text in texts.items() if f"{{{name}}}" not in verb.path and text)
-    return verb.path.format_map(texts) + (f"?{query}" if query else ""), body
+    query = "&".join(f"{name}={text}" for name, text in texts.items() if f"{{{name}}}" not in endpoint.path and text)
+    return endpoint.path.format_map(texts) + (f"?{query}" if query else ""), body
 
 
 def _read(kind: Any, body: bytes) -> Any:
     try:
         return form_of(kind).read(body)
     except MalformedBytes as fault:
-        # MalformedBytes would say that the node has refused the question, but it has carried it out.
+        # MalformedBytes would say that the node has refused the request, but it has carried it out.
         raise QuorateError(f"an answer that was not understood: {fault}", fix="use one version on both sides") from None
 
 

@@ -7,6 +7,7 @@ import contextlib
 from collections.abc import Awaitable, Callable
 
 from quorate.api import endpoints
+from quorate.api.endpoints.channels import channels
 from quorate.client.api_client import ApiClient
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted, within_balance
@@ -54,6 +55,6 @@ async def _has_channel(api: ApiClient, user: NodeId, fitted: Fitted) -> bool:
     needs = {one.provider: one.most_micro + one.attempt_micro for one in fitted.quote.offers}
     with contextlib.suppress(QuorateError):
         if fitted.draft.proof.replicas == 1:
-            own = (one for one in (await api.ask(endpoints.channels, None)).channels if one.payer == user.hex())
+            own = (one for one in (await api.ask(channels, None)).channels if one.payer == user.hex())
             return any(one.stage == "open" and one.left_micro >= needs[one.payee] for one in own if one.payee in needs)
     return False

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine
-from typing import Any
+from collections.abc import Callable
 
 from quorate.api import endpoints
-from quorate.client.access import Blocking
+from quorate.api.endpoints import monitoring
+from quorate.api.endpoints.channels import ChannelName, channels, close_channel, open_channel, require_channel_id
 from quorate.client.api_client import ApiClient
+from quorate.client.blocking_methods import Blocking, blocking
 from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.money import VALID_MS, checked_amount, order_of
 from quorate.client.sealing import Parties
@@ -46,22 +47,22 @@ class Channels:
             expires_ms=Millis(self._now_ms() + VALID_MS),
             nonce=self._draw(DIGEST_BYTES),
         )
-        return await self._api.ask(endpoints.open_channel, order_of(self._draw_verifier, wish))
+        return await self._api.ask(open_channel, order_of(self._draw_verifier, wish))
 
     async def list(self) -> tuple[ChannelView, ...]:
         """The channels that have not ended, the oldest first."""
-        return (await self._api.ask(endpoints.channels, None)).channels
+        return (await self._api.ask(channels, None)).channels
 
     async def close(self, channel: str) -> ChannelView:
         """Closes the channel whose id begins so. If its `stage` is not ended yet, the node goes on by itself."""
-        endpoints.require_channel_id(channel)
-        return await self._api.ask(endpoints.close_channel, endpoints.ChannelName(channel))
+        require_channel_id(channel)
+        return await self._api.ask(close_channel, ChannelName(channel))
 
     async def _provider_named(self, text: str) -> NodeId:
         """Only for a name or a short id does the client believe its node."""
         if len(text) == 2 * DIGEST_BYTES:
             return NodeId(endpoints.digest_named(text.lower(), "provider"))
-        known = (await self._api.ask(endpoints.providers, None)).providers
+        known = (await self._api.ask(monitoring.providers, None)).providers
         found = [one for one in known if one.name == text or (len(text) >= ID_DIGITS_MIN and one.node.startswith(text))]
         if len(found) != 1:
             said = f"{text[:64]!a} fits {len(found) or 'none'} of the providers"
@@ -70,11 +71,9 @@ class Channels:
         return NodeId(bytes.fromhex(found[0].node))
 
 
-class BlockingChannels:
+class BlockingChannels(Blocking[Channels]):
     """`Channels` without asyncio."""
 
-    def __init__(self, inner: Channels, run: Callable[[Coroutine[Any, Any, Any]], Any]) -> None:
-        blocking = Blocking(run)
-        self.open = blocking(inner.open)
-        self.list = blocking(inner.list)
-        self.close = blocking(inner.close)
+    open = blocking(Channels.open)
+    list = blocking(Channels.list)
+    close = blocking(Channels.close)

@@ -1,4 +1,4 @@
-"""One HTTP/1.1 connection to the node over a Unix socket, TCP or TLS, kept open between questions. Only this file uses
+"""One HTTP/1.1 connection to the node over a Unix socket, TCP or TLS, kept open between requests. Only this file uses
 h11, which reads and writes the protocol."""
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class ApiTarget(NamedTuple):
 
 
 def place_of(address: DoorAddress) -> Path | ApiTarget:
-    """Raises InvalidField, also for an API to which a session would travel unencrypted."""
+    """Raises InvalidField, also for an address to which a session would travel unencrypted."""
     if address.url.startswith("unix:"):
         return Path(address.url.removeprefix("unix:"))
     try:
@@ -53,7 +53,7 @@ def place_of(address: DoorAddress) -> Path | ApiTarget:
         host = (url.hostname or "").encode("idna").decode()
         if url.scheme == "https" and host and url.netloc.isascii():
             tls = ssl.create_default_context(cadata=address.authority or None)
-            tls.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the door's own certificate may be all that is given
+            tls.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the listener's own certificate may be all that is given
             return ApiTarget(host, url.port or 443, url.netloc, tls, address.server_name or host)
         if url.scheme == "http" and (host == "localhost" or ipaddress.ip_address(host).is_loopback):
             return ApiTarget(host, url.port or 80, url.netloc, None, None)

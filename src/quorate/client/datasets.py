@@ -16,8 +16,8 @@ from typing import TypeAlias
 
 import msgspec
 
-from quorate.api import endpoints
-from quorate.api.endpoints import DataLabel, DataPiece, NamedChunk, grants
+from quorate.api.endpoints import data_sets, grants
+from quorate.api.endpoints.data_sets import DataLabel, DataPiece, NamedChunk
 from quorate.client.api_client import ApiClient
 from quorate.client.data_files import DataSource
 from quorate.client.drafting.files import Named
@@ -77,7 +77,7 @@ class DataSets:
                 before = self._keyring.data(name)
             keys = await self._sealed(source, None if fresh else before, progress)
             # The node comes first: if it has no room, the earlier set of this name stays as it is.
-            await self._api.ask(endpoints.hold_data, DataOrder(label=self._label(name), chunks=chunk_list(keys.data)))
+            await self._api.ask(data_sets.hold_data, DataOrder(label=self._label(name), chunks=chunk_list(keys.data)))
             if keys != before:
                 self._keyring.save_data(name, keys)
             sent = await self._send(source, keys.data, progress)
@@ -102,9 +102,9 @@ class DataSets:
     async def _send(self, source: DataSource, data: DataSet, progress: DataProgress | None) -> int:
         cipher, public, sent = DataCipher(data.key, source.size_bytes), _public(data), 0
         for number in _chunks(source, "sending", progress):
-            if not (await self._api.ask(endpoints.check_chunk, DataPiece(public, number))).is_sound:
+            if not (await self._api.ask(data_sets.check_chunk, DataPiece(public, number))).is_sound:
                 chunk = await asyncio.to_thread(source.sealed, cipher, number)
-                await self._api.ask(endpoints.put_chunk, NamedChunk(public, number, chunk))
+                await self._api.ask(data_sets.put_chunk, NamedChunk(public, number, chunk))
                 sent += len(chunk)
         return sent
 
@@ -122,13 +122,13 @@ class DataSets:
         return _view(name, keys, 0)
 
     async def listing(self) -> tuple[DataView, ...]:
-        missing = {held.digest: held.missing_chunks for held in await self._api.ask(endpoints.held_data, None)}
+        missing = {held.digest: held.missing_chunks for held in await self._api.ask(data_sets.held_data, None)}
         known = ((name, self._keyring.data(name)) for name in self._keyring.data_names())
         return tuple(_view(name, keys, missing.get(_public(keys.data), len(keys.data.chunks))) for name, keys in known)
 
     async def remove(self, name: str) -> None:
         with self._alone(name):
-            await self._api.ask(endpoints.release_data, DataLabel(self._label(name).hex()))
+            await self._api.ask(data_sets.release_data, DataLabel(self._label(name).hex()))
             self._keyring.drop_data(name)
 
     def _label(self, name: str) -> Digest:
@@ -154,7 +154,7 @@ def blocks_at_node(api: ApiClient, data: tuple[DataSet, ...]) -> BlockSource:
 
     async def block(place: int, number: int) -> bytes:
         public, cipher = sets[place]
-        sealed = await api.ask(endpoints.get_block, DataPiece(public, number))
+        sealed = await api.ask(data_sets.get_block, DataPiece(public, number))
         try:
             return cipher.open_block(number, sealed)
         except BadSeal as fault:

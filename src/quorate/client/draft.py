@@ -12,10 +12,7 @@ from quorate.client.draft_origin import OnUnsent, Origin
 from quorate.client.lanes import ScriptLanes
 from quorate.client.legacy_policy import FirstDemands
 from quorate.crypto.digests import blob_digest, digest
-from quorate.errors import (
-    ContradictoryOptions,
-    InvalidField,
-)
+from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.execute.kinds import kind_of
 from quorate.execute.models.split.messages import TailNeeds
 from quorate.model import job as model

@@ -36,7 +36,7 @@ from quorate.execute.kinds import agreed_engine
 from quorate.market.channel_dues import check_channel, needs_proven_operator
 from quorate.market.offer_fit import broken_terms, misfit
 from quorate.messaging.batch_signatures import BatchSignatures
-from quorate.messaging.envelopes import Directory, EnvelopeCodec
+from quorate.messaging.evidence_verifier import Directory, EvidenceVerifier
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
 from quorate.model.channel import ChannelOpened, Funding
 from quorate.model.codec import decode
@@ -84,10 +84,10 @@ class DrawVerifier:
         self.identity = identity
         accounts = [account.bundle for account in genesis.accounts]
         directory = Directory([*genesis.ledger, *accounts, identity.bundle])
-        self._lineage = ValidatorHistory(genesis)
+        self._validators = ValidatorHistory(genesis)
         self._lock = Lock()
         self._draw = draw
-        self._envelope_codec = EnvelopeCodec(identity, self.network, directory, BatchSignatures(_no_stamp), draw)
+        self._verifier = EvidenceVerifier(self.network, directory, BatchSignatures(_no_stamp))
 
     def sign_jobs(self, jobs: Sequence[tuple[JobId, bytes]]) -> tuple[list[Signed], Stamp]:
         """Signs all `jobs` with one stamp. Each job is its id and its bytes; the id is their digest."""
@@ -101,13 +101,13 @@ class DrawVerifier:
     def evidence(self, answer: Draws) -> DrawEvidence:
         """The evidence in `answer`. Only its handovers are verified yet; a wrong one raises PeerError."""
         with self._lock:
-            for handover in answer.handovers[self._lineage.newest.era :]:
-                self._lineage.add(handover)
+            for handover in answer.handovers[self._validators.newest.era :]:
+                self._validators.add(handover)
             for bundle in answer.bundles:
-                if node_id(bundle) not in self._envelope_codec.directory:
-                    self._envelope_codec.directory.add(bundle)
+                if node_id(bundle) not in self._verifier.directory:
+                    self._verifier.directory.add(bundle)
             for stamp in answer.stamps:
-                self._envelope_codec.stamps.add(stamp)
+                self._verifier.stamps.add(stamp)
         return DrawEvidence(
             {value_digest(roster): roster for roster in answer.rosters},
             {body_digest("offer", signed.body): signed for signed in answer.offers},
@@ -118,10 +118,10 @@ class DrawVerifier:
         """The issuer's keys, as the ledger has proven them. Raises PeerError."""
         self.evidence(Draws((), answer.handovers, (), (), (), answer.stamps))
         with self._lock:
-            for bundle in self._lineage.keys.values():
-                self._envelope_codec.directory.add(bundle)
+            for bundle in self._validators.keys.values():
+                self._verifier.directory.add(bundle)
             for proven in answer.events:
-                self._envelope_codec.check_proven(proven, self._lineage)
+                self._verifier.check_proven(proven, self._validators)
         found = [decode(proven.event, TicketsSold) for proven in answer.events]
         if any(one.key.issuer != answer.issuer for one in found):
             raise BadCommitment("a key of another node", field="tickets", fix="check your node")
@@ -152,7 +152,7 @@ class DrawVerifier:
         signed, core = draw.agreement, job.core
         if signed.noun != "agreement" or signed.signer != core.node:
             raise BadSignature("not signed by the node that the job names", field="agreement")
-        self._envelope_codec.verify(signed)
+        self._verifier.verify(signed)
         terms = decode(signed.body, Agreement)
         named = (terms.network, terms.job, terms.requester, terms.node)
         if draw.job != job_id or named != (core.network, job_id, core.requester, core.node):
@@ -171,7 +171,7 @@ class DrawVerifier:
                 field="ledger_trust",
                 fix=f"use an independent sequencer, or allow {OWN_SEQUENCER} by name",
             )
-        self._envelope_codec.check_proven(draw.escrow, self._lineage)
+        self._verifier.check_proven(draw.escrow, self._validators)
         if terms.channel:
             return decode(draw.escrow.event, ChannelOpened)
         opened = decode(draw.escrow.event, EscrowOpened)
@@ -196,7 +196,7 @@ class DrawVerifier:
         signed, name = offers.get(Digest(entry.offer)), entry.provider.hex()[:8]
         if signed is None or signed.noun != "offer" or signed.signer != entry.provider:
             raise BadSignature(f"no offer signed by member {name}", field="offer")
-        self._envelope_codec.verify(signed)
+        self._verifier.verify(signed)
         offer = offer_of(signed.body)
         if (offer.network, offer.provider) != (self.network, entry.provider):
             raise BadCommitment(f"the offer of member {name} is not what the roster says", field="offer")
@@ -208,7 +208,7 @@ class DrawVerifier:
         if found := misfit(job.core, offer):
             fix = "check your node: it chose a provider that the job excludes"
             raise PolicyRefused(f"member {name} {found.sentence}", field=found.field, fix=fix)
-        bundle = self._envelope_codec.directory[offer.provider]
+        bundle = self._verifier.directory[offer.provider]
         if bundle.suite not in self.genesis.suites:
             raise PolicyRefused(
                 f"member {name} signs with {bundle.suite}", field="suite", limit=", ".join(self.genesis.suites)

@@ -110,7 +110,9 @@ class EvidenceQuestion:
             line = "valid, but SIMULATED enclave: its operator can read everything"
             return EvidenceCheck("valid_simulated", line, "", at, found)
         line = f"valid: {families.FAMILIES[found.family].title}" + (f", at {at}" if self.at else "")
-        return EvidenceCheck("valid", line + ", in DEBUG mode: its host can read it" * found.debug, "", at, found)
+        if found.debug:
+            line += ", in DEBUG mode: its host can read it"
+        return EvidenceCheck("valid", line, "", at, found)
 
     def _policy(self, family: HardwareFamily) -> EvidencePolicy:
         if unknown := [name for name in self.allow if name not in WEAKNESSES]:

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Coroutine
-from typing import Any, get_args
+from collections.abc import Awaitable, Callable
+from typing import get_args
 
 from quorate.access.grants import check_grantee
 from quorate.api import endpoints
 from quorate.api.endpoints import grants
 from quorate.api.endpoints.registry import HEX
-from quorate.client.access import Blocking
 from quorate.client.api_client import ApiClient
+from quorate.client.blocking_methods import Blocking, blocking
+from quorate.client.drafting.contract_calls import function_named
 from quorate.client.granted_data import wrapped_data
 from quorate.client.job_keys import KeyFinder, grantee_of, wrapped_for
 from quorate.client.recovery.key_check import require_keys_of
@@ -32,15 +33,20 @@ from quorate.model.grant import (
     account_of,
     did_of,
 )
-from quorate.model.transaction import AskContract
+from quorate.model.transaction import ContractHead
 from quorate.model.units import DAY_MS, DIGEST_BYTES, Digest, JobId, Millis, NodeId
 from quorate.model.views import Ids
-from quorate.products.contracts.client.call_drafts import function_named
 
 
 class GrantsClient:
     def __init__(
-        self, parties: Parties, identity: Identity, api: ApiClient, keys: KeyFinder, draw: RandomBytes
+        self,
+        parties: Parties,
+        identity: Identity,
+        api: ApiClient,
+        keys: KeyFinder,
+        draw: RandomBytes,
+        contract_head: Callable[[str], Awaitable[ContractHead]],
     ) -> None:
         self._parties = parties
         self._identity = identity
@@ -48,6 +54,7 @@ class GrantsClient:
         self._ask = api.ask
         self._keys = keys
         self._draw = draw
+        self._contract_head = contract_head
 
     async def address(self) -> str:
         """The name under which others can grant to you. It leaves your public key for grants at the node."""
@@ -63,7 +70,8 @@ class GrantsClient:
             )
         if kind not in (kinds := get_args(GrantKind)):
             raise InvalidField(f"{kind!r} cannot be granted", field="kind", limit=", ".join(kinds), fix="choose one")
-        recipient, function, sealed, data = account_of(to), "", b"", b""
+        recipient = account_of(to)
+        function, sealed, data = "", b"", b""
         public = await self._key_of(recipient)  # for all kinds, so that a mistyped name is noticed
         if kind == "function":
             thing, function = await self._function(what)
@@ -81,7 +89,8 @@ class GrantsClient:
             thing = endpoints.digest_named(view.job)
             if kind == "result" and not view.is_public:
                 sealed = await self._wrapped(JobId(thing), recipient, public)
-        (network, owner, node), until = self._parties, Millis(time.time_ns() // 1_000_000 + days * DAY_MS)
+        network, owner, node = self._parties
+        until = Millis(time.time_ns() // 1_000_000 + days * DAY_MS)
         grant = AccessGrant(
             network, node, owner, recipient, kind, thing, function, sealed, until, self._draw(DIGEST_BYTES)
         )
@@ -97,7 +106,7 @@ class GrantsClient:
     async def _function(self, what: str) -> tuple[Digest, str]:
         text, _, function = what.partition(".")
         contract = endpoints.digest_named(text, "contract")
-        head = (await self._ask(endpoints.contract, AskContract(self._parties.network, contract, ()))).head
+        head = (await self._contract_head(text)).head
         assert head is not None
         return contract, function_named(head.deployment.contract.functions, function).name
 
@@ -126,12 +135,10 @@ def require_grant_id(grant: str) -> None:
         raise InvalidField(f"{grant[:80]!r} is no id", field="grant", limit="0-9a-f", fix="quorate grant list")
 
 
-class BlockingGrants:
+class BlockingGrants(Blocking[GrantsClient]):
     """`GrantsClient` without asyncio."""
 
-    def __init__(self, inner: GrantsClient, run: Callable[[Coroutine[Any, Any, Any]], Any]) -> None:
-        blocking = Blocking(run)
-        self.address = blocking(inner.address)
-        self.add = blocking(inner.add)
-        self.list = blocking(inner.list)
-        self.remove = blocking(inner.remove)
+    address = blocking(GrantsClient.address)
+    add = blocking(GrantsClient.add)
+    list = blocking(GrantsClient.list)
+    remove = blocking(GrantsClient.remove)

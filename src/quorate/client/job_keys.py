@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import contextlib
-from collections import OrderedDict
 from collections.abc import Iterable
+
+from cachetools import FIFOCache
 
 from quorate.api import endpoints
 from quorate.client.api_client import ApiClient
@@ -34,14 +35,12 @@ class KeyFinder:
         self._identity = identity
         self.keyring = keyring
         self._api = api
-        self._recent: OrderedDict[JobId, JobKeys | None] = OrderedDict()
-        self._proved: OrderedDict[JobId, None] = OrderedDict()
+        self._recent: FIFOCache[JobId, JobKeys | None] = FIFOCache(RECENT_MAX)
+        self._proved: FIFOCache[JobId, None] = FIFOCache(RECENT_MAX)
 
     def remember(self, fresh: Iterable[tuple[JobId, JobKeys | None]]) -> None:
         """Not for a job that `is_proved`."""
         self._recent.update(fresh)
-        while len(self._recent) > RECENT_MAX:
-            self._recent.popitem(last=False)
 
     async def of(self, job: JobId) -> JobKeys:
         """The keys of a job that must be private."""
@@ -60,20 +59,14 @@ class KeyFinder:
         if JobId(body_digest("job", secrets.body)) != job:
             raise BadCommitment("the node answered with another job", field="job", fix="check your node")
         if not (value := decode(secrets.body, Job)).private:
-            self._note_public(job, value)
+            if method_of(value.core.proof).is_proved:
+                self._proved[job] = None
             return None
         found = self._own(job, secrets) or self._granted(secrets)
         if found is None:
             fix = "copy the vault that sealed it, name its pseudonym with --as, or ask its owner for a grant"
             raise MissingKey(f"no key for job {job.hex()[:16]} under {self.keyring.folder}", field="key", fix=fix)
         return found
-
-    def _note_public(self, job: JobId, value: Job) -> None:
-        if method_of(value.core.proof).is_proved:
-            self._proved.pop(job, None)
-            self._proved[job] = None
-        while len(self._proved) > RECENT_MAX:
-            self._proved.popitem(last=False)
 
     def is_proved(self, job: JobId) -> bool:
         """Whether the job demands a proof of its run. Ask right after `unless_public`, which has read it. A node that

@@ -59,6 +59,7 @@ from quorate.privacy.tier import JobKeys
 
 SHARED_MARK = "shared"
 """This file beside the keys says that holders have shares of them. It has the digest of the recovery key."""
+POLICIES_FILE = "policies.jsonl"
 USER = "client"
 """The folder whose keys are used by default."""
 DATA_KEYS_BYTES_MAX = 32 * MIB
@@ -301,6 +302,13 @@ class Keyring:
 
     def places(self, job: JobId) -> KeptPlaces:
         return self._kept("places", job, KeptPlaces)
+
+    def operators(self, job: JobId) -> tuple[str, ...]:
+        """The operators of `places`. Empty for a job that has none."""
+        try:
+            return self.places(job).operators
+        except MissingKey:
+            return ()
 
     def _kept(self, folder: str, job: JobId, kind: type[_Kept]) -> _Kept:
         path = self._folder / folder / job.hex()

@@ -1,4 +1,4 @@
-"""Opens what the members of a job tell while they work: progress and the live log. Nobody has voted on any of it."""
+"""Opens what the members of a job report while they work: progress and the live log. Nobody has voted on any of it."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class LiveText:
 
 
 class Live(NamedTuple):
-    """A job at one moment: its members at work, and the live log since the last look."""
+    """A job at one moment: its members at work, and the live log since the last reading."""
 
     members: tuple[LiveMember, ...]
     log: tuple[LiveText, ...]
@@ -74,7 +74,7 @@ class LiveReader:
         self._open = tier_of_keys(keys).owner.live_opener(keys)
         self._read = dict.fromkeys(STREAMS, 0)
 
-    async def look(self) -> Live:
+    async def read(self) -> Live:
         ask = endpoints.LogPlace(self._job, self._read["stdout"], self._read["stderr"])
         view = await self._api.ask(endpoints.live, ask)
         log = tuple(text for part in view.parts if (text := self._text(view, part)))
@@ -84,7 +84,7 @@ class LiveReader:
         """Looks twice a second until the job has ended. Waits for a node that restarts."""
         while True:
             try:
-                seen = await self.look()
+                seen = await self.read()
             except NoNetwork:
                 await self._api.wait_for_return()
                 continue

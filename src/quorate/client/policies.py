@@ -14,9 +14,10 @@ from functools import lru_cache, partial
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.api.endpoints import policies as verbs
+from quorate.api.endpoints import policies
 from quorate.client.api_client import ApiClient
 from quorate.client.draw_verifier import Drawn, offer_of
+from quorate.client.keyring import POLICIES_FILE
 from quorate.credentials.verify import IssuersClaims, ProvedClaims, TrustFiles, claims_of, holding
 from quorate.files.private import await_lock, replace_file, world_error
 from quorate.model.grant import did_of
@@ -30,7 +31,6 @@ from quorate.policy.rulebook import Rulebook, view_of
 from quorate.policy.rules import decide_each
 from quorate.texts.signed import SignedText
 
-FILE = "policies.jsonl"
 _read = lru_cache(maxsize=4)(Rulebook.from_bytes)
 
 
@@ -45,11 +45,11 @@ class ProvenQuestion(NamedTuple):
 def rulebook_in(home: Path) -> Rulebook:
     """A file that cannot be read is an error, and never the same as no policy."""
     try:
-        return _read((home / FILE).read_bytes())
+        return _read((home / POLICIES_FILE).read_bytes())
     except (FileNotFoundError, NotADirectoryError):
         return Rulebook()
     except OSError as fault:
-        raise world_error(fault, home / FILE, "reading") from None
+        raise world_error(fault, home / POLICIES_FILE, "reading") from None
 
 
 def require_members(book: Rulebook, claims: Callable[[Offer], IssuersClaims], job: Job, drawn: Drawn) -> None:
@@ -66,13 +66,13 @@ def require_members(book: Rulebook, claims: Callable[[Offer], IssuersClaims], jo
 
 
 class OwnPolicies:
-    def __init__(self, home: Callable[[], Path], api: ApiClient) -> None:
+    def __init__(self, home: Path, api: ApiClient) -> None:
         self._home = home
         self._api = api
-        self._folder = lru_cache(maxsize=1)(TrustStore)
+        self._trust_store = TrustStore(home)
 
     def book(self) -> Rulebook:
-        return rulebook_in(self._home())
+        return rulebook_in(self._home)
 
     def check(self, text: SignedText) -> tuple[str, ...]:
         """Raises BadText, StaleText, TooFewSignatures or BadSignature unless the text may stand."""
@@ -82,22 +82,22 @@ class OwnPolicies:
         """Lets a policy or an order stand here, and at the user's own node. A tenant's holds for its client only."""
         self.check(text)
         if not self._api.signs_in:
-            await self._api.ask(verbs.adopt_policy, text.to_bytes())
+            await self._api.ask(policies.adopt_policy, text.to_bytes())
         return view_of(await asyncio.to_thread(self._keep, text), text.digest)
 
     def _keep(self, text: SignedText) -> Rulebook:
-        lock = os.open(self._home() / f"{FILE}.lock", os.O_CREAT | os.O_RDWR | os.O_CLOEXEC, 0o600)
+        lock = os.open(self._home / f"{POLICIES_FILE}.lock", os.O_CREAT | os.O_RDWR | os.O_CLOEXEC, 0o600)
         try:
             await_lock(lock)
             self.check(text)  # another process may have published meanwhile
-            replace_file(self._home() / FILE, (book := self.book().taking(text)).to_bytes())
+            replace_file(self._home / POLICIES_FILE, (book := self.book().taking(text)).to_bytes())
         finally:
             os.close(lock)
         return book
 
     async def question(self, job: Fields, issuers: Collection[str]) -> ProvenQuestion:
         """What a policy would be asked about this job now. The credentials are checked here."""
-        facts = await self._api.ask(verbs.policy_facts, FactsWanted(job["region"]))
+        facts = await self._api.ask(policies.policy_facts, FactsWanted(job["region"]))
         trust = self.trust()
         held = [self._held(one, trust, issuers) for one in facts.offers]
         offers = (
@@ -113,7 +113,7 @@ class OwnPolicies:
         book, shown = self.book(), list[ShownOffer]()
         if book.enforced and book.issuers:
             providers = tuple(sorted({signed.signer.hex() for signed in answer.offers}))
-            shown += (await self._api.ask(verbs.policy_facts, FactsWanted(providers=providers))).offers
+            shown += (await self._api.ask(policies.policy_facts, FactsWanted(providers=providers))).offers
         return partial(require_members, book, partial(self._claims, shown, book.issuers))
 
     def _claims(self, shown: Sequence[ShownOffer], issuers: Collection[str], offer: Offer) -> IssuersClaims:
@@ -124,7 +124,7 @@ class OwnPolicies:
         return holding(shown.presentations, did_of(offer_of(shown.offer).provider), trust, issuers, _now_ms())
 
     def trust(self) -> TrustFiles:
-        return self._folder(self._home()).trust()
+        return self._trust_store.trust()
 
 
 def _now_ms() -> int:

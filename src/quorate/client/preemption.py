@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from quorate.client.array_elements import Element, packed, with_workspace
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
+from quorate.client.job_hook import OnSubmitted, RunsJobs
 from quorate.client.results import Result
 from quorate.errors import CohortTooLarge, InvalidField, JobStopped, MatchTimeout, NoDeal, UnaffordableJob
 from quorate.model.buying import STOPPABLE
@@ -24,7 +25,6 @@ from quorate.model.output import ArrayInput
 from quorate.model.trap import RunStatus
 from quorate.model.units import MicroCredits
 from quorate.model.workspace import NO_WORKSPACE, RUN_INPUT, RunFile, RunInput
-from quorate.products.shares.client.sessions.retries import OnSubmitted
 
 FRESH_STARTS_MAX = 5
 """How often in a row a job starts again after it was stopped without a new save."""
@@ -36,12 +36,8 @@ OnStop = Callable[[str, int | None], None]
 """Hears of each stop: the job, and what it was paid. None if it had saved nothing."""
 
 
-class RunsLegs(Protocol):
+class RunsLegs(RunsJobs, Protocol):
     async def fit(self, draft: Draft) -> Fitted: ...
-
-    async def submit(self, draft: Draft) -> str: ...
-
-    async def wait(self, job: str) -> Result: ...
 
 
 def is_stoppable(draft: Draft) -> bool:

@@ -36,38 +36,38 @@ class IdentityView(msgspec.Struct, frozen=True):
 
 
 def identities(home: str | Path = "") -> list[IdentityView]:
-    site = home_folder(str(home))
-    purposes = sorted(path.parent.name for path in (site / USER / PSEUDONYMS).glob("*/identity.key"))
-    return [_view(site, name) for name in ("", *purposes)]
+    root = home_folder(str(home))
+    purposes = sorted(path.parent.name for path in (root / USER / PSEUDONYMS).glob("*/identity.key"))
+    return [_view(root, name) for name in ("", *purposes)]
 
 
-def _view(site: Path, name: str) -> IdentityView:
+def _view(root: Path, name: str) -> IdentityView:
     user = pseudonym_folder(name) if name else USER
-    keyring, door = Keyring(site / user), address_in(site / user)
+    keyring, address = Keyring(root / user), address_in(root / user)
     vaults = tuple(map(str, keyring.vault_files().values()))
-    return IdentityView(name, user, did_of(keyring.identity().node_id), vaults, door.url if door else "")
+    return IdentityView(name, user, did_of(keyring.identity().node_id), vaults, address.url if address else "")
 
 
 def new_pseudonym(purpose: str, home: str | Path = "") -> IdentityView:
     """Makes the keys, and sends nothing. The same vault, network and purpose always give the same keys."""
-    site = home_folder(str(home))
-    folder, first, network = site / pseudonym_folder(purpose), Keyring(site / USER), value_digest(load_genesis(site))
+    root = home_folder(str(home))
+    folder, first, network = root / pseudonym_folder(purpose), Keyring(root / USER), value_digest(load_genesis(root))
     first.identity()  # a provider's machine has no user, and must not get one here
     if (folder / "identity.key").exists():
         raise NameTaken(f"you have a pseudonym {purpose}", field="name", fix=f"use it with --as {purpose}")
     Keyring(folder).begin(*first.vault(secrets.token_bytes).pseudonym(network, purpose))
-    return _view(site, purpose)
+    return _view(root, purpose)
 
 
 async def open_pseudonym(purpose: str, home: str | Path = "") -> Identity:
     """Opens its account, so that it can be paid."""
-    site = home_folder(str(home))
-    keyring = pseudonym_keyring(site, purpose)
-    if address_in(keyring.folder) or not (site / "node").is_dir():
+    root = home_folder(str(home))
+    keyring = pseudonym_keyring(root, purpose)
+    if address_in(keyring.folder) or not (root / "node").is_dir():
         said, fix = "only for a pseudonym at your own node", f"quorate tenant join INVITATION --as {purpose}"
         raise PolicyRefused(said, field="name", fix=fix)
-    identity, api = keyring.identity(), ApiClient(site / DOOR)
-    async with await aconnect(site, pseudonym_folder(purpose)) as pseudonym:
+    identity, api = keyring.identity(), ApiClient(root / DOOR)
+    async with await aconnect(root, pseudonym_folder(purpose)) as pseudonym:
         try:
             network = pseudonym.parties.network
             await api.ask(endpoints.open_account, own_registration(identity, network, secrets.token_bytes))

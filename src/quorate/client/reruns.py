@@ -53,7 +53,7 @@ class RunAllowance:
             return ""
         known = in_credits(sum(filter(None, self.paid_micro)), rough=True)
         unpaid = self.paid_micro.count(None)
-        return f"{known} for all {len(self.paid_micro)} runs" + f", of which {unpaid} not paid yet" * bool(unpaid)
+        return f"{known} for all {len(self.paid_micro)} runs" + (f", of which {unpaid} not paid yet" if unpaid else "")
 
     def _fix(self, request: RunRequest) -> str:
         files, folders = _added(request.files, self.files), _added(request.folders, self.folders)

@@ -5,15 +5,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
-from collections.abc import Callable, Coroutine
-from typing import Any
+from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from quorate.api.endpoints import reservations as verbs
+from quorate.api.endpoints import reservations
 from quorate.api.endpoints.registry import HEX
-from quorate.client.access import Blocking
 from quorate.client.api_client import ApiClient
+from quorate.client.blocking_methods import Blocking, blocking
 from quorate.client.channels import Channels
 from quorate.client.draft import Draft
 from quorate.errors import (
@@ -45,24 +44,24 @@ class Reservations:
 
     async def list(self) -> tuple[ReservationView, ...]:
         """Those that have not ended, and those of the last 30 days."""
-        return (await self._api.ask(verbs.reservations, None)).reservations
+        return (await self._api.ask(reservations.reservations, None)).reservations
 
     async def end(self, reservation: str) -> ReservationView:
         """Ends the reservation whose id begins so. What is paid stays paid. Raises UnknownReservation."""
         if not HEX.fullmatch(reservation):
             raise InvalidField(ascii(reservation[:40]), field="reservation", fix="quorate reservation list")
-        return await self._api.ask(verbs.end_reservation, verbs.ReservationName(reservation))
+        return await self._api.ask(reservations.end_reservation, reservations.ReservationName(reservation))
 
     async def _add(self, wish: ReservationWish, budget_micro: int) -> ReservationView:
         now_ms = self._now_ms()
         require_bookable(Hold("reserved", Millis(wish.from_ms or now_ms), Millis(wish.until_ms), wish.machines), now_ms)
-        offer = await self._api.ask(verbs.reservation_offer, wish)
+        offer = await self._api.ask(reservations.reservation_offer, wish)
         if budget_micro and offer.total_micro > budget_micro:
             what, limit = f"the reservation costs {offer.total_micro:,}", f"{budget_micro:,} micro-credits"
             raise UnaffordableJob(what, field="budget", limit=limit, fix=f"--budget {offer.total_micro}, or less time")
         channel = await self._channels.open(offer.provider, offer.total_micro)
         try:
-            return await self._api.ask(verbs.reserve, ReservationOrder(offer.reservation, channel.channel))
+            return await self._api.ask(reservations.reserve, ReservationOrder(offer.reservation, channel.channel))
         except UserError:
             with contextlib.suppress(QuorateError):
                 await self._channels.close(channel.channel)
@@ -99,12 +98,10 @@ def _covers(view: ReservationView, buy: Buy, now_ms: int) -> bool:
     return view.stage == "kept" and begins and lasts and view.machines >= buy.machines
 
 
-class BlockingReservations:
+class BlockingReservations(Blocking[Reservations]):
     """`Reservations` without asyncio."""
 
-    def __init__(self, inner: Reservations, run: Callable[[Coroutine[Any, Any, Any]], Any]) -> None:
-        blocking = Blocking(run)
-        self.add = blocking(inner.add)
-        self.list = blocking(inner.list)
-        self.end = blocking(inner.end)
-        self.for_job = blocking(inner.for_job)
+    add = blocking(Reservations.add)
+    list = blocking(Reservations.list)
+    end = blocking(Reservations.end)
+    for_job = blocking(Reservations.for_job)

@@ -8,7 +8,6 @@ from quorate.client.api_client import ApiClient
 from quorate.crypto.digests import value_digest
 from quorate.errors import BadCommitment, PolicyRefused, QuorateError
 from quorate.model.network import Genesis
-from quorate.model.transaction import AskContract, ContractHead
 from quorate.model.units import NodeId, digest_named
 from quorate.model.views import JobView, NetworkView, NodeView
 
@@ -16,7 +15,7 @@ from quorate.model.views import JobView, NetworkView, NodeView
 def require_job(answered: str, asked: str) -> None:
     """`asked` may be the beginning of an id."""
     if not answered.startswith(asked):
-        raise _another("job")
+        raise BadCommitment("the node answered with another job", field="job", fix="check your node")
 
 
 async def status_of(api: ApiClient, job: str) -> JobView:
@@ -26,22 +25,8 @@ async def status_of(api: ApiClient, job: str) -> JobView:
     return view
 
 
-async def head_of(api: ApiClient, ask: AskContract, genesis: Genesis) -> ContractHead:
-    """A call is built from this answer, and its deposit goes to the contract that the answer names."""
-    told = await api.ask(endpoints.contract, ask)
-    carried = next((value_digest(one.deployment) for one in genesis.contracts if one.contract == ask.contract), None)
-    deployment = told.head and value_digest(told.head.deployment)
-    if (told.contract, deployment) != (ask.contract, carried or ask.contract):
-        raise _another("contract")
-    return told
-
-
-def _another(thing: str) -> BadCommitment:
-    return BadCommitment(f"the node answered with another {thing}", field=thing, fix="check your node")
-
-
 async def node_behind(api: ApiClient, genesis: Genesis) -> tuple[NodeId, bool]:
-    """The node at the API, and whether it runs jobs itself."""
+    """The node that answers, and whether it runs jobs itself."""
     overview: NetworkView | NodeView
     try:
         overview = await api.ask(endpoints.network, None)

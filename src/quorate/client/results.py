@@ -12,7 +12,6 @@ from hmac import compare_digest
 from typing import Any
 
 from quorate.client.array_elements import Element, by_path, elements_of, joined_legs
-from quorate.client.enclave_checks import require_final_evidence
 from quorate.crypto.digests import EMPTY_BLOB
 from quorate.errors import (
     BadCommitment,
@@ -200,6 +199,8 @@ async def _first_good(outcome: Outcome, part: OutputPart, keys: JobKeys | None, 
     for copy in outcome.delivered:
         try:
             if keys and tier_of_keys(keys).enclave:
+                from quorate.client.enclave_checks import require_final_evidence
+
                 require_final_evidence(keys.job, outcome, copy)
             digest = Digest(copy.result_digest if part == "result" else copy.log_digest)
             blob = b"" if digest == EMPTY_BLOB else await fetch(digest)

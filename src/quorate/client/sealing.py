@@ -15,7 +15,6 @@ from quorate.client.draw_verifier import Drawn
 from quorate.crypto.digests import KEY_BYTES
 from quorate.crypto.signing import RandomBytes
 from quorate.crypto.vault import Vault
-from quorate.enclave.measurement import own_code
 from quorate.model.demands import Demands
 from quorate.model.job import NO_PRIORITY, Job, JobCore
 from quorate.model.submission import JobWraps, MemberWrap
@@ -90,6 +89,8 @@ def _demands(draft: Draft) -> Demands:
     """Unless the user names other code, an enclave must run the code that this client has."""
     if not draft.tier.enclave or draft.demands.enclave_code:
         return draft.demands
+    from quorate.enclave.measurement import own_code
+
     return msgspec.structs.replace(draft.demands, enclave_code=own_code())
 
 

@@ -14,7 +14,6 @@ from quorate.crypto.signing import Identity
 from quorate.errors import TooFewSignatures
 from quorate.model.grant import did_of
 from quorate.model.units import MIB
-from quorate.products.clauses.rules.clause import Clause
 from quorate.texts.signed import ENVELOPE_BYTES_MAX, Resolver, SignedText, read_signed
 from quorate.texts.strict_parsers import TEXT_BYTES_MAX
 
@@ -57,9 +56,3 @@ def own_name(identity: Identity, dids: Iterable[str], resolve: Resolver) -> str:
     """The one of `dids` for which the identity can sign, such as a did:web. Else its own did:quorate."""
     own = did_of(identity.node_id)
     return next((did for did in dids if did == own or identity.bundle in resolve(did)), own)
-
-
-def files_beside(path: Path, clause: Clause) -> dict[str, bytes]:
-    """The programs and inputs of the clause in `path`."""
-    names = (*clause.public_paths, *clause.sealed_paths, *clause.salt_paths)
-    return {name: content_of(path.parent / name, name, FILE_BYTES_MAX) for name in names}

@@ -9,42 +9,43 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections import OrderedDict
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
-from typing import NamedTuple
+from functools import cached_property
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
+from cachetools import FIFOCache
 
 from quorate.api import endpoints
-from quorate.api.endpoints import JobName, NamedBlob
+from quorate.api.endpoints import JobName, NamedBlob, access
 from quorate.api.error_codes import error_named
 from quorate.client.api_client import ApiClient
 from quorate.client.draft import Draft, ModelTerms
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
 from quorate.client.draw_verifier import Drawn, DrawVerifier
-from quorate.client.enclave_checks import EVIDENCE_WAIT_MS, attested
+from quorate.client.job_hook import JobHook
 from quorate.client.job_keys import KeyFinder
-from quorate.client.keyring import KeptModel, KeptPlaces, KeptPlan, Keyring, owner_folder
+from quorate.client.keyring import POLICIES_FILE, KeptModel, Keyring, owner_folder
 from quorate.client.models.split_files import OwnSplits
 from quorate.client.placement import Placer
-from quorate.client.policies import OwnPolicies
 from quorate.client.sealing import Parties, quoted_core, seal, wraps_of
 from quorate.client.spot_checks import is_drawn
 from quorate.crypto.digests import KEY_BYTES
 from quorate.crypto.sealing import sealed_bytes
 from quorate.errors import IdempotencyConflict, InvalidField, PeerError, QuorateError, UnknownJob, UserError, WorldError
-from quorate.model.demands import OPERATORS_MAX
 from quorate.model.enclave import EvidenceOrder
 from quorate.model.job import Job
-from quorate.model.mpc_owners import plan_in
 from quorate.model.submission import Accepted, Await, Draws, JobIds, JobWraps, Order, QuoteRequest, Submission, Wraps
 from quorate.model.units import KIB, MIB, Digest, JobId, MicroCredits, Millis
 from quorate.model.views import Ids, JobView, Quote
-from quorate.node.enclave_rules import require_family
-from quorate.privacy.tier import JobKeys, SealedJob
+from quorate.privacy.tier import JobKeys, SealedJob, Tier
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
+
+if TYPE_CHECKING:
+    from quorate.client.policies import OwnPolicies
 
 BATCH_JOBS = 64
 BATCH_BYTES = 8 * MIB
@@ -68,22 +69,30 @@ class Submitter:
         keyring: Keyring,
         api: ApiClient,
         draw: Callable[[int], bytes],
+        hook_for: Callable[[Tier], JobHook | None],
+        home: Path | None,
     ) -> None:
         self._parties = parties
         self._draw_verifier = draw_verifier
         self._keyring = keyring
         self._api = api
         self._draw = draw
-        self.home = owner_folder(keyring.folder).parent
+        self._hook_for = hook_for
+        self.home = home or owner_folder(keyring.folder).parent
         """Where the rules for enclaves and the policies are."""
-        self.policies = OwnPolicies(lambda: self.home, api)
         self.keys = KeyFinder(draw_verifier.identity, keyring, api)
         self.placer = Placer(parties, api, draw_verifier.genesis.caps.limits)
         self.splits = OwnSplits(keyring.folder)
         self._there: set[Digest] = set()
         self._there_since_ns = time.time_ns()
         self._fresh: dict[JobId, tuple[Job, JobKeys]] = {}
-        self._finished: OrderedDict[JobId, None] = OrderedDict()
+        self._finished: FIFOCache[JobId, None] = FIFOCache(FINISHED_MAX)
+
+    @cached_property
+    def policies(self) -> OwnPolicies:
+        from quorate.client.policies import OwnPolicies
+
+        return OwnPolicies(self.home, self._api)
 
     async def submit(self, draft: Draft, key: str = "") -> JobId:
         """Submits one job, under the user's own `key` if there is one (R14). If the job ended before the draw, raises
@@ -125,7 +134,7 @@ class Submitter:
         """Checks the draw and wraps this client's key, but sends nothing."""
         value, keys = await self._loaded(job)
         drawn = self._draw_verifier.check(answer.draws[0], self._draw_verifier.evidence(answer), value, job)
-        (await self.policies.for_draws(answer))(value, drawn)
+        (await self._policy_check(answer))(value, drawn)
         return self._wraps(value, keys, drawn)
 
     @contextlib.asynccontextmanager
@@ -198,7 +207,7 @@ class Submitter:
         if not 0 <= colluders_per_mille <= 1000:
             limit = "0 to 1000 per mille"
             raise InvalidField(str(colluders_per_mille), field="colluders", limit=limit, fix="such as 200")
-        core = quoted_core(self._wary(draft), self._parties, Millis(time.time_ns() // 1_000_000))
+        core = quoted_core(self._prepared(draft), self._parties, Millis(time.time_ns() // 1_000_000))
         draft.tier.public.require_options(core)
         if method_of(draft.proof).is_proved and (verifier := self._draw_verifier.genesis.verifier):
             from quorate.verify.stark.network_system import system_named
@@ -215,17 +224,14 @@ class Submitter:
         """The usual budget may be more than a tenant can spend in a day. It then becomes a quarter of that."""
         if not self._api.signs_in or draft.budget_micro != BUDGET_DEFAULT_MICRO:
             return draft
-        quotas = (await self._api.ask(endpoints.access.who_calls, None)).quotas
+        quotas = (await self._api.ask(access.who_calls, None)).quotas
         if quotas is None or not quotas.spend_day_micro:
             return draft
         return replace(draft, budget_micro=MicroCredits(min(draft.budget_micro, -(-quotas.spend_day_micro // 4))))
 
-    def _wary(self, draft: Draft) -> Draft:
-        """Who has given a wrong share gets no more shares, unless the user names the operators."""
-        if not draft.tier.is_joint or draft.demands.operators:
-            return draft
-        shunned = dict.fromkeys((*draft.demands.shunned, *sorted(self._keyring.shunned())))
-        return replace(draft, demands=msgspec.structs.replace(draft.demands, shunned=tuple(shunned)[:OPERATORS_MAX]))
+    def _prepared(self, draft: Draft) -> Draft:
+        hook = self._hook_for(draft.tier)
+        return hook.prepare(draft) if hook else draft
 
     async def _require_members(self, draft: Draft) -> None:
         """Refuses a job that cannot get the operators that it needs, before anything of its input is sent."""
@@ -236,6 +242,8 @@ class Submitter:
     async def _send_batch(self, drafts: Sequence[Draft], key: str, wait_ms: int = 0) -> Accepted:
         for draft in drafts:
             if draft.tier.enclave:
+                from quorate.node.enclave_rules import require_family
+
                 require_family(draft.tier.enclave, self.home)
             spends = draft.split and draft.split.terms.epsilon_milli
             if draft.tier.is_joint or draft.demands.operators or spends or method_of(draft.proof).is_proved:
@@ -273,7 +281,7 @@ class Submitter:
     def _seal_all(self, drafts: Sequence[Draft]) -> list[SealedJob]:
         vault = self._keyring.vault(self._draw) if any(draft.tier.wraps_keys for draft in drafts) else None
         now = Millis(time.time_ns() // 1_000_000)
-        sealed = [seal(self._wary(draft), self._parties, now, self._draw, vault) for draft in drafts]
+        sealed = [seal(self._prepared(draft), self._parties, now, self._draw, vault) for draft in drafts]
         for each, draft in zip(sealed, drafts, strict=True):
             if draft.split:
                 self.splits.begin(each.job_id, draft.split)
@@ -284,8 +292,8 @@ class Submitter:
         if origins := {each.job_id: draft.origin for each, draft in zip(sealed, drafts, strict=True) if draft.origin}:
             self._keyring.save_origins(origins)
         for each, draft in zip(sealed, drafts, strict=True):
-            if each.job.parts:
-                self._keyring.save_plan(each.job_id, KeptPlan(plan_in(each.job.core, draft.module), draft.finish))
+            if hook := self._hook_for(draft.tier):
+                hook.save_sealed(draft, each)
             if draft.continues:
                 self._keyring.save_earlier_leg(each.job_id, draft.continues)
             if draft.model is not None:
@@ -365,13 +373,13 @@ class Submitter:
     async def _wrap_some(self, jobs: list[JobId]) -> dict[JobId, JobView | None]:
         """Wraps the keys of jobs that have been drawn. The answer has the jobs that need nothing more: None for a job
         wrapped now, else its view."""
-        ask = JobIds(jobs=tuple(jobs), wait_ms=DRAW_WAIT_MS)
-        answer = await self._api.ask(endpoints.draws, ask, DRAW_WAIT_MS)
+        request = JobIds(jobs=tuple(jobs), wait_ms=DRAW_WAIT_MS)
+        answer = await self._api.ask(endpoints.draws, request, DRAW_WAIT_MS)
         if answer.draws:
             await self._wrap(answer, set(jobs))
             return {JobId(draw.job): None for draw in answer.draws}
-        question = Await(jobs=tuple(jobs), wait_ms=0, final=True, results=False)
-        views = (await self._api.ask(endpoints.wait, question)).jobs
+        states = Await(jobs=tuple(jobs), wait_ms=0, final=True, results=False)
+        views = (await self._api.ask(endpoints.wait, states)).jobs
         over = {JobId(bytes.fromhex(view.job)): view for view in views if view.ended or view.round}
         return {job: view for job, view in over.items() if job in jobs}
 
@@ -380,9 +388,11 @@ class Submitter:
             raise QuorateError("a draw that was not asked for", field="draws")
         jobs = [JobId(draw.job) for draw in answer.draws]
         known = {job: self._fresh.pop(job) if job in self._fresh else await self._loaded(job) for job in jobs}
-        require_allowed = await self.policies.for_draws(answer)
+        require_allowed = await self._policy_check(answer)
         wraps, faults, unattested = await asyncio.to_thread(self._wrap_all, answer, known, require_allowed)
         if unattested:
+            from quorate.client.enclave_checks import EVIDENCE_WAIT_MS, attested
+
             order = EvidenceOrder(tuple(unattested), self._draw(KEY_BYTES), EVIDENCE_WAIT_MS)
             gathered = await self._api.ask(endpoints.evidence, order, EVIDENCE_WAIT_MS)
             for job in (job for job in unattested if job in gathered.waiting):
@@ -400,6 +410,15 @@ class Submitter:
             self._finish(JobId(each.job) for each in wraps)
         for refusal in faults.values():
             raise refusal
+
+    async def _policy_check(self, answer: Draws) -> Callable[[Job, Drawn], None]:
+        """Most homes have no policy, and their jobs do not wait for the rules to load."""
+        try:
+            (self.home / POLICIES_FILE).stat()
+        except OSError as fault:
+            if isinstance(fault, FileNotFoundError):  # `policies` reports any other fault
+                return lambda job, drawn: None
+        return await self.policies.for_draws(answer)
 
     def _wrap_all(
         self, answer: Draws, known: dict[JobId, tuple[Job, JobKeys]], require_allowed: Callable[[Job, Drawn], None]
@@ -428,9 +447,8 @@ class Submitter:
         return wraps, faults, unattested
 
     def _wraps(self, job: Job, keys: JobKeys, drawn: Drawn) -> JobWraps:
-        if job.parts:
-            members = tuple(offer.provider for offer in drawn.offers)
-            self._keyring.save_places(keys.job_id, KeptPlaces(drawn.agreement, members, drawn.operators))
+        if hook := self._hook_for(tier_of(job.core)):
+            hook.save_draw(keys.job_id, drawn)
         return wraps_of(job, keys, drawn)
 
     async def _loaded(self, job: JobId) -> tuple[Job, JobKeys]:
@@ -438,10 +456,7 @@ class Submitter:
         return keys.job, keys
 
     def _finish(self, jobs: Iterable[JobId]) -> None:
-        for job in jobs:
-            self._finished[job] = None
-            if len(self._finished) > FINISHED_MAX:
-                self._finished.popitem(last=False)
+        self._finished.update(dict.fromkeys(jobs))
 
     def has_finished(self, job: JobId) -> bool:
         """Whether this client remembers giving the node everything for `job`. It forgets old jobs."""
@@ -454,7 +469,7 @@ class Submitter:
 
 
 class ProposerTools(NamedTuple):
-    """What the proposer of a job of several owners needs of its client: it takes the steps of a submission itself."""
+    """The parts of a client, for code that signs or submits by itself: a proposer, an agent or a witness."""
 
     draw_verifier: DrawVerifier
     keyring: Keyring

@@ -69,7 +69,7 @@ def _require_free(site: Path, folder: Path, line: InvitationLine) -> None:
         raise WrongNetwork(f"{site} belongs to another network", field="QUORATE_HOME", fix=ELSEWHERE)
     if folder == site / USER and (site / "node").exists():
         raise AlreadyJoined("has a node of its own, and a tenant would see all its jobs", field="key", fix=OTHER_KEY)
-    # An invitation must not move a key to an API of the inviter's choice.
+    # An invitation must not move a key to a node of the inviter's choice.
     if (known := address_in(folder)) and known != line.address:
         fix = f"{OTHER_KEY}; if that node has moved, delete {folder / ADDRESS_FILE}"
         raise AlreadyJoined(f"has joined at {known.url}", field="key", fix=fix)

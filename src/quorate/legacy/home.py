@@ -65,7 +65,7 @@ def carry_over(old: Path, new: Path) -> None:
     lacking = _carry_contract_bytes(books, archive, [old / name for name in providers], new / "node")
     report = (
         f"carried {len(books.accounts)} accounts, {len(books.contracts)} contract(s) and {jobs} job(s), with their ids",
-        *[f"{books.open_escrows} open escrow(s) went back to their requesters"] * bool(books.open_escrows),
+        *([f"{books.open_escrows} open escrow(s) went back to their requesters"] if books.open_escrows else []),
         *(f"no node of 0.1.0 had the program and the state of contract {key.hex()}" for key in lacking),
         f"the network has a new id; the receipts of 0.1.0 keep theirs, {value_digest(first).hex()}",
     )

@@ -9,9 +9,9 @@ import msgspec
 from quorate.api.error_codes import error_named
 from quorate.crypto.digests import body_digest
 from quorate.jobs.explain import REMOVED
-from quorate.legacy.job_values import Job
 from quorate.legacy.values import (
     Agreement,
+    Job,
     Opening,
     Proven,
     Roster,

@@ -7,24 +7,13 @@ from functools import cached_property
 from quorate.crypto.batch import Verifier
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.errors import BadSignature
-from quorate.legacy.ballots import (
-    Ballots,
-    Terms,
-    gathered,
-    short,
-    terms_of,
-)
-from quorate.legacy.job_values import (
-    Job,
-)
-from quorate.legacy.rules import (
-    Fault,
-)
-from quorate.legacy.settle import Judgement, judged
+from quorate.legacy.rules import Fault
+from quorate.legacy.settle import Ballots, Judgement, Terms, gathered, judged, short, terms_of
 from quorate.legacy.values import (
     Agreement,
     Assignment,
     EscrowOpened,
+    Job,
     Offer,
     Receipt,
     RoundClose,
@@ -35,11 +24,7 @@ from quorate.legacy.values import (
 )
 from quorate.model.codec import V, decode, type_tag
 from quorate.model.signature import Signature, Stamp
-from quorate.model.units import (
-    Digest,
-    JobId,
-    NodeId,
-)
+from quorate.model.units import Digest, JobId, NodeId
 
 
 def body_of(signed: Signed, kind: type[V]) -> V:

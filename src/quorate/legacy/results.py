@@ -12,8 +12,8 @@ from quorate.crypto.wrapping import SealKey, WrapInfo, seal_key_digest, wrap_inf
 from quorate.errors import BadSeal, MissingKey, QuorateError, WorldError
 from quorate.legacy.archive import JobArchive
 from quorate.legacy.job_rows import JobRow, outcome_of
-from quorate.legacy.job_values import ArrayOutcome, Output
 from quorate.legacy.stores import damaged
+from quorate.legacy.values import ArrayOutcome, Output
 from quorate.model import output
 from quorate.model.codec import decode, encode
 from quorate.model.outcome import Outcome

@@ -7,23 +7,8 @@ from typing import Any, cast
 
 from quorate.cohort.selection import draw_order, draw_seed
 from quorate.crypto.digests import digest, value_digest
-from quorate.legacy.job_values import (
-    Proof,
-)
-from quorate.legacy.values import (
-    Agreement,
-    Opening,
-    Prices,
-    Roster,
-    Tally,
-    Verdict,
-    Vote,
-)
-from quorate.model.units import (
-    Digest,
-    MicroCredits,
-    NodeId,
-)
+from quorate.legacy.values import Agreement, Opening, Prices, Proof, Roster, Tally, Verdict, Vote
+from quorate.model.units import Digest, MicroCredits, NodeId
 from quorate.verify.verdicts import count
 
 OWN_SEQUENCER = "own-sequencer"

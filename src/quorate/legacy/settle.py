@@ -1,38 +1,282 @@
-"""From ballots to payments, as the ledger of release 0.1.0 ruled."""
+"""Checks the evidence of an agreement and computes its payments, as the ledger of release 0.1.0 did."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from typing import Literal, NamedTuple
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import pairwise
+from typing import Literal, NamedTuple, TypeAlias
 
-from quorate.crypto.digests import value_digest
-from quorate.legacy.ballots import (
-    Ballot,
-    Ballots,
-    Terms,
-)
+import msgspec
+
+from quorate.crypto.digests import body_digest, digest, value_digest
+from quorate.errors import PeerError
 from quorate.legacy.rules import (
+    Fault,
     attempt_pay,
+    drawn_members,
     member_pay,
+    needed,
+    require,
     tally,
     verdict_of,
     vote_of,
     width_of,
 )
 from quorate.legacy.values import (
+    Agreement,
+    Assignment,
     CallSettled,
+    Commit,
+    DeliveryAck,
+    Opening,
     Payment,
+    Prices,
     ReputationEvent,
+    Roster,
+    RoundAbort,
+    RoundClose,
     Settlement,
+    Signed,
     Tally,
     Verdict,
     Vote,
 )
-from quorate.model.units import (
-    COHORT_MAX,
-    MicroCredits,
-    NodeId,
-)
+from quorate.model.codec import decode, encode
+from quorate.model.units import COHORT_MAX, Digest, MicroCredits, NodeId
+
+Statement: TypeAlias = Assignment | Commit | RoundClose | RoundAbort | DeliveryAck
+KINDS: dict[str, type[Statement]] = {
+    "assignment": Assignment,
+    "commit": Commit,
+    "round_close": RoundClose,
+    "round_abort": RoundAbort,
+    "delivery_ack": DeliveryAck,
+}
+
+
+PRECEDENCE = ("wrong_agreement", "round_out_of_range", "wrong_signer", "not_drawn")
+
+
+def refuse_if(is_wrong: bool, status: str, detail: str) -> None:
+    require(not is_wrong, f"{status} {detail}")
+
+
+class Terms(msgspec.Struct, frozen=True):
+    """An agreement as it is judged: `members` may be asked at all, in draw order; `prices` are those of their
+    offers."""
+
+    agreement: Agreement
+    agreement_id: Digest
+    members: tuple[NodeId, ...]
+    prices: Mapping[NodeId, Prices]
+
+
+def terms_of(
+    agreement: Agreement, agreement_id: Digest, roster: Roster, prices: Mapping[NodeId, Prices], beacon: bytes
+) -> Terms:
+    """`prices` by provider, from the offers that the roster names; `beacon` as the ledger answered it."""
+    members = drawn_members(agreement, roster, beacon)
+    return Terms(agreement, agreement_id, members, {member: prices[member] for member in members})
+
+
+class Seat(msgspec.Struct, frozen=True):
+    """A member that committed. `signed`: its own signature is shown."""
+
+    member: NodeId
+    commitment: bytes
+    assignment: bytes
+    signed: bool = False
+    opening: Opening | None = None
+
+
+class Ballot(msgspec.Struct, frozen=True):
+    """One round: `assigned` in the order of the evidence, `seats` in draw order."""
+
+    number: int
+    close: RoundClose | None = None
+    assigned: tuple[tuple[NodeId, Digest], ...] = ()
+    seats: tuple[Seat, ...] = ()
+
+    def seat(self, member: NodeId) -> Seat | None:
+        return next((seat for seat in self.seats if seat.member == member), None)
+
+
+class Ballots(msgspec.Struct, frozen=True):
+    """All rounds in order; results the requester's node has acknowledged, by round."""
+
+    rounds: tuple[Ballot, ...] = ()
+    received: frozenset[tuple[int, Digest]] = frozenset()
+
+
+NOTHING = Ballots()
+
+
+def gathered(terms: Terms, evidence: Sequence[Signed], openings: Sequence[Opening]) -> Ballots:
+    """What the evidence of one party says. Raises Fault."""
+    statements = [_read(signed) for signed in evidence]
+    _check_each(terms, evidence, statements, openings)
+    draft = _Draft(terms)
+    draft.seat_members(statements)
+    draft.close_rounds(statements)
+    draft.assign(evidence, statements)
+    draft.commit(statements)
+    draft.open(openings)
+    return draft.finished(statements)
+
+
+def _read(signed: Signed) -> Statement:
+    kind = KINDS.get(signed.noun)
+    if kind is None:
+        raise Fault(f"malformed {signed.noun}")
+    try:
+        return decode(signed.body, kind)
+    except PeerError as fault:
+        raise Fault(f"malformed {signed.noun}: {fault.field}") from None
+
+
+def _check_each(
+    terms: Terms, evidence: Sequence[Signed], statements: Sequence[Statement], openings: Sequence[Opening]
+) -> None:
+    """Refuses with the fault of highest precedence among all statements."""
+    members = frozenset(terms.members)
+    faults = [_fault(terms, members, item, signed.signer) for signed, item in zip(evidence, statements, strict=True)]
+    faults += [_fault(terms, members, opening, opening.member) for opening in openings]
+    found = [fault for fault in faults if fault is not None]
+    if found:
+        raise Fault(min(found, key=PRECEDENCE.index))
+
+
+def _fault(terms: Terms, members: frozenset[NodeId], item: Statement | Opening, signer: NodeId) -> str | None:
+    if item.agreement != terms.agreement_id or item.network != terms.agreement.network:
+        return "wrong_agreement"
+    if not 1 <= getattr(item, "round", 1) <= terms.agreement.rounds:
+        return "round_out_of_range"
+    named = item.members if isinstance(item, RoundClose) else (getattr(item, "member", None),)
+    if isinstance(item, Commit):
+        if signer != item.member:
+            return "wrong_signer"
+    elif not isinstance(item, Opening) and signer != terms.agreement.node:
+        return "wrong_signer"
+    return None if all(member is None or member in members for member in named) else "not_drawn"
+
+
+class _Draft:
+    """Ballots while statements are added. Lives for one call."""
+
+    def __init__(self, terms: Terms) -> None:
+        self._terms = terms
+        self._place = {member: place for place, member in enumerate(terms.members)}
+        self._round_of: dict[NodeId, int] = {}
+        self._closes: dict[int, RoundClose] = {}
+        self._ended: set[int] = set()
+        self._assigned: dict[int, dict[tuple[NodeId, Digest], None]] = {}
+        self._seats: dict[int, dict[NodeId, Seat]] = {}
+
+    def seat_members(self, statements: Sequence[Statement]) -> None:
+        """Former members stay out: nobody commits in two rounds (R7)."""
+        for item in statements:
+            if isinstance(item, Commit):
+                self._seat(item.member, item.round)
+            elif isinstance(item, RoundClose):
+                for member in item.members:
+                    self._seat(member, item.round)
+
+    def _seat(self, member: NodeId, number: int) -> None:
+        refuse_if(self._round_of.setdefault(member, number) != number, "former_member", short(member))
+
+    def close_rounds(self, statements: Sequence[Statement]) -> None:
+        closes = [item for item in statements if isinstance(item, RoundClose)]
+        for close in closes:
+            check_close_shape(self._terms, self._place, close)
+        for close in closes:
+            check_audit_seed(self._terms, close)
+        for close in closes:
+            refuse_if(self._closes.setdefault(close.round, close) != close, "close_conflict", f"round {close.round}")
+        aborted = {item.round for item in statements if isinstance(item, RoundAbort)}
+        refuse_if(bool(aborted & self._closes.keys()), "close_conflict", "closed and aborted")
+        self._ended = aborted | self._closes.keys()
+
+    def assign(self, evidence: Sequence[Signed], statements: Sequence[Statement]) -> None:
+        for signed, item in zip(evidence, statements, strict=True):
+            if isinstance(item, Assignment):
+                given = self._assigned.setdefault(item.round, {})
+                given[item.member, body_digest("assignment", signed.body)] = None
+        for item in statements:
+            if isinstance(item, Commit):
+                given = self._assigned.get(item.round, {})
+                known = {assignment for member, assignment in given if member == item.member}
+                refuse_if(bool(known) and item.assignment not in known, "assignment_mismatch", short(item.member))
+
+    def commit(self, statements: Sequence[Statement]) -> None:
+        for close in self._closes.values():
+            listed = zip(close.members, close.commits, strict=True)
+            self._seats[close.round] = {member: Seat(member, commitment, b"") for member, commitment in listed}
+        for item in statements:
+            if isinstance(item, Commit):
+                seats = self._seats.setdefault(item.round, {})
+                seat = seats.get(item.member) or Seat(item.member, item.commit, item.assignment)
+                same = seat.commitment == item.commit and seat.assignment in (b"", item.assignment)
+                refuse_if(not same, "commit_mismatch", short(item.member))
+                seats[item.member] = msgspec.structs.replace(seat, assignment=item.assignment, signed=True)
+
+    def open(self, openings: Sequence[Opening]) -> None:
+        for opening in openings:
+            listed = opening.member in self._seats.get(opening.round, {})
+            refuse_if(not listed, "opening_unlisted", short(opening.member))
+        for opening in openings:
+            seats = self._seats[opening.round]
+            seats[opening.member] = opened(seats[opening.member], opening)
+
+    def finished(self, statements: Sequence[Statement]) -> Ballots:
+        numbers = sorted({*self._ended, *self._assigned, *self._seats})
+        rounds = tuple(
+            Ballot(
+                number,
+                self._closes.get(number),
+                tuple(self._assigned.get(number, ())),
+                in_draw_order(self._terms, self._seats.get(number, {}).values()),
+            )
+            for number in numbers
+        )
+        received = frozenset((item.round, item.result_digest) for item in statements if isinstance(item, DeliveryAck))
+        return Ballots(rounds, received)
+
+
+def short(member: bytes) -> str:
+    return member.hex()[:16]
+
+
+def in_draw_order(terms: Terms, seats: Iterable[Seat]) -> tuple[Seat, ...]:
+    return tuple(sorted(seats, key=lambda seat: terms.members.index(seat.member)))
+
+
+def opened(seat: Seat, opening: Opening) -> Seat:
+    """The seat with its opening. A copied vote fails here: the commitment binds member and assignment. Raises Fault."""
+    bound = seat.assignment in (b"", opening.assignment)
+    found = digest("commit", opening.network, opening.assignment, opening.member, encode(opening.body), opening.nonce)
+    refuse_if(not bound or found != seat.commitment, "opening_mismatch", short(seat.member))
+    return msgspec.structs.replace(seat, opening=opening, assignment=opening.assignment)
+
+
+def check_close_shape(terms: Terms, place: Mapping[NodeId, int], close: RoundClose) -> None:
+    """A closing lists enough members and no more than the round is wide, in draw order, each once."""
+    members, proof = close.members, terms.agreement.proof
+    where = [place[member] for member in members]
+    shaped = len(members) == len(close.commits) > 0 and all(low < high for low, high in pairwise(where))
+    refuse_if(not shaped, "close_malformed", "members and commitments, each once, in draw order")
+    width = width_of(proof, close.round, close.audit_seed, close.commits[0])
+    least = needed(proof, width)
+    refuse_if(not least <= len(members) <= width, "close_malformed", f"{len(members)} members of {least} to {width}")
+
+
+def check_audit_seed(terms: Terms, close: RoundClose) -> None:
+    """A re-run opens the choice that the agreement committed to (R13)."""
+    if terms.agreement.proof.method == "rerun":
+        opens = digest("audit-seed", close.audit_seed) == terms.agreement.audit_commitment
+        refuse_if(not opens, "audit_seed_wrong", f"round {close.round}")
+
+
+# From ballots to payments ---------------------------------------------------------------------------------------------
 
 
 class Due(NamedTuple):

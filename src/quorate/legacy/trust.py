@@ -2,23 +2,10 @@
 
 from __future__ import annotations
 
-from quorate.legacy.ballots import (
-    short,
-)
-from quorate.legacy.job_values import (
-    PLAIN,
-    JobCore,
-)
 from quorate.legacy.parsed_receipt import Case
-from quorate.legacy.rules import (
-    OWN_SEQUENCER,
-    places,
-    threshold,
-)
-from quorate.legacy.values import (
-    Genesis,
-    Receipt,
-)
+from quorate.legacy.rules import OWN_SEQUENCER, places, threshold
+from quorate.legacy.settle import short
+from quorate.legacy.values import PLAIN, Genesis, JobCore, Receipt
 
 EXECUTORS_SEE = (
     "Sealed jobs hide your input and result from the network, the ledger and the requester's node. "

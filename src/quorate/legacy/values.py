@@ -1,30 +1,27 @@
-"""The receipt of release 0.1.0, and what its parties signed. Fields and type tags are those of that release, for
-ever."""
+"""The job and the receipt of release 0.1.0. Fields, bounds and type tags are those of that release, for ever."""
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar, Literal
+from typing import Annotated, ClassVar, Final, Literal
 
 import msgspec
 
 from quorate.crypto.digests import value_digest
-from quorate.legacy.job_values import (
-    Proof,
-    ResourceLimits,
-    Resources,
-    Timeouts,
-)
+from quorate.errors import InvalidField
 from quorate.model import identity
 from quorate.model.codec import Part, Value
 from quorate.model.identity import Suite
+from quorate.model.media_types import Media, require_media
 from quorate.model.signature import Stamp
 from quorate.model.units import (
+    AMOUNT_MAX,
     COHORT_MAX,
     MIB,
     ROSTER_MAX,
     ROUNDS_MAX,
     Bytes32,
     Count,
+    Fuel,
     FuelAmount,
     Hash,
     Job32,
@@ -37,6 +34,264 @@ from quorate.model.units import (
     NodeId,
     Word,
 )
+
+ID_BYTES: Final = 16
+BALANCES_MAX: Final = 16
+Id = Annotated[bytes, msgspec.Meta(min_length=ID_BYTES, max_length=ID_BYTES)]
+
+
+class Balance(Part, frozen=True):
+    account: Id
+    amount_micro: Micro
+
+
+class ContractCall(Part, frozen=True):
+    contract: Hash
+    state: Hash
+    version: Count
+    epoch: Count
+    deposit_micro: Micro
+    balances: Annotated[tuple[Balance, ...], msgspec.Meta(min_length=1, max_length=BALANCES_MAX)]
+
+    def __post_init__(self) -> None:
+        accounts = [balance.account for balance in self.balances]
+        if accounts != sorted(set(accounts)):
+            raise InvalidField("not in order, or one account twice", field="balances")
+        own = self.balance(self.self_id)
+        if own is None:
+            raise InvalidField("without the contract's own", field="balances")
+        if own < self.deposit_micro:
+            raise InvalidField("more than the contract would then have", field="deposit_micro")
+        if sum(balance.amount_micro for balance in self.balances) > AMOUNT_MAX:
+            raise InvalidField("more than there can be", field="balances", limit=str(AMOUNT_MAX))
+
+    @property
+    def self_id(self) -> bytes:
+        """The id of the contract as it sees it itself."""
+        return bytes(self.contract[:ID_BYTES])
+
+    def balance(self, account: bytes) -> int | None:
+        """What the call is told `account` has; None when it is told nothing."""
+        return next((known.amount_micro for known in self.balances if known.account == account), None)
+
+
+DEPENDENCIES_MAX = 16
+
+
+class Program(Value, frozen=True, tag="program"):
+    kind: Literal["bytecode", "wasm", "function", "container"]
+    digest: Hash
+    size_bytes: Count
+    profile: Literal["pure", "command", "contract"]
+    entry: Word
+    wasm_tier: Literal["none", "light", "full"]
+    dependencies: Annotated[tuple[Hash, ...], msgspec.Meta(max_length=DEPENDENCIES_MAX)]
+
+    def __post_init__(self) -> None:
+        if not self.entry:
+            raise InvalidField("empty", field="entry")
+        if self.kind == "bytecode" and self.profile != "contract":
+            raise InvalidField(self.profile, field="profile", limit="contract, for bytecode")
+        if tuple(sorted(set(self.dependencies))) != self.dependencies:
+            raise InvalidField("not a sorted set", field="dependencies")
+        if self.digest in self.dependencies:
+            raise InvalidField("the program is listed among them", field="dependencies")
+        if self.dependencies and self.profile == "contract":
+            raise InvalidField("given to a contract", field="dependencies")
+
+
+CPU_CORES_MAX = 4096
+GPU_UNITS_MAX = 4096
+
+
+class Resources(Part, frozen=True):
+    cpu_cores: Annotated[int, msgspec.Meta(ge=1, le=CPU_CORES_MAX)]
+    storage_bytes: Count
+    bandwidth_bytes_per_s: Count
+    gpu_units: Annotated[int, msgspec.Meta(ge=0, le=GPU_UNITS_MAX)]
+
+
+PLAIN = Resources(cpu_cores=1, storage_bytes=0, bandwidth_bytes_per_s=0, gpu_units=0)
+ProofMethod = Literal["trust", "rerun", "quorum"]
+Level = Literal["public", "private"]
+
+
+class Proof(Part, frozen=True):
+    method: ProofMethod
+    replicas: Annotated[int, msgspec.Meta(ge=1, le=COHORT_MAX)]
+    threshold: Annotated[int, msgspec.Meta(ge=0, le=COHORT_MAX)]
+    one_in: Annotated[int, msgspec.Meta(ge=1, le=1_000_000)]
+
+    def __post_init__(self) -> None:
+        if self.method != "quorum" and self.replicas != 1:
+            raise InvalidField(f"{self.replicas} with proof {self.method}", field="replicas", limit="1")
+        if self.threshold > self.replicas:
+            raise InvalidField(str(self.threshold), field="threshold", limit=f"at most replicas = {self.replicas}")
+        if self.threshold and 2 * self.threshold <= self.replicas:
+            raise InvalidField(str(self.threshold), field="threshold", limit=f"more than half of {self.replicas}")
+
+
+class Timeouts(Part, frozen=True):
+    match_ms: Ms
+    transfer_ms: Ms
+    run_ms: Ms
+    verify_ms: Ms
+
+    def __post_init__(self) -> None:
+        for name in self.__struct_fields__:
+            if getattr(self, name) < 1:
+                raise InvalidField("zero", field=name, limit="at least 1 ms")
+
+
+class Policy(Part, frozen=True):
+    require_post_quantum: bool
+    jail_layers_min: Annotated[tuple[Word, ...], msgspec.Meta(max_length=8)]
+    allow: Annotated[tuple[Word, ...], msgspec.Meta(max_length=8)]
+    reputation_min: Annotated[int, msgspec.Meta(ge=0, le=10_000)]
+
+
+ELEMENTS_MAX = 4096
+ELEMENT_FUEL_MIN = 100_000
+ARRAY_FUEL_MAX = 1 << 62
+ARRAY_OUTPUT_BYTES_MAX = 64 * MIB
+
+
+class ResourceLimits(Part, frozen=True):
+    memory_bytes: Count
+    fuel: FuelAmount
+    run_ms: Ms
+    output_bytes: Count
+
+    def __post_init__(self) -> None:
+        for name in self.__struct_fields__:
+            if getattr(self, name) < 1:
+                raise InvalidField(str(getattr(self, name)), field=name, limit="at least 1")
+
+
+def array_fuel(limits: ResourceLimits, elements: int) -> Fuel:
+    """What an array can be billed for."""
+    return Fuel(elements * max(limits.fuel, ELEMENT_FUEL_MIN))
+
+
+def require_bounded_sums(limits: ResourceLimits, elements: int) -> None:
+    """Raises InvalidField when all elements of an array together may use more than an array may."""
+    for name, total, most in (
+        ("fuel", array_fuel(limits, elements), ARRAY_FUEL_MAX),
+        ("output_bytes", elements * limits.output_bytes, ARRAY_OUTPUT_BYTES_MAX),
+    ):
+        if total > most:
+            raise InvalidField(f"{total} for {elements} elements", field=name, limit=f"{most} in all")
+
+
+class JobCore(Value, frozen=True, tag="job_core"):
+    network: Hash
+    requester: Node
+    node: Node
+    program: Program
+    call: ContractCall | None
+    arguments: Annotated[tuple[Annotated[str, msgspec.Meta(max_length=4096)], ...], msgspec.Meta(max_length=64)]
+    input_media: Media
+    output_media: Media
+    limits: ResourceLimits
+    resources: Resources
+    elements: Annotated[int, msgspec.Meta(ge=1, le=ELEMENTS_MAX)]
+    result_key: KeyBytes
+    ownership_key: KeyBytes
+    privacy: Annotated[tuple[Literal["enclave", "shares", "split"], ...], msgspec.Meta(max_length=3)]
+    privacy_level: Level
+    proof: Proof
+    budget_micro: Micro
+    timeouts: Timeouts
+    expires_ms: Ms
+    regions: Annotated[tuple[Word, ...], msgspec.Meta(max_length=16)]
+    priority: Annotated[int, msgspec.Meta(ge=0, le=9)]
+    policy: Policy
+    wrap_authority: Literal["client", "node"]
+    dispute_disclosure: Literal["none", "jury"]
+    nonce: Bytes32
+
+    def __post_init__(self) -> None:
+        require_media(self.input_media, "input_media")
+        require_media(self.output_media, "output_media")
+        if tuple(sorted(set(self.privacy))) != self.privacy:
+            raise InvalidField("not a sorted set", field="privacy")
+        if bool(self.result_key) != (self.privacy_level == "private"):
+            raise InvalidField("needed by a private job and by no other", field="result_key")
+        if bool(self.ownership_key) != (self.privacy_level == "private"):
+            raise InvalidField("needed by a private job and by no other", field="ownership_key")
+        if (self.call is not None) != (self.program.profile == "contract"):
+            raise InvalidField("given by a call of a contract and by nothing else", field="call")
+        if self.call is not None:
+            self._require_plain_call()
+        if self.is_array:
+            require_bounded_sums(self.limits, self.elements)
+
+    def _require_plain_call(self) -> None:
+        """A contract's state is public, and its calls come one after the other."""
+        if self.privacy_level != "public" or self.privacy:
+            raise InvalidField(self.privacy_level, field="privacy_level", limit="public, for a call of a contract")
+        if self.elements != 1:
+            raise InvalidField(str(self.elements), field="elements", limit="1, for a call of a contract")
+        if self.arguments:
+            raise InvalidField("given to a contract", field="arguments")
+
+    @property
+    def is_array(self) -> bool:
+        return self.elements > 1
+
+    @property
+    def fuel_most(self) -> Fuel:
+        """What the whole job can be billed for."""
+        return array_fuel(self.limits, self.elements) if self.is_array else self.limits.fuel
+
+
+class Job(Value, frozen=True, tag="job"):
+    core: JobCore
+    input_digest: Hash
+    input_bytes: Count
+    pedersen: KeyBytes
+    salted: KeyBytes
+    key_commitment: KeyBytes
+    out_key_commitment: KeyBytes
+    ownership_proof: KeyBytes
+
+    @property
+    def private(self) -> bool:
+        return self.core.privacy_level == "private"
+
+    def __post_init__(self) -> None:
+        for name in ("pedersen", "salted", "key_commitment", "out_key_commitment", "ownership_proof"):
+            if bool(getattr(self, name)) != self.private:
+                raise InvalidField("missing" if self.private else "given for a public job", field=name)
+
+
+ExitCode = Annotated[int, msgspec.Meta(ge=-(1 << 31), lt=1 << 32)]
+
+
+class Output(Value, frozen=True, tag="output"):
+    size_max = 65 * MIB
+
+    status: Word
+    exit_code: ExitCode
+    stdout: bytes
+
+
+Each = msgspec.Meta(max_length=ELEMENTS_MAX)
+
+
+class ElementOutcome(Part, frozen=True):
+    status: Word
+    exit_code: ExitCode
+    output: bytes
+
+
+class ArrayOutcome(Value, frozen=True, tag="array_outcome"):
+    size_max = 65 * MIB
+
+    outcomes: Annotated[tuple[ElementOutcome, ...], Each]
+
+
+# What the parties signed ----------------------------------------------------------------------------------------------
 
 
 class KeyBundle(Value, frozen=True, tag="key_bundle"):

@@ -380,5 +380,5 @@ def test_a_plain_client_without_a_network_leaves_no_thread(tmp_path: Path) -> No
 def test_both_clients_have_the_same_verbs() -> None:
     from quorate.client.blocking import Quorate
 
-    verbs = {name for name in dir(Client) if not name.startswith("_")} - {"parties", "genesis"}
-    assert verbs <= {name for name in vars(Quorate) if not name.startswith("_")}
+    verbs = {name for name in dir(Client) if not name.startswith("_")} - {"policies", "sender_facts", "shares"}
+    assert verbs <= {name for name in dir(Quorate) if not name.startswith("_")}

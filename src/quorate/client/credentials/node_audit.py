@@ -45,10 +45,10 @@ def challenge() -> bytes:
     return b"%d\n" % secrets.randbits(63)
 
 
-async def audit_node(client: Client, cabinet: CredentialStore, work: Builder, node: str = "") -> NodeAudit:
+async def audit_node(client: Client, store: CredentialStore, work: Builder, node: str = "") -> NodeAudit:
     """`work` is the job, which must give the same bytes at each run. `node` is a did:quorate; without it one is drawn.
     A job can only name an operator, so another node of that operator may be the one that is audited."""
-    valid = [one for one in cabinet.issued() if one.kind == "node" and not one.fault]
+    valid = [one for one in store.issued() if one.kind == "node" and not one.fault]
     subjects = {one.subject for one in valid if node in ("", one.subject)}
     members = {DID + one.id: one for one in await client.members() if one.operator}
     if not (audited := sorted(subjects & members.keys())):
@@ -67,17 +67,17 @@ async def audit_node(client: Client, cabinet: CredentialStore, work: Builder, no
     member = members.get(node := did_of(result.outcome.delivered[0].member), member)
     if not (difference := difference_of(draft.program, result.elements(), known)):
         return NodeAudit(node, member.name, job, "right", "", ())
-    suspended = tuple(one.id for one in cabinet.issued() if one.subject == node and not one.fault)
+    suspended = tuple(one.id for one in store.issued() if one.subject == node and not one.fault)
     for credential in suspended:
-        cabinet.set_status(credential, "suspended")
+        store.set_status(credential, "suspended")
     return NodeAudit(node, member.name, job, "wrong", difference, suspended)
 
 
 async def audits(
-    client: Client, cabinet: CredentialStore, work: Callable[[], Builder], every_s: float, node: str = ""
+    client: Client, store: CredentialStore, work: Callable[[], Builder], every_s: float, node: str = ""
 ) -> AsyncIterator[NodeAudit]:
     """One audit at once, then one each `every_s` on average. The pauses are exponential, so the time since the last
     audit says nothing about the next. It raises InvalidField when no credential is left to audit."""
     while True:
-        yield await audit_node(client, cabinet, work(), node)
+        yield await audit_node(client, store, work(), node)
         await asyncio.sleep(_DICE.expovariate(1 / every_s))

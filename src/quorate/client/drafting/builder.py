@@ -3,8 +3,6 @@
 `build` returns a `Draft`, which is immutable and belongs to no network yet. `Client.submit` seals and signs it. The
 builder refuses every mistake that can be found without a network, and names the field. It never weakens a private job:
 without commitment, encryption and ownership proof there is no draft.
-
-Longer than 500 lines because `Builder` has one short method for each part of a job, and users read them as one list.
 """
 
 from __future__ import annotations
@@ -19,6 +17,7 @@ from quorate.client.array_elements import Given, packed, with_workspace
 from quorate.client.draft import Draft, ResourceLimits, SplitEnds
 from quorate.client.draft_origin import OnUnsent, Origin
 from quorate.client.drafting.buy_terms import BuyTerms, buy_of
+from quorate.client.drafting.contract_calls import Called, called
 from quorate.client.drafting.defaults import (
     BUDGET_DEFAULT_MICRO,
     MATCH_MS,
@@ -36,11 +35,7 @@ from quorate.client.lanes import ScriptLanes
 from quorate.client.legacy_policy import FirstDemands
 from quorate.crypto.data_sealing import uses_of
 from quorate.crypto.digests import blob_digest
-from quorate.errors import (
-    ContradictoryOptions,
-    InvalidField,
-    PolicyRefused,
-)
+from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused
 from quorate.execute.functions.task import function_program
 from quorate.execute.kinds import kind_of
 from quorate.execute.wasm.linking import import_name
@@ -58,7 +53,6 @@ from quorate.model.transaction import ContractHead
 from quorate.model.units import MIB, Digest, MicroCredits, Millis
 from quorate.model.workspace import RUN_INPUT, RunFile, Workspace
 from quorate.privacy.tiers import tier_named
-from quorate.products.contracts.client.call_drafts import Called, called
 from quorate.verify.methods import method_of, require_options
 
 if TYPE_CHECKING:

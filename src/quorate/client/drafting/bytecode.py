@@ -6,6 +6,13 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple, TypeAlias
 
+from quorate.client.drafting.contract_calls import (
+    MEMORY_BYTES_MIN,
+    OUTPUT_BYTES,
+    function_named,
+    require_parameters,
+    usage,
+)
 from quorate.client.drafting.programs import is_command
 from quorate.client.drafting.proofs import unprovable
 from quorate.client.drafting.sources import is_contract, module_of
@@ -25,13 +32,6 @@ from quorate.model.program import Program
 from quorate.model.stark import CLASSES, CYCLES_MAX
 from quorate.model.transaction import PROVED_INPUT_BYTES_MAX
 from quorate.model.units import Fuel, Millis
-from quorate.products.contracts.client.call_drafts import (
-    MEMORY_BYTES_MIN,
-    OUTPUT_BYTES,
-    function_named,
-    require_parameters,
-    usage,
-)
 from quorate.verify.stark.provable import require_provable
 
 CallValues: TypeAlias = NamedValues | Sequence[int | bytes | str]

@@ -81,7 +81,7 @@ class LaneChoice:
         """Also tells the user what there is to know."""
         runtime = runtime_of(packing.choices[0][0].digest)
         if runtime and self._lanes.prefers_native:
-            one_core = " on one core" * (self._draft.resources.cpu_cores > 1)
+            one_core = " on one core" if self._draft.resources.cpu_cores > 1 else ""
             self._lanes.note(f"it runs in WebAssembly{one_core}, not natively: {self.why_not}")
         if not runtime:
             self._warn_of_native()

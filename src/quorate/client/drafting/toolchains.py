@@ -26,7 +26,7 @@ INSTALL = {
     "rustc": f"install Rust with rustup, then: {ADD_TARGET}",
     "cargo": f"install Rust with rustup, then: {ADD_TARGET}",
 }
-COMPLAINT_LETTERS_MAX = 400
+ERROR_CHARACTERS_MAX = 400
 _COMPLAINT = re.compile(r"^\S+:\d+:\d+: (?!warning).*", re.MULTILINE)
 
 
@@ -120,4 +120,4 @@ def _run(command: Sequence[str], folder: Path, **environment: str) -> str:
 def _complaint(printed: str) -> str:
     """The first error with a place in the source, or else the beginning of all that the tool said."""
     first = _COMPLAINT.search(printed)
-    return (first[0] if first else printed)[:COMPLAINT_LETTERS_MAX]
+    return (first[0] if first else printed)[:ERROR_CHARACTERS_MAX]

@@ -105,13 +105,13 @@ class _Cutter:
         del node.decorator_list[: max(ours, default=-1) + 1]
         self._seen[name] = self._function
         self._take(node, self._function)
-        imports = sorted({self._bring(*pair, node) for pair in classes.items()})
+        imports = sorted({self._include_class(*pair, node) for pair in classes.items()})
         self._refuse_shared_objects()
         future = [each for each in self._module if isinstance(each, ast.ImportFrom) and each.module == "__future__"]
         text = _laid_out([*future, *sorted(self._taken, key=_place)], self._origin.text)
         return Excerpt(text + "".join(imports), self._values, list(self._settings()))
 
-    def _bring(self, name: str, kind: type, node: ast.stmt) -> str:
+    def _include_class(self, name: str, kind: type, node: ast.stmt) -> str:
         """Takes the statement that makes the class of an argument, or returns the line that imports its module."""
         module, _, path = name.partition(":")
         outer, *inner = path.split(".")
@@ -132,7 +132,7 @@ class _Cutter:
             match node:
                 case ast.Assign([ast.Attribute() | ast.Subscript() as target]):
                     changed = ast.unparse(target)
-                case ast.Expr(ast.Call(ast.Attribute(owner, verb))) if verb.startswith(("seed", "set")):
+                case ast.Expr(ast.Call(ast.Attribute(owner, method))) if method.startswith(("seed", "set")):
                     changed = ast.unparse(owner)
                 case _:
                     continue

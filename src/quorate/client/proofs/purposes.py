@@ -42,7 +42,7 @@ def _clause_digest(clause: FileOrBytes) -> Digest:
     """The digest by which agents and their logs name the clause: the SHA-256 of its text."""
     if isinstance(clause, str) and _DIGEST.fullmatch(clause):
         return digest_named(clause)
-    from quorate.products.clauses.rules.parser import read_clause
+    from quorate.client.products import clause_digest
     from quorate.texts.strict_parsers import TEXT_BYTES_MAX
 
-    return digest_named(read_clause(whole(clause, "clause", TEXT_BYTES_MAX), name_of(clause, "clause")).digest)
+    return digest_named(clause_digest(whole(clause, "clause", TEXT_BYTES_MAX), name_of(clause, "clause")))

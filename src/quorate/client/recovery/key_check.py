@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from quorate.api import endpoints
+from quorate.api.endpoints import keys
 from quorate.client.api_client import ApiClient
 from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.crypto.digests import value_digest
@@ -17,7 +18,7 @@ from quorate.receipt.events import event_in
 
 async def keys_at(api: ApiClient, account: NodeId) -> AccountKeys:
     """What the node says. `check_keys_of` checks its bundle."""
-    return await api.ask(endpoints.keys.account_keys, endpoints.keys.KeysName(account.hex()))
+    return await api.ask(keys.account_keys, keys.KeysName(account.hex()))
 
 
 def check_keys_of(account: NodeId, bundle: KeyBundle, proof: KeysProof | None, genesis: Genesis) -> None:

@@ -19,7 +19,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.api import endpoints
+from quorate.api.endpoints import keys
 from quorate.client.address import ADDRESS_FILE
 from quorate.client.api_client import ApiClient
 from quorate.client.keyring import PSEUDONYMS, SHARED_MARK, Keyring, owner_folder
@@ -137,12 +137,12 @@ class KeyRecovery:
             plan = await self._new_plan(account, holders, plan.needed if needed is None else needed, vaults)
             replace_file(new.folder / SHARED_MARK, plan.key)
             order = secret_shares.replacing_order(self._network, recovery_key, new.identity(), plan)
-            proof = await self._api.ask(endpoints.keys.replace_keys, order)
+            proof = await self._api.ask(keys.replace_keys, order)
         check_keys_of(account, new.identity().bundle, proof, self._genesis)
         return Recovered(account, plan, self._install(new))
 
     async def _keys_after(self, account: NodeId, tries: Sequence[Keyring]) -> AccountKeys:
-        """An earlier try may have ended the keys that sign in. The API knows the keys of at most one try."""
+        """An earlier try may have ended the keys that sign in. The node knows the keys of at most one try."""
         for one in tries:
             with contextlib.suppress(WrongKey, NotSignedIn):
                 return await keys_at(self._api, account)
@@ -216,7 +216,7 @@ class KeyRecovery:
 
     async def _post(self, value: HoldShares | NameRecovery) -> None:
         order = signed_order(self._keyring.identity(), self._network, value, self._draw)
-        await self._api.ask(endpoints.keys.post_keys, order)
+        await self._api.ask(keys.post_keys, order)
 
     def _whose(self, account: NodeId) -> SharedAccount:
         return SharedAccount(self._network, account)

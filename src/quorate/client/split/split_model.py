@@ -25,6 +25,7 @@ from quorate.client.drafting.models import TOKENIZER, ModelStart, form_of, model
 from quorate.client.drafting.sources import Source, content_of
 from quorate.client.model_worker import MEMORY_BYTES, with_worker
 from quorate.client.models import split_files
+from quorate.client.products import layers_on_shares
 from quorate.client.results import Result
 from quorate.client.split.wording import WORDS_OF, found_line
 from quorate.crypto.digests import blob_digest, digest
@@ -206,13 +207,11 @@ class Split:
     def on_shares(self, given: Any, **options: Any) -> Draft:
         """The first of two jobs: three operators run the layers up to the bottleneck. `options` are those of
         `qs.program`."""
-        from quorate.client.split.on_shares import draft_on_shares
-
         if not tier_called(self.privacy).follows_shares:
             raise ContradictoryOptions(f"{self.privacy} has no shares", field="privacy", fix="choose shares,split")
         self._require_allowed()
         tensors = self._tensors(given)
-        return draft_on_shares(self._ask(messages.GiveFirstLayers(), messages.FirstLayers), tensors, options)
+        return layers_on_shares(self._ask(messages.GiveFirstLayers(), messages.FirstLayers), tensors, options)
 
     def second_job(self) -> Builder:
         """What the job after shares will be like, for its quote. Its input is zeros."""

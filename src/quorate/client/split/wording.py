@@ -23,7 +23,7 @@ def cut_line(terms: SplitTerms) -> str:
 
 
 def epsilon_words(milli: int) -> str:
-    return f"epsilon {epsilon_text(milli)}{' (weak)' * (milli > WEAK_EPSILON_MILLI)}"
+    return f"epsilon {epsilon_text(milli)}{' (weak)' if milli > WEAK_EPSILON_MILLI else ''}"
 
 
 def privacy_line(terms: SplitTerms, left_milli: int) -> str:

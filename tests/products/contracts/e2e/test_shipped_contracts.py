@@ -335,4 +335,4 @@ def test_nobody_acts_as_somebody_else(network: Network, parties: tuple[Quorate, 
 def as_requester(client: Client, other: NodeId) -> Client:
     """The client with its own keys, whose jobs say that they are another's."""
     named = client.parties._replace(requester=other)
-    return Client(named, client._draw_verifier, client._keyring, client._api)
+    return Client(named, client._draw_verifier, client._keyring, client.api)

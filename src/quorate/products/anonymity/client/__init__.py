@@ -1,1 +1,1 @@
-"""TODO: what this folder holds."""
+"""Anonymous jobs in the client: `tickets/` or `notes/` pay a one-time identity, and `anonymous` is its client."""

@@ -45,8 +45,7 @@ class AnonymousClient(Client):
         holder = folder.holder
         draw_verifier = DrawVerifier(holder.identity, genesis, secrets.token_bytes)
         parties = Parties(draw_verifier.network, draw_verifier.identity.node_id, holder.node)
-        self.courier = holding.api_client_of(holder)
-        super().__init__(parties, draw_verifier, folder.keyring, self.courier, home)
+        super().__init__(parties, draw_verifier, folder.keyring, holding.api_client_of(holder), home)
         self.buyers, self.bought_ms, self.amount_micro = folder.buyers, holder.bought_ms, holder.amount_micro
         self.paper = folder.paper
         self._release = release
@@ -56,6 +55,9 @@ class AnonymousClient(Client):
         if release := self._release:
             self._release = None
             release()
+
+    def sender_facts(self) -> dict[str, object]:
+        return {"anonymous": {"buyers": self.buyers, "bought_ms": self.bought_ms}}
 
     async def fit(self, draft: Draft) -> Fitted:
         return await super().fit(self._nameless(draft))
@@ -106,23 +108,23 @@ async def aconnect_anonymously(
     is neither; the time of that purchase then points to the user. Raises NoCrowd, NoTicket or TicketSpent."""
     from quorate.products.anonymity.client.notes.client import Notes
 
-    site = home_folder("" if home is None else str(home))
-    genesis, keyring = load_genesis(site), keyring_of(site, user)
-    async with api_client_for(site, user) as named:
+    root = home_folder("" if home is None else str(home))
+    genesis, keyring = load_genesis(root), keyring_of(root, user)
+    async with api_client_for(root, user) as named:
         tools = DrawVerifier(keyring.identity(), genesis, secrets.token_bytes), keyring, named, secrets.token_bytes
         tickets, least_micro = Tickets(*tools), budget_micro and budget_micro + genesis.bond_micro
         taken = await paid_identity(Notes(*tools), tickets, least_micro, buy=buy)
-    return AnonymousClient(tickets.holding, genesis, *taken, site)
+    return AnonymousClient(tickets.holding, genesis, *taken, root)
 
 
 def client_of_job(job: str | None, home: Home = None, user: str = USER) -> AnonymousClient | None:
     """The client that has sent this job, if a ticket or a note paid it. None stands for the user's newest job."""
-    site = home_folder("" if home is None else str(home))
-    keyring = keyring_of(site, user)
+    root = home_folder("" if home is None else str(home))
+    keyring = keyring_of(root, user)
     if (path := folder_of_job(keyring.folder, job)) is None:
         return None
-    genesis = load_genesis(site)
+    genesis = load_genesis(root)
     draw_verifier = DrawVerifier(keyring.identity(), genesis, secrets.token_bytes)
-    holding = Holding(draw_verifier, api_client_for(site, user), secrets.token_bytes)
+    holding = Holding(draw_verifier, api_client_for(root, user), secrets.token_bytes)
     folder = NoteFolder(path) if path.parent.name == FOLDER else TicketFolder(path)
-    return AnonymousClient(holding, genesis, folder, home=site)
+    return AnonymousClient(holding, genesis, folder, home=root)

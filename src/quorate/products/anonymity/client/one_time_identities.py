@@ -23,6 +23,7 @@ import msgspec
 
 from quorate import errors
 from quorate.api import endpoints
+from quorate.api.endpoints import monitoring
 from quorate.client.api_client import ApiClient, SignInKey
 from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keyring import Keyring
@@ -155,7 +156,7 @@ class Holding:
             return False
         try:
             async with self.acting(folder) as (_, api):
-                views = (await api.ask(endpoints.listing, endpoints.Newest())).jobs
+                views = (await api.ask(monitoring.listing, monitoring.Newest())).jobs
         except _LOCKED_OUT:
             return False
         return all(view.settled for view in views)
@@ -166,7 +167,7 @@ class Holding:
         brings the order. A tenant may not, and gets nothing for now."""
         try:
             async with self.acting(folder) as (_, api):
-                has_jobs = bool((await api.ask(endpoints.listing, endpoints.Newest())).jobs)
+                has_jobs = bool((await api.ask(monitoring.listing, monitoring.Newest())).jobs)
                 return await self._unless_used(folder, api, has_jobs)
         except _LOCKED_OUT:
             with contextlib.suppress(errors.NotAllowed):

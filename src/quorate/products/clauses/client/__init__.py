@@ -1,1 +1,1 @@
-"""TODO: what this folder holds."""
+"""Clauses in the client: `client.clauses`, `client.audit`, covers, and the check of an exported case."""

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Iterable, Mapping
 from pathlib import Path
-from typing import Any, Literal, TypeVar
+from typing import Literal, TypeVar
 
-from quorate.api.endpoints import OWNER, Endpoint, policies
+from quorate.api.endpoints import OWNER, Endpoint
 from quorate.client.api_client import ApiClient
+from quorate.client.blocking_methods import Blocking, blocking
 from quorate.errors import InvalidField
 from quorate.model.case_views import (
     AgentView,
@@ -25,8 +26,8 @@ from quorate.model.policy_views import PolicyComparison, PolicyText
 from quorate.model.workspace import RunFile
 from quorate.node.deployment.agents import agent_folder
 from quorate.node.home import AGENT_SOCKET
-from quorate.products.clauses.api import clauses as verbs
-from quorate.products.clauses.api import exports
+from quorate.products.clauses.api import clauses as endpoints
+from quorate.products.clauses.api import exports, policies
 from quorate.products.clauses.api.agent_relay import AgentRelay
 
 Q = TypeVar("Q")
@@ -51,22 +52,22 @@ class Clauses:
         return self._relay.relay(verb, OWNER, question) if self._relay else self._api.ask(verb, question)
 
     async def agent(self) -> AgentView:
-        return await self.ask(verbs.agent_state, None)
+        return await self.ask(endpoints.agent_state, None)
 
     async def publish(self, envelope: bytes, files: Mapping[str, bytes] = {}) -> TextView:
         """Raises BadText, TooFewSignatures or StaleText."""
         return await self.ask(
-            verbs.publish_text, TextOrder(envelope, tuple(RunFile(*each) for each in sorted(files.items())))
+            endpoints.publish_text, TextOrder(envelope, tuple(RunFile(*each) for each in sorted(files.items())))
         )
 
     async def texts(self) -> tuple[TextView, ...]:
-        return (await self.ask(verbs.list_texts, None)).texts
+        return (await self.ask(endpoints.list_texts, None)).texts
 
     async def text(self, name: str, kind: TextKind = "clause") -> TextView:
-        return await self.ask(verbs.show_text, verbs.TextName(name, kind))
+        return await self.ask(endpoints.show_text, endpoints.TextName(name, kind))
 
     async def withdraw(self, name: str) -> TextView:
-        return await self.ask(verbs.withdraw_text, verbs.TextName(name))
+        return await self.ask(endpoints.withdraw_text, endpoints.TextName(name))
 
     async def compare_policy(self, text: bytes) -> PolicyComparison:
         """Which decisions of the log would change under the policy with this text."""
@@ -74,26 +75,26 @@ class Clauses:
 
     async def send_event(self, envelope: bytes) -> EventAnswer:
         """Raises BadEvent, EventConflict, or QueueFull with the time to come back."""
-        return await self.ask(verbs.send_event, envelope)
+        return await self.ask(endpoints.send_event, envelope)
 
     async def cases(self, clause: str = "", state: Literal["any", CaseStanding] = "any", limit: int = 50) -> CaseList:
-        return await self.ask(verbs.list_cases, verbs.CaseFilter(clause, state, limit))
+        return await self.ask(endpoints.list_cases, endpoints.CaseFilter(clause, state, limit))
 
     async def case(self, case: str) -> CaseView:
-        return await self.ask(verbs.show_case, verbs.CaseName(case_named(case)))
+        return await self.ask(endpoints.show_case, endpoints.CaseName(case_named(case)))
 
     async def watch(self, case: str) -> AsyncIterator[CaseView]:
         """Yields the case at each change, until it has ended."""
         yield (view := await self.case(case))
         while not view.ended:
-            seen, view = view, await self.ask(verbs.show_case, verbs.CaseName(view.case, view.changes, WAIT_MS))
+            seen, view = view, await self.ask(endpoints.show_case, endpoints.CaseName(view.case, view.changes, WAIT_MS))
             if view.changes != seen.changes:
                 yield view
 
     async def wait(self, case: str) -> CaseView:
         """The case at its end."""
         while True:
-            view = await self.ask(verbs.show_case, verbs.CaseName(case_named(case), EXACT_MAX, WAIT_MS))
+            view = await self.ask(endpoints.show_case, endpoints.CaseName(case_named(case), EXACT_MAX, WAIT_MS))
             if view.ended:
                 return view
 
@@ -104,54 +105,24 @@ class Clauses:
     async def rewind(self, case: str, step: str, reason: str) -> CaseView:
         """Goes on at `step` as a new attempt. Raises NotFinished while the case is open."""
         view = await self.case(case)
-        return await self.ask(verbs.rewind_case, RewindOrder(view.case, view.attempt, step, reason))
+        return await self.ask(endpoints.rewind_case, RewindOrder(view.case, view.attempt, step, reason))
 
 
-class BlockingClauses:
+class BlockingClauses(Blocking[Clauses]):
     """`Clauses` without asyncio."""
 
-    def __init__(self, clauses: Clauses, run: Callable[[Coroutine[Any, Any, Any]], Any]) -> None:
-        self._clauses, self._runner = clauses, run
-
-    def _run(self, work: Coroutine[Any, Any, A]) -> A:
-        answer: A = self._runner(work)
-        return answer
-
-    def agent(self) -> AgentView:
-        return self._run(self._clauses.agent())
-
-    def publish(self, envelope: bytes, files: Mapping[str, bytes] = {}) -> TextView:
-        return self._run(self._clauses.publish(envelope, files))
-
-    def texts(self) -> tuple[TextView, ...]:
-        return self._run(self._clauses.texts())
-
-    def text(self, name: str, kind: TextKind = "clause") -> TextView:
-        return self._run(self._clauses.text(name, kind))
-
-    def withdraw(self, name: str) -> TextView:
-        return self._run(self._clauses.withdraw(name))
-
-    def compare_policy(self, text: bytes) -> PolicyComparison:
-        return self._run(self._clauses.compare_policy(text))
-
-    def send_event(self, envelope: bytes) -> EventAnswer:
-        return self._run(self._clauses.send_event(envelope))
-
-    def cases(self, clause: str = "", state: Literal["any", CaseStanding] = "any", limit: int = 50) -> CaseList:
-        return self._run(self._clauses.cases(clause, state, limit))
-
-    def case(self, case: str) -> CaseView:
-        return self._run(self._clauses.case(case))
-
-    def wait(self, case: str) -> CaseView:
-        return self._run(self._clauses.wait(case))
-
-    def export(self, case: str, disclose: Iterable[str] = (), *, archive: bool = False) -> bytes:
-        return self._run(self._clauses.export(case, disclose, archive=archive))
-
-    def rewind(self, case: str, step: str, reason: str) -> CaseView:
-        return self._run(self._clauses.rewind(case, step, reason))
+    agent = blocking(Clauses.agent)
+    publish = blocking(Clauses.publish)
+    texts = blocking(Clauses.texts)
+    text = blocking(Clauses.text)
+    withdraw = blocking(Clauses.withdraw)
+    compare_policy = blocking(Clauses.compare_policy)
+    send_event = blocking(Clauses.send_event)
+    cases = blocking(Clauses.cases)
+    case = blocking(Clauses.case)
+    wait = blocking(Clauses.wait)
+    export = blocking(Clauses.export)
+    rewind = blocking(Clauses.rewind)
 
 
 def case_named(case: str) -> str:

@@ -47,7 +47,7 @@ async def standing_at(members: ServiceMembers, now_ms: int) -> ServiceStanding:
                     said[state] += 1
                     if said[state] >= record.needed:
                         return ServiceStanding(record, state)
-    is_refused = any(isinstance(fault, UserError) for fault in faults)  # by the door, so no member has heard it
+    is_refused = any(isinstance(fault, UserError) for fault in faults)  # by the node, so no member has heard it
     if is_refused or said.total() >= record.needed:
         return ServiceStanding(record, "unknown")
     return ServiceStanding(record, "too_few_members", said.total())

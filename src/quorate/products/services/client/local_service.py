@@ -27,10 +27,10 @@ from quorate.products.services.runtime.runner import AppRunner
 
 
 class HereService:
-    """The `Backend` of one service. `tell` gets a line for each request."""
+    """The `Backend` of one service. `report` gets a line for each request."""
 
-    def __init__(self, name: str, store: HereStore, runner: AppRunner, tell: Callable[[MessageLine], None]) -> None:
-        self._name, self._store, self._tell = name, store, tell
+    def __init__(self, name: str, store: HereStore, runner: AppRunner, report: Callable[[MessageLine], None]) -> None:
+        self._name, self._store, self._report = name, store, report
         self._program = ServiceProgram(store.key, runner, store)
         self._events = EventRing(store.head.count)
         self._turn = asyncio.Lock()  # reads take turns too, because a message deletes the pieces of earlier states
@@ -84,7 +84,7 @@ class HereService:
                 served, log = Served(end.reply), end.log.decode(errors="replace")
                 if end.wrote and not self._has_warned:
                     self._has_warned, log = True, f"{log}{WROTE}\n"
-        self._tell(
+        self._report(
             MessageLine(None, _now_ms(), "visitor", f"{request.method} {request.target}", served.reply.status, log)
         )
         return served
@@ -112,7 +112,7 @@ class HereService:
         for event in entry.outcomes[0].events:
             self._events.add(event)
         for line in lines_of(entry) if message.origin != "owner" else ():
-            self._tell(line)
+            self._report(line)
         return entry.outcomes[0]
 
 

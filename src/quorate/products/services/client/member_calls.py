@@ -11,7 +11,6 @@ from typing import NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
-from quorate.api import endpoints
 from quorate.client.api_client import ApiClient
 from quorate.crypto.digests import blob_digest, value_digest
 from quorate.errors import BadSignature, NoNetwork, NotServing, QuorateError, UnknownBlob, UserError, WrongResult
@@ -36,6 +35,7 @@ from quorate.model.service_receipt import AnswerAttested, AskAttested, MemberWor
 from quorate.model.service_release import OwnerPermit
 from quorate.model.service_slot import MessageAnswered, ServiceHead, ServiceMessage, SlotEntry
 from quorate.model.units import DIGEST_BYTES, Digest
+from quorate.products.services.api import endpoints
 from quorate.products.services.rules.owner_signatures import is_owners_order
 from quorate.products.services.rules.sealed_calls import answer_in, entries_from, sealed_call
 from quorate.receipt.service import said_in
@@ -48,7 +48,7 @@ T = TypeVar("T")
 class CallingTools(NamedTuple):
     """`permit` lets the owner's node call now."""
 
-    courier: ApiClient
+    api: ApiClient
     genesis: Genesis
     permit: Callable[[], OwnerPermit]
     draw: Callable[[int], bytes]
@@ -88,7 +88,7 @@ class ServiceMembers:
         tools, service = self._tools, self.record.service
         for _ in range(TRIES):
             call = sealed_call(self.key, service, seat.member, tools.draw(DIGEST_BYTES), question, tools.permit())
-            reply = await tools.courier.ask(endpoints.services.call_member, call)
+            reply = await tools.api.ask(endpoints.call_member, call)
             if reply.sealed:
                 break
             await self.give_key(seat)
@@ -97,7 +97,7 @@ class ServiceMembers:
 
     async def give_key(self, seat: ServiceSeat) -> None:
         given = self.key.given_to(self.record.service, seat)
-        await self._tools.courier.ask(endpoints.services.give_service_key, KeyForMember(seat.member, given))
+        await self._tools.api.ask(endpoints.give_service_key, KeyForMember(seat.member, given))
 
     @contextlib.asynccontextmanager
     async def at_once(self, work: Callable[[ServiceSeat], Awaitable[T]]) -> AsyncIterator[list[asyncio.Future[T]]]:
@@ -136,7 +136,7 @@ class ServiceMembers:
                 if len(left) <= self.record.liars_max:
                     return []
         if refusal := next((fault for fault in faults if isinstance(fault, UserError)), None):
-            raise refusal  # of the door, which would refuse the calls to other members too
+            raise refusal  # of the node, which would refuse the calls to other members too
         return left
 
     async def count(self) -> int:

@@ -99,7 +99,8 @@ def packed(path: str | os.PathLike[str], options: PackOptions | None = None) -> 
     )
     _check(release, options)
     put_release(pieces, release)
-    return PackedRelease(release, pieces, (known.capability,) if known else ("wasm:command",) * (kind == "wasi"))
+    without_runtime = ("wasm:command",) if kind == "wasi" else ()
+    return PackedRelease(release, pieces, (known.capability,) if known else without_runtime)
 
 
 def _check(release: Release, options: PackOptions) -> None:
@@ -152,7 +153,8 @@ def _found(text: str, note: Callable[[str], None], left_out: list[str]) -> _Foun
 
 def _built(path: Path, note: Callable[[str], None]) -> bytes:
     """Building and starting take long, so the usual fault of a Go server is named before."""
-    sources = sorted(path.glob("*.go")) if path.is_dir() else [path] * (path.suffix == ".go")
+    named = [path] if path.suffix == ".go" else []
+    sources = sorted(path.glob("*.go")) if path.is_dir() else named
     text = b"".join(content_of(one, "program", RELEASE_BYTES_MAX) for one in sources)
     if b"ListenAndServe" in text and b"net/http/cgi" not in text:
         note("a service has no sockets: replace ListenAndServe by cgi.Serve(handler) of net/http/cgi")

@@ -9,16 +9,15 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import replace
 from hmac import compare_digest
 from os import PathLike
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-from quorate.api import endpoints
-from quorate.client.access import Blocking
 from quorate.client.api_client import CONNECTIONS_MAX, ApiClient
+from quorate.client.blocking_methods import Blocking, blocking
 from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keyring import Keyring
 from quorate.client.money import VALID_MS, checked_amount, order_of
@@ -47,6 +46,7 @@ from quorate.model.service_release import OwnerPermit, Release, ReleaseOrder
 from quorate.model.service_slot import SEATS_MAX, ServiceHead
 from quorate.model.units import DIGEST_BYTES, Digest, MicroCredits, Millis, NodeId
 from quorate.model.web import WebHeader, WebReply, WebRequest
+from quorate.products.services.api import endpoints
 from quorate.products.services.api.gateway_endpoints import GatewayAddress, open_gateway
 from quorate.products.services.client import replay, rollout
 from quorate.products.services.client.health import ServiceStanding, halt_on_ledger, standing_at
@@ -182,7 +182,7 @@ class Services:
         terms, until = wish.first_terms(), Millis(self._now_ms() + VALID_MS)
         opening = OpenService(network, name, wish.seats, app.needs, terms, key.check, OPENING_MICRO, until, nonce)
         with contextlib.suppress(NameTaken):  # perhaps by an earlier try of this user, which was interrupted
-            await self._api.ask(endpoints.services.post_service, order_of(self._draw_verifier, opening))
+            await self._api.ask(endpoints.post_service, order_of(self._draw_verifier, opening))
         return await self.record(name)
 
     async def _ordered(self, members: ServiceMembers, head: ServiceHead, release: Digest) -> ServiceHead:
@@ -205,8 +205,8 @@ class Services:
     async def list(self) -> tuple[ServiceRecord, ...]:
         """Your services by name, as your node tells them. One that has ended is there until its money is back,
         unless that is only the micro-credit of a draw."""
-        account = endpoints.services.ServiceAccount(self._draw_verifier.identity.node_id.hex())
-        records = (await self._api.ask(endpoints.services.services_of, account)).records
+        account = endpoints.ServiceAccount(self._draw_verifier.identity.node_id.hex())
+        records = (await self._api.ask(endpoints.services_of, account)).records
         return tuple(record for record in records if record.status != "ended" or record.balance_micro > OPENING_MICRO)
 
     async def standings(self) -> tuple[ServiceStanding, ...]:
@@ -243,7 +243,7 @@ class Services:
 
     async def _proved(self, name: str) -> tuple[ServiceRecord, RecordProof]:
         require_service_name(name)
-        proof = await self._api.ask(endpoints.services.service_record, endpoints.services.ServiceName(name))
+        proof = await self._api.ask(endpoints.service_record, endpoints.ServiceName(name))
         if (record := proven_record(self._draw_verifier.genesis, proof)).name != name:
             raise BadSignature("the node shows the record of another service", field="service")
         return record, proof
@@ -277,7 +277,7 @@ class Services:
         change = ChangeService(
             network, record.service, MicroCredits(amount), terms, status, until, self._draw(DIGEST_BYTES)
         )
-        listing = await self._api.ask(endpoints.services.post_service, order_of(self._draw_verifier, change))
+        listing = await self._api.ask(endpoints.post_service, order_of(self._draw_verifier, change))
         return next(iter(listing.records), record)
 
     async def send(
@@ -287,7 +287,7 @@ class Services:
         require_service_name(name)
         given = tuple(WebHeader(header.lower(), text) for header, text in (headers or {}).items())
         visit = ServiceVisit(name, checked_request(WebRequest(method, path, given, body)), self._draw(DIGEST_BYTES))
-        return await self._api.ask(endpoints.services.visit_service, visit)
+        return await self._api.ask(endpoints.visit_service, visit)
 
     async def logs(self, name: str, last: int = 20) -> tuple[MessageLine, ...]:
         """The last messages, with what the app has printed. Then the reads that have failed or tried to write."""
@@ -403,22 +403,22 @@ async def _lines(members: ServiceMembers, start: int, end: int) -> AsyncIterator
                 yield line
 
 
-class BlockingServices:
+class BlockingServices(Blocking[Services]):
     """`Services` without asyncio."""
 
-    def __init__(
-        self,
-        inner: Services,
-        run: Callable[[Coroutine[Any, Any, Any]], Any],
-        each: Callable[[AsyncIterator[MessageLine]], Iterator[MessageLine]],
-    ) -> None:
-        blocking, self._inner, self._each = Blocking(run), inner, each
-        self.serve, self.rollback = blocking(inner.serve), blocking(inner.rollback)
-        self.list, self.record, self.show = blocking(inner.list), blocking(inner.record), blocking(inner.show)
-        self.pay, self.stop, self.start = blocking(inner.pay), blocking(inner.stop), blocking(inner.start)
-        self.send, self.logs, self.gateway = blocking(inner.send), blocking(inner.logs), blocking(inner.gateway)
-        self.standings, self.standing = blocking(inner.standings), blocking(inner.standing)
-        self.receipt, self.replay = blocking(inner.receipt), blocking(inner.replay)
-
-    def follow(self, name: str, last: int = 20) -> Iterator[MessageLine]:
-        return self._each(self._inner.follow(name, last))
+    serve = blocking(Services.serve)
+    rollback = blocking(Services.rollback)
+    list = blocking(Services.list)
+    record = blocking(Services.record)
+    show = blocking(Services.show)
+    pay = blocking(Services.pay)
+    stop = blocking(Services.stop)
+    start = blocking(Services.start)
+    send = blocking(Services.send)
+    logs = blocking(Services.logs)
+    gateway = blocking(Services.gateway)
+    standings = blocking(Services.standings)
+    standing = blocking(Services.standing)
+    receipt = blocking(Services.receipt)
+    replay = blocking(Services.replay)
+    follow = blocking(Services.follow)

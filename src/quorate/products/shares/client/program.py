@@ -19,6 +19,7 @@ from typing import Any, overload
 from quorate.client.blocking import connect
 from quorate.client.client import aconnect
 from quorate.client.draft import Draft
+from quorate.client.job_hook import ATTEMPTS
 from quorate.errors import InvalidField, WrongArguments
 from quorate.model.mpc_session import TWO_CAN_READ
 from quorate.model.views import Quote
@@ -27,7 +28,6 @@ from quorate.mpc.plans.reference import evaluate
 from quorate.products.shares.client.drafts import PlanOptions, draft_of
 from quorate.products.shares.client.functions import whole_number
 from quorate.products.shares.client.sessions.postprocessing import finished
-from quorate.products.shares.client.sessions.retries import ATTEMPTS
 from quorate.products.shares.client.tables.columns import PLACES_MAX
 from quorate.products.shares.client.tracing.secret import TRACING
 from quorate.products.shares.client.tracing.tracer import Traced, trace

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
-from typing import Any
+from collections.abc import AsyncIterator, Iterable, Sequence
 
 from quorate import errors
 from quorate.api import endpoints
-from quorate.client.access import Blocking
 from quorate.client.api_client import ApiClient
+from quorate.client.blocking_methods import Blocking, blocking
 from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keyring import Keyring
 from quorate.client.money import VALID_MS, account_named
@@ -37,6 +36,7 @@ from quorate.model.service_receipt import RecordProof
 from quorate.model.ticket import AMOUNTS_MICRO
 from quorate.model.units import AMOUNT_MAX, MicroCredits, Millis, NodeId
 from quorate.node.admission.proof_of_work import search, ticket_puzzle
+from quorate.products.anonymity.api import notes as note_endpoints
 from quorate.products.anonymity.client.notes.files import FOLDER, NoteFolder, OwnNote, note_folders
 from quorate.products.anonymity.client.notes.trees import (
     LAG_TRIES,
@@ -148,7 +148,7 @@ class Notes:
         order = AddNote(network, kind, leaf, job, Millis(note.added_ms + VALID_MS))
         async with self._holding.acting(payer) as (identity, api):
             try:
-                await api.ask(endpoints.notes.add_note, signed_order(identity, network, order, self._draw))
+                await api.ask(note_endpoints.add_note, signed_order(identity, network, order, self._draw))
             except errors.UserError:
                 folder.mark("refused")
                 raise
@@ -256,7 +256,7 @@ class Notes:
     async def _sent(self, folder: NoteFolder, tree: LoadedTree, asked: NoteSpending) -> RecordProof:
         """Only the ledger's proof counts. It shows who has got the note, also if that was somebody else."""
         async with self._api.apart() as nameless:
-            proof = await nameless.ask(endpoints.notes.spend_note, asked)
+            proof = await nameless.ask(note_endpoints.spend_note, asked)
         spent = recorded(self._draw_verifier.genesis, proof, NoteSpent)
         if (spent.kind, spent.nullifier) != (asked.spend.kind, asked.spend.nullifier):
             raise false_tree()
@@ -287,17 +287,15 @@ class Notes:
         return await self._holding.given_back(folder) if folder.has("redeemed") else 0
 
 
-class BlockingNotes:
+class BlockingNotes(Blocking[Notes]):
     """`Notes` without asyncio."""
 
-    def __init__(self, inner: Notes, run: Callable[[Coroutine[Any, Any, Any]], Any]) -> None:
-        blocking = Blocking(run)
-        self.add = blocking(inner.add)
-        self.add_result = blocking(inner.add_result)
-        self.list = blocking(inner.list)
-        self.refund = blocking(inner.refund)
-        self.renew = blocking(inner.renew)
-        self.spend = blocking(inner.spend)
+    add = blocking(Notes.add)
+    add_result = blocking(Notes.add_result)
+    list = blocking(Notes.list)
+    refund = blocking(Notes.refund)
+    renew = blocking(Notes.renew)
+    spend = blocking(Notes.spend)
 
 
 def spend_of(genesis: Genesis, tree: LoadedTree, place: notes.NotePlace, receiver: NodeId, seed: bytes) -> SpendNote:
@@ -311,7 +309,7 @@ def spend_of(genesis: Genesis, tree: LoadedTree, place: notes.NotePlace, receive
 def require_crowd(tree: LoadedTree) -> None:
     if not tree.hides:
         size, accounts = tree.newest.size, tree.newest.accounts
-        crowd = f"{size} note{'s' * (size != 1)} of {accounts} account{'s' * (accounts != 1)}"
+        crowd = f"{size} note{'s' if size != 1 else ''} of {accounts} account{'s' if accounts != 1 else ''}"
         said = f"its crowd has {crowd}, so you would hide among few"
         limit = f"{CROWD_NOTES_MIN} notes of {CROWD_ACCOUNTS_MIN} accounts"
         raise errors.NoCrowd(said, field="note", limit=limit, fix="wait until others have added such notes")

@@ -7,13 +7,13 @@ import asyncio
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from quorate.api import endpoints
 from quorate.client.api_client import ApiClient
 from quorate.crypto.digests import value_digest
 from quorate.errors import BadCommitment
 from quorate.model.network import Genesis
 from quorate.model.note import CROWD_ACCOUNTS_MIN, CROWD_NOTES_MIN, NoteAdded, NoteKind, NotePage, NoteQuestion
 from quorate.model.units import DIGEST_BYTES
+from quorate.products.anonymity.api import notes as note_endpoints
 from quorate.products.anonymity.client.notes.files import NoteFolder
 from quorate.receipt.events import recorded
 from quorate.verify.stark import notes
@@ -65,14 +65,14 @@ def proven_nullifier(genesis: Genesis, tree: LoadedTree, place: notes.NotePlace)
 
 async def loaded_tree(named: ApiClient, genesis: Genesis, kind: NoteKind) -> LoadedTree:
     async with named.apart() as api:
-        page = await api.ask(endpoints.notes.note_page, NoteQuestion(kind, 0))
+        page = await api.ask(note_endpoints.note_page, NoteQuestion(kind, 0))
         if page.newest is None:
             return LoadedTree(page, NoteAdded(value_digest(genesis), kind, bytes(DIGEST_BYTES), 0, 0), [])
         newest, data = recorded(genesis, page.newest, NoteAdded), bytearray(page.leaves)
         if newest.kind != kind:
             raise false_tree()
         while len(data) < newest.size * DIGEST_BYTES:
-            more = await api.ask(endpoints.notes.note_page, NoteQuestion(kind, len(data) // DIGEST_BYTES))
+            more = await api.ask(note_endpoints.note_page, NoteQuestion(kind, len(data) // DIGEST_BYTES))
             if not more.leaves:
                 raise false_tree()
             data += more.leaves

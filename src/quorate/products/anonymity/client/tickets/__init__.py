@@ -1,1 +1,1 @@
-"""Tickets as their owner has them: `wallet` has the files, and `trading` buys, redeems and gives back."""
+"""Tickets as their owner has them: `wallet` has the files, and `client` buys, redeems and gives back."""

@@ -7,15 +7,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Coroutine, Sequence
-from typing import Any
+from collections.abc import Sequence
 
 import msgspec
 
 from quorate import errors
-from quorate.api import endpoints
-from quorate.client.access import Blocking
 from quorate.client.api_client import ApiClient
+from quorate.client.blocking_methods import Blocking, blocking
 from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keyring import Keyring
 from quorate.client.money import VALID_MS
@@ -39,6 +37,7 @@ from quorate.model.ticket import (
 )
 from quorate.model.units import AMOUNT_MAX, Millis
 from quorate.node.admission.proof_of_work import search, ticket_puzzle
+from quorate.products.anonymity.api import tickets as endpoints
 from quorate.products.anonymity.client.one_time_identities import Holding, TakenHolder, now_ms
 from quorate.products.anonymity.client.tickets.wallet import Ticket, TicketFolder, TicketOrder, TicketState, Wallet
 
@@ -77,12 +76,12 @@ class Tickets:
     async def terms(self, new: TicketTerms | None = None) -> TicketTerms:
         """Whether the node sells tickets, and its puzzle. Only its owner can set `new` ones."""
         if new is None:
-            return await self._api.ask(endpoints.tickets.ticket_terms, None)
-        return await self._api.ask(endpoints.tickets.set_ticket_terms, new)
+            return await self._api.ask(endpoints.ticket_terms, None)
+        return await self._api.ask(endpoints.set_ticket_terms, new)
 
     async def _sales(self) -> tuple[TicketSales, dict[TicketKey, TicketsSold]]:
         async with self._api.apart() as nameless:
-            answer = await nameless.ask(endpoints.tickets.ticket_sales, None)
+            answer = await nameless.ask(endpoints.ticket_sales, None)
         return answer, {one.key: one for one in self._draw_verifier.sales(answer)}
 
     # Buying
@@ -101,7 +100,7 @@ class Tickets:
         if not count:
             return []
         async with self._as(payer) as (_, api):
-            answer = await api.ask(endpoints.tickets.open_ticket_sale, TicketAmount(amount_micro))
+            answer = await api.ask(endpoints.open_ticket_sale, TicketAmount(amount_micro))
         keys = [one.key for one in self._draw_verifier.sales(answer) if one.key.amount_micro == amount_micro]
         if not keys:
             raise errors.UnknownTicketKey("the node shows no key on the ledger", field="ticket", fix="try again")
@@ -122,7 +121,7 @@ class Tickets:
         async with self._as(payer) as (identity, api):
             order = signed_order(identity, purchase.network, purchase, self._draw)
             try:
-                signed = await api.ask(endpoints.tickets.buy_ticket, order)
+                signed = await api.ask(endpoints.buy_ticket, order)
             except _NOT_PAID:
                 folder.drop_order()
                 raise
@@ -193,7 +192,7 @@ class Tickets:
         folder.mark("shown")
         try:
             async with self._api.apart() as nameless:
-                await nameless.ask(endpoints.tickets.redeem_ticket, asked)
+                await nameless.ask(endpoints.redeem_ticket, asked)
         except errors.TicketSpent:
             if not was_interrupted:  # a copy of this file has paid another job
                 folder.mark("closed")
@@ -228,16 +227,14 @@ class Tickets:
         return await self._views([*finished, *await self._buy(count, AMOUNTS_MICRO[0], payer.name if payer else "")])
 
 
-class BlockingTickets:
+class BlockingTickets(Blocking[Tickets]):
     """`Tickets` without asyncio."""
 
-    def __init__(self, inner: Tickets, run: Callable[[Coroutine[Any, Any, Any]], Any]) -> None:
-        blocking = Blocking(run)
-        self.buy = blocking(inner.buy)
-        self.list = blocking(inner.list)
-        self.refund = blocking(inner.refund)
-        self.renew = blocking(inner.renew)
-        self.terms = blocking(inner.terms)
+    buy = blocking(Tickets.buy)
+    list = blocking(Tickets.list)
+    refund = blocking(Tickets.refund)
+    renew = blocking(Tickets.renew)
+    terms = blocking(Tickets.terms)
 
 
 def redemption_of(ticket: Ticket, puzzle_bits: int, draw: RandomBytes) -> Redemption:

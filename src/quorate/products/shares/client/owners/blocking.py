@@ -20,7 +20,6 @@ from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keyring import USER, keyring_of
 from quorate.errors import BadProposal, InvalidField
 from quorate.node.config import home_folder, load_genesis
-from quorate.products.shares.client.owners import propose as proposing
 from quorate.products.shares.client.owners.gather import KEYS_MINUTES, WAIT_S, Gathered, Gatherer
 from quorate.products.shares.client.owners.join import Joiner
 from quorate.products.shares.client.owners.noise import EPSILON_BUDGET
@@ -31,8 +30,11 @@ from quorate.products.shares.client.owners.propose import (
     OwnerNames,
     ProposalTerms,
     Proposed,
+    average_of,
     named_owners,
+    study_of,
 )
+from quorate.products.shares.client.owners.propose import propose as write_proposal
 from quorate.products.shares.client.program import SharesProgram
 
 T = TypeVar("T")
@@ -41,7 +43,7 @@ T = TypeVar("T")
 def propose(study: SharesProgram, folder: FolderName, owners: OwnerNames, **options: Any) -> ProposalReading:
     """Writes a proposal into `folder`. `owners` are the others, as names or as {name: id}. Options: `operators`, which
     are three, `hours` for which it is open, `home` and `user`."""
-    return _proposed(proposing.study_of(study), folder, named_owners(owners), options)
+    return _proposed(study_of(study), folder, named_owners(owners), options)
 
 
 def propose_average(folder: FolderName, owners: OwnerNames, size: int, **options: Any) -> ProposalReading:
@@ -49,7 +51,7 @@ def propose_average(folder: FolderName, owners: OwnerNames, size: int, **options
     owners to go on with; `epsilon` for noise; and those of `propose`."""
     named = named_owners(owners)
     terms = AverageTerms(size, **{name: options.pop(name) for name in options.keys() & set(AverageTerms._fields)})
-    return _proposed(proposing.average_of(list(named), terms), folder, named, options)
+    return _proposed(average_of(list(named), terms), folder, named, options)
 
 
 def _proposed(proposed: Proposed, folder: FolderName, owners: dict[str, str], options: Any) -> ProposalReading:
@@ -57,13 +59,13 @@ def _proposed(proposed: Proposed, folder: FolderName, owners: dict[str, str], op
     for name in sorted(options.keys() - set(ProposalTerms._fields[1:])):
         raise InvalidField("no such option", field=name, fix="see help(qs.propose)")
     terms = ProposalTerms(owners, **options)
-    return _with_client(lambda client: proposing.propose(client, folder, proposed, terms), home, user).reading(None)
+    return _with_client(lambda client: write_proposal(client, folder, proposed, terms), home, user).reading(None)
 
 
 def joiner_of(folder: FolderName, home: Home = None, user: str = USER) -> Joiner:
-    site = home_folder("" if home is None else str(home))
-    keyring = keyring_of(site, user)
-    draw_verifier = DrawVerifier(keyring.identity(), load_genesis(site), secrets.token_bytes)
+    root = home_folder("" if home is None else str(home))
+    keyring = keyring_of(root, user)
+    draw_verifier = DrawVerifier(keyring.identity(), load_genesis(root), secrets.token_bytes)
     return Joiner(folder, draw_verifier, keyring, secrets.token_bytes)
 
 

@@ -67,10 +67,10 @@ class _Answers(Generic[T]):
 
 
 class Gatherer:
-    """`tell` hears a line whenever a wait begins. Owners have `keys_minutes` from the draw on to give their keys."""
+    """`report` hears a line whenever a wait begins. Owners have `keys_minutes` from the draw on to give their keys."""
 
-    def __init__(self, client: Client, folder: FolderName, tell: Callable[[str], None] = lambda line: None) -> None:
-        self._client, self._tools, self._tell = client, client.proposer, tell
+    def __init__(self, client: Client, folder: FolderName, report: Callable[[str], None] = lambda line: None) -> None:
+        self._client, self._tools, self._report = client, client.proposer, report
         self.papers = ProposalFolder(folder, client.parties.network)
         self.keys_minutes: float = KEYS_MINUTES
         self.budget_micro: int | None = None
@@ -99,7 +99,7 @@ class Gatherer:
         keys = await self._once("keys", _KeptKeys, lambda: self._keys(kept, wait_s))
         job = kept.job.hex()
         if (await self._client.status(job)).needs_wraps:
-            await self._tools.courier.ask(endpoints.wrap, decode(keys.wraps, Wraps))
+            await self._client.api.ask(endpoints.wrap, decode(keys.wraps, Wraps))
         try:
             result = await self._client.wait(job, final=False)
             count = int(result.arrays()[-1])
@@ -168,7 +168,7 @@ class Gatherer:
 
     async def _draws(self, job: JobId) -> Draws:
         while not (
-            found := await self._tools.courier.ask(endpoints.draws, JobIds((job,), DRAW_WAIT_MS), DRAW_WAIT_MS)
+            found := await self._client.api.ask(endpoints.draws, JobIds((job,), DRAW_WAIT_MS), DRAW_WAIT_MS)
         ).draws:
             view = await self._client.status(job.hex())
             if view.ended or view.round:
@@ -204,7 +204,7 @@ class Gatherer:
             if not found.silent or is_lost or now_s() >= until_s:
                 return found
             if not told:
-                self._tell(f"up to {wait_s:g} s for these to {doing}: {self._named(found.silent)}")
+                self._report(f"up to {wait_s:g} s for these to {doing}: {self._named(found.silent)}")
             told = True
             await asyncio.sleep(LOOK_S)
 

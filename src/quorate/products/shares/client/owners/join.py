@@ -162,7 +162,7 @@ class Joiner:
         epsilon_milli, lock = self.papers.sheet.epsilon_milli, self._keyring.claim("the account of epsilon")
         try:
             is_paid = self._keyring.has_paper(self.papers.id, "epsilon")
-            after = epsilon_of_all(self._epsilons() + [epsilon_milli] * (not is_paid))
+            after = epsilon_of_all(self._epsilons() + ([] if is_paid else [epsilon_milli]))
             if not round(after, 3) <= self.epsilon_budget:
                 said = f"with this average you would have spent {after:.3g}"
                 fix = "stay out, or raise it with --epsilon-budget"

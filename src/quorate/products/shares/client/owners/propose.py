@@ -230,7 +230,7 @@ async def _accounts(client: Client, names: list[str], others: dict[str, str]) ->
             continue
         try:
             is_id = text.startswith(DID)
-            found[name] = account_of(text) if is_id else await account_named(client.proposer.courier, text or name)
+            found[name] = account_of(text) if is_id else await account_named(client.api, text or name)
         except UnknownAccount:
             fix = f"--with {name}=ID, with the id that quorate key show prints there"
             raise UnknownAccount(f"no member or pseudonym is called {text or name}", field="with", fix=fix) from None

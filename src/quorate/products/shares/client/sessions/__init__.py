@@ -1,1 +1,1 @@
-"""What the client does once a job on shares is submitted. `client/shares/` makes such jobs."""
+"""Jobs on shares from their submission on: retries, results and blame. Begin at `job_hook`."""

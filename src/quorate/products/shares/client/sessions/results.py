@@ -21,7 +21,7 @@ from quorate.client.keyring import Keyring
 from quorate.client.response_checks import status_of
 from quorate.client.results import FetchBlob, Result
 from quorate.crypto.digests import EMPTY_BLOB, blob_digest
-from quorate.errors import BadCommitment, InvalidField, MissingKey, OwnerRange, PeerError, SessionFailed, UnknownBlob
+from quorate.errors import BadCommitment, InvalidField, OwnerRange, PeerError, SessionFailed, UnknownBlob
 from quorate.model.claim import ClaimBody
 from quorate.model.codec import decode
 from quorate.model.mpc_owners import has_owners
@@ -90,10 +90,7 @@ class OwnSessions:
         self._api = api
 
     def operators(self, job: JobId) -> tuple[str, ...]:
-        try:
-            return self._keyring.places(job).operators
-        except MissingKey:
-            return ()
+        return self._keyring.operators(job)
 
     async def result(self, outcome: Outcome, keys: JobKeys, fetch: FetchBlob) -> Result:
         """Joins the shares, and remembers who gave a wrong one. Raises SessionFailed if no two fit."""

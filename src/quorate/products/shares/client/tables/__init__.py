@@ -74,7 +74,7 @@ class DataTable(Mapping[str, Column]):
     @property
     def visible(self) -> str:
         """What operators see of the columns that were read so far, except for the names."""
-        return "; ".join((f"{self.rows:,} row{'s' * (self.rows > 1)}", *map(str, self._read.values())))
+        return "; ".join((f"{self.rows:,} row{'s' if self.rows > 1 else ''}", *map(str, self._read.values())))
 
     def titles(self, name: str) -> list[str]:
         """The columns that `name` can mean. Upper and lower case matter only if both occur."""

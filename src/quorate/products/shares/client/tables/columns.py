@@ -41,7 +41,7 @@ class Column:
     def __str__(self) -> str:
         if self.categories:
             return f"{self.name}: {len(self.categories)} categories"
-        places = f", {self.places} place{'s' * (self.places > 1)}" if self.places else ""
+        places = f", {self.places} place{'s' if self.places > 1 else ''}" if self.places else ""
         return f"{self.name}: {_shown(self.low, self.places)} to {_shown(self.high, self.places)}{places}"
 
 

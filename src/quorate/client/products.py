@@ -1,0 +1,178 @@
+"""What the products add to the client. Each is imported at its first use, so that a plain job loads none.
+
+A product adds one property to `ProductNamespaces`, and one to `BlockingNamespaces` for code without asyncio.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Mapping
+from functools import cached_property
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from quorate.client.blocking_methods import Blocking
+from quorate.errors import UnknownJob
+
+if TYPE_CHECKING:
+    from quorate.client.api_client import ApiClient
+    from quorate.client.draft import Draft
+    from quorate.client.draw_verifier import DrawVerifier
+    from quorate.client.job_hook import JobHook
+    from quorate.client.job_keys import KeyFinder
+    from quorate.client.keyring import Keyring
+    from quorate.client.sealing import Parties
+    from quorate.execute.models.split.messages import FirstLayers
+    from quorate.model.views import Quote
+    from quorate.mpc.blame import Blame
+    from quorate.privacy.tier import Tier
+    from quorate.products.anonymity.client.anonymous import AnonymousClient
+    from quorate.products.anonymity.client.notes.client import BlockingNotes, Notes
+    from quorate.products.anonymity.client.tickets.client import BlockingTickets, Tickets
+    from quorate.products.clauses.client.audits import Audits, BlockingAudits
+    from quorate.products.clauses.client.clauses import BlockingClauses, Clauses
+    from quorate.products.contracts.client.contracts import Contracts
+    from quorate.products.services.client.services import BlockingServices, Services
+    from quorate.products.shares.client.sessions.results import OwnSessions
+
+C = TypeVar("C", bound="ProductNamespaces")
+
+
+class ProductNamespaces(ABC):
+    """The base of `Client`. The attributes and `quote` are all that a product gets of it."""
+
+    parties: Parties
+    api: ApiClient
+    _draw: Callable[[int], bytes]
+    _draw_verifier: DrawVerifier
+    _job_keys: KeyFinder
+    _keyring: Keyring
+    _now_ms: Callable[[], int]
+
+    @abstractmethod
+    async def quote(self, draft: Draft) -> Quote: ...
+
+    @cached_property
+    def services(self) -> Services:
+        """Sites and apps that providers host."""
+        from quorate.products.services.client.services import Services
+
+        return Services(self.parties.node, self._draw_verifier, self._keyring, self.api, self._draw, self._now_ms)
+
+    @cached_property
+    def clauses(self) -> Clauses:
+        """The signed texts, events and cases of the node's agent."""
+        from quorate.products.clauses.client.clauses import Clauses
+
+        return Clauses(self.api)
+
+    @cached_property
+    def audit(self) -> Audits:
+        """The log of the node's agent."""
+        from quorate.products.clauses.client.audits import Audits
+
+        return Audits(self.clauses)
+
+    @cached_property
+    def notes(self) -> Notes:
+        """Money and results that you can spend without your name (docs/notes.md)."""
+        from quorate.products.anonymity.client.notes.client import Notes
+
+        return Notes(self._draw_verifier, self._keyring, self.api, self._draw)
+
+    @cached_property
+    def tickets(self) -> Tickets:
+        """Blindly signed credits that pay for anonymous jobs (docs/anonymous.md)."""
+        from quorate.products.anonymity.client.tickets.client import Tickets
+
+        return Tickets(self._draw_verifier, self._keyring, self.api, self._draw)
+
+    @cached_property
+    def _contracts(self) -> Contracts:
+        from quorate.products.contracts.client.contracts import Contracts
+
+        return Contracts(self.parties, self._draw_verifier, self.api, self._draw, self.quote)
+
+    @cached_property
+    def shares(self) -> OwnSessions:
+        """The results and the evidence of your jobs on shares."""
+        from quorate.products.shares.client.sessions.results import OwnSessions
+
+        return OwnSessions(self.parties.network, self._keyring, self.api, self._job_keys)
+
+    async def blame(self, job: str) -> Blame:
+        """Who lied in a job on shares that has ended. It replays all three parties on this machine."""
+        evidence = await self.shares.evidence(job)
+        from quorate.products.shares.client.sessions.replay import blame_of
+
+        return await blame_of(evidence)
+
+    def _job_hook(self, tier: Tier) -> JobHook | None:
+        """The hook that applies to jobs of this tier."""
+        if tier.is_joint:
+            from quorate.products.shares.client.sessions.job_hook import SharesHook
+
+            return SharesHook(self.shares, self._keyring)
+        return None
+
+
+class BlockingNamespaces(Blocking[C]):
+    """The base of `Quorate`."""
+
+    @property
+    def services(self) -> BlockingServices:
+        from quorate.products.services.client.services import BlockingServices
+
+        return BlockingServices(self._client.services, self._loop)
+
+    @property
+    def clauses(self) -> BlockingClauses:
+        from quorate.products.clauses.client.clauses import BlockingClauses
+
+        return BlockingClauses(self._client.clauses, self._loop)
+
+    @property
+    def audit(self) -> BlockingAudits:
+        from quorate.products.clauses.client.audits import BlockingAudits
+
+        return BlockingAudits(self._client.audit, self._loop)
+
+    @property
+    def notes(self) -> BlockingNotes:
+        from quorate.products.anonymity.client.notes.client import BlockingNotes
+
+        return BlockingNotes(self._client.notes, self._loop)
+
+    @property
+    def tickets(self) -> BlockingTickets:
+        from quorate.products.anonymity.client.tickets.client import BlockingTickets
+
+        return BlockingTickets(self._client.tickets, self._loop)
+
+
+# Options of public functions that need a product.
+
+
+async def anonymous_client(home: Path | None, user: str, anonymous: bool | str) -> AnonymousClient:
+    """For `connect(anonymous=...)`: a fresh identity, or the one that has sent the job with this id."""
+    from quorate.products.anonymity.client.anonymous import aconnect_anonymously, client_of_job
+
+    if not isinstance(anonymous, str):
+        return await aconnect_anonymously(home, user)
+    if (client := client_of_job(anonymous, home, user)) is None:
+        raise UnknownJob("none of your tickets and notes has paid it", field="anonymous", fix="quorate ticket list")
+    return client
+
+
+def layers_on_shares(layers: FirstLayers, tensors: bytes, options: Mapping[str, Any]) -> Draft:
+    """For `Split.on_shares`."""
+    from quorate.products.shares.client.model_layers import draft_on_shares
+
+    return draft_on_shares(layers, tensors, options)
+
+
+def clause_digest(text: bytes, name: str) -> str:
+    """For a proof whose purpose is a clause. Raises BadText if the text is no clause."""
+    from quorate.products.clauses.rules.parser import read_clause
+
+    return read_clause(text, name).digest

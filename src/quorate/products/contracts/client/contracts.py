@@ -1,0 +1,94 @@
+"""Deploys contracts, and reads their heads and states. `Client` has the public methods, with their documentation."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+from quorate.client.api_client import ApiClient
+from quorate.client.draft import Draft
+from quorate.client.drafting.contract_calls import check_born_with
+from quorate.client.drafting.defaults import TRUST
+from quorate.client.drafting.programs import outline_of
+from quorate.client.draw_verifier import DrawVerifier
+from quorate.client.sealing import Parties
+from quorate.crypto.digests import blob_digest, body_digest, value_digest
+from quorate.crypto.signing import RandomBytes
+from quorate.errors import BadCommitment
+from quorate.execute.contract_declaration import contract_of
+from quorate.execute.kinds import kind_of
+from quorate.execute.wasm.compile_limits import CONTRACTS
+from quorate.language.state import ContractState
+from quorate.market.pricing import storage_price
+from quorate.model.codec import encode
+from quorate.model.contract import Contract
+from quorate.model.demands import Proof
+from quorate.model.submission import DeployOrder
+from quorate.model.transaction import AskContract, ContractHead
+from quorate.model.units import DIGEST_BYTES, Digest, digest_named
+from quorate.model.views import DeploymentQuote, Quote
+from quorate.products.contracts.api import endpoints
+from quorate.products.contracts.client.deployment import call_before_deployment, deployment_of, usual_proof
+from quorate.verify.methods import method_of
+
+
+class Contracts:
+    def __init__(
+        self,
+        parties: Parties,
+        draw_verifier: DrawVerifier,
+        api: ApiClient,
+        draw: RandomBytes,
+        quote: Callable[[Draft], Awaitable[Quote]],
+    ) -> None:
+        self._parties = parties
+        self._draw_verifier = draw_verifier
+        self._genesis = draw_verifier.genesis
+        self._api = api
+        self._draw = draw
+        self._quote = quote
+
+    async def head(self, contract: str, *accounts: bytes) -> ContractHead:
+        """A call is built from this answer, and its deposit goes to the contract that the answer names."""
+        key = digest_named(contract, "contract")
+        answer = await self._api.ask(endpoints.contract, AskContract(self._parties.network, key, accounts))
+        carried = next((value_digest(one.deployment) for one in self._genesis.contracts if one.contract == key), None)
+        deployment = answer.head and value_digest(answer.head.deployment)
+        if (answer.contract, deployment) != (key, carried or key):
+            raise BadCommitment("the node answered with another contract", field="contract", fix="check your node")
+        return answer
+
+    async def state(self, contract: str) -> dict[bytes, bytes]:
+        head = (await self.head(contract)).head
+        assert head is not None
+        data = await self._api.get(Digest(head.state))
+        if blob_digest(data) != head.state:
+            raise BadCommitment("the bytes do not match the state's digest", field="state")
+        return dict(ContractState.decode(data).entries)
+
+    async def deployment_quote(self, contract: Contract, proof: Proof) -> DeploymentQuote:
+        size = len(encode(deployment_of(self._parties, contract, proof)))
+        quoted = await self._quote(call_before_deployment(self._parties, contract, proof))
+        return DeploymentQuote(quoted, storage_price(self._genesis, size))
+
+    async def usual_proof(self, contract: Contract) -> Proof:
+        found = (await self.deployment_quote(contract, TRUST)).calls
+        return usual_proof(found.risk.operators if found.risk else 0, found.detail)
+
+    async def deploy(self, program: bytes, state: bytes, proof: Proof | None) -> Digest:
+        declared = contract_of(program)
+        if kind_of(declared.called()).is_module:
+            outline_of(program, "program", CONTRACTS)
+        check_born_with(declared, state)
+        rule = method_of(proof or await self.usual_proof(declared)).agreed(self._genesis)
+        body = encode(deployment_of(self._parties, declared, rule, self._draw(DIGEST_BYTES)))
+        key = body_digest("deployment", body)
+        (signed,), stamp = self._draw_verifier.sign("deployment", [(key, body)])
+        order = DeployOrder(
+            deployment=signed,
+            stamps=(stamp,),
+            bundles=(self._draw_verifier.identity.bundle,),
+            program=program,
+            state=state,
+        )
+        await self._api.ask(endpoints.deploy, order)
+        return key

@@ -1,0 +1,85 @@
+"""The client's steps for a job on shares: it saves plan and places, and tries again if the session has failed.
+
+No member of a session can be replaced, because its share would then have two holders. So a new attempt is a new job,
+with fresh shares and its own budget. Only the client can make one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+
+import msgspec
+
+from quorate.client.draft import Draft
+from quorate.client.draw_verifier import Drawn
+from quorate.client.job_hook import JobHook, OnSubmitted, RunsJobs
+from quorate.client.keyring import KeptPlaces, KeptPlan, Keyring
+from quorate.client.results import FetchBlob, Result
+from quorate.errors import CohortTooLarge, SessionFailed, VerifyTimeout
+from quorate.model.demands import OPERATORS_MAX
+from quorate.model.mpc_owners import plan_in
+from quorate.model.outcome import Outcome
+from quorate.model.units import JobId
+from quorate.privacy.tier import JobKeys, SealedJob
+from quorate.products.shares.client.sessions.results import OwnSessions
+
+RETURN_S = 30
+"""How long a new attempt waits for enough operators. One that died may be starting again."""
+
+
+class SharesHook(JobHook):
+    def __init__(self, sessions: OwnSessions, keyring: Keyring) -> None:
+        self._sessions = sessions
+        self._keyring = keyring
+
+    async def run(self, client: RunsJobs, draft: Draft, attempts: int, submitted: OnSubmitted | None) -> Result:
+        """The result, once it is paid for. Raises SessionFailed if all attempts fail."""
+        job, made = await client.submit(draft), 1
+        while True:
+            if submitted:
+                submitted(job, self._keyring.operators(JobId(bytes.fromhex(job))))
+            try:
+                return await _result(client, job)
+            except (SessionFailed, VerifyTimeout) as fault:
+                what, fix = f"attempt {made} of {attempts}: {fault.message}", f"quorate shares blame {job[:12]}"
+            if made == attempts:
+                said = await self._sessions.reasons(job)
+                raise SessionFailed(f"{what} ({said})" if said else what, field="job", fix=fix)
+            try:
+                job, made = await _again(client, draft), made + 1
+            except CohortTooLarge as fault:
+                raise SessionFailed(f"{what}; now {fault.message}", field="job", fix=fix) from None
+
+    def prepare(self, draft: Draft) -> Draft:
+        """Who has given a wrong share gets no more shares, unless the user names the operators."""
+        if draft.demands.operators:
+            return draft
+        shunned = dict.fromkeys((*draft.demands.shunned, *sorted(self._keyring.shunned())))
+        return replace(draft, demands=msgspec.structs.replace(draft.demands, shunned=tuple(shunned)[:OPERATORS_MAX]))
+
+    def save_sealed(self, draft: Draft, sealed: SealedJob) -> None:
+        self._keyring.save_plan(sealed.job_id, KeptPlan(plan_in(sealed.job.core, draft.module), draft.finish))
+
+    def save_draw(self, job: JobId, drawn: Drawn) -> None:
+        members = tuple(offer.provider for offer in drawn.offers)
+        self._keyring.save_places(job, KeptPlaces(drawn.agreement, members, drawn.operators))
+
+    async def finish(self, outcome: Outcome, keys: JobKeys, fetch: FetchBlob) -> Result:
+        return await self._sessions.result(outcome, keys, fetch)
+
+
+async def _result(client: RunsJobs, job: str) -> Result:
+    """A job that has failed may be settled only after a window of the ledger. The next attempt does not wait for it."""
+    result = await client.wait(job, final=False)
+    result.arrays()
+    return result if result.outcome.settlement else await client.wait(job)
+
+
+async def _again(client: RunsJobs, draft: Draft) -> str:
+    for _ in range(RETURN_S):
+        try:
+            return await client.submit(draft)
+        except CohortTooLarge:
+            await asyncio.sleep(1)
+    return await client.submit(draft)
