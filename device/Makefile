@@ -9,7 +9,7 @@
 #   make confined   random contracts in an empty root, without network and system calls; opcodes.h lies in BUILD then
 #   make rv32       the test image for an emulated RISC-V microcontroller; make cortex-m4 that for an ARM one
 #   make run-rv32   runs that image in QEMU on CASES=file; make run-cortex-m4 the other
-#   make size       the size of each part on both, for -Os; bench/contracts.py adds memory and instructions per cycle
+#   make size       the size of each part on both, for -Os
 .POSIX:
 .SUFFIXES:
 .PHONY: all host shared wasm confined rv32 cortex-m4 run-rv32 run-cortex-m4 size clean

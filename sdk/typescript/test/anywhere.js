@@ -1,4 +1,4 @@
-// What runs unchanged in Node and in a browser, for the tests and the benchmark in Python.
+// What runs unchanged in Node and in a browser, for the tests in Python.
 import { hexToBytes as bytes } from "@noble/hashes/utils.js";
 import { wrapsFor } from "../dist/client/draws.js";
 import { Keyring } from "../dist/client/keyring.js";
@@ -59,19 +59,4 @@ export async function overFetch({ url, key, vault, network, program, other }) {
   for await (last of q.watch(id));
   const proved = (await q.wait(id)).isProvedBy(await q.receipt(id));
   return { id, state: last.state, proved, other: (await q.wait(other)).text() };
-}
-
-export async function sealingMs({ vector, size, times }) {
-  const [{ vault }, core, input] = [
-    keyringOf(vector),
-    decode("job_core", bytes(vector.core)),
-    new Uint8Array(size).fill(7),
-  ];
-  const took = [];
-  while (took.length < times) {
-    const began = performance.now();
-    await seal(core, input, vault);
-    took.push(performance.now() - began);
-  }
-  return took;
 }
