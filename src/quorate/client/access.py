@@ -77,7 +77,8 @@ class Access:
     async def invite(self, tenant: str, role: RoleName, days: int = INVITATION_DAYS) -> TenantInvitation:
         """If the tenant's pool cannot pay one more newcomer, the owner of the node first sends it the difference.
         A manager gets TooFewCredits, because somebody else's node could name any amount and any account."""
-        order, view = in_range(TenantInvitationOrder(tenant, role, days)), await self.tenant(tenant)
+        order = in_range(TenantInvitationOrder(tenant, role, days))
+        view = await self.tenant(tenant)
         if self._is_owner and is_paid(role) and view.credits_micro:
             try:
                 return await self._ask(access.invite_person, order)

@@ -59,7 +59,9 @@ class DataSource:
         return cipher.seal_chunk(number, plaintext)
 
     def _read(self, number: int) -> bytes:
-        at, end, parts = number * CHUNK_BYTES, min(self.size_bytes, (number + 1) * CHUNK_BYTES), []
+        at = number * CHUNK_BYTES
+        end = min(self.size_bytes, (number + 1) * CHUNK_BYTES)
+        parts = []
         while at < end:
             place = bisect_right(self._starts, at) - 1
             size = min(end, self._starts[place + 1]) - at

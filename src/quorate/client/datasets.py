@@ -100,7 +100,9 @@ class DataSets:
         return DataKeys(DataSet(key=key, files=source.files, chunks=tuple(chunks)), fingerprint, origin)
 
     async def _send(self, source: DataSource, data: DataSet, progress: DataProgress | None) -> int:
-        cipher, public, sent = DataCipher(data.key, source.size_bytes), _public(data), 0
+        cipher = DataCipher(data.key, source.size_bytes)
+        public = _public(data)
+        sent = 0
         for number in _chunks(source, "sending", progress):
             if not (await self._api.ask(data_sets.check_chunk, DataPiece(public, number))).is_sound:
                 chunk = await asyncio.to_thread(source.sealed, cipher, number)

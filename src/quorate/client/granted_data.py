@@ -31,7 +31,9 @@ def wrapped_data(data: DataSet, parties: Parties, recipient: NodeId, public: byt
 
 def opened_data(order: GrantOrder, name: str, identity: Identity) -> DataSet:
     """Raises unless the owner has signed exactly this set, in the grant whose id begins with `name`."""
-    grant, key, named = order.grant, grant_key(identity), value_digest(order.grant)
+    grant = order.grant
+    key = grant_key(identity)
+    named = value_digest(order.grant)
     verify(grant.owner, order.bundle, GRANT_DOMAIN, grant.network, named, order.signature)
     if not named.hex().startswith(name) or blob_digest(order.data) != grant.sealed:
         raise BadCommitment("the node answered with another grant", field="grant", fix="check your node")

@@ -46,7 +46,8 @@ class Placer:
         """The drafts with their places. Raises CannotRunHere for one that must run here and cannot."""
         if not any(map(self._is_due, drafts)):
             return drafts
-        machine, found = await self.machine(), []
+        machine = await self.machine()
+        found = []
         for draft in drafts:
             found.append(self._one(draft, machine))
             machine = msgspec.structs.replace(machine, busy=machine.busy + found[-1].is_here)

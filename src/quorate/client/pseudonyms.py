@@ -51,7 +51,9 @@ def _view(root: Path, name: str) -> IdentityView:
 def new_pseudonym(purpose: str, home: str | Path = "") -> IdentityView:
     """Makes the keys, and sends nothing. The same vault, network and purpose always give the same keys."""
     root = home_folder(str(home))
-    folder, first, network = root / pseudonym_folder(purpose), Keyring(root / USER), value_digest(load_genesis(root))
+    folder = root / pseudonym_folder(purpose)
+    first = Keyring(root / USER)
+    network = value_digest(load_genesis(root))
     first.identity()  # a provider's machine has no user, and must not get one here
     if (folder / "identity.key").exists():
         raise NameTaken(f"you have a pseudonym {purpose}", field="name", fix=f"use it with --as {purpose}")

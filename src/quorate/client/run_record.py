@@ -40,7 +40,8 @@ class RunRecord:
     """The records of all runs of a job."""
 
     def __init__(self, origin: Origin | None, parts: Sequence[Element]) -> None:
-        self._origin, self._texts = origin, dict[str, dict[str, None]]()
+        self._origin = origin
+        self._texts = dict[str, dict[str, None]]()
         self._sent = set(origin.sent) if origin else set()
         self._made = {path for part in parts for path in part.files}
         self._sieve = Sieve()

@@ -122,7 +122,9 @@ class SpotChecks:
         return decode(body, Job)
 
     async def _compared(self, draft: Draft, view: JobView, given: Sequence[Element]) -> _Finding:
-        machine, core, program = await self._placer.machine(), self._placer.core(draft), draft.program
+        machine = await self._placer.machine()
+        core = self._placer.core(draft)
+        program = draft.program
         if not hindrance(core, machine):
             _, known = await self._answer(replace(draft, proof=OWN), f"spot {view.job} here")
             difference = difference_of(program, given, known)
@@ -166,7 +168,8 @@ class SpotChecks:
 
     async def _draft_of(self, job_id: JobId, job: Job) -> Draft:
         """The same work, down to the guest's clock."""
-        core, keys = job.core, await self._keys.unless_public(job_id)
+        core = job.core
+        keys = await self._keys.unless_public(job_id)
         module, *dependencies = [await self._blob(one) for one in (core.program.digest, *core.program.dependencies)]
         return Draft(
             module=module,

@@ -490,6 +490,7 @@ def _batches(drafts: Sequence[Draft]) -> Iterator[Sequence[Draft]]:
         size += min(len(draft.input), INLINE_BYTES_MAX)
         if at > start and (at - start == BATCH_JOBS or size > BATCH_BYTES):
             yield drafts[start:at]
-            start, size = at, len(draft.input)
+            start = at
+            size = len(draft.input)
     if start < len(drafts):
         yield drafts[start:]

@@ -110,7 +110,9 @@ def check(
 ) -> ReceiptCheck:
     """The report on `receipt`. Raises nothing for a bad one. `checkpoint` is one the reader trusts, to catch a ledger
     with two histories; `now_ms` adds a note when the receipt is from the future."""
-    case, pins, steps = Case(receipt), Pins(network, checkpoint), []
+    case = Case(receipt)
+    pins = Pins(network, checkpoint)
+    steps = []
     for number, (name, step) in enumerate(STEPS):
         holds, sentence = _held(step, case, pins)
         steps.append(StepResult(number, name, holds, sentence))
@@ -371,7 +373,9 @@ def check_roster(case: Case) -> str:
 
 
 def _check_offer(case: Case, signed: Signed, entry: RosterEntry | None) -> None:
-    offer, terms, name = body_of(signed, Offer), case.agreement, short(signed.signer)
+    offer = body_of(signed, Offer)
+    terms = case.agreement
+    name = short(signed.signer)
     if entry is None or body_digest("offer", signed.body) != entry.offer:
         raise Fault(f"the offer of {name} is not the one in the roster")
     named = (offer.network, offer.provider, offer.operator)
@@ -413,7 +417,9 @@ def checkpoint_of(case: Case, proven: Proven, pinned: Checkpoint | None) -> Chec
 
 def check_escrow(case: Case, pinned: Checkpoint | None) -> str:
     """Step 7. The ledger opened the escrow of this agreement, while offers and job were alive."""
-    checkpoint, opened, terms = checkpoint_of(case, case.receipt.escrow, pinned), case.opened, case.agreement
+    checkpoint = checkpoint_of(case, case.receipt.escrow, pinned)
+    opened = case.opened
+    terms = case.agreement
     named = (opened.network, opened.agreement, opened.job)
     require(named == (case.network, case.agreement_id, case.job_id), "the escrow is of another agreement")
     deposit = case.job.core.call.deposit_micro if case.job.core.call else 0

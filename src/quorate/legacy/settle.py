@@ -346,7 +346,8 @@ def judged(terms: Terms, ballots: Ballots, pay_commits: bool = False) -> Judgeme
             dues += [_attempt(terms, member) for member in owed]
             reputation += [ReputationEvent(member, "attempted") for member in owed]
         if ended.outcome == "accepted":
-            vote, paid = _vote(ballot, ended), delivered
+            vote = _vote(ballot, ended)
+            paid = delivered
             reexecuted = agreement.proof.method == "rerun" and width > 1
             break
     verdict = verdict_of(agreement, terms.agreement_id, tallies, vote, reexecuted)

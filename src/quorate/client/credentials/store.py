@@ -114,7 +114,9 @@ class CredentialStore:
         return sorted((self._view(text, trust, now_ms) for text in texts), key=lambda view: view.issued_ms)
 
     def _view(self, text: str, trust: TrustFiles, at_ms: int) -> CredentialView:
-        (name, _, fields), claims, fault = read_credential(text), dict[str, str](), ""
+        (name, _, fields) = read_credential(text)
+        claims = dict[str, str]()
+        fault = ""
         try:
             claims = proved(text, trust, [fields.iss], at_ms).claims
         except (BadCredential, RevokedCredential) as refusal:

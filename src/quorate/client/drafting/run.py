@@ -83,7 +83,9 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
         return model_builder(request, started(request))
     read_ns = time.time_ns()
     runnable = runnable or _runnable(request)
-    data, sieve, writes = _data_sets(request.data), Sieve(keeps_packages=request.container), list[str]()
+    data = _data_sets(request.data)
+    sieve = Sieve(keeps_packages=request.container)
+    writes = list[str]()
     if runnable.script:
         own = {file.path: file.content for file in runnable.files}
         request, sieve, writes = settled(request, runnable.script, own, _paths_in(data))

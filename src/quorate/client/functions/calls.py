@@ -41,7 +41,10 @@ class FunctionCalls(Generic[R]):
     ) -> None:
         self._class_named = class_named
         self.jobs: list[str] = []
-        self._name, self._inputs, self._options, self._draft_of = name, inputs, options, draft_of
+        self._name = name
+        self._inputs = inputs
+        self._options = options
+        self._draft_of = draft_of
         self._ends: dict[int, FunctionEnd] = {}
         self._awaited: Sequence[int] = ()
         self._is_shrunk = False

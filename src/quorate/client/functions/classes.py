@@ -33,7 +33,8 @@ class OwnClasses:
     arguments so far. `folder` holds the user's own modules."""
 
     def __init__(self, function: Callable[..., object], folder: Path) -> None:
-        self._function, self._folder = inspect.unwrap(function), folder
+        self._function = inspect.unwrap(function)
+        self._folder = folder
         self._home: str = self._function.__globals__.get("__name__", "")
         self._known: dict[str, type] = {}
         self.sent: dict[str, type] = {}

@@ -52,7 +52,8 @@ class JobFunction(Generic[P, R]):
 
     def __init__(self, function: Callable[P, R], options: FunctionOptions) -> None:
         functools.update_wrapper(self, function)
-        self._function, self._options = function, options
+        self._function = function
+        self._options = options
         self._origin = origin_of(function)
         self._name = inspect.unwrap(function).__name__
         self._signature = inspect.signature(function, follow_wrapped=not inspect.isfunction(function))

@@ -278,13 +278,17 @@ def _place(node: ast.stmt) -> tuple[int, int]:
 
 def _laid_out(statements: list[ast.stmt], text: str) -> str:
     """The statements, each on the line that it has in `text` if there is room, so that tracebacks are true."""
-    source, lines, open_block = text.split("\n"), list[str](), 0
+    source = text.split("\n")
+    lines = list[str]()
+    open_block = 0
     for node in statements:
         first, indent = _place(node)
         if isinstance(node, _Definition | ast.Try):
             # Text in triple quotes would change if the lines were moved to the left.
             head = ["if True:"] if indent not in (0, open_block) else []
-            piece, first, open_block = head + source[first - 1 : node.end_lineno], first - len(head), indent
+            piece = head + source[first - 1 : node.end_lineno]
+            first = first - len(head)
+            open_block = indent
         elif len(lines) == first and isinstance(node, _Import) and lines[-1].startswith(("import ", "from ")):
             piece = [f"{lines.pop()}; {ast.unparse(node)}"]
         else:

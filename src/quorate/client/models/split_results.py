@@ -23,8 +23,12 @@ class SplitResult(ModelResult):
 
     def __init__(self, middle: ModelResult, terms: SplitTerms, opened: Output | QuorateError, left_milli: int) -> None:
         super().__init__(middle.outcome, opened, None)
-        self.labels, self.is_checked, self.check_line = middle.labels, middle.is_checked, middle.check_line
-        self.terms, self.left_milli, self._middle = terms, left_milli, middle
+        self.labels = middle.labels
+        self.is_checked = middle.is_checked
+        self.check_line = middle.check_line
+        self.terms = terms
+        self.left_milli = left_milli
+        self._middle = middle
 
     def activations(self) -> dict[str, Any]:
         """What the provider has returned."""

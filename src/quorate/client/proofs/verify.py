@@ -146,7 +146,9 @@ class _Reading:
     """One check. `doubts` says what the reader has not pinned, `chosen` what he has left to the maker."""
 
     def __init__(self, proof: StarkProof, expected: Expected) -> None:
-        self.proof, self.statement, self.expected = proof, proof.statement, expected
+        self.proof = proof
+        self.statement = proof.statement
+        self.expected = expected
         self.doubts: list[str] = []
         self.notes: list[str] = []
         self.chosen: list[str] = []

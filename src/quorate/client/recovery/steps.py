@@ -94,7 +94,8 @@ class KeyRecovery:
             raise NotAllowed("is not the identity that this request asks for", field="id", fix=fix)
         if request.network != self._network:
             raise WrongNetwork("is of another network", field="request", fix="use the QUORATE_HOME of that network")
-        holder, plan = self._keyring.identity().node_id, _plan_in(await keys_at(self._api, request.account))
+        holder = self._keyring.identity().node_id
+        plan = _plan_in(await keys_at(self._api, request.account))
         share = secret_shares.own_share(self._whose(request.account), plan, holder, self._keyring.vaults())
         return secret_shares.given_for(request, holder, share)
 
@@ -182,7 +183,10 @@ class KeyRecovery:
 
     def _install(self, new: Keyring) -> str:
         """The identity that this device had becomes a pseudonym, because it may have money and jobs."""
-        home, before, account, aside = self._keyring.folder, self._keyring.identity(), new.identity().node_id, ""
+        home = self._keyring.folder
+        before = self._keyring.identity()
+        account = new.identity().node_id
+        aside = ""
         if before.node_id != account:
             aside = f"before-{node_id(before.bundle).hex()[:8]}"  # its former keys may have stepped aside too
             kept = Keyring(owner_folder(home) / PSEUDONYMS / aside)

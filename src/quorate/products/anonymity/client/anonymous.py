@@ -46,7 +46,9 @@ class AnonymousClient(Client):
         draw_verifier = DrawVerifier(holder.identity, genesis, secrets.token_bytes)
         parties = Parties(draw_verifier.network, draw_verifier.identity.node_id, holder.node)
         super().__init__(parties, draw_verifier, folder.keyring, holding.api_client_of(holder), home)
-        self.buyers, self.bought_ms, self.amount_micro = folder.buyers, holder.bought_ms, holder.amount_micro
+        self.buyers = folder.buyers
+        self.bought_ms = holder.bought_ms
+        self.amount_micro = holder.amount_micro
         self.paper = folder.paper
         self._release = release
 

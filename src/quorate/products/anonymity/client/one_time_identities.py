@@ -117,7 +117,9 @@ class Holding:
     """Acts for the fresh identities of one user."""
 
     def __init__(self, draw_verifier: DrawVerifier, api: ApiClient, draw: RandomBytes) -> None:
-        self._draw_verifier, self._api, self._draw = draw_verifier, api, draw
+        self._draw_verifier = draw_verifier
+        self._api = api
+        self._draw = draw
 
     @property
     def suite(self) -> Suite:

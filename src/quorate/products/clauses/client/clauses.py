@@ -87,7 +87,8 @@ class Clauses:
         """Yields the case at each change, until it has ended."""
         yield (view := await self.case(case))
         while not view.ended:
-            seen, view = view, await self.ask(endpoints.show_case, endpoints.CaseName(view.case, view.changes, WAIT_MS))
+            seen = view
+            view = await self.ask(endpoints.show_case, endpoints.CaseName(view.case, view.changes, WAIT_MS))
             if view.changes != seen.changes:
                 yield view
 

@@ -67,7 +67,8 @@ async def read_cover(client: Client, contract: str) -> CoverState:
 
 async def _head_and_state(client: Client, contract: str) -> tuple[Head, dict[bytes, bytes]]:
     for _ in range(TRIES):
-        state, head = await client.contract_state(contract), (await client.contract(contract)).head
+        state = await client.contract_state(contract)
+        head = (await client.contract(contract)).head
         if head is not None and ContractState.of(state).key == head.state:
             return head, state
     raise StateUnresolved("the cover changes faster than it is read", field="cover", fix="try again")

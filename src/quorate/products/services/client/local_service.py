@@ -30,7 +30,9 @@ class HereService:
     """The `Backend` of one service. `report` gets a line for each request."""
 
     def __init__(self, name: str, store: HereStore, runner: AppRunner, report: Callable[[MessageLine], None]) -> None:
-        self._name, self._store, self._report = name, store, report
+        self._name = name
+        self._store = store
+        self._report = report
         self._program = ServiceProgram(store.key, runner, store)
         self._events = EventRing(store.head.count)
         self._turn = asyncio.Lock()  # reads take turns too, because a message deletes the pieces of earlier states

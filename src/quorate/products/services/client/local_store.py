@@ -33,7 +33,8 @@ class HereStore:
     """It is the `Pieces` of the service. New ones reach the disk together with the next head."""
 
     def __init__(self, path: Path) -> None:
-        self._path, self._new = path, SWEEP_PIECES
+        self._path = path
+        self._new = SWEEP_PIECES
         with self._guarded():
             path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             path.touch(0o600)
@@ -42,7 +43,8 @@ class HereStore:
             if (row := self._db.execute("select * from service").fetchone()) is None:
                 row = secrets.token_bytes(KEY_BYTES), encode(first_head(Digest(secrets.token_bytes(DIGEST_BYTES))))
                 self._db.execute("insert into service values (?, ?)", row)
-        self.key, self.head = ServiceKey(row[0]), decode(row[1], ServiceHead)
+        self.key = ServiceKey(row[0])
+        self.head = decode(row[1], ServiceHead)
 
     @contextlib.contextmanager
     def _guarded(self) -> Iterator[None]:

@@ -66,7 +66,9 @@ class ServiceMembers:
     """The ledger has proved the `record`."""
 
     def __init__(self, record: ServiceRecord, key: ServiceKey, tools: CallingTools) -> None:
-        self.record, self.key, self._tools = record, key, tools
+        self.record = record
+        self.key = key
+        self._tools = tools
 
     async def ask(self, seat: ServiceSeat, question: Value, kind: type[V]) -> V:
         """Raises NoNetwork, NotServing if the member declines, or a PeerError."""
@@ -141,7 +143,9 @@ class ServiceMembers:
 
     async def count(self) -> int:
         """How many messages there are. An honest member has at least so many."""
-        record, counts, faults = self.record, list[int](), list[QuorateError]()
+        record = self.record
+        counts = list[int]()
+        faults = list[QuorateError]()
         async with self.at_once(lambda seat: self.ask(seat, AskHead(), HeadShown)) as tasks:
             async for shown in outcomes(tasks, faults):
                 counts.append(shown.head.count)

@@ -43,7 +43,9 @@ async def prepare(
 ) -> None:
     """Returns when enough members have started the release. `sent` hears of each upload. Raises BadScript if it does
     not start, and NotServing."""
-    record, ready, faults = members.record, 0, list[QuorateError]()
+    record = members.record
+    ready = 0
+    faults = list[QuorateError]()
     async with members.at_once(partial(_prepared, members, release, pieces, sent)) as tasks:
         async for _ in outcomes(tasks, faults):
             if (ready := ready + 1) >= record.needed:

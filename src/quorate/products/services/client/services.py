@@ -97,8 +97,12 @@ class Services:
         draw: Callable[[int], bytes],
         now_ms: Callable[[], int],
     ) -> None:
-        self._node, self._draw_verifier, self._keyring, self._api = node, draw_verifier, keyring, api
-        self._draw, self._now_ms = draw, now_ms
+        self._node = node
+        self._draw_verifier = draw_verifier
+        self._keyring = keyring
+        self._api = api
+        self._draw = draw
+        self._now_ms = now_ms
         self.runner: Callable[[], AppRunner] = _local_runner
 
     async def serve(
@@ -255,7 +259,8 @@ class Services:
 
     async def pay(self, name: str, days: int = 0, spend_day_micro: int | None = None) -> ServiceRecord:
         """Pays in what so many more days may cost at most, and may set another limit for a day."""
-        wish, record = HostingWish(days=days or None, spend_day_micro=spend_day_micro), await self._own(name)
+        wish = HostingWish(days=days or None, spend_day_micro=spend_day_micro)
+        record = await self._own(name)
         terms = wish.change_of(record, is_new=False)[0]
         return await self._changed(record, days and checked_amount(days * terms.spend_day_micro), terms)
 
@@ -356,7 +361,9 @@ class Services:
 
     def _members(self, record: ServiceRecord) -> ServiceMembers:
         self._require_owner(record)
-        identity, network, permits = self._draw_verifier.identity, self._draw_verifier.network, list[OwnerPermit]()
+        identity = self._draw_verifier.identity
+        network = self._draw_verifier.network
+        permits = list[OwnerPermit]()
 
         def permit() -> OwnerPermit:
             if not permits or permits[0].expires_ms < self._now_ms() + PERMIT_MS // 2:

@@ -70,7 +70,8 @@ class SharesProgram:
         if options.get("places") is not None:
             whole_number(options["places"], "places", PLACES_MAX)
         functools.update_wrapper(self, function)
-        self._function, self.stated = function, options
+        self._function = function
+        self.stated = options
         self._name = getattr(function, "__name__", "program")
 
     def __call__(self, /, *arguments: Any, **keywords: Any) -> Any:

@@ -71,7 +71,10 @@ class Notes:
         api: ApiClient,
         draw: RandomBytes,
     ) -> None:
-        self._draw_verifier, self._keyring, self._api, self._draw = draw_verifier, keyring, api, draw
+        self._draw_verifier = draw_verifier
+        self._keyring = keyring
+        self._api = api
+        self._draw = draw
         self._holding = Holding(draw_verifier, api, draw)
 
     async def list(self) -> tuple[OwnNoteView, ...]:
@@ -110,10 +113,8 @@ class Notes:
         if type(amount_micro) is not int or amount_micro not in AMOUNTS_MICRO:
             limit = " or ".join(f"{amount:,}" for amount in AMOUNTS_MICRO)
             raise errors.InvalidField(repr(amount_micro)[:40], field="amount", limit=limit, fix="choose one")
-        free, price = (
-            (await self._api.ask(endpoints.account, self._own_name)).balance_micro,
-            amount_micro + NOTE_FEE_MICRO,
-        )
+        free = (await self._api.ask(endpoints.account, self._own_name)).balance_micro
+        price = amount_micro + NOTE_FEE_MICRO
         if free < count * price:
             said, limit = f"{count * price:,} with the fees is more than is free", f"{free:,} micro-credits"
             fix = f"add at most {free // price}" if free >= price else "get more credits first"

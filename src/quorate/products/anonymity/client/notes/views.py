@@ -31,7 +31,9 @@ class OwnNoteView(msgspec.Struct, frozen=True):
 
 
 def view_of(folder: NoteFolder, tree: LoadedTree) -> OwnNoteView:
-    note, newest, jobs = folder.note, tree.newest, tuple(path.name for path in folder.jobs)
+    note = folder.note
+    newest = tree.newest
+    jobs = tuple(path.name for path in folder.jobs)
     facts = note.kind.amount_micro, (note.kind.program or b"").hex(), note.added_ms, newest.size, newest.accounts
     return OwnNoteView(folder.name, _state(folder, tree), *facts, tree.hides, jobs)
 

@@ -204,7 +204,8 @@ class Tickets:
     async def refund(self) -> int:
         """Gives back all tickets that have paid no job. Returns the micro-credits that your account got."""
         await self._finish_all()
-        (answer, _), total = await self._sales(), 0
+        (answer, _) = await self._sales()
+        total = 0
         for folder in self._in("ready", "redeemed", "expired"):
             if release := folder.locked():
                 gone = errors.TicketSpent, errors.NotSignedIn

@@ -70,7 +70,9 @@ class Gatherer:
     """`report` hears a line whenever a wait begins. Owners have `keys_minutes` from the draw on to give their keys."""
 
     def __init__(self, client: Client, folder: FolderName, report: Callable[[str], None] = lambda line: None) -> None:
-        self._client, self._tools, self._report = client, client.proposer, report
+        self._client = client
+        self._tools = client.proposer
+        self._report = report
         self.papers = ProposalFolder(folder, client.parties.network)
         self.keys_minutes: float = KEYS_MINUTES
         self.budget_micro: int | None = None

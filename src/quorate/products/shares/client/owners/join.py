@@ -82,13 +82,17 @@ class Joiner:
         self.papers = papers = (
             folder if isinstance(folder, ProposalFolder) else ProposalFolder(folder, draw_verifier.network)
         )
-        self._draw_verifier, self._keyring, self._draw = draw_verifier, keyring, draw
+        self._draw_verifier = draw_verifier
+        self._keyring = keyring
+        self._draw = draw
         if (position := papers.position(draw_verifier.identity.node_id)) is None:
             said = f"it does not name your key {draw_verifier.identity.node_id.hex()[:16]}"
             raise BadProposal(
                 said, field="proposal", fix="send the proposer your id from quorate key show, or use --as"
             )
-        self.work, self.position, self.name = ProposedWork(papers), position, papers.names[position]
+        self.work = ProposedWork(papers)
+        self.position = position
+        self.name = papers.names[position]
         self.epsilon_budget = EPSILON_BUDGET
 
     @property
@@ -119,7 +123,9 @@ class Joiner:
         return msgspec.msgpack.decode(self._keyring.paper(self.papers.id, "joined"), type=_KeptJoin)
 
     def _sealed(self, numbers: OwnNumbers, allow: Collection[str]) -> bytes:
-        papers, identity, key = self.papers, self._draw_verifier.identity, self._draw(KEY_BYTES)
+        papers = self.papers
+        identity = self._draw_verifier.identity
+        key = self._draw(KEY_BYTES)
         dealt = deal_own(
             [*map(self._noised, numbers.arrays), np.ones(1, np.int64)],
             papers.inputs.circuit.primes,

@@ -37,7 +37,10 @@ class ProposedWork:
     if it would show the rows of any owner but the proposer. The `columns` have no numbers."""
 
     def __init__(self, papers: ProposalFolder) -> None:
-        self.papers, self.proposal, self.sheet, plan = papers, papers.proposal, papers.sheet, papers.inputs.plan
+        self.papers = papers
+        self.proposal = papers.proposal
+        self.sheet = papers.sheet
+        plan = papers.inputs.plan
         self.own = [numbers[:-1] for numbers in papers.inputs.numbers]
         numbers = [at for own in self.own for at in own]
         _require(len(numbers) == len(self.sheet.columns), "it does not name each column")

@@ -35,7 +35,8 @@ class SharesHook(JobHook):
 
     async def run(self, client: RunsJobs, draft: Draft, attempts: int, submitted: OnSubmitted | None) -> Result:
         """The result, once it is paid for. Raises SessionFailed if all attempts fail."""
-        job, made = await client.submit(draft), 1
+        job = await client.submit(draft)
+        made = 1
         while True:
             if submitted:
                 submitted(job, self._keyring.operators(JobId(bytes.fromhex(job))))

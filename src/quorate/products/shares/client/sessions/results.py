@@ -130,7 +130,8 @@ class OwnSessions:
         if has_owners(keys.job.core):
             said = "a replay needs the numbers of all its owners, which nobody has"
             raise InvalidField(said, field="job", fix="quorate explain shows who said what")
-        claims, places = await self._claims(job_id), self._keyring.places(job_id)
+        claims = await self._claims(job_id)
+        places = self._keyring.places(job_id)
         dealing = tier_of_keys(keys).owner.dealing(keys, [await get(digest) for digest in keys.job.inputs])
         return SessionEvidence(
             plan=self._keyring.plan(job_id).plan,
@@ -164,10 +165,8 @@ class OwnSessions:
         """The opened claims by place, from a receipt that verifies."""
         from quorate.receipt.verify import check
 
-        receipt, places = (
-            await self._api.ask(endpoints.receipt, endpoints.JobName(job.hex())),
-            self._keyring.places(job),
-        )
+        receipt = await self._api.ask(endpoints.receipt, endpoints.JobName(job.hex()))
+        places = self._keyring.places(job)
         checked = check(receipt, network=self._network)
         if checked.agreement != places.agreement.hex():
             raise BadCommitment(f"it does not prove this job: {checked.line}", field="receipt", fix="check your node")

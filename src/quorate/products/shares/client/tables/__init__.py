@@ -43,8 +43,10 @@ class DataTable(Mapping[str, Column]):
     """Columns by name; `table` makes it. A column is read when it is first used, so the others may hold anything."""
 
     def __init__(self, source: Sheet | _Arrays, name: str, columns: Sequence[str] | None = None) -> None:
-        self.name, self.rows = name, len(source.rows)
-        self._source, self._names = source, [title for title in source.names if title]
+        self.name = name
+        self.rows = len(source.rows)
+        self._source = source
+        self._names = [title for title in source.names if title]
         self._read: dict[str, Column] = {}
         self._places: int | None = None
         if not self.rows:

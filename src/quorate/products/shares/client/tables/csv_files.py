@@ -36,7 +36,8 @@ class Sheet:
     """The cells of a file as text. `rows` has the number that a spreadsheet shows for each row of data."""
 
     def __init__(self, data: bytes, name: str, decimal: str = "") -> None:
-        self._name, self._decimal = name, decimal
+        self._name = name
+        self._decimal = decimal
         text = _text_of(data, name)
         hint = re.match(rf'"?sep=([{SEPARATORS}])"?(?=\n)', text)
         text = text[hint.end() :] if hint else text
@@ -49,7 +50,8 @@ class Sheet:
         self._grid = None if top or head.count('"') % 2 else grid_of(body, self._separator, len(self.names))
         self.rows: Sequence[int]
         if self._grid:
-            self.rows, last = range(2, 2 + len(self._grid.ends)), body[body.rfind("\n") + 1 :].split(self._separator)
+            self.rows = range(2, 2 + len(self._grid.ends))
+            last = body[body.rfind("\n") + 1 :].split(self._separator)
         else:
             self.rows = self._rows_of_data(self._all_rows, top)
             last = self._cells[-len(self.names) :]

@@ -42,7 +42,8 @@ def scaled_of(recording: Recording, value: Any, factor_bits: int = 0) -> Scaled:
     """`factor_bits` is the size of what the value is multiplied with."""
     array, kind = public_array(value)
     if kind != "f":
-        integers, unit = array, Fraction(1)
+        integers = array
+        unit = Fraction(1)
     elif array.ndim:
         integers, unit = _fixed_point(array, recording.fraction_bits, factor_bits)
     else:

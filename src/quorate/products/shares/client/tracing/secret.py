@@ -136,9 +136,13 @@ class Secret(LikeAnArray):
     def __init__(
         self, tracing: Tracing, value: Scaled | ClientStep, raw: bool, categories: tuple[Any, ...] = ()
     ) -> None:
-        self.tracing, self.value, self.categories = tracing, value, categories
-        self.shape, self.dtype = value.shape, _DTYPES[value.kind]
-        self.ndim, self.size = len(value.shape), prod(value.shape)
+        self.tracing = tracing
+        self.value = value
+        self.categories = categories
+        self.shape = value.shape
+        self.dtype = _DTYPES[value.kind]
+        self.ndim = len(value.shape)
+        self.size = prod(value.shape)
         self.raw = raw and self.size > 1
         """Whether it has the data element by element, with no sum or other summary in between."""
 
@@ -204,7 +208,9 @@ class Secret(LikeAnArray):
         raise NotOnShares("a secret array cannot be changed", fix="make a new one with qs.where or qs.concatenate")
 
     __eq__, __ne__ = _method("equal"), _method("not_equal")
-    __neg__, __pos__, __abs__ = _method("negative"), _method("positive"), _method("absolute")
+    __neg__ = _method("negative")
+    __pos__ = _method("positive")
+    __abs__ = _method("absolute")
     __invert__, __round__ = _method("invert"), _method("round")
 
     __bool__ = _refused("`if` (also while, and, or, not, max, min)", "combine conditions with & | ~")

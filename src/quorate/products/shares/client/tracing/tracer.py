@@ -58,7 +58,9 @@ class SecretTable(LikeAnArray, Mapping[str, Any]):
     """A table inside a program: `t["age"]` is a column, `t[["age", "cost"]]` a matrix. `len` counts its rows."""
 
     def __init__(self, source: DataTable) -> None:
-        self._source, self.rows, self.columns = source, source.rows, list(source)
+        self._source = source
+        self.rows = source.rows
+        self.columns = list(source)
         self.shape = (self.rows, len(self.columns))
 
     def __iter__(self) -> Iterator[str]:
