@@ -38,7 +38,6 @@ from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.friends import node_named
 from quorate.client.job_hook import ATTEMPTS, OnSubmitted
 from quorate.client.keyring import USER, Keyring, keyring_of
-from quorate.client.live_log import Live, LiveReader
 from quorate.client.money import VALID_MS, account_named, checked_amount, order_of
 from quorate.client.network_lanes import NetworkLanes
 from quorate.client.preemption import is_stoppable, resumed, run_legs
@@ -112,6 +111,7 @@ if TYPE_CHECKING:
     from quorate.client.datasets import AddedData, DataProgress, DataSets, DataView
     from quorate.client.drafting.files import Named
     from quorate.client.grants import GrantsClient
+    from quorate.client.live_log import Live, LiveReader
     from quorate.client.models.results import ModelResult
     from quorate.client.policies import OwnPolicies
     from quorate.client.reservations import Reservations
@@ -345,6 +345,8 @@ class Client(ProductNamespaces):
             yield seen
 
     async def _live_reader(self, job: str) -> LiveReader:
+        from quorate.client.live_log import LiveReader
+
         view = await self.status(job)
         return LiveReader(self.api, view.job, await self._keys(view))
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from quorate.api import endpoints
 from quorate.client.api_client import ApiClient
 from quorate.client.draw_verifier import DrawVerifier
@@ -12,8 +14,10 @@ from quorate.model.codec import encode, type_tag
 from quorate.model.grant import DID
 from quorate.model.members import is_name
 from quorate.model.money import MoneyOrder, Move
-from quorate.model.service import ChangeService, OpenService
 from quorate.model.units import AMOUNT_MAX, CLOCK_SKEW_MS_MAX, MicroCredits, NodeId
+
+if TYPE_CHECKING:
+    from quorate.model.service import ChangeService, OpenService
 
 VALID_MS = 2 * CLOCK_SKEW_MS_MAX
 """How long an order is valid. If its answer is lost, the user is in doubt for this long at most."""

@@ -17,7 +17,6 @@ from quorate.client.array_elements import Given, packed, with_workspace
 from quorate.client.draft import Draft, ResourceLimits, SplitEnds
 from quorate.client.draft_origin import OnUnsent, Origin
 from quorate.client.drafting.buy_terms import BuyTerms, buy_of
-from quorate.client.drafting.contract_calls import Called, called
 from quorate.client.drafting.defaults import (
     BUDGET_DEFAULT_MICRO,
     MATCH_MS,
@@ -28,7 +27,6 @@ from quorate.client.drafting.defaults import (
 )
 from quorate.client.drafting.functions import USUAL_LIMITS, voted_on
 from quorate.client.drafting.lane_choice import first_packed
-from quorate.client.drafting.programs import check_use, linked, outline_of, program_of
 from quorate.client.drafting.proofs import AskedProof, unprovable
 from quorate.client.drafting.sources import Source, content_of, module_of
 from quorate.client.lanes import ScriptLanes
@@ -57,6 +55,7 @@ from quorate.verify.methods import method_of, require_options
 
 if TYPE_CHECKING:
     from quorate.client.drafting.bytecode import AppliedFunction, CallValues
+    from quorate.client.drafting.contract_calls import Called
     from quorate.client.drafting.models import ModelStart
 
 DATA_BYTES_PER_MS = 1_000
@@ -123,6 +122,8 @@ class Builder:
         """Makes the job a call of a deployed contract, instead of giving it a module. `head` is what `client.contract`
         returns. The contract gets the deposit when the call takes effect. `cycles` 0 means the limit that the contract
         declares."""
+        from quorate.client.drafting.contract_calls import called
+
         self._called = called(head, function, arguments, deposit_micro, cycles)
         return self
 
@@ -487,6 +488,8 @@ class Builder:
         return set(AskedLimits.__struct_fields__) - set(self._asked.named)
 
     def _wasm_program(self, module: bytes, given: Given, arguments: tuple[str, ...]) -> Program:
+        from quorate.client.drafting.programs import check_use, linked, outline_of, program_of
+
         outline = outline_of(module, "module")
         program = linked(program_of(module, outline, self._entry, self._tier), outline, self._dependencies)
         check_use(program, outline, given.has_bytes, arguments, self._workspace is not None)

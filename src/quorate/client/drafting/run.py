@@ -21,7 +21,6 @@ import msgspec
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.excluded_files import Sieve
 from quorate.client.drafting.files import gathered, listed, placed
-from quorate.client.drafting.programs import is_command
 from quorate.client.drafting.python.entry_points import is_python, script_of, start_of
 from quorate.client.drafting.python.file_needs import settled
 from quorate.client.drafting.python.host_settings import own_code, world_parts
@@ -31,7 +30,6 @@ from quorate.client.drafting.python.starter import STARTER, Start, starter_file
 from quorate.client.drafting.python.working_folder import folders_for, usual_folders
 from quorate.client.drafting.request import RunRequest as RunRequest
 from quorate.client.drafting.sources import module_of
-from quorate.client.drafting.toolchains import built
 from quorate.client.drafting.unsent_files import origin_of, send_unsent
 from quorate.client.job_paths import JobFolders
 from quorate.client.keyring import keyring_of
@@ -278,6 +276,8 @@ def _from_source(request: RunRequest) -> Runnable:
     slow = threading.Timer(SLOW_BUILD_S, request.note, [f"your compiler is building {path}"])
     slow.start()
     try:
+        from quorate.client.drafting.toolchains import built
+
         module = built(path)
     finally:
         slow.cancel()
@@ -292,6 +292,8 @@ def _module(request: RunRequest) -> Runnable:
     if path.suffix not in BY_SUFFIX and not module.startswith(b"\0asm"):
         fix = "name the program first; its data goes behind --file, and other programs need --container"
         raise NotWasm(f"{path} is of no known kind", field="program", limit=", ".join(SUFFIXES), fix=fix)
+    from quorate.client.drafting.programs import is_command
+
     return Runnable(Builder().wasm(module), path.name, pure=not is_command(module))
 
 
