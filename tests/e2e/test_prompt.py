@@ -55,6 +55,33 @@ def test_piped_input_reaches_the_program(network: Network) -> None:
     assert b"1 provider, unchecked" in done.stderr
 
 
+def _loaded_by_script(network: Network, before: str) -> list[str]:
+    """The modules that a real run of a script adds to a new process, after the statements `before`."""
+    program = (
+        f"import sys\nfrom quorate.cli.start import start\n{before}\nbare = set(sys.modules)\n"
+        "assert start() == 0\nprint('loaded', *set(sys.modules) - bare)"
+    )
+    env = os.environ | {"QUORATE_HOME": str(network.home), "QUORATE_WARM_SECONDS": "0"}
+    command = [sys.executable, "-c", program, *SALES]
+    done = subprocess.run(command, env=env, input="", capture_output=True, text=True, timeout=120)
+    assert done.returncode == 0, done.stderr
+    return done.stdout.splitlines()[-1].split()[1:]
+
+
+@pytest.mark.usefixtures("_python", "run")
+def test_a_cold_script_loads_no_product(network: Network) -> None:
+    loaded = _loaded_by_script(network, "assert 'quorate.products' not in sys.modules")
+    assert "quorate.client.client" in loaded
+    assert [name for name in loaded if name.startswith("quorate.products")] == []
+    assert not {"quorate.cli.command_tree", "quorate.ledger.state", "quorate.policy", "wasmtime"} & set(loaded)
+
+
+@pytest.mark.usefixtures("_python", "run")
+def test_the_warm_process_has_loaded_what_a_script_needs(network: Network) -> None:
+    loaded = _loaded_by_script(network, "from quorate.cli.warm import process\nprocess.preload()")
+    assert [name for name in loaded if name.startswith("quorate")] == []
+
+
 def test_every_verb_means_the_newest_job_and_a_sealed_result_is_opened(run: Cli, client: Quorate) -> None:
     run("run", str(guests.ANSWER), *ONE, "--json")
     job = run("submit", *SUMS).out.strip()

@@ -129,11 +129,10 @@ def remove(name: str, /, *, output: OutputOptions = PLAIN) -> int:
     async def work(client: Client) -> int:
         foreground.on_interruption("interrupted; quorate data list shows whether the data set is still there")
         await client.remove_data(name)
-        if output.json:
-            render.say_json({"removed": name})
-        else:
-            render.say(f"{name}: removed; providers usually keep their sealed copies for a week after the last job")
-        return 0
+        return output.answer(
+            {"removed": name},
+            f"{name}: removed; providers usually keep their sealed copies for a week after the last job",
+        )
 
     return foreground.with_client(work)
 

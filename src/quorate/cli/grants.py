@@ -107,11 +107,7 @@ def remove(grant: str, /, *, output: OutputOptions = PLAIN) -> int:
 
     async def work(client: Client) -> int:
         view = await client.grants.remove(grant)
-        if output.json:
-            render.say_json(view)
-        else:
-            render.say(f"grant {view.id[:12]} has ended. {STAYS}")
-        return 0
+        return output.answer(view, f"grant {view.id[:12]} has ended. {STAYS}")
 
     return foreground.with_client(work)
 

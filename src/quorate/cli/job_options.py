@@ -7,7 +7,7 @@ import math
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
-from fractions import Fraction
+from decimal import Decimal
 from pathlib import Path
 from typing import Annotated, Literal
 
@@ -66,9 +66,9 @@ def whole_number(_: object, tokens: Sequence[Token]) -> int:
     text = tokens[0].value.replace("_", "")
     if re.fullmatch(r"[1-9]\d{0,2}(,\d{3})+", text):
         text = text.replace(",", "")
-    if not re.fullmatch(r"-?\d{1,30}(\.\d{1,30})?([eE]\+?\d{1,2})?", text) or Fraction(text).denominator > 1:
+    if not re.fullmatch(r"-?\d{1,30}(\.\d{1,30})?([eE]\+?\d{1,2})?", text) or Decimal(text) != int(Decimal(text)):
         raise ValueError("give a whole number, such as 5000 or 1e11")
-    return int(Fraction(text))
+    return int(Decimal(text))
 
 
 @Parameter(name="*")

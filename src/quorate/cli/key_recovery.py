@@ -33,11 +33,7 @@ def hold(*, output: OutputOptions = PLAIN) -> int:
     """Become a holder: others can then name you in `key share`. The ledger keeps the shares, and your vault opens
     them."""
     did = did_of(_run(lambda steps: steps.hold()))
-    if output.json:
-        render.say_json({"did": did})
-    else:
-        render.say(f"others can now give you a share; tell them your id:\n{did}")
-    return 0
+    return output.answer({"did": did}, f"others can now give you a share; tell them your id:\n{did}")
 
 
 def share(*, holders: Annotated[str, Parameter(name="--with")], needed: int = 2, output: OutputOptions = PLAIN) -> int:
@@ -89,11 +85,10 @@ def give(
     given = _run(lambda steps: steps.give(asked, code, owner))
     path = out or Path(f"{given.holder.hex()[:8]}.share")
     write_whole(path, encode(given), secret=False)
-    if output.json:
-        render.say_json({"did": did_of(given.account), "file": str(path)})
-    else:
-        render.say(f"your share of {did_of(given.account)}\nis in {path}: send it to the owner")
-    return 0
+    return output.answer(
+        {"did": did_of(given.account), "file": str(path)},
+        f"your share of {did_of(given.account)}\nis in {path}: send it to the owner",
+    )
 
 
 def recover(

@@ -68,11 +68,9 @@ def new(name: Purpose, /, *, for_tenant: bool = False, output: OutputOptions = P
 def fund(name: Purpose, /, *, output: OutputOptions = PLAIN) -> int:
     """Let your node pay a pseudonym once more. A payment from your own account would link the two."""
     foreground.run(lambda: fund_pseudonym(name))
-    if output.json:
-        render.say_json({"name": name, "credits_micro": ALLOWANCE_MICRO})
-    else:
-        render.say(f"your node sent {render.money(ALLOWANCE_MICRO)} to {name}")
-    return 0
+    return output.answer(
+        {"name": name, "credits_micro": ALLOWANCE_MICRO}, f"your node sent {render.money(ALLOWANCE_MICRO)} to {name}"
+    )
 
 
 @app.command(name="list", help_epilogue=epilogue("quorate key list", errors.MissingKey))
@@ -96,11 +94,7 @@ def show(*, output: OutputOptions = PLAIN) -> int:
 
     async def work(client: Client) -> int:
         did = await client.grants.address()
-        if output.json:
-            render.say_json({"did": did})
-        else:
-            render.say(did)
-        return 0
+        return output.answer({"did": did}, did)
 
     return foreground.with_client(work)
 

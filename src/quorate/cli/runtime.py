@@ -77,11 +77,7 @@ def add(
         _wait_for_offers(known.program, known.description)
         added = _plain(known, store)
         title = known.title
-    if output.json:
-        render.say_json(added)
-    else:
-        render.say(f"{title} with {added['contents']}: ready, self-test as published")
-    return 0
+    return output.answer(added, f"{title} with {added['contents']}: ready, self-test as published")
 
 
 @app.command(name="list", help_epilogue=epilogue("quorate runtime list\nquorate runtime list --json"))
@@ -117,11 +113,9 @@ def remove(name: str, /, *, output: OutputOptions = PLAIN) -> int:
         removed = remove_native(NativeStore())
     else:
         removed = asyncio.run(Installer(RuntimeStore(), runtime_named(name), render.note).remove())
-    if output.json:
-        render.say_json({"name": name, "removed": removed})
-    else:
-        render.say(f"{name} is removed" if removed else f"{name} was not installed")
-    return 0
+    return output.answer(
+        {"name": name, "removed": removed}, f"{name} is removed" if removed else f"{name} was not installed"
+    )
 
 
 def _plain(known: PublishedRuntime, store: RuntimeStore) -> dict[str, Any]:

@@ -40,7 +40,7 @@ def commands(app: App, path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, 
 
 
 COMMANDS = dict(commands(cli_tree.app))
-ENDPOINTS = [path for path in COMMANDS if path]
+PATHS = [path for path in COMMANDS if path]
 _pages: dict[tuple[str, ...], Done] = {}
 
 
@@ -57,10 +57,10 @@ def named(path: tuple[str, ...]) -> str:
 
 def test_the_commands_are_those_of_the_design() -> None:
     compute = {"submit", "status", "result", "run", "list", "cancel", "logs", "explain", "quote", "receipt"}
-    assert {path[1] for path in ENDPOINTS if path[0] == "compute" and len(path) > 1} == compute
+    assert {path[1] for path in PATHS if path[0] == "compute" and len(path) > 1} == compute
     assert all(COMMANDS[verb,] is COMMANDS["compute", verb] for verb in compute)
-    assert {path[1] for path in ENDPOINTS if path[0] == "localnet" and len(path) > 1} == {"up", "status", "down"}
-    assert {path[0] for path in ENDPOINTS} - compute == {
+    assert {path[1] for path in PATHS if path[0] == "localnet" and len(path) > 1} == {"up", "status", "down"}
+    assert {path[0] for path in PATHS} - compute == {
         "audit",
         "completion", "compute", "contract", "data", "demo", "doctor", "errors", "localnet", "runtime", "verify",
         "network", "node", "ledger", "account", "stake", "shares", "tenant", "token", "key", "grant", "dashboard",
@@ -79,6 +79,14 @@ def test_every_help_page_has_an_example_and_exit_codes(run: Cli, path: tuple[str
     assert max(len(line) for line in done.out.splitlines()) <= 80
     codes = [line for line in done.out.partition("Exit codes:\n")[2].splitlines() if line.strip()[0].isdigit()]
     assert all(line[4].isdigit() for line in codes), "the codes stand in one column"
+
+
+def test_the_first_page_has_each_command_in_a_group_and_the_first_steps_first(run: Cli) -> None:
+    page = run("--help").out
+    assert re.findall(r"╭─ (.+?) ─", page) == [*cli_tree.GROUPS, "Everywhere"]
+    listed = re.findall(r"(?m)^│ (\w+)", page)
+    assert listed[:2] == ["demo", "localnet"]
+    assert sorted([*listed, "compute"]) == sorted({path[0] for path in PATHS})
 
 
 def test_the_first_page_has_a_line_for_each_kind_of_exit_code(run: Cli) -> None:
@@ -102,7 +110,7 @@ def test_every_example_parses(path: tuple[str, ...]) -> None:
         assert callable(command)
 
 
-@pytest.mark.parametrize("path", [path for path in ENDPOINTS if not list(commands(COMMANDS[path]))[1:]], ids=named)
+@pytest.mark.parametrize("path", [path for path in PATHS if not list(commands(COMMANDS[path]))[1:]], ids=named)
 def test_every_verb_takes_json_and_home(run: Cli, path: tuple[str, ...]) -> None:
     page = help_of(run, path).out
     assert "--home" in page
@@ -114,7 +122,7 @@ def test_the_first_page_has_a_line_for_each_group_of_exit_codes(run: Cli) -> Non
     assert codes == ["0", "2", "10-12", "20-49", "50-59", "60-69", "70", "80-89", "130", "141", "160-254", "quorate"]
 
 
-@pytest.mark.parametrize("path", ENDPOINTS, ids=named)
+@pytest.mark.parametrize("path", PATHS, ids=named)
 def test_the_lines_of_a_help_page_break_where_the_terminal_ends(run: Cli, path: tuple[str, ...]) -> None:
     page = help_of(run, path).out
     assert page.startswith("Usage: quorate ")

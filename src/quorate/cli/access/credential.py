@@ -291,11 +291,7 @@ def drop(credential: str, /, *, output: OutputOptions = PLAIN) -> int:
         Its id.
     """
     name = _credential_store().drop(credential)
-    if output.json:
-        render.say_json({"dropped": name})
-    else:
-        render.say(f"credential {name} is dropped. What was shown stays known.")
-    return 0
+    return output.answer({"dropped": name}, f"credential {name} is dropped. What was shown stays known.")
 
 
 @app.command(
@@ -335,11 +331,7 @@ def own_name(
         raise errors.InvalidField("a did:key has none", field="document", fix="leave it out, or give --web")
     _write(document, published.document, secret=False)
     _write(status_list, published.status_list, secret=False)
-    if output.json:
-        render.say_json(published)
-    else:
-        render.say(published.issuer)
-    return 0
+    return output.answer(published, published.issuer)
 
 
 def _say_audit(found: NodeAudit, output: OutputOptions) -> None:

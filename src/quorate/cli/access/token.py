@@ -78,8 +78,4 @@ def revoke(token: str, /, *, output: OutputOptions = PLAIN) -> int:
     """
     foreground.on_interruption("interrupted; quorate token list shows whether it is revoked")
     view = foreground.ask(access.revoke_token, token_named(token))
-    if output.json:
-        render.say_json(view)
-    else:
-        render.say(f"revoked {view.name} ({view.id})")
-    return 0
+    return output.answer(view, f"revoked {view.name} ({view.id})")

@@ -118,11 +118,7 @@ def revoke(invitation: str, /, *, output: OutputOptions = PLAIN) -> int:
     """
     foreground.on_interruption("interrupted; quorate network invitations shows whether it is revoked")
     view = foreground.ask(admission.revoke_invitation, admission.invitation_named(invitation))
-    if output.json:
-        render.say_json(view)
-    else:
-        render.say(f"{view.id}: revoked; {render.plural(view.used, 'machine')} had joined with it")
-    return 0
+    return output.answer(view, f"{view.id}: revoked; {render.plural(view.used, 'machine')} had joined with it")
 
 
 @members_app.default

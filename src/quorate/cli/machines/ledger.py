@@ -121,11 +121,9 @@ def confirm_clock(*, output: OutputOptions = PLAIN) -> int:
 
     replica = next((name for name in ("sequencer", "validator") if (home_folder() / name).is_dir()), "")
     foreground.ask(endpoints.confirm_clock, None, process=replica)
-    if output.json:
-        render.say_json({"confirmed_ms": now_ms()})
-    else:
-        render.say(f"the ledger believes this clock: {time.strftime('%Y-%m-%d %H:%M %Z')}")
-    return 0
+    return output.answer(
+        {"confirmed_ms": now_ms()}, f"the ledger believes this clock: {time.strftime('%Y-%m-%d %H:%M %Z')}"
+    )
 
 
 def _say(view: LedgerView, output: OutputOptions) -> None:

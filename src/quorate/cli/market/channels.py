@@ -48,11 +48,7 @@ def open_(provider: str, amount: Amount, /, *, of: Owner = "", output: OutputOpt
             return await client.channels.open(provider, amount)
 
     view = foreground.run(opened)
-    if output.json:
-        render.say_json(view)
-    else:
-        render.say(f"channel {_id(view)} holds {render.money(view.amount_micro)} for {_payee(view)}")
-    return 0
+    return output.answer(view, f"channel {_id(view)} holds {render.money(view.amount_micro)} for {_payee(view)}")
 
 
 @app.command(name="list", help_epilogue=epilogue("quorate channel list\nquorate channel list --of provider-1", *WORLD))

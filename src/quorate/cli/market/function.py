@@ -73,11 +73,9 @@ def add(
     named = {what: amount for what, amount in given.items() if amount is not None}
     function = _store().add(name, prices_of(**named) if named else usual_prices())
     _wait_for_offers(name, function)
-    if output.json:
-        render.say_json(_plain(function))
-    else:
-        render.say(f"{name} is for sale: {rates(function.prices)}; {'' if function.exact else 'not '}exact")
-    return 0
+    return output.answer(
+        _plain(function), f"{name} is for sale: {rates(function.prices)}; {'' if function.exact else 'not '}exact"
+    )
 
 
 def usual_prices() -> Prices:
@@ -112,11 +110,9 @@ def remove(name: str, /, *, output: OutputOptions = PLAIN) -> int:
     """
     if removed := _store().remove(name):
         _wait_for_offers(name, None)
-    if output.json:
-        render.say_json({"name": name, "removed": removed})
-    else:
-        render.say(f"{name} is no longer for sale" if removed else f"{name} was not for sale")
-    return 0
+    return output.answer(
+        {"name": name, "removed": removed}, f"{name} is no longer for sale" if removed else f"{name} was not for sale"
+    )
 
 
 def _store() -> FunctionStore:

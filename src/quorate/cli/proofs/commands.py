@@ -293,8 +293,4 @@ def issuer_key(file: Path, /, *, output: OutputOptions = PLAIN) -> int:
         write_whole(file, new_issuer().to_bytes(), secret=True, field="file")
         render.note(f"wrote {file}; whoever has it can vouch in your name")
     did = did_of(issuer_at(file).node_id)
-    if output.json:
-        render.say_json({"issuer": did, "file": str(file), "new": is_new})
-    else:
-        render.say(did)
-    return 0
+    return output.answer({"issuer": did, "file": str(file), "new": is_new}, did)

@@ -218,10 +218,6 @@ def refund(*, of: Owner = "", output: OutputOptions = PLAIN) -> int:
 
     async def work(notes: Notes) -> int:
         total = await notes.refund()
-        if output.json:
-            render.say_json({"refunded_micro": total})
-        else:
-            render.say(f"your account got {render.money(total)} back")
-        return 0
+        return output.answer({"refunded_micro": total}, f"your account got {render.money(total)} back")
 
     return _with_notes(of, work)

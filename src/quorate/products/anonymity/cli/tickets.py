@@ -108,11 +108,7 @@ def refund(*, output: OutputOptions = PLAIN) -> int:
     async def work(client: Client) -> int:
         foreground.on_interruption("interrupted; no money is lost: run it again")
         total = await client.tickets.refund()
-        if output.json:
-            render.say_json({"refunded_micro": total})
-        else:
-            render.say(f"your account got {render.money(total)} back")
-        return 0
+        return output.answer({"refunded_micro": total}, f"your account got {render.money(total)} back")
 
     return foreground.with_client(work)
 

@@ -60,8 +60,4 @@ def down(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
     from quorate.node.deployment.agents import stop_agents
 
     stopped = stop_agents(home_folder(), agent or MAIN_AGENT)
-    if output.json:
-        render.say_json({"stopped": stopped})
-    else:
-        render.say(f"stopped agent {stopped[0]}" if stopped else "the agent is not running")
-    return 0
+    return output.answer({"stopped": stopped}, f"stopped agent {stopped[0]}" if stopped else "the agent is not running")

@@ -41,11 +41,7 @@ def with_audits(agent: str, work: Callable[[Audits], Awaitable[T]]) -> T:
 def key(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
     """Print the public key of the log. Auditors and witnesses need it, and should get it from you."""
     view = with_audits(agent, lambda audits: audits.log())
-    if output.json:
-        render.say_json(view)
-    else:
-        render.say(view.key)
-    return 0
+    return output.answer(view, view.key)
 
 
 @app.command(

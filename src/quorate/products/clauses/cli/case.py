@@ -123,11 +123,7 @@ def rewind(case: CaseId, /, *, to: str, reason: str, agent: AgentName = "", outp
         Why. It goes into the public log.
     """
     view = with_agent(agent, lambda clauses: clauses.rewind(case, to, reason))
-    if output.json:
-        render.say_json(view)
-    else:
-        render.say(f"case {view.short} goes on at {to}, as attempt {view.attempt}")
-    return 0
+    return output.answer(view, f"case {view.short} goes on at {to}, as attempt {view.attempt}")
 
 
 @app.command(

@@ -53,14 +53,14 @@ def check(file: TextFile, /, *, output: OutputOptions = PLAIN) -> int:
     if is_order(data := _completed(file, stand_ins=True), str(file)):
         order = read_order(data, str(file))
         order.require_running(now_ms())
-        return _say(
-            output, {"order": order.id, "raises": order.raises, "until_ms": order.until_ms}, f"good; {order.line}"
+        return output.answer(
+            {"order": order.id, "raises": order.raises, "until_ms": order.until_ms}, f"good; {order.line}"
         )
     policy = read_policy(data, str(file))
     report = reviewed(policy, str(file))
     lines = [f"good; {policy.id} has {plural(len(policy.rules), 'rule')}; {plural(len(report.conflicts), 'conflict')}"]
     lines += _some([f"  {one.line}" for one in report.conflicts])
-    return _say(output, {"policy": policy.id, "report": report}, *lines, *warnings_of(report))
+    return output.answer({"policy": policy.id, "report": report}, *lines, *warnings_of(report))
 
 
 @app.command(
@@ -114,7 +114,7 @@ def compare(file: File, /, *, agent: AgentName = "", output: OutputOptions = PLA
         lines.append(f"{found.without_offers:,} were made without any policy, so their offers were not kept")
     if found.gone:
         lines.append(f"{found.gone:,} cannot be made again, because their files are deleted")
-    return _say(output, found, *lines)
+    return output.answer(found, *lines)
 
 
 @app.command(help_epilogue=epilogue("quorate policy sign policy.toml --as office", *UNREAD, errors.MissingKey))
@@ -138,7 +138,7 @@ def sign(file: TextFile, /, *, output: OutputOptions = PLAIN) -> int:
     said = f"by {len(signers)} of {len(own.dids)} authorities and needs {own.needed}" if own.dids else "by you"
     then = f"publish {file}" if len(signers) >= own.needed else f"sign {file} --as ANOTHER"
     found = {"text": content.id, "digest": text.digest, "signers": signers, "needed": own.needed}
-    return _say(output, found, f"{content.id} is signed {said}; next: quorate policy {then}")
+    return output.answer(found, f"{content.id} is signed {said}; next: quorate policy {then}")
 
 
 @app.command(help_epilogue=epilogue("quorate policy publish policy.toml", *UNREAD, *UNFIT, *WORLD))
@@ -163,7 +163,7 @@ def publish(file: TextFile, /, *, of: Of = "", agent: AgentName = "", output: Ou
         view = _published_by_user(text, agent)
     mode = " in shadow mode, which enforces nothing" if view.shadow else ""
     raised = [] if isinstance(content, Policy) else [content.line]
-    return _say(output, view, "; ".join([f"{content.id} stands{mode}: {_signed(view)}", *raised]), *warnings)
+    return output.answer(view, "; ".join([f"{content.id} stands{mode}: {_signed(view)}", *raised]), *warnings)
 
 
 def _published_by_user(text: SignedText, agent: str) -> PolicyView:
@@ -188,7 +188,7 @@ def listing(*, of: Of = "", output: OutputOptions = PLAIN) -> int:
     else:
         views = foreground.ask(list_policies, None, process=of).texts
     if output.json or not views:
-        return _say(output, {"texts": views}, "no policy stands, so nothing is refused: quorate policy publish FILE")
+        return output.answer({"texts": views}, "no policy stands, so nothing is refused: quorate policy publish FILE")
     modes = (
         f"until {time_text(one.until_ms)}" if one.until_ms else "shadow" if one.shadow else "enforced" for one in views
     )
@@ -219,11 +219,3 @@ def _completed(file: Path, *, stand_ins: bool) -> bytes:
 def _some(lines: list[str]) -> list[str]:
     more = len(lines) - SHOWN_MAX
     return lines if more <= 0 else [*lines[:SHOWN_MAX], f"  and {more:,} more; --json shows them"]
-
-
-def _say(output: OutputOptions, found: object, *lines: str) -> int:
-    if output.json:
-        render.say_json(found)
-    for line in () if output.json else lines:
-        render.say(line)
-    return 0

@@ -55,11 +55,7 @@ def _change(name: str, work: Callable[[Services], Awaitable[T]]) -> T:
 
 
 def _done(record: ServiceRecord, sentence: str, output: OutputOptions) -> int:
-    if output.json:
-        render.say_json(lines.plain_record(record))
-    else:
-        render.say(sentence)
-    return 0
+    return output.answer(lines.plain_record(record), sentence)
 
 
 @app.command(name="list", help_epilogue=epilogue("quorate service list", *WORLD))
@@ -314,8 +310,7 @@ def start(name: OfService, /, *, output: OutputOptions = PLAIN) -> int:
 def rollback(name: OfService, /, *, output: OutputOptions = PLAIN) -> int:
     """Bring the former program back, as the next version. The state stays as it is. A second rollback undoes it."""
     back = _change(name, lambda services: services.rollback(name))
-    if output.json:
-        render.say_json({"name": name, "version": back.head.version, "label": back.label, "program": back.head.release})
-    else:
-        render.say(f"{name} runs its former program again: {lines.version(back)}")
-    return 0
+    return output.answer(
+        {"name": name, "version": back.head.version, "label": back.label, "program": back.head.release},
+        f"{name} runs its former program again: {lines.version(back)}",
+    )

@@ -70,11 +70,10 @@ def gateway(
     if domain or cert or key or allow or proxy:
         raise errors.ContradictoryOptions("these options are for a public gateway", field="listen", fix="add --listen")
     address = foreground.ask(open_gateway, None)
-    if output.json:
-        render.say_json({"url": address.url_of("NAME"), "port": address.port, "note": address.note})
-    else:
-        render.say("; ".join(filter(None, (f"the service NAME is at {address.url_of('NAME')}", address.note))))
-    return 0
+    return output.answer(
+        {"url": address.url_of("NAME"), "port": address.port, "note": address.note},
+        "; ".join(filter(None, (f"the service NAME is at {address.url_of('NAME')}", address.note))),
+    )
 
 
 def _pairs(chains: Sequence[Path], keys: Sequence[Path]) -> list[tuple[Path, Path]]:

@@ -267,11 +267,10 @@ def withdraw(proposal: ProposalFolder, *, output: OutputOptions = PLAIN) -> int:
 
     joiner = joiner_of(proposal)
     joiner.withdraw()
-    if output.json:
-        render.say_json({"proposal": joiner.reading.id, "withdrawn": joiner.name})
-    else:
-        render.say(f"{joiner.name} has withdrawn; {joiner.name}.withdrawn tells the proposer")
-    return 0
+    return output.answer(
+        {"proposal": joiner.reading.id, "withdrawn": joiner.name},
+        f"{joiner.name} has withdrawn; {joiner.name}.withdrawn tells the proposer",
+    )
 
 
 def add_owner_commands(app: PreparedApp) -> None:
