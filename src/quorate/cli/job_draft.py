@@ -25,7 +25,6 @@ from quorate.client.array_elements import lines_of
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import QUORUM, AskedLimits
-from quorate.client.drafting.programs import has_function
 from quorate.client.drafting.python.script_lanes import refuse_native_options
 from quorate.client.drafting.run import RunRequest, builder_of, is_function, is_model, refuse_script_options
 from quorate.client.drafting.sources import content_of, is_contract
@@ -62,7 +61,11 @@ def _applies_function(options: JobOptions, program: Path, words: Sequence[str]) 
     """The words of a job with a proof keep their meaning with any other proof."""
     if options.container:
         return False
-    return is_contract(program) or (len(words) == 1 and not options.profile and has_function(program, words[0]))
+    if len(words) != 1 or options.profile:
+        return is_contract(program)
+    from quorate.client.drafting.programs import has_function
+
+    return is_contract(program) or has_function(program, words[0])
 
 
 def with_options(builder: Builder, options: JobOptions, request: RunRequest) -> Draft:

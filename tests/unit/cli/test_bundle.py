@@ -18,7 +18,7 @@ def test_what_looks_like_a_secret_is_cut(secret: str) -> None:
 def test_ordinary_lines_stay() -> None:
     line = "2026-12-25 10:00:00,123 WARNING quorate.node 3fa41b2c: IdempotencyConflict at desk.py:12, the node's job"
     assert scrubbed(line) == line
-    assert scrubbed('File "/opt/ann/quorate/node/shell.py", line 3') == "File node/node.py, line 3"
+    assert scrubbed('File "/opt/ann/quorate/node/node.py", line 3') == "File node/node.py, line 3"
 
 
 def test_a_broken_site_gives_a_bundle_without_links_and_half_lines(tmp_path: Path) -> None:
