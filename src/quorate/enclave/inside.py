@@ -1,4 +1,4 @@
-"""What the enclave does: it keeps its keys, opens an input, runs the guest in the jail, and seals the outcome.
+"""The inside of the enclave: it keeps its keys, opens an input, runs the guest in the jail, and seals the outcome.
 
 It believes nothing that its host says. The wrap binds the job, and the job names every blob by its digest.
 """

@@ -47,7 +47,7 @@ class _Governed:
         self._account: CpuAccount | None = None
         self._is_stopped = False
 
-    def look(self) -> None:
+    def poll(self) -> None:
         used_s = cpu_s_of(self._pid)
         self._account = self._account or CpuAccount(self._per_mille, used_s)
         must_rest = self._account.rest_s(used_s) > 0
@@ -64,7 +64,7 @@ class Governor:
         self.per_mille = per_mille
         self._governed: list[_Governed] = []
         self._lock = threading.Lock()
-        self._has_begun = self._is_looking = False
+        self._has_begun = self._is_polling = False
 
     def hold(self, pid: int) -> None:
         """Takes a child that nobody has waited for yet."""
@@ -78,21 +78,21 @@ class Governor:
             self._wake()
 
     def _wake(self) -> None:
-        if self._has_begun and not self._is_looking:
-            self._is_looking = True
+        if self._has_begun and not self._is_polling:
+            self._is_polling = True
             threading.Thread(target=self._govern, name="governor", daemon=True).start()
 
     def _govern(self) -> None:
-        while self._look():
+        while self._poll():
             time.sleep(LOOK_S)
 
-    def _look(self) -> bool:
+    def _poll(self) -> bool:
         with self._lock:
             for one in list(self._governed):
                 try:
-                    one.look()
+                    one.poll()
                 except OSError:
                     self._governed.remove(one)
                     os.close(one.descriptor)
-            self._is_looking = bool(self._governed)
-            return self._is_looking
+            self._is_polling = bool(self._governed)
+            return self._is_polling

@@ -1,4 +1,4 @@
-"""What all engines share: limits, tasks, results, and the interface of an engine.
+"""The interface of an engine, with its limits, tasks and results.
 
 Limits are set before a run and enforced during it. Section 4.3 of the design has defaults and tiers.
 """

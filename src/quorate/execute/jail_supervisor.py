@@ -33,7 +33,7 @@ def main() -> None:
     control = socket.socket(fileno=0)
     signal.signal(signal.SIGCHLD, _reap)
     signal.signal(signal.SIGINT, lambda *_: None)  # Ctrl-C reaches the provider too, which ends its runs
-    syscall_filter.jail_filter(jail.machine_name())  # once for all wardens
+    syscall_filter.jail_filter(jail.machine_name())  # once for all supervisors
     gc.freeze()
     while descriptors := socket.recv_fds(control, 1, 3)[1]:
         with contextlib.suppress(OSError):  # the provider sees a line that closes without an answer
@@ -55,7 +55,7 @@ def _become_supervisor(line: int, folder: int, group: int | None = None) -> None
             os.write(group, b"0")
             os.close(group)
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-        os.dup2(line, 0)  # it must not hear of other wardens' lines
+        os.dup2(line, 0)  # it must not hear of other supervisors' lines
         os.fchdir(folder)
         os.close(folder)
         _answer(socket.socket(fileno=line))
@@ -86,7 +86,7 @@ def _work(line: socket.socket) -> frames.Frame:
             return _unpacked(order)
         case [messages.RunCommand() as command]:
             return messages.CommandEnded(run(command, lambda news: line.sendall(frames.encode(news))))
-    raise WorldError("the warden got no order")
+    raise WorldError("the supervisor got no order")
 
 
 def _unpacked(order: messages.UnpackImage) -> messages.ImageUnpacked:

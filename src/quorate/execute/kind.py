@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
@@ -23,7 +23,9 @@ from quorate.model.resources import Resources
 from quorate.model.units import MIB, Digest
 from quorate.model.wording import Wording
 from quorate.model.workspace import NO_WORKSPACE, RUN_INPUT, RunInput, Workspace
-from quorate.mpc.frames import Trio
+
+if TYPE_CHECKING:
+    from quorate.mpc.frames import Trio
 
 SELF_TEST_LIMITS = Limits(memory_bytes=MIB, fuel=10**6, run_ms=30_000)
 """The time is generous, because the machine may be busy while a provider starts."""

@@ -30,7 +30,7 @@ _NO_STEP, _NO_PROGRESS = 0, PROGRESS_MAX + 1
 def new_shared_buffer() -> Iterator[int]:
     """The descriptor of new memory for a shared buffer. Nobody can change its size, so that reading it never faults."""
     try:
-        with open(linux_calls.memfd_create("porthole"), "wb", buffering=0) as memory:
+        with open(linux_calls.memfd_create("shared buffer"), "wb", buffering=0) as memory:
             memory.truncate(SHARED_BUFFER_BYTES)
             seals = linux_calls.SEAL_SHRINK | linux_calls.SEAL_GROW | linux_calls.SEAL_SEAL
             linux_calls.add_seals(memory.fileno(), seals)

@@ -1,4 +1,4 @@
-"""How a computation on shares fails. This file needs no numpy, so a node can import it."""
+"""The errors of a computation on shares. This file needs no numpy, so a node can import it."""
 
 from __future__ import annotations
 

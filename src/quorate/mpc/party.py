@@ -51,7 +51,9 @@ def run(
     `keep` gets the share of the result before the last check. It is right if any honest party passes that check.
     """
     circuit = checker.check(plan)  # rule 4: the widths of all masks come from here
-    order, lanes, peers = order_of(circuit), circuit.primes, Peers(place, secrets, exchange)
+    order = order_of(circuit)
+    lanes = circuit.primes
+    peers = Peers(place, secrets, exchange)
     shares = read_part(place, part, lanes, order.part_elements)
     inputs, key, keyed_inputs = np.split(shares, [order.input_elements, order.input_elements + order.key_elements], 1)
     if order.silent:

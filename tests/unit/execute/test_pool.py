@@ -361,7 +361,7 @@ async def until_busy(pool: WorkerPool, name: bytes) -> int:
 
 async def test_a_halted_worker_is_ended_and_its_task_begun_again_once(pool_of):
     """Signs of life come from the provider's process: it must not give them for a worker that stands still."""
-    pool = await pool_of(slots=1, look_s=0.05, halted_looks=4)
+    pool = await pool_of(slots=1, poll_s=0.05, halted_polls=4)
     running = asyncio.create_task(pool.run(task(COUNTDOWN, stdin=bytes(40), id=b"halted", limits=FOREVER)))
     first = await until_busy(pool, b"halted")
     os.kill(first, signal.SIGSTOP)
@@ -378,20 +378,20 @@ async def test_a_halted_worker_is_ended_and_its_task_begun_again_once(pool_of):
 async def test_a_busy_process_is_not_halted_and_a_stopped_one_is_after_its_looks():
     busy = subprocess.Popen([sys.executable, "-c", "while True: pass"])
     try:
-        halts = Halts(looks=2)
+        halts = Halts(polls=2)
         for _ in range(4):
-            assert not halts.look([busy.pid])
+            assert not halts.poll([busy.pid])
             before = ticks_of(busy.pid)
             await until(lambda before=before: ticks_of(busy.pid) > before)
         os.kill(busy.pid, signal.SIGSTOP)
         await asyncio.sleep(0.1)
-        assert [busy.pid in halts.look([busy.pid]) for _ in range(3)] == [False, False, True]
-        assert not halts.look([]), "it has nothing to do any more"
-        assert not halts.look([busy.pid]), "its looks begin anew"
+        assert [busy.pid in halts.poll([busy.pid]) for _ in range(3)] == [False, False, True]
+        assert not halts.poll([]), "it has nothing to do any more"
+        assert not halts.poll([busy.pid]), "its polls begin anew"
     finally:
         busy.kill()
         busy.wait()
-    assert not any(halts.look([busy.pid]) for _ in range(4)), "nothing is known of a process that is gone"
+    assert not any(halts.poll([busy.pid]) for _ in range(4)), "nothing is known of a process that is gone"
 
 
 async def test_a_guests_own_trap_does_not_cost_the_worker(pool_of):

@@ -45,14 +45,15 @@ class SlotActor:
     """Ray begins the calls of one caller in their order."""
 
     async def start(self, memory_bytes: int, contract_engine: str) -> bytes:
-        shelf, most = RuntimeStore(), max(memory_bytes, FULL.memory_bytes)
+        store = RuntimeStore()
+        most = max(memory_bytes, FULL.memory_bytes)
         settings = PoolSettings(slots=1, memory_bytes_max=most, contract_engine=contract_engine)
-        self._pool = pool = WorkerPool(settings, None, shelf.files)
+        self._pool = pool = WorkerPool(settings, None, store.files)
         try:
             await pool.start()
         except QuorateError as fault:
             return msgpack.encode(ActorFacts(unfit=str(fault)))
-        runtimes = frozenset(shelf.capabilities(memory_bytes))
+        runtimes = frozenset(store.capabilities(memory_bytes))
         return msgpack.encode(ActorFacts(__version__, pool.engine_version, pool.layers, runtimes))
 
     async def begin(self, encoded: bytes, is_batch: bool) -> bytes:

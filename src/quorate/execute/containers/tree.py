@@ -156,7 +156,9 @@ class RootTree:
 
     def _resolved(self, names: Sequence[str]) -> list[str]:
         """The path without links, as the container would see it: `..` ends at its root."""
-        done, waiting, links = list[str](), list(reversed(names)), 0
+        done = list[str]()
+        waiting = list(reversed(names))
+        links = 0
         while waiting:
             name = waiting.pop()
             target = self._at([*done, name])

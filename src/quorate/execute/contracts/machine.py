@@ -55,9 +55,9 @@ class MachineEngine:
         exports: Any = wasmtime.Instance(self._store, self._module, []).exports(self._store)
         self._memory, self._entry = exports["memory"], exports["answer"]._func
         self._base: int = exports["__heap_base"].value(self._store)
-        self._look()
+        self._refresh_view()
 
-    def _look(self) -> None:
+    def _refresh_view(self) -> None:
         """Finds the address of the memory. It changes only when the memory grows, which only `_provide` does. Looking
         it up at each access would take a third of the time of a small contract."""
         self._seen = memoryview(self._memory.get_buffer_ptr(self._store)).cast("B")
@@ -120,7 +120,7 @@ class MachineEngine:
             self._memory.grow(self._store, -(-missing // WASM_PAGE_BYTES))
         except wasmtime.WasmtimeError:
             raise EngineFault(f"this machine could not give {size} bytes of memory") from None
-        self._look()
+        self._refresh_view()
 
     def _shrink(self) -> None:
         if self.memory_bytes > KEPT_BYTES_MAX:

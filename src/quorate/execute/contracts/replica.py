@@ -75,7 +75,9 @@ class Replica:
     def fork(self) -> Replica:
         """Another replica with the same state, balances and epoch. From now on both change independently."""
         other = Replica(self._compiled, self._engine)
-        other.state, other.epoch, other.balances = self.state, self.epoch, dict(self.balances)
+        other.state = self.state
+        other.epoch = self.epoch
+        other.balances = dict(self.balances)
         other.costs = self.costs
         return other
 
@@ -96,7 +98,8 @@ class Replica:
         for transfer in outcome.transfers:
             balances[self.self_id] -= transfer.amount
             balances[transfer.to] = balances.get(transfer.to, 0) + transfer.amount
-        self.balances, self.state = balances, self.state.updated(outcome.changes)
+        self.balances = balances
+        self.state = self.state.updated(outcome.changes)
         return CallResults(outcome.results, outcome.emitted, outcome.logs, outcome.transfers, outcome.cycles)
 
     def refuses(

@@ -1,4 +1,4 @@
-"""Whether two results of a function that is not exact say the same. Honest machines differ in the last digits."""
+"""The comparison of two results of a function that is not exact. Honest machines differ in the last digits."""
 
 from __future__ import annotations
 

@@ -50,7 +50,8 @@ class FunctionWorker(WarmWorker):
             self.end()
             raise BrokenFunction(f"the files of {task.entry} have changed", field="build", fix="add it again")
         files = {file.path: file.content for file in task.workspace.files}
-        order, began_s = CallFunction(task.stdin, task.args, files, task.limits.output_bytes), time.monotonic()
+        order = CallFunction(task.stdin, task.args, files, task.limits.output_bytes)
+        began_s = time.monotonic()
         try:
             ended = self.ask(order, WarmWorkerEnded, task.limits.run_ms / 1000)
         except WorkerStopped as stop:

@@ -1,6 +1,7 @@
-"""THE KINDS OF PROGRAMS: one file for each. To add a kind, write its file and add it to `KINDS`.
+"""The kinds of programs: one file for each. To add a kind, write its file and add it to `KINDS`.
 
 `Program.kind` may be any word, so that a ledger can hold the money for jobs of kinds that it cannot run.
+Every client loads all of these files. So they import what is large only in the methods that need it.
 """
 
 from __future__ import annotations

@@ -10,7 +10,6 @@ import msgspec
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import ContradictoryOptions, InvalidField
-from quorate.execute.contracts.outcomes import arguments_value, balances_of, next_state, world_of
 from quorate.execute.engine import CONTRACT, PURE, Execution, Task
 from quorate.execute.kind import SELF_TEST_LIMITS, Guest, KnownProgram, ProgramKind
 from quorate.language.state import ContractState
@@ -50,6 +49,8 @@ CALLED = bytes.fromhex(
 
 def empty_world() -> bytes:
     """What a function sees that is not deployed: an empty state, and zero for every id, the epoch and its balance."""
+    from quorate.execute.contracts.outcomes import balances_of, world_of
+
     state = ContractState()
     call = ContractCall(
         contract=Digest(bytes(32)),
@@ -77,6 +78,8 @@ class ContractKind(ProgramKind):
         return (wording["contract"],)
 
     def self_tests(self) -> tuple[KnownProgram, ...]:
+        from quorate.execute.contracts.outcomes import arguments_value
+
         word = f"{self.word}:{CONTRACT}"
         task = Task(
             id=b"self-test " + word.encode(),
@@ -99,6 +102,8 @@ class ContractKind(ProgramKind):
 
     def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
         """The contract sees the requester of the job as the sender of the call."""
+        from quorate.execute.contracts.outcomes import world_of
+
         assert core.call is not None
         world = world_of(core.call, core.sender[:ID_BYTES], guest.blobs["state"])
         return msgspec.structs.replace(super().task(key, core, guest), world=encode(world))
@@ -106,6 +111,8 @@ class ContractKind(ProgramKind):
     def left_behind(self, guest: Guest, execution: Execution) -> bytes:
         """The state after the call; empty if the call changed nothing. Raises MalformedBytes if the changes in the
         outcome do not lead to the state that it names."""
+        from quorate.execute.contracts.outcomes import next_state
+
         if execution.status != RunStatus.SUCCESS:
             return b""
         return next_state(ContractState.decode(guest.blobs["state"]), decode(execution.output, CallOutcome))

@@ -8,8 +8,6 @@ import msgspec
 
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.execute.engine import PURE, Task
-from quorate.execute.functions.task import FunctionTask, function_program
-from quorate.execute.functions.tolerance import are_alike
 from quorate.execute.kind import Guest, KnownProgram, ProgramKind
 from quorate.model.job import JobCore
 from quorate.model.output import ElementOutcome
@@ -40,6 +38,8 @@ class FunctionKind(ProgramKind):
         self.require_options(core)
 
     def require_options(self, core: JobCore) -> None:
+        from quorate.execute.functions.task import function_program
+
         program = core.program
         if program != msgspec.structs.replace(function_program(program.entry), profile=program.profile):
             fix = "give the name as its bytes and its entry, and no tier, dependency or given"
@@ -54,6 +54,8 @@ class FunctionKind(ProgramKind):
         return "exit code and output; floats in a text or a .npy may be off by a thousandth of the largest"
 
     def difference(self, program: Program, given: ElementOutcome, known: ElementOutcome) -> str:
+        from quorate.execute.functions.tolerance import are_alike
+
         if not self.is_repeatable(program) and are_alike(given.output, known.output):
             given = msgspec.structs.replace(given, output=known.output)
         return super().difference(program, given, known)
@@ -62,5 +64,7 @@ class FunctionKind(ProgramKind):
         return f"no provider sells function {program.entry}; fix: quorate function add {program.entry} at a provider"
 
     def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
+        from quorate.execute.functions.task import FunctionTask
+
         self.require_options(core)  # the requester's node may have left this out
         return FunctionTask(**msgspec.structs.asdict(super().task(key, core, guest)), engine=guest.engine)

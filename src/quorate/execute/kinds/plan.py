@@ -9,10 +9,8 @@ import msgspec
 from quorate.errors import BadPlan, ContradictoryOptions
 from quorate.execute.engine import PURE, Task
 from quorate.execute.kind import Guest, KnownProgram, ProgramKind
-from quorate.execute.parties.task import PartyTask
 from quorate.model.codec import decode
 from quorate.model.job import JobCore
-from quorate.model.mpc_owners import plan_in
 from quorate.model.mpc_plan import Plan
 from quorate.model.program import Program
 
@@ -49,6 +47,8 @@ class PlanKind(ProgramKind):
 
     def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
         """A member checks the plan itself: the requester's node may have left that out, or priced another one."""
+        from quorate.execute.parties.task import PartyTask
+        from quorate.model.mpc_owners import plan_in
         from quorate.mpc.plans.checker import check
         from quorate.mpc.plans.cost import cost_of
 

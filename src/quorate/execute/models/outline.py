@@ -1,4 +1,4 @@
-"""What a model takes and gives, as plain data."""
+"""The inputs and outputs of a model, as plain data."""
 
 from __future__ import annotations
 

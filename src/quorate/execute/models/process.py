@@ -49,7 +49,8 @@ def _serve(parent: ToParent) -> None:
         parent.send(frames.WorkerReady(locked_in(setup), VERSION, ""))
     except (ImportError, QuorateError) as fault:
         return parent.send(frames.Unfit(str(fault)))
-    billed_ns, splitter = time.process_time_ns(), Splitter()
+    billed_ns = time.process_time_ns()
+    splitter = Splitter()
     while True:
         order = parent.read()
         try:
@@ -61,7 +62,9 @@ def _serve(parent: ToParent) -> None:
             elif not isinstance(order, RunModel):
                 parent.send(splitter.answer(order))
             else:
-                ended, before_ns, billed_ns = _ran(session, order), billed_ns, time.process_time_ns()
+                ended = _ran(session, order)
+                before_ns = billed_ns
+                billed_ns = time.process_time_ns()
                 parent.send(ended.measured(billed_ns - before_ns))
                 del ended
         except UserError as fault:

@@ -23,7 +23,7 @@ from quorate.model.trap import FAILURES, RunStatus
 
 log = logging.getLogger("quorate.node")
 
-LOOK_S = 0.5
+POLL_S = 0.5
 RETRY_S = 60.0
 
 
@@ -83,7 +83,7 @@ class OfferedScripts(NativeScripts):
     async def start(self) -> None:
         if not machine.is_hidden():
             self._data.sweep()
-            self._watching = asyncio.create_task(self._watch(await self._look()))
+            self._watching = asyncio.create_task(self._watch(await self._poll()))
 
     async def close(self) -> None:
         if self._watching is not None:
@@ -94,10 +94,10 @@ class OfferedScripts(NativeScripts):
     async def _watch(self, pause_s: float) -> None:
         while True:
             await asyncio.sleep(pause_s)
-            pause_s = await self._look()
+            pause_s = await self._poll()
 
-    async def _look(self) -> float:
-        """Returns the pause before the next look."""
+    async def _poll(self) -> float:
+        """Returns the pause before the next poll."""
         if not (self.store.has_root() and (self._is_local or self.store.is_turned_on())):
             self.capabilities = ()
             self.lack = "the native lane is not turned on; fix: quorate runtime add native"
@@ -109,4 +109,4 @@ class OfferedScripts(NativeScripts):
             if lack:
                 return RETRY_S
             self.capabilities = tuple(f"{NATIVE}:{entry(maker)}" for maker in sorted({"", machine.maker()}))
-        return LOOK_S
+        return POLL_S

@@ -1,4 +1,4 @@
-"""What the native lane needs of a machine."""
+"""The check that a machine can run the native lane."""
 
 from __future__ import annotations
 
@@ -8,9 +8,6 @@ import re
 import sys
 from functools import cache
 from pathlib import Path
-
-from quorate.execute.runtimes.store import RuntimeStore
-from quorate.execute.sandbox.machine import lack_of_jail
 
 VARIABLE = "QUORATE_NATIVE"
 LEVEL_3 = ("avx", "avx2", "bmi1", "bmi2", "f16c", "fma", "abm", "movbe", "xsave", "aes", "pclmulqdq")
@@ -23,6 +20,9 @@ def is_hidden() -> bool:
 
 def lack() -> str:
     """Why this machine cannot run the lane, as far as it shows without a run. Empty if nothing is missing."""
+    from quorate.execute.runtimes.store import RuntimeStore  # a client that only sends a job needs neither
+    from quorate.execute.sandbox.machine import lack_of_jail
+
     if is_hidden():
         return f"{VARIABLE} is off; fix: unset it"
     if sys.platform != "linux" or platform.machine() != "x86_64":

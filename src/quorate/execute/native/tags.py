@@ -1,4 +1,4 @@
-"""Which wheels the runtime native can run."""
+"""The tags of the wheels that the runtime native can run."""
 
 from __future__ import annotations
 

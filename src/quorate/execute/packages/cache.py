@@ -29,7 +29,7 @@ SPARE_BYTES = 256 * MIB
 """The stores of nodes may lie on the same disk."""
 DISK_FIX = "make room, or name another folder in QUORATE_RUNTIMES"
 DRAFT, RECORD = ".draft", "record.json"
-LOOK_S = 0.02
+POLL_S = 0.02
 
 Made = TypeVar("Made")
 
@@ -128,7 +128,7 @@ class FolderCache:
                 path.mkdir()
             lock = locked(path, fcntl.LOCK_EX)
             if lock is None:
-                await asyncio.sleep(LOOK_S)
+                await asyncio.sleep(POLL_S)
             elif os.listdir(lock):
                 try:
                     _set_aside(path)

@@ -7,8 +7,6 @@ import os
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
-from quorate.execute.packages.pip import NO_ANSWER, SILENCE_S
-
 MIRROR_VARIABLE = "QUORATE_CONDA_MIRROR"
 
 
@@ -33,6 +31,8 @@ async def download(package: CondaPackage, folder: Path) -> str:
     """Puts the file into `folder`. Returns why that failed, or nothing."""
     from rattler import Channel, Client
     from rattler.package_streaming import download_to_writer
+
+    from quorate.execute.packages.pip import NO_ANSWER, SILENCE_S  # a client needs only the names of packages
 
     channel = os.environ.get(MIRROR_VARIABLE) or Channel("conda-forge").base_url
     address = f"{channel.rstrip('/')}/{package.subdir}/{package.file_name}"

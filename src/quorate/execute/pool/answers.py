@@ -32,7 +32,7 @@ def order(number: int, task: Task) -> frames.RunTask:
 
 
 def without_keys(workspace: Workspace) -> Workspace:
-    """A worker gets no key. It asks for the blocks of data sets, see `feeding`."""
+    """A worker gets no key. It asks for the blocks of data sets, see `data_feed`."""
     data = tuple(msgspec.structs.replace(one, key=bytes(len(one.key))) for one in workspace.data)
     return msgspec.structs.replace(workspace, data=data) if data else workspace
 

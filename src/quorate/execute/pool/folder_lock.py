@@ -1,4 +1,4 @@
-"""Lets the processes that share a folder take turns (flock(2)). It saves work, and protects nothing.
+"""A lock for the processes that share a folder (flock(2)). It saves work, and protects nothing.
 
 The kernel frees the lock of a process that dies. A process that is halted would keep it. So the holder touches the
 folder each second, and the others stop waiting when it no longer does.
@@ -41,7 +41,8 @@ class FolderLock:
         except BlockingIOError:
             touched_ns = os.fstat(self._descriptor).st_mtime_ns
             if touched_ns != self._touched_ns:
-                self._touched_ns, self._noticed_s = touched_ns, time.monotonic()
+                self._touched_ns = touched_ns
+                self._noticed_s = time.monotonic()
             if time.monotonic() - self._noticed_s < self._silence_s:
                 return False
         self._touch()

@@ -2,7 +2,7 @@
 
 Guests and the compiler only compute, so a worker with a task always uses some processor time, even on a busy machine.
 Without this check, a provider with halted workers would report for up to a day that it is working, until the time limit
-of the run. The check counts looks and not seconds, because a machine that was suspended has missed only one look.
+of the run. The check counts polls and not seconds, because a machine that was suspended has missed only one poll.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ def ticks_of(pid: int) -> int:
 
 
 class Halts:
-    """A process counts as halted after `looks` looks in a row without progress."""
+    """A process counts as halted after `polls` polls in a row without progress."""
 
-    def __init__(self, looks: int) -> None:
-        self._looks = looks
+    def __init__(self, polls: int) -> None:
+        self._polls = polls
         self._seen: dict[int, tuple[int, int]] = {}
 
-    def look(self, at_work: Iterable[int]) -> frozenset[int]:
+    def poll(self, at_work: Iterable[int]) -> frozenset[int]:
         """Returns the halted processes. `at_work` has the ids of all processes that have a task."""
         seen: dict[int, tuple[int, int]] = {}
         for pid in at_work:
@@ -35,4 +35,4 @@ class Halts:
             before, still = self._seen.get(pid, (-1, 0))
             seen[pid] = (ticks, still + 1 if ticks == before != -1 else 0)
         self._seen = seen
-        return frozenset(pid for pid, (_, still) in seen.items() if still >= self._looks)
+        return frozenset(pid for pid, (_, still) in seen.items() if still >= self._polls)

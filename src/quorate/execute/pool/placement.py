@@ -24,8 +24,8 @@ SPEEDS_KEPT = 1_024
 
 class PoolSettings(NamedTuple):
     """The settings of a pool. `slots` 0 means one for each core, at most four. `warm` is how many idle workers are
-    kept. `contract_engine` is one of `CONTRACT_ENGINES`. The pool looks at its workers every `look_s`. A worker that
-    made no progress in `halted_looks` looks counts as halted. A module above `framed_bytes_max` is prepared
+    kept. `contract_engine` is one of `CONTRACT_ENGINES`. The pool polls its workers every `poll_s`. A worker that
+    made no progress in `halted_polls` polls counts as halted. A module above `framed_bytes_max` is prepared
     (`prepare`); a smaller one is sent to the worker, which compiles it. A `governor` holds each worker to a share of
     a core."""
 
@@ -37,8 +37,8 @@ class PoolSettings(NamedTuple):
     framed_bytes_max: int = 256 * KIB
     start_s: float = 20.0
     idle_s: float = 30.0
-    look_s: float = 1.0
-    halted_looks: int = 10
+    poll_s: float = 1.0
+    halted_polls: int = 10
     depth: int = 4
     quick_us: int = 5_000
     prefetch_bytes: int = 65_536
@@ -129,7 +129,9 @@ def to_forget(child: Child, size: int) -> list[bytes]:
     Never a module that it still needs.
     """
     busy = frozenset[bytes]().union(*(step.needs for step in child.steps))
-    count, total, leaving = len(child.modules), sum(child.modules.values()) + size, []
+    count = len(child.modules)
+    total = sum(child.modules.values()) + size
+    leaving = []
     for digest, held in child.modules.items():
         if count < MODULES_PER_WORKER and total <= MODULE_BYTES_PER_WORKER:
             break

@@ -91,7 +91,7 @@ class WorkerPool:
         except BaseException:
             await self.close()
             raise
-        self._clocks.look_for_halted()
+        self._clocks.poll_for_halted()
 
     async def run(self, task: Task) -> Execution:
         """Runs `task` when its turn comes. Raises a UserError if the task can never run. Failures are returned as an
@@ -228,9 +228,9 @@ class WorkerPool:
         if self._worth_a_spawn():
             self._start_workers()
         else:
-            self._look_again_soon()
+            self._check_again_soon()
 
-    def _look_again_soon(self) -> None:
+    def _check_again_soon(self) -> None:
         if self._nudge is None:
             self._nudge = asyncio.get_running_loop().call_later(SLOW_AFTER_S, self._take_back_from_slow)
 
@@ -268,7 +268,7 @@ class WorkerPool:
         if not behind:
             self._clocks.start(child)
         else:
-            self._look_again_soon()
+            self._check_again_soon()
 
     def _dedicate(self, child: Child, requester: bytes) -> None:
         child.requester = requester
@@ -286,7 +286,7 @@ class WorkerPool:
                 taken += self._void_waiting(child)
         self._requeue(taken)
         if any(step.booking for child in self._children for step in list(child.steps)[1:]):
-            self._look_again_soon()
+            self._check_again_soon()
         self._dispatch()
 
     def _void_waiting(self, child: Child) -> list[Booking]:
@@ -313,13 +313,13 @@ class WorkerPool:
     # ---- what workers say, and their end
 
     def _spawn(self, booking: Booking | None = None) -> Child:
-        child = Child(self._settings, booking.prepared if booking is not None else {}, self._heard, self._lost)
+        child = Child(self._settings, booking.prepared if booking is not None else {}, self._on_frame, self._lost)
         self._children.append(child)
         self._settings.govern(child.pid)
         self._clocks.start(child)
         return child
 
-    def _heard(self, child: Child, frame: frames.Frame) -> None:
+    def _on_frame(self, child: Child, frame: frames.Frame) -> None:
         if isinstance(frame, frames.WorkerReady) and not child.ever_ready:
             self._welcome(child, frame)
         elif isinstance(frame, frames.Unfit) and not child.ever_ready:

@@ -38,7 +38,7 @@ log = logging.getLogger("quorate.node")
 
 READY_MAX = 16
 """Of how many programs the files stay open, so that their MAC is not checked again."""
-LOOK_S = 0.05
+POLL_S = 0.05
 
 Installed: TypeAlias = Callable[[Digest], PreparedFiles | None]
 """Checks and opens the files of a program that the operator has installed. It is called in a thread."""
@@ -146,7 +146,7 @@ class Preparations:
                     return None
                 if has_turn:
                     return await self._compile(store, module, key)
-                await asyncio.sleep(LOOK_S)
+                await asyncio.sleep(POLL_S)
 
     async def _compile(self, store: ArtefactStore, module: Module, key: Digest) -> None:
         log.info("compiling program %s, %d bytes", module.digest.hex()[:8], len(module.code))

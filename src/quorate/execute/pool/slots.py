@@ -1,4 +1,4 @@
-"""How many workers a machine has. The command that starts a site asks this, so it imports nothing of the pool."""
+"""The default number of workers. The command that starts a deployment needs it, so it imports nothing of the pool."""
 
 from __future__ import annotations
 

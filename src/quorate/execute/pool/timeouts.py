@@ -17,12 +17,12 @@ class WorkerClocks:
 
     def __init__(self, settings: PoolSettings, children: Sequence[Child], warm: int) -> None:
         self._settings, self._children, self._warm = settings, children, warm
-        self._halts = Halts(settings.halted_looks)
-        self._next_look: asyncio.TimerHandle | None = None
+        self._halts = Halts(settings.halted_polls)
+        self._next_poll: asyncio.TimerHandle | None = None
 
     def close(self) -> None:
-        if self._next_look is not None:
-            self._next_look.cancel()
+        if self._next_poll is not None:
+            self._next_poll.cancel()
 
     def start(self, child: Child) -> None:
         child.head_since = asyncio.get_running_loop().time()
@@ -49,9 +49,9 @@ class WorkerClocks:
                 return
             child.timer.cancel()
         child.timer_due = due  # uvloop's handle does not say this if the time has come already
-        child.timer = asyncio.get_running_loop().call_at(due, self._look_at, child)
+        child.timer = asyncio.get_running_loop().call_at(due, self._on_deadline, child)
 
-    def _look_at(self, child: Child) -> None:
+    def _on_deadline(self, child: Child) -> None:
         child.timer = None
         due = self._due(child)
         if due is None or child.verdict is not None:
@@ -66,9 +66,9 @@ class WorkerClocks:
         else:
             child.kill(RunStatus.CANCELLED)
 
-    def look_for_halted(self) -> None:
-        self._next_look = asyncio.get_running_loop().call_later(self._settings.look_s, self.look_for_halted)
-        halted = self._halts.look(child.pid for child in self._children if child.ready and child.steps)
+    def poll_for_halted(self) -> None:
+        self._next_poll = asyncio.get_running_loop().call_later(self._settings.poll_s, self.poll_for_halted)
+        halted = self._halts.poll(child.pid for child in self._children if child.ready and child.steps)
         for child in self._children:
             if child.pid in halted:
                 child.halted = True

@@ -40,7 +40,7 @@ IMAGE_DATE_MS = 1_767_225_600_000
 """2026-01-01. Libraries read the clock while they are imported."""
 FONTS_ARCHIVE = "matplotlib/mpl-data.zip"
 DISK_BYTES_PER_WHEEL_BYTE = 7
-LOOK_S = 0.2
+POLL_S = 0.2
 SELF_TEST = b"import math, zlib; print(zlib.crc32(repr([math.sqrt(n) * 3**n for n in range(500)]).encode()))"
 SELF_TEST_OUTPUT = b"2127819440\n"
 
@@ -63,11 +63,11 @@ def script_task(known: PublishedRuntime, source: bytes) -> Task:
 class Installer:
     """Works on one runtime of a store. `note` gets a line before each slow step."""
 
-    def __init__(self, shelf: RuntimeStore, known: PublishedRuntime, note: Callable[[str], None]) -> None:
-        self._shelf, self._known, self._note = shelf, known, note
-        self._folder = shelf.folder / known.name
+    def __init__(self, runtimes: RuntimeStore, known: PublishedRuntime, note: Callable[[str], None]) -> None:
+        self._runtimes, self._known, self._note = runtimes, known, note
+        self._folder = runtimes.folder / known.name
         self._parts = parts_of(known.runtime)
-        self._files = PackageFiles(shelf.packages_folder, is_permanent=True)
+        self._files = PackageFiles(runtimes.packages_folder, is_permanent=True)
         self._wheel = Wheel(known.wheel.file_name, bytes.fromhex(known.wheel.sha256), known.wheel.size_bytes)
 
     async def add(self, wheel: Path | None, free_memory_bytes: int, elsewhere: PackageSource | None = None) -> None:
@@ -94,7 +94,7 @@ class Installer:
     async def remove(self) -> bool:
         """Returns False if nothing of the runtime was there. Scripts that run now keep their open files."""
         async with self._alone():
-            FolderCache(self._shelf.packages_folder).discard(entry_name(self._wheel.sha256))
+            FolderCache(self._runtimes.packages_folder).discard(entry_name(self._wheel.sha256))
             if not self._folder.exists():
                 return False
             (self._folder / KEY_FILE).unlink(missing_ok=True)
@@ -110,17 +110,17 @@ class Installer:
     @contextlib.asynccontextmanager
     async def _alone(self) -> AsyncIterator[None]:
         """Holds the lock of the runtime, and gives the faults of the disk a type."""
-        with FolderCache(self._shelf.folder).typed_faults():
-            self._shelf.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-            with (self._shelf.folder / f"{self._known.name}.lock").open("w") as lock:
+        with FolderCache(self._runtimes.folder).typed_faults():
+            self._runtimes.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+            with (self._runtimes.folder / f"{self._known.name}.lock").open("w") as lock:
                 if not _taken(lock.fileno()):
                     self._note(f"waiting for another command that adds or removes {self._known.name}")
                 while not _taken(lock.fileno()):
-                    await asyncio.sleep(LOOK_S)
+                    await asyncio.sleep(POLL_S)
                 yield
 
     def _store(self) -> ArtefactStore:
-        store = self._shelf.store(self._known.name)
+        store = self._runtimes.store(self._known.name)
         if store is None:
             shutil.rmtree(self._folder, ignore_errors=True)
             self._folder.mkdir(mode=0o700)
@@ -144,7 +144,7 @@ class Installer:
         free, needed = shutil.disk_usage(self._folder).free, DISK_BYTES_PER_WHEEL_BYTE * known.wheel.size_bytes
         if free < needed:
             raise DiskFull(
-                f"{self._shelf.folder} has {free // MIB} MiB free",
+                f"{self._runtimes.folder} has {free // MIB} MiB free",
                 field="runtime",
                 limit=f"{needed // MIB} MiB for {known.name}",
                 fix="make room, or name another folder in QUORATE_RUNTIMES",

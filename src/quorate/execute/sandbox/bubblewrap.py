@@ -53,7 +53,7 @@ def start(program: str, command: JailCommand, status: int) -> subprocess.Popen[b
         env={},
         cwd="/",
         pass_fds=(calls, options, status, *files.values()),
-        preexec_fn=partial(_limit, command),  # a warden has one thread
+        preexec_fn=partial(_limit, command),  # a supervisor has one thread
     )
 
 

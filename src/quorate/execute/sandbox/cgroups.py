@@ -1,7 +1,7 @@
 """Gives each run a control group, if the operator has delegated one (`admin-guide/cgroup-v2.rst` of Linux).
 
-The supervisor's looks still decide, so that members with and without a group agree. The group lies a little above the
-limits. It stops what grows between two looks, and it counts the kernel's own memory.
+The supervisor's polls still decide, so that members with and without a group agree. The group lies a little above the
+limits. It stops what grows between two polls, and it counts the kernel's own memory.
 """
 
 from __future__ import annotations

@@ -22,19 +22,19 @@ class JailShare:
         self.is_defied = False
         self._account = CpuAccount(per_mille)
         self._stopped_at_ms = 0
-        self._looks = self._rests = self._rests_in_a_row = 0
+        self._polls = self._rests = self._rests_in_a_row = 0
 
     @property
     def was_held(self) -> bool:
         """Whether the share has cost the jail more than a tenth of its time."""
-        return self._rests * HELD_ONE_IN > self._looks
+        return self._rests * HELD_ONE_IN > self._polls
 
-    def look(self, cpu_ms: int) -> None:
-        self._looks += 1
+    def poll(self, cpu_ms: int) -> None:
+        self._polls += 1
         if self._account.rest_s(cpu_ms / 1000):
             self._rests += 1
             self._rests_in_a_row += 1
-            if self._rests_in_a_row <= 2:  # the jail still ran during the first look, which may have been slow
+            if self._rests_in_a_row <= 2:  # the jail still ran during the first poll, which may have been slow
                 self._stopped_at_ms = cpu_ms
             self.is_defied = cpu_ms > self._stopped_at_ms + DEFIANCE_MS
             signal_all(signal.SIGSTOP)

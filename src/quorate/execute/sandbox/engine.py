@@ -1,4 +1,4 @@
-"""What the engines of containers and of native scripts share: slots, glimpses and cancelling."""
+"""The base of the engines for containers and native scripts: slots, glimpses and cancelling."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a jail needs of a machine, as far as it shows without a run."""
+"""The check that a machine can make a jail, as far as it shows without a run."""
 
 from __future__ import annotations
 

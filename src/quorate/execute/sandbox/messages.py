@@ -1,4 +1,4 @@
-"""What a provider and a supervisor say to each other. A supervisor gets one order, and ends after its answer."""
+"""The messages between a provider and a supervisor. A supervisor gets one order, and ends after its answer."""
 
 from __future__ import annotations
 

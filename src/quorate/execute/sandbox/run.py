@@ -25,7 +25,7 @@ from quorate.model.claim import FUEL_PER_CPU_MS
 from quorate.model.live_log import PROGRESS_MAX, TAIL_BYTES
 from quorate.model.trap import RunStatus
 
-LOOK_S = 0.05
+POLL_S = 0.05
 NEWS_S = 0.5
 PROGRESS_BYTES = 32
 NOT_STARTED_CODE = 127
@@ -33,7 +33,7 @@ NOT_STARTED_CODE = 127
 LEFT_OUT = b"left out of the result: %d links, pipes, or names that a result cannot have\n"
 KILLED_CODE = 128 + signal.SIGKILL
 SUPERVISOR_THREADS = 2
-"""They may count towards the kernel's limit, and a look does not see them."""
+"""They may count towards the kernel's limit, and a poll does not see them."""
 NO_PROCESS = re.compile(rb"(?s)fork.{,500}Resource temporarily unavailable|can't start new thread|Cannot fork")
 NO_SPACE = re.compile(rb"(?m)^OSError: \[Errno 28\] .*\n\Z")
 """The end of a traceback. A script may also quote such words from its input."""
@@ -41,7 +41,7 @@ TOO_MANY_PROCESSES = b"quorate: the program wanted more than %d processes and th
 TOO_MANY_FILES = b"quorate: the program made more than %d files and folders; remove some, or write larger ones\n"
 
 
-def run(order: RunCommand, tell: Callable[[JailNews], None]) -> Execution:
+def run(order: RunCommand, report: Callable[[JailNews], None]) -> Execution:
     limits = order.command.limits
     try:
         scratch.fill(order.command, min(limits.disk_bytes or limits.memory_bytes, limits.memory_bytes))
@@ -50,7 +50,7 @@ def run(order: RunCommand, tell: Callable[[JailNews], None]) -> Execution:
             raise
         return Execution(status=_when_full(limits))
     jail = _Jail(order)
-    jail.watch(tell)
+    jail.watch(report)
     jail.end()
     usage = jail.usage
     return msgspec.structs.replace(jail.outcome(), cpu_ms=usage.cpu_ms, memory_peak_bytes=usage.memory_bytes)
@@ -107,21 +107,21 @@ class _Jail:
         for stream in self._streams:
             os.set_blocking(stream, False)
 
-    def watch(self, tell: Callable[[JailNews], None]) -> None:
+    def watch(self, report: Callable[[JailNews], None]) -> None:
         """Returns when the command has ended, or is above a limit."""
         ended = linux_calls.pidfd_open(self._process.pid)
-        look_at = news_at = time.monotonic() + LOOK_S
+        poll_at = news_at = time.monotonic() + POLL_S
         while self._process.poll() is None and self._exceeded() is None and not self._is_crowded(self.usage.threads):
-            ready, _, _ = select.select([ended, *self._streams], [], [], max(0, look_at - time.monotonic()))
+            ready, _, _ = select.select([ended, *self._streams], [], [], max(0, poll_at - time.monotonic()))
             for stream in self._streams.keys() & ready:
                 self._read(stream)
-            if time.monotonic() >= look_at:
-                self.usage.look()
-                self._share.look(self.usage.cpu_ms)
-                look_at = time.monotonic() + LOOK_S
+            if time.monotonic() >= poll_at:
+                self.usage.poll()
+                self._share.poll(self.usage.cpu_ms)
+                poll_at = time.monotonic() + POLL_S
             if time.monotonic() >= news_at:
                 seen = Glimpse(self.usage.cpu_ms, self._reported(), self._output.tail(), self._log.tail())
-                tell(JailNews(seen, self._share.was_held))
+                report(JailNews(seen, self._share.was_held))
                 news_at = time.monotonic() + NEWS_S
 
     def end(self) -> None:
@@ -133,7 +133,7 @@ class _Jail:
                 os.wait()
         while ready := select.select(list(self._streams), [], [], 0)[0]:
             self._read(ready[0])
-        self.usage.look()
+        self.usage.poll()
 
     def outcome(self) -> Execution:
         """A run above a limit leaves nothing. Each provider stops it at another moment, and they still have to
@@ -157,7 +157,7 @@ class _Jail:
         )
 
     def _refused(self) -> Execution | None:
-        """The outcome of a run that failed because the kernel gave it no more. It may have ended between two looks, so
+        """The outcome of a run that failed because the kernel gave it no more. It may have ended between two polls, so
         its log is asked too. Runs that are not pinned keep their logs: older members vote on those."""
         if not (self._command.is_pinned and self._process.returncode):
             return None

@@ -66,7 +66,7 @@ def used_bytes() -> int:
 def collected(command: JailCommand, room_bytes: int) -> FilesLeft | None:
     """None if the files are too many or too large. Call it when no process of the jail is left to change them."""
     work = place(command.folder)
-    if work.is_symlink() or not work.is_dir():  # a link would lead the warden to the provider's own files
+    if work.is_symlink() or not work.is_dir():  # a link would lead the supervisor to the provider's own files
         return FilesLeft((), 1)
     before = {file.path: file.content for file in command.files}
     files, left_out = [], 0

@@ -37,7 +37,7 @@ COMMAND = (*PYTHON, "-X", "utf8", "-m", "quorate.execute.jail_supervisor")
 LEAVING_S = 5.0
 
 Expected = TypeVar("Expected", bound=frames.Frame)
-Hearer = Callable[[JailNews], None]
+NewsHandler = Callable[[JailNews], None]
 
 
 class JailSupervisors:
@@ -85,7 +85,7 @@ class JailSupervisors:
         """The wall clock is kept here, because it must also hold if the supervisor hangs."""
         was_held = False
 
-        def hear(news: JailNews) -> None:
+        def on_news(news: JailNews) -> None:
             nonlocal was_held
             was_held = news.was_held
             watch(news.glimpse)
@@ -93,7 +93,7 @@ class JailSupervisors:
         order = RunCommand(command, shutil.which("bwrap") or "bwrap", self._cpu_per_mille)
         try:
             async with asyncio.timeout(command.limits.run_ms / 1000):
-                return (await self.ask(base, order, CommandEnded, hear, group)).execution
+                return (await self.ask(base, order, CommandEnded, on_news, group)).execution
         except TimeoutError:
             return Execution(status=RunStatus.CPU_SHARE if was_held else RunStatus.WALL_CLOCK)
 
@@ -102,7 +102,7 @@ class JailSupervisors:
         base: Path,
         order: ToSupervisor,
         form: type[Expected],
-        hear: Hearer = lambda news: None,
+        on_news: NewsHandler = lambda news: None,
         group: Path | None = None,
     ) -> Expected:
         """Raises a UserError for a refused order, and WorldError or OSError if this machine fails."""
@@ -110,7 +110,7 @@ class JailSupervisors:
             try:
                 channel.send(order)  # a supervisor that cannot work says why, without reading it
                 while isinstance(answer := await channel.receive(FromSupervisor), JailNews):
-                    hear(answer)
+                    on_news(answer)
             except ConnectionError:
                 answer = None
             finally:

@@ -1,6 +1,6 @@
 """Adds up what the processes of a jail use, from the supervisor's own /proc (proc(5)).
 
-A user without privileges seldom has a control group to give away. So the supervisor looks often, and ends a jail that
+A user without privileges seldom has a control group to give away. So the supervisor polls often, and ends a jail that
 is above a limit.
 """
 
@@ -29,7 +29,7 @@ _SOCKETS = re.compile(rb"^sockets: used (\d+)")
 
 def processes() -> list[int]:
     """All but the supervisor, oldest first."""
-    assert os.readlink(PROC / "self") == "1", "only a warden has a /proc with nothing but its jail"
+    assert os.readlink(PROC / "self") == "1", "only a supervisor has a /proc with nothing but its jail"
     return sorted(int(name) for name in os.listdir(PROC) if name.isdigit())[1:]
 
 
@@ -50,7 +50,7 @@ class JailUsage:
         self._ticks: dict[int, int] = {}
         self._ticks_seen = 0
 
-    def look(self) -> None:
+    def poll(self) -> None:
         found = processes()
         self.disk_bytes = max(self.disk_bytes, scratch.used_bytes())
         stats = {pid: _read(PROC / f"{pid}/stat").rpartition(b")")[2].split() for pid in found}

@@ -18,7 +18,7 @@ from quorate.model.trap import RunStatus
 
 log = logging.getLogger("quorate.node")
 
-LOOK_S = 0.1
+POLL_S = 0.1
 
 
 class WithWarmWorkers:
@@ -30,7 +30,7 @@ class WithWarmWorkers:
         self._others = others
         self._kinds = {kind.runs: kind for kind in kinds}
         self._slots = asyncio.Semaphore(slots)
-        self._threads = ThreadPoolExecutor(slots, "resident")
+        self._threads = ThreadPoolExecutor(slots, "warm worker")
         self._runs: dict[bytes, asyncio.Task[Execution]] = {}
         self._busy: dict[bytes, WarmWorker] = {}
 
@@ -94,7 +94,7 @@ async def _within_fuel(work: asyncio.Future[Execution], worker: WarmWorker, paid
     """The fuel of a job bounds its bill. So a run that needs more processor time is stopped, and gives no result."""
     is_stopped = False
     while not work.done():
-        await asyncio.wait([work], timeout=LOOK_S)
+        await asyncio.wait([work], timeout=POLL_S)
         if not work.done() and worker.is_loaded and worker.cpu_ms > paid_ms:
             is_stopped = True
             worker.kill()

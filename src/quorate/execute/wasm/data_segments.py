@@ -66,7 +66,9 @@ def _segments(reader: Reader) -> list[DataSegment]:
 
 def _runs(segments: list[DataSegment]) -> list[DataSegment]:
     runs: list[DataSegment] = []
-    run, end, padding_left = bytearray(), 0, PADDING_BYTES_MAX
+    run = bytearray()
+    end = 0
+    padding_left = PADDING_BYTES_MAX
     for address, content in segments:
         gap = address - end
         if runs and gap <= min(GAP_BYTES_MAX, padding_left):

@@ -69,8 +69,8 @@ def creator_of(memories: LinearMemories) -> Any:
         except BaseException:
             memories.host_failed = True
             return failure("the host failed")
-        door = slot.contents
-        door.env, door.get_memory, door.grow_memory, door.finalizer = handle, get, grow, release
+        callbacks = slot.contents
+        callbacks.env, callbacks.get_memory, callbacks.grow_memory, callbacks.finalizer = handle, get, grow, release
         return 0
 
     creator: Any = bindings.wasmtime_memory_creator_t()

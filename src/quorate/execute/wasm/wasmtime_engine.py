@@ -228,7 +228,7 @@ class WasmtimeEngine:
         return self._program(outline_in(descriptor, has_functions), module)
 
     def as_runtime(self, program: CompiledProgram) -> CompiledProgram:
-        """Links a runtime. Its author gave it an API to tools of the host, which refuses every call here."""
+        """Links a runtime. Its author gave it an import that calls tools of the host. Here it refuses every call."""
         linker = self._wasi.linker(self._engine)
         for item in program.module.imports:
             if item.module != abi.MODULE and isinstance(item.type, wasmtime.FuncType):

@@ -1,4 +1,4 @@
-"""What a circuit costs one party. It follows from the plan alone, so all claims of a job agree on it."""
+"""The cost of a circuit for one party. It follows from the plan alone, so all claims of a job agree on it."""
 
 from __future__ import annotations
 
@@ -115,7 +115,9 @@ class _Tally:
 
 
 def cost_of(circuit: Circuit) -> PlanCost:
-    gates, lanes, order = circuit.gates, circuit.primes, order_of(circuit)
+    gates = circuit.gates
+    lanes = circuit.primes
+    order = order_of(circuit)
     tally = _Tally(lanes)
     for group in order.groups:
         members = [(gates[number], [gates[at] for at in gates[number].operands]) for number in group.gates]

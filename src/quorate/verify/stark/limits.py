@@ -1,4 +1,4 @@
-"""What proving may cost, and the watch that ends it."""
+"""The limits of proving, and the watchdog that enforces them."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from quorate.errors import Interrupted, RunTimeout
 from quorate.model.units import MIB
 
-_LOOK_S: Final = 0.05
+_POLL_S: Final = 0.05
 
 
 class ProverLimits(NamedTuple):
@@ -32,7 +32,7 @@ def watched(work: Callable[[], bytes], end: Callable[[], None], limits: ProverLi
     with ThreadPoolExecutor(1, "prover") as pool:
         future = pool.submit(work)
         try:
-            while not wait([future], _LOOK_S).done:
+            while not wait([future], _POLL_S).done:
                 if limits.stop is not None and limits.stop.is_set():
                     raise Interrupted("proving was stopped", field="proof")
                 if limits.time_ms is not None and (time.monotonic() - began) * 1000 > limits.time_ms:

@@ -1,4 +1,4 @@
-"""Which functions have a proof: those that can reach neither state, nor cryptography, nor the network."""
+"""Finds the functions that have a proof: those that can reach neither state, nor cryptography, nor the network."""
 
 from __future__ import annotations
 

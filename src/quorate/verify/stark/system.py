@@ -90,7 +90,8 @@ class ProofSystem:
     for a file that is not ours."""
 
     def __init__(self, file: bytes) -> None:
-        self.file, self.digest = file, blob_digest(file)
+        self.file = file
+        self.digest = blob_digest(file)
 
     @classmethod
     def of(cls, file: bytes) -> ProofSystem:

@@ -1,7 +1,7 @@
 """Requests to the proof system, and its answers. `proofs/src/door/` is the other side.
 
 Both are lists of fields. A field is its length in 4 bytes, and its bytes. A number is a field of 8 bytes. All is
-little-endian. A request begins with its endpoint. An answer begins with `ok`, or with the name of a refusal.
+little-endian. A request begins with its operation. An answer begins with `ok`, or with the name of a refusal.
 """
 
 from __future__ import annotations

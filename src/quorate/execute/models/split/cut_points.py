@@ -54,7 +54,11 @@ class Crossings:
             if any(name in last_read and name in self.carrying for name in node.output):
                 last_read = dict.fromkeys(self.carrying.intersection(reads(node)), len(path)) | last_read
                 path.append(node)
-        live, self.layers, weighs, attends, is_open = set(self.inputs) & last_read.keys(), 0, False, False, False
+        live = set(self.inputs) & last_read.keys()
+        self.layers = 0
+        weighs = False
+        attends = False
+        is_open = False
         for left, node in reversed(list(enumerate(path))):
             if node.op_type in PRODUCTS:
                 mixes = sum(name in self.carrying for name in node.input) > 1

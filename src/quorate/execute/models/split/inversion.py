@@ -110,7 +110,9 @@ def on_all_words(texts: TextSamples, seen: Seen) -> Attack:
 def on_arrays(samples: Sequence[NamedArrays], seen: Seen, inputs: Sequence[str]) -> Attack:
     """It guesses the numbers, and also their spectrum, from which a sound can be understood. The score is the share of
     the variance that it explains, for the better of the two."""
-    dice, known, others = np.random.default_rng(0), list(samples[::2]), samples[1::2]
+    dice = np.random.default_rng(0)
+    known = list(samples[::2])
+    others = samples[1::2]
 
     def varied(array: Any) -> Any:
         moved = np.roll(array, dice.integers(array.shape[-1]), -1)

@@ -32,7 +32,7 @@ class DataContent(NamedTuple):
 
 
 class RecentBlocks:
-    """The blocks in the memory of one worker."""
+    """The blocks in the memory of one worker. The order of eviction decides fuel, so no library may define it."""
 
     def __init__(self) -> None:
         self._kept: dict[tuple[int, int], bytes] = {}

@@ -1,4 +1,4 @@
-"""What a name or a descriptor can stand for: a file, a folder, a symbolic link or a stream."""
+"""The inodes behind names and descriptors: a file, a folder, a symbolic link or a stream."""
 
 from __future__ import annotations
 
@@ -64,7 +64,8 @@ class LinkInode(Inode):
     filetype = abi.TYPE_LINK
 
     def __init__(self, target: bytes) -> None:
-        self.target, self.size = target, len(target)
+        self.target = target
+        self.size = len(target)
 
 
 class FolderInode(Inode):

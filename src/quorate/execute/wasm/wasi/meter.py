@@ -1,4 +1,4 @@
-"""What the host's work costs a guest in fuel and memory, and the guest's time, which follows from its fuel."""
+"""The fuel and memory that a guest pays for the host's work, and the guest's time, which follows from its fuel."""
 
 from __future__ import annotations
 

@@ -50,7 +50,7 @@ class GuestStreams:
             self._add_to_log(data)
         if self._listener is not None:
             with suppress(Exception):
-                _tell(self._listener, stream, data)
+                _notify(self._listener, stream, data)
 
     def remark(self, text: str) -> None:
         """Ends the log with a line of ours."""
@@ -69,7 +69,7 @@ class GuestStreams:
                 self.log[head - len(LOG_GAP) : head] = LOG_GAP
 
 
-def _tell(listener: GuestListener, stream: int, data: bytes) -> None:
+def _notify(listener: GuestListener, stream: int, data: bytes) -> None:
     if stream in (STDOUT, STDERR):
         listener.wrote(stream, data)
     elif stream == PROGRESS:

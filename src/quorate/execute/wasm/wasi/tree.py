@@ -54,7 +54,9 @@ class FileTree:
     def find(self, start: FolderInode, path: bytes, follow: bool) -> PathEnd:
         """Walks `path`, which cannot leave `start`. `follow` says whether a link at its end is followed too."""
         self._fill()
-        folder, links, wants_folder = start, 0, path.endswith(b"/")
+        folder = start
+        links = 0
+        wants_folder = path.endswith(b"/")
         ahead = self._names(path)
         while ahead:
             name = ahead.pop()

@@ -1,4 +1,4 @@
-"""What a release needs before a worker can run it: machine code, and for Python an image. It outlives the workers.
+"""The cache of prepared releases: machine code, and for Python an image. It outlives the workers.
 
 An image holds the app's code and its environment, so it lies only in memory. One that was dropped is made again, and
 is then the same.

@@ -80,7 +80,8 @@ class AppMachine(WasmtimeEngine):
         self._library: list[tuple[str, HeldContent]] = []
         self._image = AppImage(files[IMAGE]) if IMAGE in files else None
         if self._code is not None and (known := runtime_of(release.runtime or b"")):
-            self._runtime, self._code = known.runtime, self.as_runtime(self._code)
+            self._runtime = known.runtime
+            self._code = self.as_runtime(self._code)
             self._library = library_of(known.runtime, files)
 
     def answer(self, state: AppState, call: AppCall) -> tuple[AppEnd, str]:

@@ -52,7 +52,8 @@ class AppImage:
         if image is None or not 0 < written.count(1) <= COPIED_PAGES_MAX:
             return self.cover(memory)
         if self._last != (address, written):  # a page that was written once stays so, and the set soon stops growing
-            target, self._last = view_at(address, size), (address, written)
+            target = view_at(address, size)
+            self._last = (address, written)
             spans = (slice(run.start() * PAGE_BYTES, run.end() * PAGE_BYTES) for run in _RUN.finditer(written))
             self._copies = [(target[span], image[span]) for span in spans]
         for pages, clean in self._copies:

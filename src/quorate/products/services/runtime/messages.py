@@ -1,4 +1,4 @@
-"""What a worker for apps and its parent tell each other, and what both know of a release."""
+"""The messages between a worker for apps and its parent, and what both know of a release."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What runs the requests of one service, as its callers see it."""
+"""The interface of the runner of a service's requests, with its calls and results."""
 
 from __future__ import annotations
 

@@ -36,7 +36,7 @@ class PieceReader:
 
     def __init__(self, pieces: Pieces, meter: FuelMeter, file_bytes_max: int) -> None:
         self.pieces, self.meter, self.file_bytes_max = pieces, meter, file_bytes_max
-        self._recent: dict[Digest, bytes] = {}
+        self._recent: dict[Digest, bytes] = {}  # its order of eviction decides fuel, so no library may define it
         self._numbers = count(FIRST_NUMBER)
 
     def data(self, piece: Digest) -> bytes:
@@ -52,7 +52,8 @@ class PieceReader:
     def inode(self, item: FolderItem, fixed: bool) -> Inode:
         """Pieces hold no dates. A file has that of the request, so no browser keeps an old copy by its date."""
         inode = PieceFolder(self, item) if item.is_folder else PieceFile(self, item.piece, item.size_bytes)
-        inode.number, inode.fixed = next(self._numbers), fixed
+        inode.number = next(self._numbers)
+        inode.fixed = fixed
         if not item.is_folder:
             inode.accessed_ns = inode.modified_ns = self.meter.started_ns
         return inode
@@ -157,7 +158,9 @@ class PieceFile(FileInode):
         return piece
 
     def _saved_list(self, start: int, size: int, changed: list[int], holes: dict[int, Digest]) -> bytearray:
-        span, end, listed = span_bytes(size), start + size, bytearray()
+        span = span_bytes(size)
+        end = start + size
+        listed = bytearray()
         # Children keep their digests up to `same`, unless a block under them has changed.
         same = end if end == self._kept == self._first_size else min(end, self._kept) // span * span
         if same > start:

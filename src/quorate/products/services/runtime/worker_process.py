@@ -86,7 +86,8 @@ def _run(parent: ToParent, machine: AppMachine, pieces: AskedPieces, order: mess
 
 
 def _serve(forker: int, files: list[int], parent: ToParent) -> None:
-    setup, pieces = parent.read(), AskedPieces(parent)
+    setup = parent.read()
+    pieces = AskedPieces(parent)
     try:
         ensure_stack()
         machine = AppMachine(setup.release, dict(zip(setup.files, files, strict=True)), pieces)

@@ -46,7 +46,8 @@ class AppWorker:
     """One process for one release. It is started when it is needed. Whoever talks to it holds its `turn`."""
 
     def __init__(self, release: Release, settings: PoolSettings, forker: ForkServer) -> None:
-        self.turn, self.users = asyncio.Lock(), 0
+        self.turn = asyncio.Lock()
+        self.users = 0
         self.idle: asyncio.TimerHandle | None = None
         self._release, self._settings, self._forker = release, settings, forker
         self._undo = contextlib.ExitStack()
@@ -162,7 +163,8 @@ class JailedApps:
 
     async def run(self, release: Release, state: AppState, calls: Sequence[AppCall], pieces: Pieces) -> list[AppEnd]:
         is_read = all(call.is_read for call in calls)
-        app, ends = await self._tried(release, pieces, is_read), list[AppEnd]()
+        app = await self._tried(release, pieces, is_read)
+        ends = list[AppEnd]()
         if app.verdict:
             return [AppEnd(sentence(500, f"the app does not start: {app.verdict}"), state)] * len(calls)
         died_at = -1
@@ -219,7 +221,8 @@ class JailedApps:
     @contextlib.asynccontextmanager
     async def _worker(self, release: Release, is_read: bool) -> AsyncIterator[AppWorker]:
         """A worker that is interrupted is ended, because its answers would reach the next caller."""
-        key, settings = (release, is_read), self._store.settings
+        key = (release, is_read)
+        settings = self._store.settings
         if (worker := self.workers.get(key)) is None:
             unused = [other for other, one in self.workers.items() if not one.users]
             for other in unused[: max(0, len(self.workers) + 1 - WORKERS_MAX)]:
@@ -257,7 +260,8 @@ def app_runners(
 
 def local_runner() -> AppRunner:
     """For a command without a node. Machine code is kept in the user's cache, if that can be written."""
-    folder, artefacts = cache_folder() / "apps", None
+    folder = cache_folder() / "apps"
+    artefacts = None
     with contextlib.suppress(OSError, WorldError):
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         with open(os.open(folder / KEY_FILE, os.O_RDWR | os.O_CREAT, 0o600), "r+b") as file:
