@@ -26,6 +26,7 @@ LATE_IMPORTS = (
     "quorate.client.channels",
     "quorate.client.client",
     "quorate.client.drafting.contract_calls",
+    "quorate.client.drafting.python.declared_options",
     "quorate.client.drafting.python.native.packing",
     "quorate.client.drafting.toolchains",
     "quorate.client.live_log",

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from quorate import shares  # noqa: F401 - names the missing extra before another module imports numpy
 from quorate.cli import job_draft
 from quorate.cli.global_options import OutputOptions
 from quorate.cli.job_options import FOR_SHARES, JobOptions, per_mille
