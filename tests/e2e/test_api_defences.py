@@ -22,13 +22,13 @@ from tests.support.network import until
 
 from quorate.api import uvicorn_server
 from quorate.api.bodies import send_paced
-from quorate.api.uvicorn_server import STEP_BYTES, Patience, address_group, answer_on
+from quorate.api.uvicorn_server import STEP_BYTES, ConnectionLimits, address_group, answer_on
 from quorate.errors import ContradictoryOptions, InvalidField, PortTaken
 from quorate.model.units import MIB
 from quorate.node.config import TcpDoor
 from quorate.node.deployment.tcp_listener import open_tcp_listener
 
-PATIENT = Patience(look_s=0.01, head_looks=10**6, step_looks=10**6)
+PATIENT = ConnectionLimits(tick_s=0.01, head_ticks=10**6, step_ticks=10**6)
 PLAIN = TcpDoor("127.0.0.1:0")
 WAIT_S = 120
 
@@ -99,7 +99,7 @@ def secured(tmp_path: Path) -> TcpDoor:
 def test_half_a_request_is_ended_and_a_long_wait_is_not(served: Served) -> None:
     waiting, silent = served.call(head("/wait")), served.call()
     halves = {b"head": served.call(head("/")[:-5]), b"body": served.call(head("/", 100) + b"half")}
-    served.start(head_looks=10, step_looks=20)
+    served.start(head_ticks=10, step_ticks=20)
     assert all_of(silent) == b""
     for field, half in halves.items():
         answer = all_of(half)
@@ -117,14 +117,14 @@ def test_half_a_request_is_ended_and_a_long_wait_is_not(served: Served) -> None:
 )
 def test_sending_without_end_keeps_no_connection(served: Served, first: bytes, drop: bytes) -> None:
     sender = served.call(first)
-    served.start(head_looks=20, step_looks=20)
+    served.start(head_ticks=20, step_ticks=20)
     with pytest.raises(ConnectionError):
         until(lambda: sender.sendall(drop), WAIT_S)
 
 
 def test_a_slow_reader_is_ended(served: Served) -> None:
     reader = served.call(head("/large"))
-    served.start(step_looks=20)
+    served.start(step_ticks=20)
     until(lambda: reader.recv(1) and served.ended, WAIT_S)
     assert len(all_of(reader)) < 16 * MIB
 

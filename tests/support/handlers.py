@@ -15,10 +15,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import msgspec
+from tests.support.memory_blobs import MemoryBlobs
 from tests.support.node_ports import node_ports
 from tests.support.values import founding_account, made
 
-from quorate.adapters.blobs import MemoryBlobs
 from quorate.api.endpoints.registry import ACCESS, EVERY_NODE, REQUESTER, Handlers
 from quorate.cohort.selection import draw_order, draw_seed, reserves_for, rounds_allowed, wrapped_members
 from quorate.crypto.checkpoints import trust_of
@@ -33,7 +33,8 @@ from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.state import JobState, Round, Slot, Wrap, note, with_round
 from quorate.ledger.journal import Journal
 from quorate.messaging.batch_signatures import BatchSignatures
-from quorate.messaging.envelopes import Directory, EnvelopeCodec
+from quorate.messaging.envelopes import EnvelopeCodec
+from quorate.messaging.evidence_verifier import Directory
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
 from quorate.model.claim import Commit
 from quorate.model.codec import decode, encode

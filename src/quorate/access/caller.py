@@ -1,4 +1,4 @@
-"""Who calls, and what each role may do."""
+"""`Caller` and `Scope`: who calls, and what each role may do."""
 
 from __future__ import annotations
 

@@ -77,8 +77,8 @@ class Challenges:
         nonce = salt + digest("challenge", self._key, salt, expires_ms.to_bytes(8))[_SALT_BYTES:]
         return SignIn(network=self._network, node=self._node, door="", nonce=nonce, expires_ms=Millis(expires_ms))
 
-    def answered_by(self, order: SignInOrder, doors: Sequence[str], now_ms: int) -> NodeId:
-        """The account that has signed a challenge for one of `doors`, which is then used up. Raises NotSignedIn,
+    def answered_by(self, order: SignInOrder, addresses: Sequence[str], now_ms: int) -> NodeId:
+        """The account that has signed a challenge for one of `addresses`, which is then used up. Raises NotSignedIn,
         or WrongKey."""
         asked, account = order.sign_in, self._account_of(order.bundle)
         made = self._challenge(asked.nonce[:_SALT_BYTES], asked.expires_ms)
@@ -86,9 +86,9 @@ class Challenges:
             raise _refused("this node has not made the challenge, or has restarted since")
         if asked.expires_ms <= max(now_ms, self._forgotten_ms) or asked.nonce in self._used:
             raise _refused("the challenge is used or has expired")
-        if _place(asked.door) not in map(_place, doors):
+        if _place(asked.door) not in map(_place, addresses):
             fix = "dial that address; if this one leads to the node too, its owner names it with --door-origin"
-            raise NotSignedIn(f"signed for {asked.door[:80]!a}", field="door", limit=doors[0], fix=fix)
+            raise NotSignedIn(f"signed for {asked.door[:80]!a}", field="door", limit=addresses[0], fix=fix)
         try:
             verify(account, order.bundle, type_tag(SignIn), self._network, value_digest(asked), order.signature)
         except PeerError:

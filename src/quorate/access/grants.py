@@ -1,4 +1,4 @@
-"""What a grant must be, and what it opens."""
+"""The rules of grants: what a grant must be, and what it opens."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How much a caller and a tenant may use."""
+"""Rate limits and quotas: how much a caller and a tenant may use."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class RateBucket:
         until_us = max(self._spent_until_us, now_us) + min(weight * 1_000_000 // rate, burst_us)
         if (early_us := until_us - now_us - burst_us) > 0:
             wait_s = -(-early_us // 1_000_000)
-            limit = f"{rate:,} points a second; this verb takes {weight}"
+            limit = f"{rate:,} points a second; this endpoint takes {weight}"
             raise TooFast("too many questions", field="rate", limit=limit, fix=f"wait {wait_s} s").after(wait_s)
         self._spent_until_us = until_us
 
@@ -40,7 +40,9 @@ class RateBucket:
 def require_within(quotas: Quotas, used: QuotaUse, more: QuotaUse, now_ms: int) -> None:
     """Raises QuotaReached unless all of `more` fits."""
     for field, (unit, fix, option) in _WORDS.items():
-        most, has, wants = getattr(quotas, field), getattr(used, field), getattr(more, field)
+        most = getattr(quotas, field)
+        has = getattr(used, field)
+        wants = getattr(more, field)
         if wants and most is not None and has + wants > most:
             # An open job counts with its highest price, and usually gives most of that back.
             is_daily = field == "upload_day_bytes" or (field == "spend_day_micro" and not used.jobs_open)

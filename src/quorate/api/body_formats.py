@@ -1,4 +1,4 @@
-"""How questions and answers travel over HTTP. Their types decide it, for the API, its description and the client.
+"""The HTTP forms of requests and answers. Their types decide them, for the API, its description and the client.
 
 | type               | travels as                       |
 | ------------------ | -------------------------------- |
@@ -40,7 +40,7 @@ JobChanges: TypeAlias = AsyncGenerator[JobChange, None]
 
 
 class Parameters(msgspec.Struct, frozen=True):
-    """Base of a question that is no document. A field is a part of the path if the path names it, and else a part of
+    """Base of a request that is no document. A field is a part of the path if the path names it, and else a part of
     the query, where it needs a default. A field named `body` has the bytes of the body."""
 
 

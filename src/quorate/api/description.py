@@ -28,12 +28,12 @@ def whole_description(values: Iterable[type[Value]]) -> dict[str, Any]:
     describer = Describer()
     for kind in (*values, error_codes.Problem):
         describer.form(kind)
-    verbs = {
+    endpoints = {
         endpoint.name: _endpoint(endpoint, describer)
         for endpoint in sorted(ENDPOINTS, key=lambda endpoint: (endpoint.path, endpoint.method))
     }
     errors = {row.title: {"status": row.status, "exit_code": row.exit_code} for row in error_codes.listing()}
-    return describer.description() | {"verbs": verbs, "problems": errors}
+    return describer.description() | {"verbs": endpoints, "problems": errors}
 
 
 @cache

@@ -45,7 +45,7 @@ def page() -> Response:
     subjects = groupby(
         described["verbs"].values(), lambda endpoint: (endpoint["path"].split("/")[2:] or ["monitoring"])[0]
     )
-    parts = {subject: "".join(map(_endpoint, verbs)) for subject, verbs in subjects}
+    parts = {subject: "".join(map(_endpoint, endpoints)) for subject, endpoints in subjects}
     parts["types"] = "".join(_type(*item) for item in sorted((described["views"] | described["types"]).items()))
     parts["errors"] = _terms({title: f"status {row['status']}" for title, row in described["problems"].items()})
     links = " ".join(f'<a href="#{name}">{name}</a>' for name in parts)

@@ -1,5 +1,29 @@
 """The products that the API serves, and the list of all endpoints."""
 
+from quorate.api.endpoints import (  # noqa: F401  loading them declares the endpoints and the guards of the kernel
+    access,
+    admission,
+    authorization,
+    blobs,
+    channels,
+    data_sets,
+    disputes,
+    drain,
+    evm,
+    friends,
+    grants,
+    jobs,
+    keys,
+    market,
+    money,
+    monitoring,
+    operations,
+    overview,
+    policies,
+    prices,
+    reservations,
+    upgrades,
+)
 from quorate.api.endpoints.registry import DECLARED
 from quorate.api.plugin import ApiPlugin
 from quorate.products.anonymity.api.plugin import ANONYMITY_API
@@ -15,7 +39,7 @@ PLUGINS: tuple[ApiPlugin, ...] = (
 )
 
 ENDPOINTS = (
-    *(one for one in DECLARED if one.module.startswith("quorate.api.")),
+    *sorted((one for one in DECLARED if one.module.startswith("quorate.api.")), key=lambda one: one.module),
     *(one for plugin in PLUGINS for module in plugin.modules for one in DECLARED if one.module == module.__name__),
 )
-"""Whatever serves or describes the API reads this. Its order does not depend on which product was imported first."""
+"""Whatever serves or describes the API reads this. Its order does not depend on which module was imported first."""

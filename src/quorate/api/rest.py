@@ -1,7 +1,7 @@
 """Serves the HTTP API on a Unix socket that only its owner can open, and on TCP if asked. `routes` has the answers.
 
 The socket has mode 0600 from its first moment. A socket of a dead process is replaced; a socket that answers is not.
-The node handles signals itself. Cancel `serve` to stop the server: open questions then have one second to finish.
+The node handles signals itself. Cancel `serve` to stop the server: open requests then have one second to finish.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ async def serve(handlers: Handlers, socket_path: Path, tcp: TcpDoor | None = Non
         handlers[ACCESS].address = DoorAddress(f"unix:{socket_path}")
         opened = _open_tcp(handlers, socket_path.parent, tcp, held)
         if REQUESTER not in handlers and not opened:
-            # Most other APIs are never opened, and the HTTP stack costs time and memory. The node works on meanwhile.
+            # Other roles are seldom called, and the HTTP stack costs time and memory. The node works on meanwhile.
             await _first_caller(listener)
             for name in ("routes", "uvicorn_server"):
                 await asyncio.to_thread(importlib.import_module, f"quorate.api.{name}")
@@ -56,7 +56,7 @@ async def serve(handlers: Handlers, socket_path: Path, tcp: TcpDoor | None = Non
 
 
 def _open_tcp(handlers: Handlers, folder: Path, tcp: TcpDoor | None, held: ExitStack) -> OpenListener | None:
-    """Also tells invitations and commands where that API is."""
+    """Also tells invitations and commands where the listener is."""
     if not (tcp and tcp.address):
         (folder / API_URL).unlink(missing_ok=True)
         return None

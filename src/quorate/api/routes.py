@@ -1,6 +1,6 @@
 """The routes of the HTTP API: one for each endpoint, and /openapi.json, /docs and /graphql.
 
-A route finds out who calls and whether they may. Only then does it read the question, call the endpoint and write its
+A route finds out who calls and whether they may. Only then does it read the request, call the endpoint and write its
 answer, as `body_formats.py` says. Errors are sent as problem details.
 """
 
@@ -49,7 +49,7 @@ STRANGERS_BYTES_MAX = 128 * MIB
 UPLOADS_BYTES_MAX = 4_096 * MIB
 BLOBS_READ_AT_ONCE = 4
 TENANT_QUESTIONS_MAX = 512
-"""In progress at once. A question that waits keeps its connection, and a tenant must not get all of them."""
+"""In progress at once. A request that waits keeps its connection, and a tenant must not get all of them."""
 _CREDENTIAL = re.compile(rb"q[ts]1_")
 
 _Handler: TypeAlias = Callable[[Request, Caller, ExitStack], Awaitable[Response]]
@@ -95,7 +95,7 @@ class ApiApp:
                 return
             except Exception as error:
                 if not isinstance(error, QuorateError):
-                    log.exception("the door failed")
+                    log.exception("the API failed")
                 answer = refusal(error)
             if len(answer.body) > bodies.SENT_BYTES:
                 await bodies.send_paced(answer, send)
@@ -117,7 +117,7 @@ class ApiApp:
         with self._in_progress(caller):
             answer = await methods[request.method](request, caller, held)
         if len(answer.body) > bodies.SENT_BYTES and caller.credential:
-            # Another method may have changed something by now. Its answer is sent, and the next question has to wait.
+            # Another method may have changed something by now. Its answer is sent, and the next request has to wait.
             (self._answers.take if request.method == "GET" else self._answers.note)(
                 caller.party, len(answer.body), held
             )
@@ -213,7 +213,7 @@ class ApiApp:
         self._handlers[ACCESS].charge(caller, "graphql", 5)
         caller.require(access.Scope.SIGNED_IN, "use GraphQL")
         if idempotency.HEADER in request.headers:
-            raise InvalidField("GraphQL takes none", field=idempotency.HEADER, fix="use the verb's own path")
+            raise InvalidField("GraphQL takes none", field=idempotency.HEADER, fix="use the endpoint's own path")
         if self._queries is None:
             try:
                 module = await asyncio.to_thread(importlib.import_module, "quorate.api.graphql.queries")

@@ -1,4 +1,4 @@
-"""Keeps the pages of other sites away from an API.
+"""Keeps the pages of other sites away from the API and the dashboard.
 
 A page can make a browser post a form to 127.0.0.1, or can let its own name resolve to that address. In the first case
 the browser says where the request comes from. In the second, `Host` has the page's name.
@@ -38,7 +38,7 @@ class SameOrigin:
         host = _PORT.sub("", headers.get(b"host", b"").decode("latin-1").lower()).strip("[]")
         if self._hosts is not None and host not in self._hosts:
             limit = ", ".join(dict.fromkeys(self._hosts))
-            app = refusal(NotAllowed("not a name of this door", field="Host", limit=limit, fix="use one of these"))
+            app = refusal(NotAllowed("not a name of this server", field="Host", limit=limit, fix="use one of these"))
         elif headers.get(b"origin") in self._origins:
             send = _readable_by(headers[b"origin"], send)
             app = Response(status_code=204, headers=PREFLIGHT) if scope["method"] == "OPTIONS" else app

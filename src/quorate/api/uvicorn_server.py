@@ -1,7 +1,7 @@
 """Speaks HTTP on a socket that listens already, and ends connections that only take up room.
 
 uvicorn reads and writes the protocol. This file accepts the connections itself, so that it counts them before their TLS
-handshake. Its clocks count looks, one a second: while the node itself stands still, no caller loses time.
+handshake. Its clocks count ticks, one a second: while the node itself stands still, no caller loses time.
 """
 
 from __future__ import annotations
@@ -34,33 +34,33 @@ _TCP_NOTSENT_LOWAT = getattr(socket, "TCP_NOTSENT_LOWAT", 25)  # the Python of c
 STEP_BYTES = 64 * KIB
 ACCEPTS_AT_ONCE = 32
 FILES_PER_CONNECTION = 4
-"""An API takes at most a quarter of the files that the process may open. Stores, peers and workers need theirs."""
+"""A listener takes at most a quarter of the files that the process may open. Stores, peers and workers need theirs."""
 
 _Stage = Literal["head", "body", "work", "answer", "refused body", "idle"]
 
 
-class Patience(NamedTuple):
-    """A head must be complete after `head_looks`. A body or an answer must move by STEP_BYTES within `step_looks`.
+class ConnectionLimits(NamedTuple):
+    """A head must be complete after `head_ticks`. A body or an answer must move by STEP_BYTES within `step_ticks`.
     `per_address` does not hold for this machine or for the `proxy`, where one address stands for many users."""
 
-    look_s: float = 1
-    head_looks: int = 10
-    step_looks: int = 30
+    tick_s: float = 1
+    head_ticks: int = 10
+    step_ticks: int = 30
     connections: int = 2_048
     per_address: int = 256
     proxy: str = ""
 
 
-USUAL = Patience()
+USUAL = ConnectionLimits()
 
 
 class _Connection(H11Protocol):
-    def __init__(self, crowd: _Crowd, address: str, plain: socket.socket) -> None:
-        super().__init__(crowd.settings, crowd.state, {})
-        self._crowd = crowd
+    def __init__(self, peers: _Connections, address: str, plain: socket.socket) -> None:
+        super().__init__(peers.settings, peers.state, {})
+        self._peers = peers
         self.address = address
         self._last: _Stage = "head"
-        self._looks = self._moved_bytes = self._unsent_bytes = 0
+        self._ticks = self._moved_bytes = self._unsent_bytes = 0
         self._is_handed_over = False
         self._opening = self.loop.create_task(self._open(plain))
         self._opening.add_done_callback(lambda _: None if self._is_handed_over else plain.close())
@@ -68,9 +68,9 @@ class _Connection(H11Protocol):
     async def _open(self, plain: socket.socket) -> None:
         self._is_handed_over = True  # the loop closes it from now on; a second close could hit another file
         try:
-            await self.loop.connect_accepted_socket(lambda: self, plain, ssl=self._crowd.tls)
+            await self.loop.connect_accepted_socket(lambda: self, plain, ssl=self._peers.tls)
         except (OSError, asyncio.CancelledError):
-            self._crowd.forget(self)
+            self._peers.forget(self)
 
     @property
     def stage(self) -> _Stage:
@@ -101,7 +101,7 @@ class _Connection(H11Protocol):
         super().on_response_complete()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._crowd.forget(self)
+        self._peers.forget(self)
         self._unset_keepalive_if_required()
         super().connection_lost(exc)
 
@@ -110,27 +110,27 @@ class _Connection(H11Protocol):
         self.end(MalformedBytes("not a request", field="request", limit=limit, fix="check scheme and headers"))
 
     def _progress(self) -> None:
-        self._looks = self._moved_bytes = self._unsent_bytes = 0
-        self._crowd.renew(self)
+        self._ticks = self._moved_bytes = self._unsent_bytes = 0
+        self._peers.renew(self)
 
-    def look(self, patience: Patience) -> None:
+    def tick(self, limits: ConnectionLimits) -> None:
         stage = self.stage
-        self._last, self._looks = stage, self._looks + 1 if stage == self._last else 0
+        self._last, self._ticks = stage, self._ticks + 1 if stage == self._last else 0
         if stage == "answer":
             unsent = self.transport.get_write_buffer_size()
             if self._unsent_bytes - unsent >= STEP_BYTES:
                 self._progress()
             self._unsent_bytes = max(self._unsent_bytes, unsent)
-        looks = patience.step_looks if stage in ("body", "answer") else patience.head_looks
-        if stage in ("work", "idle") or self._looks <= looks:
+        ticks = limits.step_ticks if stage in ("body", "answer") else limits.head_ticks
+        if stage in ("work", "idle") or self._ticks <= ticks:
             return
-        limit = f"{f'{STEP_BYTES} bytes' if stage == 'body' else 'all of it'} in {looks * patience.look_s:g} s"
+        limit = f"{f'{STEP_BYTES} bytes' if stage == 'body' else 'all of it'} in {ticks * limits.tick_s:g} s"
         # A client that has asked nothing would take the error for the answer to its next question.
         has_asked = stage == "body" or self.conn.trailing_data[0]
         self.end(TooSlow("it did not arrive", field=stage, limit=limit, fix="send it again") if has_asked else None)
 
     def end(self, error: QuorateError | None = None) -> None:
-        self._crowd.forget(self)
+        self._peers.forget(self)
         if self.transport is None:
             self._opening.cancel()
             return
@@ -143,10 +143,10 @@ class _Connection(H11Protocol):
         self.loop.call_later(0.01 if error else 0, self.transport.abort)
 
 
-class _Crowd:
-    """The connections of one API. Those that have made no progress for the longest time come first."""
+class _Connections:
+    """The connections of one listener. Those that have made no progress for the longest time come first."""
 
-    def __init__(self, app: ASGIApp, tls: SSLContext | None, patience: Patience) -> None:
+    def __init__(self, app: ASGIApp, tls: SSLContext | None, limits: ConnectionLimits) -> None:
         self.settings = uvicorn.Config(
             app,
             interface="asgi3",
@@ -163,7 +163,7 @@ class _Crowd:
         self.settings.load()
         self.state = ServerState()
         self.tls = tls
-        self._patience = patience._replace(connections=affordable(patience.connections))
+        self._limits = limits._replace(connections=affordable(limits.connections))
         self._all: dict[_Connection, None] = {}
         self._by_address: dict[str, dict[_Connection, None]] = {}
 
@@ -174,10 +174,10 @@ class _Crowd:
             except (BlockingIOError, ConnectionError):
                 return
             except OSError:
-                # The process has no file left. The next look tries again.
+                # The process has no file left. The next tick tries again.
                 asyncio.get_running_loop().remove_reader(listener.fileno())
                 return
-            is_for_many = listener.family == socket.AF_UNIX or peer[0] == self._patience.proxy
+            is_for_many = listener.family == socket.AF_UNIX or peer[0] == self._limits.proxy
             self._admit(plain, "" if is_for_many else address_group(peer[0]))
 
     def _admit(self, plain: socket.socket, address: str) -> None:
@@ -199,7 +199,7 @@ class _Crowd:
         """A newcomer takes the place of the connection for which the node has waited longest. So silent connections
         lock nobody out. If the node works for all of them, returns the limit that is reached."""
         own = self._by_address.get(address, {}) if address else {}
-        for group, limit in ((own, self._patience.per_address), (self._all, self._patience.connections)):
+        for group, limit in ((own, self._limits.per_address), (self._all, self._limits.connections)):
             if len(group) >= limit:
                 working = list(takewhile(lambda one: one.stage == "work", group))
                 if len(working) == len(group):
@@ -220,10 +220,10 @@ class _Crowd:
             if not self._by_address[connection.address]:
                 del self._by_address[connection.address]
 
-    def look(self) -> None:
+    def tick(self) -> None:
         self.state.default_headers = [(b"date", formatdate(usegmt=True).encode())]
         for connection in list(self._all):
-            connection.look(self._patience)
+            connection.tick(self._limits)
 
     async def close(self) -> None:
         """Open questions have CLOSE_S to finish. The others see their connection break, and so can ask again."""
@@ -243,19 +243,21 @@ class _Crowd:
 
 
 async def answer_on(
-    listener: socket.socket, app: ASGIApp, tls: SSLContext | None = None, patience: Patience = USUAL
+    listener: socket.socket, app: ASGIApp, tls: SSLContext | None = None, limits: ConnectionLimits = USUAL
 ) -> None:
     """Answers until it is cancelled. The caller closes `listener` afterwards."""
-    crowd, loop, descriptor = _Crowd(app, tls, patience), asyncio.get_running_loop(), listener.fileno()
+    peers = _Connections(app, tls, limits)
+    loop = asyncio.get_running_loop()
+    descriptor = listener.fileno()
     listener.setblocking(False)
     try:
         while True:
-            crowd.look()
-            loop.add_reader(descriptor, crowd.accept, listener)
-            await asyncio.sleep(patience.look_s)
+            peers.tick()
+            loop.add_reader(descriptor, peers.accept, listener)
+            await asyncio.sleep(limits.tick_s)
     finally:
         loop.remove_reader(descriptor)
-        await crowd.close()
+        await peers.close()
 
 
 def address_group(host: str) -> str:

@@ -1,2 +1,1 @@
-"""The dashboard: pages that the user's own process makes from the client's endpoints. Keys and plaintext pass no
-node."""
+"""The dashboard: web pages that the user's own process makes with a client. Keys and plaintext pass no node."""

@@ -96,23 +96,23 @@ for section in SECTIONS:
     TROUBLES.update(section.troubles)
 
 
-def dashboard_of(client: Client, keeper: Doorkeeper) -> ASGIApp:
-    site = _Site(client, keeper)
-    routes = [Route("/enter", site.enter, methods=["POST"])]
+def dashboard_of(client: Client, session: Doorkeeper) -> ASGIApp:
+    dashboard = _Dashboard(client, session)
+    routes = [Route("/enter", dashboard.enter, methods=["POST"])]
     routes += [Route(f"/static/{name}", partial(_static, name)) for name in STATIC]
-    routes += [Route(path, partial(site.answer, handler), methods=["POST"]) for path, handler in BUTTONS.items()]
-    routes += [Route(path, partial(site.answer, handler)) for path, handler in PAGES.items()]
+    routes += [Route(path, partial(dashboard.answer, handler), methods=["POST"]) for path, handler in BUTTONS.items()]
+    routes += [Route(path, partial(dashboard.answer, handler)) for path, handler in PAGES.items()]
     return SameOrigin(Starlette(routes=routes, exception_handlers={QuorateError: _refused, 404: _no_such_page}))
 
 
-class _Site:
-    def __init__(self, client: Client, keeper: Doorkeeper) -> None:
+class _Dashboard:
+    def __init__(self, client: Client, session: Doorkeeper) -> None:
         self._client = client
-        self._keeper = keeper
+        self._session = session
         self._opened: FIFOCache[str, Any] = FIFOCache(JOBS_KEPT)
 
     async def enter(self, request: Request) -> Response:
-        cookie, form_key = self._keeper.admit(request.headers.get("quorate-code", ""))
+        cookie, form_key = self._session.admit(request.headers.get("quorate-code", ""))
         response = Response(form_key, headers=HEADERS, media_type="text/plain")
         response.set_cookie(_cookie_name(request), cookie, httponly=True, samesite="strict")
         return response
@@ -120,7 +120,7 @@ class _Site:
     async def answer(self, handler: PageMaker, request: Request) -> Response:
         is_form = request.method == "POST"
         form_key = request.headers.get("quorate-form", "" if is_form or handler in DOWNLOADS else None)
-        self._keeper.require(request.cookies.get(_cookie_name(request), ""), form_key)
+        self._session.require(request.cookies.get(_cookie_name(request), ""), form_key)
         if form_key is None and handler in OPENING:
             return _response(request, Page("frame", Headline("busy", OPENING[handler])))
         try:

@@ -1,4 +1,4 @@
-"""What the pages say about a job: its name, its state, and who could read what."""
+"""The labels of a job: its name, its state, and who could read what."""
 
 from __future__ import annotations
 

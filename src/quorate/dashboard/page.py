@@ -1,4 +1,4 @@
-"""What the function of a page or of a button gets, and what it answers."""
+"""The types of pages: what the function of a page or of a button gets, and what it answers."""
 
 from __future__ import annotations
 

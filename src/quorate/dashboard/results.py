@@ -76,7 +76,8 @@ async def opened(asking: Asking, job: JobView) -> OpenedJob:
         if job.has_result:
             await _open_result(asking.client, job, found)
     except FAULTS as fault:
-        found.result_fault, found.is_wrong = str(fault), isinstance(fault, WrongResult)
+        found.result_fault = str(fault)
+        found.is_wrong = isinstance(fault, WrongResult)
     try:
         if job.settled and job.rounds_max:
             found.report = await checked(asking.client, job.job, found.vote)
@@ -112,7 +113,8 @@ async def _open_result(client: Client, job: JobView, found: OpenedJob) -> None:
         found.files_left_out = len(files) - len(found.files)
         found.runs_failed = sum(not run.ok for run in result.elements())
         record = RunRecord(client.origin_of(job.job), result.elements())
-        found.lacked, found.notes = await asyncio.to_thread(record.lacked), record.notes()
+        found.lacked = await asyncio.to_thread(record.lacked)
+        found.notes = record.notes()
         found.log = end_of(await client.logs(job.job))
 
 

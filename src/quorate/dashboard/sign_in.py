@@ -1,4 +1,4 @@
-"""Who may see the dashboard: the browser that brought the printed code.
+"""The sign-in of the dashboard. Only the browser that brought the printed code gets in.
 
 That browser gets two secrets. The cookie shows pages. A browser sends its cookies to every port of a host, so forms,
 results and logs also need the form key. The page keeps that one in the storage of its own port.
@@ -23,11 +23,13 @@ class Doorkeeper:
     def __init__(self, now_s: Callable[[], float] = time.monotonic) -> None:
         self._now_s = now_s
         self._code, self._code_until_s = "", 0.0
-        self._cookie, self._form_key = secrets.token_urlsafe(32), secrets.token_urlsafe(32)
+        self._cookie = secrets.token_urlsafe(32)
+        self._form_key = secrets.token_urlsafe(32)
 
     def new_code(self) -> str:
         """Ends the code before it."""
-        self._code, self._code_until_s = secrets.token_urlsafe(16), self._now_s() + CODE_S
+        self._code = secrets.token_urlsafe(16)
+        self._code_until_s = self._now_s() + CODE_S
         return self._code
 
     def admit(self, code: str) -> tuple[str, str]:

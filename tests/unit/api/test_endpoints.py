@@ -7,23 +7,62 @@ import re
 import subprocess
 import sys
 
+import pytest
 from tests.support.repository import SOURCE
 
 from quorate.api import endpoints
 from quorate.api.endpoints import JobName, NamedBlob, monitoring
 from quorate.api.endpoints.monitoring import Newest
+from quorate.api.endpoints.registry import DECLARED
 from quorate.api.openapi import document
 from quorate.api.products import ENDPOINTS
 from quorate.client.api_client import request_of
 from quorate.model.submission import Submission
 
+DECLARING = sorted(
+    ".".join(("quorate", *path.relative_to(SOURCE).with_suffix("").parts))
+    for path in SOURCE.rglob("*.py")
+    if re.search(r"^@(\w+\.endpoint|guards)\(", path.read_text(), re.MULTILINE)
+)
+"""The modules that declare an endpoint or a guard."""
+TABLE = "from quorate.api.products import ENDPOINTS; print(*(one.name for one in ENDPOINTS))"
+
+
+def printed_by(script: str) -> list[str]:
+    return subprocess.check_output([sys.executable, "-c", script], text=True).split()
+
+
+def loaded_by(*modules: str) -> set[str]:
+    resolve = "[one.takes for one in quorate.api.endpoints.registry.DECLARED]"
+    return set(printed_by(f"import sys, {', '.join(modules)}; {resolve}; print(*sys.modules)"))
+
 
 def test_the_table_loads_nothing_of_a_node() -> None:
-    script = "import sys, quorate.api.endpoints as v; [verb.takes for verb in v.ENDPOINTS]; print(*sys.modules)"
-    loaded = set(subprocess.check_output([sys.executable, "-c", script], text=True).split())
+    loaded = loaded_by(*DECLARING)
     parts = {name.split(".")[1] for name in loaded if name.startswith("quorate.")}
-    assert parts == {"errors", "model", "crypto", "access", "doors"}
+    assert parts == {"errors", "model", "crypto", "access", "api", "products"}
     assert not loaded & {"starlette", "uvicorn"}
+
+
+def test_the_package_loads_only_the_endpoints_of_a_job() -> None:
+    loaded = loaded_by("quorate.api.endpoints")
+    assert "quorate.products" not in loaded
+    assert {name.split(".")[-1] for name in loaded & set(DECLARING)} == {"blobs", "jobs", "money", "overview"}
+
+
+@pytest.mark.parametrize("entry", ["handlers", "routes", "description"])
+def test_what_serves_or_describes_the_api_loads_every_endpoint_and_guard(entry: str) -> None:
+    assert {"quorate.api.endpoints.authorization", "quorate.products.contracts.api.endpoints"} <= set(DECLARING)
+    assert set(DECLARING) <= loaded_by(f"quorate.api.{entry}")
+
+
+def test_every_declared_endpoint_is_listed_once() -> None:
+    assert sorted(one.name for one in ENDPOINTS) == sorted({one.name for one in DECLARED})
+
+
+def test_order_and_guards_do_not_depend_on_what_was_imported_first() -> None:
+    early = f"from quorate.api.endpoints import result; result.guard; import {', '.join(reversed(DECLARING))}"
+    assert printed_by(f"{early}; {TABLE}; assert result.guard") == [one.name for one in ENDPOINTS]
 
 
 def test_client_and_commands_name_no_path() -> None:

@@ -7,13 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 from msgspec import Meta
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import (
-    EVERY_NODE,
-    HEX,
-    ApiRole,
-    Caller,
-    Scope,
-)
+from quorate.api.endpoints.registry import EVERY_NODE, HEX, ApiRole, Caller, Scope
 from quorate.errors import InvalidField
 from quorate.model.admission_views import (
     InvitationOrder,

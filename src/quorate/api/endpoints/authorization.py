@@ -1,6 +1,6 @@
-"""The guards of tenants: they check that the objects in a tenant's question are its own, and that they fit its quotas.
+"""The guards of tenants: they check that the objects in a tenant's request are its own, and that they fit its quotas.
 
-`Endpoint.call` finds the guard by the type of the question, so a new endpoint about a job cannot forget the check. What
+`Endpoint.call` finds the guard by the type of the request, so a new endpoint about a job cannot forget the check. What
 belongs to another tenant is refused by the same line as what does not exist.
 
 A product declares its guards in the module of their endpoints, so that neither is loaded without the other.
@@ -37,16 +37,16 @@ from quorate.model.units import DIGEST_BYTES, Digest, JobId
 from quorate.model.views import Ids
 
 if TYPE_CHECKING:
-    from quorate.node.access.grants import GrantBook
     from quorate.node.access.tenant_usage import TenantUsage
-    from quorate.node.roles.requester.job_handler import JobHandler
 
 ThingKind = Literal["job", "blob", "contract"]
 
 
 def reaches(call: TenantCall, kind: ThingKind, thing: bytes, function: str = "") -> bool:
     """Whether the caller may use this thing for this endpoint. Only this function decides it."""
-    return is_own(call, kind, thing) or _grants(call).lets(call.caller, call.endpoint.scope, kind, thing, function)
+    return is_own(call, kind, thing) or call.handlers[GRANTS].lets(
+        call.caller, call.endpoint.scope, kind, thing, function
+    )
 
 
 def is_own(call: TenantCall, kind: ThingKind, thing: bytes) -> bool:
@@ -66,14 +66,6 @@ def guards(*kinds: type) -> Callable[[Guard], Guard]:
 
 def usage_of(call: TenantCall) -> TenantUsage:
     return call.handlers[TENANTS].tenant_usage
-
-
-def _grants(call: TenantCall) -> GrantBook:
-    return call.handlers[GRANTS]
-
-
-def _jobs(call: TenantCall) -> JobHandler:
-    return call.handlers[REQUESTER]
 
 
 def require_signers(call: TenantCall, field: str, *accounts: bytes) -> None:
@@ -99,9 +91,9 @@ def _open_results(call: TenantCall, jobs: Iterable[bytes]) -> None:
     """The answer names results and logs by their digests, and the tenant will ask for them next."""
     for job in jobs:
         if is_own(call, "job", job):
-            usage_of(call).add_blobs(call.caller.space, _jobs(call).outputs(JobId(job)))
+            usage_of(call).add_blobs(call.caller.space, call.handlers[REQUESTER].outputs(JobId(job)))
         else:
-            _grants(call).open_outputs(call.caller, job, _jobs(call).outputs(JobId(job)))
+            call.handlers[GRANTS].open_outputs(call.caller, job, call.handlers[REQUESTER].outputs(JobId(job)))
 
 
 async def _while_granted(call: TenantCall, job: bytes, items: AsyncGenerator[Any, None]) -> AsyncGenerator[Any, None]:
@@ -159,7 +151,9 @@ async def _submission(call: TenantCall, request: Submission) -> Any:
         if job.core.call:
             require_contract(call, job.core.call.contract, job.core.program.entry)
         # A job could otherwise print the input of another tenant, which it knows only by its digest.
-        _jobs(call).require_named(job, call.caller, lambda digest: digest in attached or reaches(call, "blob", digest))
+        call.handlers[REQUESTER].require_named(
+            job, call.caller, lambda digest: digest in attached or reaches(call, "blob", digest)
+        )
         prices[body_digest("job", order.job.body)] = usage.price_micro(job)
         await asyncio.sleep(0)
     with usage.taking(
@@ -206,7 +200,7 @@ async def _upload(call: TenantCall, request: NamedBlob) -> None:
 @guards(DataOrder)
 async def _data_set(call: TenantCall, request: DataOrder) -> Any:
     """The node keeps room for the whole set from now on. `DataHandler` itself keeps the sets of tenants apart."""
-    is_new = not _jobs(call).data.holds(call.caller.space, request)
+    is_new = not call.handlers[REQUESTER].data.holds(call.caller.space, request)
     with usage_of(call).taking(call.caller.space, request.chunks.size_bytes if is_new else 0, {}):
         return await call.run(request)
 
@@ -223,7 +217,7 @@ def require_contract(call: TenantCall, contract: bytes, function: str = "") -> N
 @guards(QuoteRequest)
 async def _quote(call: TenantCall, request: QuoteRequest) -> Any:
     """A contract that is not the caller's is quoted like one that is not deployed yet."""
-    _jobs(call).require_bought(request.core, call.caller)
+    call.handlers[REQUESTER].require_bought(request.core, call.caller)
     if (callee := request.core.call) and not reaches(call, "contract", callee.contract):
         request = replace(request, core=replace(request.core, call=replace(callee, contract=bytes(DIGEST_BYTES))))
     return await call.run(request)
@@ -267,7 +261,7 @@ async def _grant(call: TenantCall, request: GrantOrder) -> Any:
     if grant.kind == "function":
         require_contract(call, grant.object)
     elif grant.kind == "data":
-        if not _jobs(call).data.is_whole(call.caller.space, Digest(grant.object)):
+        if not call.handlers[REQUESTER].data.is_whole(call.caller.space, Digest(grant.object)):
             limit = "a whole set of your tenant"
             raise UnknownData("no such data set here", field="data", limit=limit, fix="quorate data list")
     elif grant.kind != "blob":

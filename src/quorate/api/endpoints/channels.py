@@ -5,12 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import (
-    HEX,
-    ApiRole,
-    Caller,
-    Scope,
-)
+from quorate.api.endpoints.registry import HEX, ApiRole, Caller, Scope
 from quorate.errors import InvalidField
 from quorate.model.channel import ChannelList, ChannelView
 from quorate.model.money import MoneyOrder

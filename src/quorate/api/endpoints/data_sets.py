@@ -7,17 +7,9 @@ from typing import TYPE_CHECKING, Annotated
 from msgspec import Meta
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import (
-    REQUESTER,
-    Caller,
-    Scope,
-    digest_named,
-)
+from quorate.api.endpoints.registry import REQUESTER, Caller, Scope, digest_named
 from quorate.model.dataset import DataOrder
-from quorate.model.views import (
-    ChunkCheck,
-    HeldData,
-)
+from quorate.model.views import ChunkCheck, HeldData
 
 if TYPE_CHECKING:
     from quorate.node.roles.requester.job_handler import JobHandler

@@ -7,16 +7,10 @@ from typing import TYPE_CHECKING, Annotated
 from msgspec import Meta
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.jobs import JobName, find_job, require_job_id
-from quorate.api.endpoints.registry import (
-    REQUESTER,
-    ApiRole,
-    Caller,
-    Scope,
-)
+from quorate.api.endpoints.jobs import JobName, any_job_id
+from quorate.api.endpoints.registry import REQUESTER, ApiRole, Caller, Scope
 from quorate.model.dispute import CaseNews
 from quorate.model.scores import NEWEST, ScoreFeed
-from quorate.model.units import DIGEST_BYTES, JobId
 
 if TYPE_CHECKING:
     from quorate.node.roles.requester.job_handler import JobHandler
@@ -33,11 +27,7 @@ class FeedPlace(Parameters, frozen=True):
 async def case(handler: JobHandler, caller: Caller, request: JobName) -> CaseNews:
     """Prepares a dispute: brings program and input of a settled public job, and says what the job of its jury must
     state. Submit that job like any other. The node's owner may name anybody's job, by its whole id."""
-    require_job_id(request.job)
-    is_whole = len(request.job) == 2 * DIGEST_BYTES
-    return await handler.juries.case(
-        JobId(bytes.fromhex(request.job)) if is_whole else find_job(handler, caller, request).job_id
-    )
+    return await handler.juries.case(any_job_id(handler, caller, request))
 
 
 @SCORES.endpoint("GET", "/v1/scores", Scope.SIGNED_IN, weight=20)

@@ -4,11 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from quorate.api.endpoints.registry import (
-    ApiRole,
-    Caller,
-    Scope,
-)
+from quorate.api.endpoints.registry import ApiRole, Caller, Scope
 from quorate.model.departure import DepartureView, ServiceView
 
 if TYPE_CHECKING:

@@ -4,14 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from quorate.api.endpoints.jobs import JobName, find_job, require_job_id
-from quorate.api.endpoints.registry import (
-    REQUESTER,
-    Caller,
-    Scope,
-)
+from quorate.api.endpoints.jobs import JobName, any_job_id, find_job
+from quorate.api.endpoints.registry import REQUESTER, Caller, Scope
 from quorate.model.evm import EvmReceipt
-from quorate.model.units import DIGEST_BYTES, JobId
 
 if TYPE_CHECKING:
     from quorate.node.roles.requester.job_handler import JobHandler
@@ -27,8 +22,4 @@ async def evm_receipt(handler: JobHandler, caller: Caller, request: JobName) -> 
 async def evm_refutation(handler: JobHandler, caller: Caller, request: JobName) -> EvmReceipt:
     """The word of the ledger's signers that a jury has refuted a job in the last day, for an EVM contract. The node's
     owner may name anybody's job, by its whole id."""
-    require_job_id(request.job)
-    is_whole = len(request.job) == 2 * DIGEST_BYTES
-    return await handler.evm.refutation(
-        JobId(bytes.fromhex(request.job)) if is_whole else find_job(handler, caller, request).job_id
-    )
+    return await handler.evm.refutation(any_job_id(handler, caller, request))

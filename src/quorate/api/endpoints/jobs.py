@@ -10,12 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 from msgspec import Meta
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import (
-    HEX,
-    REQUESTER,
-    Caller,
-    Scope,
-)
+from quorate.api.endpoints.registry import HEX, REQUESTER, Caller, Scope
 from quorate.errors import InvalidField, QuorateError, UnknownJob
 from quorate.model.claim import INLINE_BYTES_MAX
 from quorate.model.codec import encode
@@ -24,14 +19,7 @@ from quorate.model.outcome import Outcome, Receipt
 from quorate.model.own_machine import OwnMachine
 from quorate.model.submission import Accepted, Await, Draws, JobIds, JobSecrets, QuoteRequest, Submission, Wraps
 from quorate.model.units import DIGEST_BYTES, MIB, Digest, JobId
-from quorate.model.views import (
-    Explanation,
-    JobList,
-    JobView,
-    LiveView,
-    Quote,
-    Ready,
-)
+from quorate.model.views import Explanation, JobList, JobView, LiveView, Quote, Ready
 
 if TYPE_CHECKING:
     from quorate.jobs.requester.state import JobState
@@ -184,7 +172,14 @@ def find_job(handler: JobHandler, caller: Caller, name: JobName) -> JobState:
     return found[0]
 
 
-# Checks of questions, and parts of answers
+def any_job_id(handler: JobHandler, caller: Caller, name: JobName) -> JobId:
+    """Like `find_job`, but a whole id may also name a job of another node."""
+    require_job_id(name.job)
+    is_whole = len(name.job) == 2 * DIGEST_BYTES
+    return JobId(bytes.fromhex(name.job)) if is_whole else find_job(handler, caller, name).job_id
+
+
+# Checks of requests, and parts of answers
 
 
 def require_job_id(text: str) -> None:

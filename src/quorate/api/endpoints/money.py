@@ -7,11 +7,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import (
-    ApiRole,
-    Caller,
-    Scope,
-)
+from quorate.api.endpoints.registry import ApiRole, Caller, Scope
 from quorate.model.money import WHY, AccountView, Holdings, LeavingView, MoneyOrder, Movement, MovementView
 
 if TYPE_CHECKING:

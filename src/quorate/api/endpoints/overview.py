@@ -4,20 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from quorate.api.endpoints.registry import (
-    EVERY_NODE,
-    REQUESTER,
-    Caller,
-    Scope,
-)
+from quorate.api.endpoints.registry import EVERY_NODE, REQUESTER, Caller, Scope
 from quorate.api.error_codes import ListedError
 from quorate.api.error_codes import listing as listed_errors
 from quorate.model.network import Genesis
-from quorate.model.views import (
-    LedgerView,
-    NetworkView,
-    NodeView,
-)
+from quorate.model.views import LedgerView, NetworkView, NodeView
 
 if TYPE_CHECKING:
     from quorate.node.node import Node

@@ -4,12 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from quorate.api.endpoints.registry import (
-    POLICY,
-    REQUESTER,
-    Caller,
-    Scope,
-)
+from quorate.api.endpoints.registry import POLICY, REQUESTER, Caller, Scope
 from quorate.model.policy_views import FactsWanted, PolicyFacts, PolicyList, PolicyView
 
 if TYPE_CHECKING:
@@ -34,9 +29,3 @@ async def adopt_policy(handler: PolicyHandler, caller: Caller, request: bytes) -
 async def policy_facts(handler: JobHandler, caller: Caller, request: FactsWanted) -> PolicyFacts:
     """What a policy needs to know to judge a job now: the offers with their credentials, and the use of the quota."""
     return handler.policy_enforcement.facts(request, is_for_owner=caller.identities is None)
-
-
-def __getattr__(name: str):  # type: ignore
-    if name.endswith("_policy"):
-        return getattr(__import__("importlib").import_module("quorate.products.clauses.api.policies"), name)
-    raise AttributeError(name)

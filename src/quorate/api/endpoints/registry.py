@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 HEX = re.compile(r"[0-9a-f]+")
 JOBS_PER_POINT = 4
-"""A question that names many jobs costs more, because the node reads each of them."""
+"""A request that names many jobs costs more, because the node reads each of them."""
 _READING = (Scope.JOBS_READ, Scope.RESULTS_READ)
 _NAMING = ("case", "job", "jobs", "digest", "contract", "account", "channel", "name", "tenant", "grant", "object")
 _LOGGED = re.compile(r"[A-Za-z0-9._-]{1,64}")
@@ -88,22 +88,17 @@ class Handlers:
         self._by_role[role] = handler
 
     def __getitem__(self, role: ApiRole[H]) -> H:
-        role = self._old(role)
         return cast("H", self._by_role[role])
 
     def __contains__(self, role: ApiRole[Any]) -> bool:
         return role in self._by_role
 
     def get(self, role: ApiRole[H]) -> H | None:
-        role = self._old(role)
         return self._by_role.get(role)
-
-    def _old(self, role: Any) -> Any:
-        return next((one for one in self._by_role if one.name == role), role) if isinstance(role, str) else role
 
 
 class TenantCall(NamedTuple):
-    """One call by a tenant. `run` runs the endpoint with a question."""
+    """One call by a tenant. `run` runs the endpoint with a request."""
 
     handlers: Handlers
     caller: Caller
@@ -113,7 +108,7 @@ class TenantCall(NamedTuple):
 
 Guard: TypeAlias = Callable[[TenantCall, Any], Awaitable[Any]]
 GUARDS: dict[type, Guard] = {}
-"""For each type of question, what checks that its objects are the tenant's and fit its quotas (`authorization.py`)."""
+"""For each type of request, what checks that its objects are the tenant's and fit its quotas (`authorization.py`)."""
 
 
 @dataclass(eq=False, repr=False)
@@ -204,7 +199,7 @@ class Endpoint(Generic[Q, A]):
 
 
 def _about(item: Any) -> str:
-    """What a question names, for the log. Only ids and names get there: a token in a wrong field is too long."""
+    """What a request names, for the log. Only ids and names get there: a token in a wrong field is too long."""
     for field in _NAMING:
         if named := getattr(item, field, None):
             first, more = (named[0], len(named) - 1) if isinstance(named, tuple) else (named, 0)

@@ -48,7 +48,9 @@ def require_within(limit: str, amount: int) -> None:
 def parsed_query(text: str) -> DocumentNode:
     """Raises TooLarge or GraphQLError."""
     require_within("characters", len(text))
-    lexer, tokens, depth = Lexer(Source(text)), 0, 0
+    lexer = Lexer(Source(text))
+    tokens = 0
+    depth = 0
     while (kind := lexer.advance().kind) is not TokenKind.EOF:
         tokens, depth = tokens + 1, depth + (kind in _OPENS) - (kind in _CLOSES)
         require_within("tokens", tokens)

@@ -1,7 +1,7 @@
 """Answers GraphQL in three steps: find the endpoints that a query names, call them, and cut their answers to its
 fields.
 
-Only the second step runs in the node's loop, by `Endpoint.call` as at every API. The other two can take a second, so
+Only the second step runs in the node's loop, by `Endpoint.call` as for REST. The other two can take a second, so
 they run in one thread, in which tenants take turns. A subscription is sent as server-sent events (`graphql-sse`).
 """
 
@@ -40,7 +40,7 @@ from quorate.errors import InvalidField, QuorateError
 from quorate.model.json_form import from_json, from_plain, to_plain
 
 SCHEMA = build_schema(schema_text())
-_VERBS = {verb.name: verb for verb in ENDPOINTS}
+_BY_NAME = {endpoint.name: endpoint for endpoint in ENDPOINTS}
 
 T = TypeVar("T")
 
@@ -117,7 +117,7 @@ def _planned(body: bytes) -> _Plan:
     def note(resolve: Callable[..., Any], source: Any, info: GraphQLResolveInfo[None], /, **arguments: Any) -> Any:
         if info.field_name.startswith("__") or info.path.prev:
             return resolve(source, info, **arguments)
-        plan.calls[info.path.key] = (_VERBS[info.field_name], arguments)
+        plan.calls[info.path.key] = (_BY_NAME[info.field_name], arguments)
         return None
 
     if errors := validate(SCHEMA, plan.document, max_errors=1) or _executed(plan, note).errors:
@@ -140,7 +140,7 @@ def _shaped(plan: _Plan, answers: dict[str | int, Any], extensions: dict[str, st
         answer = answers[info.path.key]
         if isinstance(answer, QuorateError):
             raise answer
-        kind = _VERBS[info.field_name].gives
+        kind = _BY_NAME[info.field_name].gives
         return answer is None or to_plain(answer, type(answer) if kind == JobChanges else kind)
 
     try:

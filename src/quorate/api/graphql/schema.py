@@ -41,7 +41,9 @@ def schema_text() -> str:
     parts = [f"{json.dumps(about)}\nscalar {name}\n" for name, about in SCALARS.items()]
     for root in ("Query", "Mutation", "Subscription"):
         fields = [
-            writer.verb(name, endpoint) for name, endpoint in described["verbs"].items() if root_of(endpoint) == root
+            writer.endpoint(name, endpoint)
+            for name, endpoint in described["verbs"].items()
+            if root_of(endpoint) == root
         ]
         parts.append(f"type {root} {{\n{''.join(fields)}}}\n")
     return "\n".join([*parts, *(text for _, text in sorted(writer.met.items()))])
@@ -54,7 +56,7 @@ class _Writer:
         self._types = types
         self.met: dict[str, str] = {}
 
-    def verb(self, name: str, endpoint: dict[str, Any]) -> str:
+    def endpoint(self, name: str, endpoint: dict[str, Any]) -> str:
         forms = endpoint["parameters"] | ({INPUT: endpoint["takes"]["of"]} if endpoint["takes"] else {})
         arguments = ", ".join(self._field(key, form, is_input=True) for key, form in forms.items())
         gives = endpoint["gives"] or {"as": "status"}
@@ -79,9 +81,10 @@ class _Writer:
                 least, most = int(form["least"]), int(form["most"])
                 return "Int64!" if is_wide(least, most) else "Int!" if max(-least, most) <= INT_MAX else "Int53!"
             case "map":
-                name, entry = form["type"] + "Input" * is_input, self._types[form["type"]]
+                name = form["type"] + ("Input" if is_input else "")
+                entry = self._types[form["type"]]
                 if name not in self.met:
-                    fields = ["type: String" if is_input else "type: String!"] * ("noun" in entry)
+                    fields = ["type: String" if is_input else "type: String!"] if "noun" in entry else []
                     fields += [self._field(key, inner, is_input) for key, inner in entry["fields"].items()]
                     first = f"{json.dumps(entry['about'])}\n{'input' if is_input else 'type'} {name} {{"
                     self.met[name] = "\n  ".join([first, *fields]) + "\n}\n"

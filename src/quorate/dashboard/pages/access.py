@@ -1,4 +1,4 @@
-"""Who the user is at this node, and who else may use it. The node decides each button; the page only asks."""
+"""The page of tenants, tokens and grants. The node decides each button; the page only asks."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The user's money, and who orders the ledger that holds it."""
+"""The page of the user's money, and of who orders the ledger that holds it."""
 
 from __future__ import annotations
 

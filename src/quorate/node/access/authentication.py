@@ -1,4 +1,4 @@
-"""Knows who calls. Every API asks `identify`, and `Endpoint.call` asks the rest."""
+"""Authentication and rate limits of callers. The routes ask `identify`, and `Endpoint.call` asks the rest."""
 
 from __future__ import annotations
 
@@ -79,9 +79,9 @@ class Authenticator:
     def end(self, is_meant: Callable[[Pass], bool]) -> None:
         """Ends sessions and tokens, and their streams."""
         self.passes = {name: known for name, known in self.passes.items() if not is_meant(known)}
-        for patience, caller in self._waiting.items():
-            if caller.credential not in self.passes and not patience.expired():
-                patience.reschedule(0)
+        for timeout, caller in self._waiting.items():
+            if caller.credential not in self.passes and not timeout.expired():
+                timeout.reschedule(0)
 
     def quotas_of(self, caller: Caller) -> Quotas:
         return self.quotas_in(caller.space) if caller.space else WITHOUT_TENANT
@@ -97,7 +97,9 @@ class Authenticator:
             self._pacing.watched()
         if caller is OWNER:
             return
-        buckets, holder, now_ms = self._buckets[caller.via], caller.holder, self._clock.monotonic_ms()
+        buckets = self._buckets[caller.via]
+        holder = caller.holder
+        now_ms = self._clock.monotonic_ms()
         if (bucket := buckets.get(holder)) is None:
             bucket = buckets[holder] = RateBucket()
         try:
@@ -148,12 +150,12 @@ class Authenticator:
             await items.aclose()
 
     async def _next(self, caller: Caller, items: AsyncGenerator[Any, None]) -> Any:
-        async with asyncio.timeout(self._left_ms(caller) / 1000) as patience:
-            self._waiting[patience] = caller
+        async with asyncio.timeout(self._left_ms(caller) / 1000) as timeout:
+            self._waiting[timeout] = caller
             try:
                 return await anext(items)
             finally:
-                del self._waiting[patience]
+                del self._waiting[timeout]
 
 
 def _ended() -> NotSignedIn:

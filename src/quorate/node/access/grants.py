@@ -134,7 +134,8 @@ class GrantBook:
         self._rows.put(_GRANTEE, account, None)
 
     def _end(self, one: _SavedGrant) -> None:
-        one.removed, one.grant = True, replace(one.grant, sealed=b"")
+        one.removed = True
+        one.grant = replace(one.grant, sealed=b"")
         self._rows.put(_ORDER, one.id, None)
         self._put(one)
 

@@ -1,4 +1,4 @@
-"""Ends at this API whatever the former keys of an account have begun: sessions, tokens, invitations and grants."""
+"""Revokes whatever the former keys of an account have begun: sessions, tokens, invitations and grants."""
 
 from __future__ import annotations
 

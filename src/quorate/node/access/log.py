@@ -64,7 +64,8 @@ class AccessLog:
     def _put(self) -> None:
         if len(self._lines) == self._put_lines:
             return
-        key, self._put_lines = self._page.to_bytes(8), len(self._lines)
+        key = self._page.to_bytes(8)
+        self._put_lines = len(self._lines)
         self._rows.put(_KIND, key, zlib.compress(msgspec.msgpack.encode(self._lines), 1))
         self._rows.put(*_COUNT, (self._page + 1).to_bytes(8))
         self._node.expiry_index.use([(_KIND, key)], KEPT_DAYS)
@@ -81,7 +82,8 @@ class AccessLog:
         place, found = min(before or end, end), list[AccessLine]()
         for _ in range(READ_PAGES_MAX):
             page = (place - 1) // PAGE_LINES
-            lines, first = self._lines_of(page) if place else [], page * PAGE_LINES
+            lines = self._lines_of(page) if place else []
+            first = page * PAGE_LINES
             if not lines:
                 return AccessPage(tuple(found), 0)
             for at in reversed(range(min(len(lines), place - first))):

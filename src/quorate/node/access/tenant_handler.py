@@ -1,4 +1,4 @@
-"""Does what the endpoints of tenants ask. After each wait it reads the tenant again, because it may have changed."""
+"""The handler of tenants and sessions. After each wait it reads the tenant again, because it may have changed."""
 
 from __future__ import annotations
 
@@ -65,7 +65,8 @@ class TenantHandler:
         tenant, scopes = self._gate.tenants.get(caller.space), tuple(one for one in GIVEN if one in caller.scopes)
         if tenant is None:
             return CallerView("", caller.name, caller.via, None, scopes, None, None)
-        role, used = tenant.people[caller.account] if caller.account else None, self.tenant_usage.used(tenant.space)
+        role = tenant.people[caller.account] if caller.account else None
+        used = self.tenant_usage.used(tenant.space)
         return CallerView(tenant.name, caller.name, caller.via, role, scopes, tenant.quotas, used)
 
     # Tenants
@@ -134,7 +135,8 @@ class TenantHandler:
         tenant = self._registry.named(caller, order.tenant)
         caller.require_all(ROLES[order.role], "give a role above your own")
         rules.require_active(tenant)
-        pool, owed_micro = self._pool(tenant.space), tenant.credits_micro * rules.is_paid(order.role)
+        pool = self._pool(tenant.space)
+        owed_micro = tenant.credits_micro if rules.is_paid(order.role) else 0
         has_micro = await pool.balance_micro() if owed_micro else 0
         self._gate.require_valid(caller)
         tenant, now_ms = self._registry.named(caller, order.tenant), self._now_ms()
@@ -142,12 +144,12 @@ class TenantHandler:
             limit = f"{owed_micro:,} micro-credits for each"
             fix = f"quorate account send {lacks} --to {pool.account.hex()}"
             raise TooFewCredits("cannot pay one more newcomer", field="pool", limit=limit, fix=fix)
-        node, door = self._node, self._gate.address
+        node, address = self._node, self._gate.address
         secret, expires_ms = node.ports.entropy.draw(DIGEST_BYTES), now_ms + order.days * DAY_MS
         welcome = SavedInvitation(rules.invitation_check(secret), order.role, caller.holder, owed_micro, expires_ms)
         await self._save(rules.with_invitation(tenant, welcome, now_ms))
-        line = InvitationLine(node.network, node.node_id, secret, door.url, door.authority, door.server_name)
-        return TenantInvitation(line.text, tenant.name, order.role, door.url, owed_micro, expires_ms)
+        line = InvitationLine(node.network, node.node_id, secret, address.url, address.authority, address.server_name)
+        return TenantInvitation(line.text, tenant.name, order.role, address.url, owed_micro, expires_ms)
 
     async def join(self, order: JoinTenant) -> SessionView:
         account, check = self._signer(order.proof), rules.invitation_check(order.secret)
@@ -169,10 +171,8 @@ class TenantHandler:
         if tenant is None:
             raise rules.no_invitation()
         if (self._registry.tenant_of(account) or tenant) is not tenant:
-            limit, fix = (
-                "one tenant for each key, for ever",
-                "quorate key new NAME --for-tenant, then join with --as NAME",
-            )
+            limit = "one tenant for each key, for ever"
+            fix = "quorate key new NAME --for-tenant, then join with --as NAME"
             raise AlreadyJoined("has joined another tenant", field="key", limit=limit, fix=fix)
         return rules.joined(tenant, check, account, self._now_ms())
 

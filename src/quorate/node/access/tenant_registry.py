@@ -1,4 +1,4 @@
-"""Saves the tenants and tokens of a node, and tells its gate.
+"""The registry of tenants and tokens. It saves them, and keeps the `Authenticator` up to date.
 
 A change holds at once, so that two questions cannot both pass a check. It is on disk before it is answered.
 """
@@ -177,7 +177,8 @@ class Registry:
                     self.put(without)
 
     def _accept(self, token: SavedToken) -> None:
-        identities, tenant = self._identities[token.space] if token.space else None, self._view(token).tenant
+        identities = self._identities[token.space] if token.space else None
+        tenant = self._view(token).tenant
         caller = Caller(token.name, "token", KNOWN.union(token.scopes), identities, tenant, token.space, None, token.id)
         self._tokens[token.id] = token
         self.gate.passes[token.id] = Pass(caller, token.check, token.expires_ms)

@@ -1,4 +1,4 @@
-"""Which blobs and contracts each tenant may name, and how much of its quotas it uses.
+"""The usage of tenants: which blobs and contracts each may name, and how much of its quotas it uses.
 
 These are side rows. They are written before the work that they count, so they reach the disk with it at the latest.
 """
@@ -94,7 +94,7 @@ class TenantUsage:
         return QuotaUse(jobs_open, spend_micro, today.sent_bytes, self._gate.streams[space])
 
     def forget_holders(self) -> None:
-        """Only the next question of a space closes its settled jobs, and the holder of a ticket seldom asks again."""
+        """Only the next request of a space closes its settled jobs, and the holder of a ticket seldom asks again."""
         for space in self._unsettled.keys() - self._gate.tenants.keys():
             self.used(space)
             if not self._unsettled[space]:
@@ -120,9 +120,11 @@ class TenantUsage:
 
     @contextlib.contextmanager
     def taking(self, space: bytes, size_bytes: int, prices: Mapping[bytes, int]) -> Iterator[None]:
-        """Counts bytes and jobs before the node takes them, so that two questions cannot get the same room. Raises
+        """Counts bytes and jobs before the node takes them, so that two requests cannot get the same room. Raises
         QuotaReached, and then counts nothing. Jobs that come again are free."""
-        used, unsettled, knows = self.used(space), self._unsettled[space], self._requester.jobs.knows
+        used = self.used(space)
+        unsettled = self._unsettled[space]
+        knows = self._requester.jobs.knows
         new = {job: price for job, price in prices.items() if job not in unsettled and not knows(job)}
         more = QuotaUse(len(new), sum(new.values()), size_bytes)
         require_within(self._gate.quotas_in(space), used, more, self._clock.now_ms())

@@ -1,4 +1,4 @@
-"""The contracts that this device has deployed, and the state of one contract."""
+"""The page of the contracts that this device has deployed, with the state of one."""
 
 from __future__ import annotations
 

@@ -50,7 +50,8 @@ class ListedService(NamedTuple):
 
 def row_of(found: ServiceStanding, gateway: GatewayAddress | None) -> ListedService:
     record = found.record
-    leader, url = record.seat_of(record.leader), gateway.url_of(record.name) if gateway else ""
+    leader = record.seat_of(record.leader)
+    url = gateway.url_of(record.name) if gateway else ""
     spent = spent_today(record, time.time_ns() // 1_000_000)
     return ListedService(
         record, found.state, *_words(found), url, leader.operator if leader else "", spent, ends_ms(record)

@@ -202,7 +202,7 @@ def test_a_fresh_identity_gets_no_recovery_key() -> None:
                 nobody.notes._draw_verifier.identity, order.network, order, world.nodes[0].entropy.draw
             )
             with pytest.raises(errors.NotAllowed, match="ticket or a note"):
-                await nobody.courier.ask(post_keys, signed)
+                await nobody.api.ask(post_keys, signed)
 
     play(story, providers=1, proofs=True)
 

@@ -91,7 +91,7 @@ class Books:
 
 async def other_jobs(world: World, office: Office, case: str) -> dict[str, Receipt]:
     """Real jobs that the office passes off as the step `mirror`."""
-    client, clause = world.customers[0], office.agent_process.shelf.standing_clauses()[0]
+    client, clause = world.customers[0], office.agent_process.text_store.standing_clauses()[0]
     first = next(one for one in office.entries(log.StepVoted) if one.case == case)
     cause, mirror = ParsedReceipt(await client.receipt(first.job)).job.core.cause, clause.step("mirror")
     assert cause is not None

@@ -52,9 +52,9 @@ def test_the_office_cannot_steer_a_sealed_step(monkeypatch: pytest.MonkeyPatch) 
             await refused("hidden", "does not disclose the input of step loss")
         monkeypatch.undo()
 
-        (text,) = agent.shelf.standing("clause")
+        (text,) = agent.text_store.standing("clause")
         other = agent.tools.files.put(SALT["stdin.salt"] + parcels(400)["stdin"], private=True)
-        agent.shelf.by_digest[text.digest] = replace(text, sealed={"stdin": other})
+        agent.text_store.by_digest[text.digest] = replace(text, sealed={"stdin": other})
         await refused("openly", "not the file that the clause pins")
         assert await insured.got() == 100_000
 

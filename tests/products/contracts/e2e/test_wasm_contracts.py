@@ -129,7 +129,7 @@ async def deploy_unchecked(client: Quorate, program: bytes) -> str:
     (signed,), stamp = inner._draw_verifier.sign("deployment", [(key, body)])
     bundles = (inner._draw_verifier.identity.bundle,)
     order = DeployOrder(deployment=signed, stamps=(stamp,), bundles=bundles, program=program, state=EMPTY_STATE)
-    await inner._api.ask(deploy, order)
+    await inner.api.ask(deploy, order)
     return key.hex()
 
 

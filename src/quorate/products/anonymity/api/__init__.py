@@ -1,1 +1,1 @@
-"""TODO: what this folder holds."""
+"""The endpoints of notes and tickets. `plugin` adds them to the API."""

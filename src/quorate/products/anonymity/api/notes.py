@@ -4,12 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from quorate.api.endpoints.registry import (
-    ApiRole,
-    BodyPool,
-    Caller,
-    Scope,
-)
+from quorate.api.endpoints.registry import ApiRole, BodyPool, Caller, Scope
 from quorate.model.money import MoneyOrder
 from quorate.model.note import NotePage, NoteQuestion, NoteSpending
 from quorate.model.service_receipt import RecordProof

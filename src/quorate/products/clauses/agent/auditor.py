@@ -26,8 +26,11 @@ SHOWN_MAX = 100
 
 
 class Auditor(AuditHandler):
-    def __init__(self, tools: AgentContext, log_writer: LogWriter, shelf: TextStore) -> None:
-        self._tools, self._logbook, self._shelf, self._log = tools, log_writer, shelf, log_writer.log
+    def __init__(self, tools: AgentContext, log_writer: LogWriter, text_store: TextStore) -> None:
+        self._tools = tools
+        self._log_writer = log_writer
+        self._text_store = text_store
+        self._log = log_writer.log
         self._index: LogIndex | None = None
         self._using = asyncio.Lock()
 
@@ -82,24 +85,26 @@ class Auditor(AuditHandler):
             return IndexView(size, index.digest(), before)
 
     async def check(self) -> LogReport:
-        self._logbook.flush()
-        search, size, present = OrphanSearch(), len(self._log), self._tools.files.names()
-        texts = self._shelf.by_digest
-        of_clauses = {name: text.id for digest, text in texts.items() for name in files_of(self._shelf, digest)}
+        self._log_writer.flush()
+        search = OrphanSearch()
+        size = len(self._log)
+        present = self._tools.files.names()
+        texts = self._text_store.by_digest
+        of_clauses = {name: text.id for digest, text in texts.items() for name in files_of(self._text_store, digest)}
         try:
             for place in tiles.places(tiles.ENTRIES, 0, size):
                 for at, data in enumerate(self._log.entries(place.first, place.first + place.width), place.first):
                     search.read(at, entry_at(at, data))
                 await asyncio.sleep(0)
             self._log.check_tiles()
-            await self._logbook.check_anchor()
+            await self._log_writer.check_anchor()
         except (BrokenLog, LogForked) as fault:
             return LogReport(size, search.cases, len(present), 0, 0, (), 1, (f"{fault.field}: {fault.message}",))
         needed = {name: f"clause {clause}" for name, clause in of_clauses.items() if name not in search.deleted}
         needed |= {name: f"entry {place}" for name, place in search.files.items()}
         findings = search.findings + [found async for found in self._file_faults(needed)]
         unnamed = tuple(sorted(present - needed.keys())[:SHOWN_MAX])
-        counts = (size, search.cases, len(present), len(search.deleted), self._logbook.view().anchored)
+        counts = (size, search.cases, len(present), len(search.deleted), self._log_writer.view().anchored)
         return LogReport(*counts, unnamed, len(findings), tuple(findings[:SHOWN_MAX]))
 
     async def _file_faults(self, needed: dict[FileName, str]) -> AsyncIterator[str]:
@@ -114,13 +119,13 @@ class Auditor(AuditHandler):
             await asyncio.sleep(0)
 
     async def _catch_up(self, index: LogIndex) -> None:
-        self._logbook.flush()
+        self._log_writer.flush()
         while index.catch_up(len(self._log)):
             await asyncio.sleep(0)
-            self._logbook.flush()
+            self._log_writer.flush()
 
     def _found(self, place: int, entry: Entry) -> FoundEntry:
-        anchor = self._logbook.anchored_at(place)
+        anchor = self._log_writer.anchored_at(place)
         return FoundEntry(
             place=place,
             kind=kind_of(entry),
@@ -138,10 +143,10 @@ class Auditor(AuditHandler):
 _LOST = "is lost, and no entry says that it was deleted"
 
 
-def files_of(shelf: TextStore, digest: FileName) -> set[FileName]:
+def files_of(text_store: TextStore, digest: FileName) -> set[FileName]:
     """The programs and inputs that came with a clause. Other texts have none."""
-    text = shelf.by_digest[digest]
-    return {*shelf.clause(digest).files.values(), *text.sealed.values()} if text.facts.kind == "clause" else set()
+    text = text_store.by_digest[digest]
+    return {*text_store.clause(digest).files.values(), *text.sealed.values()} if text.facts.kind == "clause" else set()
 
 
 def gone(name: FileName, deletions: list[tuple[int, Entry]]) -> Gone:

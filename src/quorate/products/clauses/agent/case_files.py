@@ -20,7 +20,9 @@ class CaseFiles:
     """Everything raises Gone if a file was deleted."""
 
     def __init__(self, tools: AgentContext, clause: Clause, case: CaseState) -> None:
-        self._files, self._clause, self._case = tools.files, clause, case
+        self._files = tools.files
+        self._clause = clause
+        self._case = case
 
     def file(self, name: FileName) -> bytes:
         if (content := self._files.get(name)) is None:

@@ -1,4 +1,4 @@
-"""Tells a case in lines for people, from its entries and files."""
+"""The report of a case in lines for people, from its entries and files."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from quorate.errors import Gone
 from quorate.model.case_views import CaseLine, CaseStanding, CaseView
 from quorate.products.clauses.agent.case_files import CaseFiles
-from quorate.products.clauses.rules import log_entries as told
+from quorate.products.clauses.rules import log_entries as kinds
 from quorate.products.clauses.rules.case_state import CaseState, StepRun
 from quorate.products.clauses.rules.clause import Clause
 from quorate.products.clauses.rules.conditions import output_words, reading_words, step_output
@@ -55,30 +55,30 @@ class CaseStory:
         self._decision: object = None
         self._approvals = Counter[int]()
 
-    def lines(self, entries: Sequence[told.Entry]) -> tuple[CaseLine, ...]:
+    def lines(self, entries: Sequence[kinds.Entry]) -> tuple[CaseLine, ...]:
         past = [line for entry in entries if (line := self._line(entry))]
         return (*past, *map(self._present, self._case.runs))
 
-    def _line(self, entry: told.Entry) -> CaseLine | None:
+    def _line(self, entry: kinds.Entry) -> CaseLine | None:
         match entry:
-            case told.CaseStarted():
+            case kinds.CaseStarted():
                 name = entry.source.partition("/")[0]
                 reading = _unless_gone(lambda: reading_words(self._clause, self._files.event))
                 return CaseLine("trigger", name, reading, _unless_gone(self._signers), 1)
-            case told.StepJudged():
+            case kinds.StepJudged():
                 return self._judged(entry)
-            case told.StepVoted():
+            case kinds.StepVoted():
                 return self._voted(entry)
-            case told.StepLate():
+            case kinds.StepLate():
                 return CaseLine("late", entry.step, "late", f"was due at {time_text(entry.due_ms)}", entry.attempt)
-            case told.StepObjected():
+            case kinds.StepObjected():
                 how = f"{self._called(entry.witness)}: {entry.rule!a}"
                 return CaseLine("objection", entry.step, "a witness objects", how, entry.attempt)
-            case told.PaymentApproved():
+            case kinds.PaymentApproved():
                 self._approvals[entry.attempt] += 1
-            case told.PaymentMade():
+            case kinds.PaymentMade():
                 return self._paid(entry)
-            case told.CaseRewound():
+            case kinds.CaseRewound():
                 how = f"from step {entry.step}: {entry.reason}"
                 return CaseLine("rewind", "rewind", f"attempt {entry.attempt}", how, entry.attempt)
         return None
@@ -89,7 +89,7 @@ class CaseStory:
         signed = (each.keyid for each in read_signed(self._files.file(self._case.start.event), None).signatures)
         return "signed by " + ", ".join(self._called(did) for did in signed if did in self._clause.on.senders)
 
-    def _judged(self, entry: told.StepJudged) -> CaseLine | None:
+    def _judged(self, entry: kinds.StepJudged) -> CaseLine | None:
         """A decision gets a line if it says something new."""
         if not entry.allowed:
             return CaseLine("policy", "policy", f"denies step {entry.step}", f'"{entry.rule}"', entry.attempt)
@@ -104,7 +104,7 @@ class CaseStory:
             "policy", "policy", f"{entry.providers} of {entry.providers + out} providers", how, entry.attempt
         )
 
-    def _voted(self, entry: told.StepVoted) -> CaseLine:
+    def _voted(self, entry: kinds.StepVoted) -> CaseLine:
         step, name = self._clause.step(entry.step), entry.output
         if name is None:
             return CaseLine("step", entry.step, "no result", entry.reason, entry.attempt, job=entry.job)
@@ -114,11 +114,12 @@ class CaseStory:
             stdout = kept.output.stdout
             return output_words(step, step_output(step, stdout)) or f"{len(stdout):,} bytes"
 
-        how = ("proved (beta)" if entry.proof else f"{entry.agreed} of {entry.asked} agree") + ", sealed" * step.private
+        how = "proved (beta)" if entry.proof else f"{entry.agreed} of {entry.asked} agree"
+        how += ", sealed" if step.private else ""
         how += f"; {entry.reason}" if entry.reason else ""
         return CaseLine("step", entry.step, _unless_gone(found), how, entry.attempt, job=entry.job, verified=True)
 
-    def _paid(self, entry: told.PaymentMade) -> CaseLine:
+    def _paid(self, entry: kinds.PaymentMade) -> CaseLine:
         times = "once" if entry.amount_micro == self._case.paid_micro else f"in attempt {entry.attempt}"
         how = f"{entry.amount_micro:,} to {self._called(entry.to)}, {times}"
         agreeing = self._agreeing(self._approvals[entry.attempt])

@@ -87,7 +87,7 @@ class Cases:
         self._tools.journal.add(rows=[Row(NEWEST, (2**63 - place).to_bytes(8), case.id.encode())])
         self._let_in()
 
-    def tell(self, case_id: str, event: CaseEvent) -> CaseState:
+    def apply(self, case_id: str, event: CaseEvent) -> CaseState:
         """Steps the machine. Await `journal.saved` before you tell anybody, or act on the new state."""
         self._step(self.named(case_id), event)
         self._let_in()

@@ -1,4 +1,4 @@
-"""What every part of an agent works with: keys, client, store, journal and clock."""
+"""The context that all parts of an agent share: keys, client, store, journal and clock."""
 
 from __future__ import annotations
 
@@ -40,7 +40,8 @@ class AgentContext:
         self._latest_ms = self._last_entry_ms()
         self._offset_ms = clock.now_ms() - clock.monotonic_ms()
         self.files = LogFiles(opened(folder / "files"))
-        self.own_files, self.log_folder = opened(folder), opened(folder / "log")
+        self.own_files = opened(folder)
+        self.log_folder = opened(folder / "log")
 
     def _keys_of(self, did: str) -> Sequence[bytes | KeyBundle]:
         return self.trust_folder.trust().resolver(self.now_ms())(did)

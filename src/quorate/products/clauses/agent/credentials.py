@@ -34,7 +34,7 @@ class CredentialHandler(CredentialAnswers):
     async def held(self) -> CredentialList:
         return CredentialList(tuple(await to_thread(self._credential_store().held)))
 
-    async def papers(self) -> IssuerPapers:
+    async def issuer(self) -> IssuerPapers:
         return await to_thread(self._credential_store().issuer)
 
     async def issue(self, order: CredentialOrder) -> CredentialView:

@@ -42,8 +42,8 @@ class SeenEvent(msgspec.Struct, frozen=True):
 class Intake:
     """An event is known by the name of the clause, so a new version does not start its case again."""
 
-    def __init__(self, tools: AgentContext, shelf: TextStore, cases: Cases) -> None:
-        self._tools, self._shelf, self._cases = tools, shelf, cases
+    def __init__(self, tools: AgentContext, text_store: TextStore, cases: Cases) -> None:
+        self._tools, self._text_store, self._cases = tools, text_store, cases
         self._next_run_ms: dict[FileName, int] = {}
         cases.watchers.append(self._follow)
 
@@ -65,7 +65,7 @@ class Intake:
         """The clauses that take the event, and whether it starts a case of each. Raises BadEvent if there are none."""
         takers, faults = list[tuple[Clause, bool]](), list[BadEvent]()
         clauses = (
-            each for each in self._shelf.standing_clauses() if each.on.senders and each.on.source == event.source
+            each for each in self._text_store.standing_clauses() if each.on.senders and each.on.source == event.source
         )
         for clause in sorted(clauses, key=lambda each: each.region != event.region):
             try:
@@ -92,7 +92,7 @@ class Intake:
         now_ms, name = self._tools.now_ms(), self._tools.files.put(envelope)
         case_id = case_id_of(clause.digest, event.source, event.id) if met else ""
         if met:
-            self._cases.add(begin(clause, event, name, self._shelf.by_digest[clause.digest].sealed, now_ms))
+            self._cases.add(begin(clause, event, name, self._text_store.by_digest[clause.digest].sealed, now_ms))
         else:
             self._note(clause, event, name, "not met")
         self._remember(clause, event, SeenEvent(event.content, clause.id, case_id))
@@ -135,8 +135,8 @@ class Intake:
             self._tools.journal.add(rows=[Row(UNFOLLOWED, key, None)])
             self._start_after(msgspec.msgpack.decode(row, type=CaseState))
         now_ms = self._tools.now_ms()
-        for text in self._shelf.standing("clause"):
-            clause = self._shelf.clause(text.digest)
+        for text in self._text_store.standing("clause"):
+            clause = self._text_store.clause(text.digest)
             if clause.on.kind == "schedule" and self._next_run_ms.get(clause.digest, 0) <= now_ms:
                 if event := triggers.due_event(clause, text.published_ms, now_ms):
                     self._begin_own(clause, event)
@@ -147,8 +147,8 @@ class Intake:
             self._start_after(case)
 
     def _start_after(self, case: CaseState) -> None:
-        before = self._shelf.clause(case.start.clause)
-        for clause in self._shelf.standing_clauses():
+        before = self._text_store.clause(case.start.clause)
+        for clause in self._text_store.standing_clauses():
             if (clause.on.kind, clause.on.source) != ("after", before.name):
                 continue
             try:

@@ -25,10 +25,15 @@ ENTRIES_IN_A_TURN = 2_000
 
 class Exporter(ExportHandler):
     def __init__(
-        self, tools: AgentContext, cases: Cases, log_writer: LogWriter, witnessing: WitnessRequests, auditor: Auditor
+        self,
+        tools: AgentContext,
+        cases: Cases,
+        log_writer: LogWriter,
+        witness_handler: WitnessRequests,
+        auditor: Auditor,
     ) -> None:
         self._auditor = auditor
-        self._tools, self._cases, self._logbook, self._witnessing = tools, cases, log_writer, witnessing
+        self._tools, self._cases, self._log_writer, self._witness_handler = tools, cases, log_writer, witness_handler
         self._texts: dict[int, TextPublished | TextWithdrawn] = {}
         self._scanned = 0
 
@@ -43,7 +48,7 @@ class Exporter(ExportHandler):
             said = f"reading a sealed result of this case is {min(withheld.values())}"
             raise NotAllowed(said, field="disclose", fix="leave it out, or ask the operator")
         secret = self._archive_secret() if wish.archive else b""
-        anchor = await self._logbook.anchor_of(last)
+        anchor = await self._log_writer.anchor_of(last)
         places = {0, *await self._texts_for(chain), *(place for one in chain for place in one.entries)}
         entries = {place: tools.journal.entry(place) for place in sorted(places) if place <= last}
         hidden = set[str]().union(*private_files(map(entry_of, entries.values())).values()) - disclosed
@@ -56,7 +61,7 @@ class Exporter(ExportHandler):
             return content
 
         records = CaseRecords(entries, file, tools.network, tools.trust_folder.trust())
-        backing = Backing(self._logbook.log, tools.client.genesis, anchor, self._witnessing.cosigned().notes)
+        backing = Backing(self._log_writer.log, tools.client.genesis, anchor, self._witness_handler.cosigned().notes)
         try:
             return exported(records, case.id, backing, secret)
         except _Deleted as name:

@@ -36,8 +36,8 @@ CASES_IN_A_TURN = 500
 
 
 class AgentHandler(ClauseHandler):
-    def __init__(self, tools: AgentContext, shelf: TextStore, cases: Cases, intake: Intake, payer: Payer) -> None:
-        self._tools, self._shelf, self._cases, self._intake = tools, shelf, cases, intake
+    def __init__(self, tools: AgentContext, text_store: TextStore, cases: Cases, intake: Intake, payer: Payer) -> None:
+        self._tools, self._text_store, self._cases, self._intake = tools, text_store, cases, intake
         self._payer = payer
 
     def state(self) -> AgentView:
@@ -45,7 +45,7 @@ class AgentHandler(ClauseHandler):
         return AgentView(
             name=tools.folder.name,
             owner=tools.owner.node_id.hex(),
-            texts=sum(self._shelf.state_of(text) == "stands" for text in self._shelf.newest.values()),
+            texts=sum(self._text_store.state_of(text) == "stands" for text in self._text_store.newest.values()),
             cases_waiting=len(cases.waiting),
             cases_open=len(cases.open),
             cases_owed=len(cases.live) - len(cases.waiting) - len(cases.open),
@@ -56,19 +56,19 @@ class AgentHandler(ClauseHandler):
         if read_signed(order.envelope, None).payload_type != CLAUSE_TYPE:
             caller.require(Scope.NODE_OPERATE, "publish a policy or an order")
         return self._text_view(
-            await self._shelf.publish(order.envelope, {one.path: one.content for one in order.files})
+            await self._text_store.publish(order.envelope, {one.path: one.content for one in order.files})
         )
 
     def texts(self) -> TextList:
         return TextList(
-            tuple(replace(self._text_view(text), text="") for _, text in sorted(self._shelf.newest.items()))
+            tuple(replace(self._text_view(text), text="") for _, text in sorted(self._text_store.newest.items()))
         )
 
     def text(self, ask: TextName) -> TextView:
-        return self._text_view(self._shelf.named(ask.kind, ask.name))
+        return self._text_view(self._text_store.named(ask.kind, ask.name))
 
     async def withdraw(self, ask: TextName) -> TextView:
-        return self._text_view(await self._shelf.withdraw(ask.kind, ask.name))
+        return self._text_view(await self._text_store.withdraw(ask.kind, ask.name))
 
     async def take_event(self, envelope: bytes) -> EventAnswer:
         return await self._intake.take(envelope)
@@ -101,14 +101,14 @@ class AgentHandler(ClauseHandler):
         if case.attempt != order.attempt:
             said = f"the case is at attempt {case.attempt}"
             raise IdempotencyConflict(said, field="attempt", fix="look at it again: it may be rewound already")
-        text, clause = self._shelf.by_digest[case.start.clause], self._shelf.clause(case.start.clause)
+        text, clause = self._text_store.by_digest[case.start.clause], self._text_store.clause(case.start.clause)
         CaseFiles(self._tools, clause, case).file(case.start.event)
         self._payer.close_paid(case)
-        return await self._told(caller, self._cases.tell(case.id, Rewind(order.step, order.reason, text.sealed)))
+        return await self._told(caller, self._cases.apply(case.id, Rewind(order.step, order.reason, text.sealed)))
 
     async def _told(self, caller: Caller, case: CaseState) -> CaseView:
         await self._tools.journal.saved()
-        clause = self._shelf.clause(case.start.clause)
+        clause = self._text_store.clause(case.start.clause)
         entries = self._cases.entries(case)
         withheld = withheld_from(caller, self._tools, entries)
         lines = tuple(
@@ -124,12 +124,12 @@ class AgentHandler(ClauseHandler):
             name=facts.name,
             version=facts.version,
             digest=text.digest,
-            state=self._shelf.state_of(text),
+            state=self._text_store.state_of(text),
             published_ms=text.published_ms,
             signers=facts.signers,
             authorities=facts.authorities.dids,
             needed=facts.authorities.needed,
-            waits_for=_awaited(self._shelf.clause(text.digest).on) if facts.kind == "clause" else "",
+            waits_for=_awaited(self._text_store.clause(text.digest).on) if facts.kind == "clause" else "",
             text=text.payload.decode(),
         )
 

@@ -25,7 +25,8 @@ class AgentJournal:
         self._rows: dict[tuple[str, bytes], Row] = {}
         self._saving: dict[tuple[str, bytes], Row] = {}
         self._turns_begun = self._turns_saved = 0
-        self._has_work, self._saved = asyncio.Event(), asyncio.Event()
+        self._has_work = asyncio.Event()
+        self._saved = asyncio.Event()
 
     def add(self, entries: Sequence[Entry] = (), rows: Iterable[Row] = ()) -> range:
         """Returns the indexes of the entries. All that is added between two awaits is saved together, or not at all.
@@ -79,8 +80,10 @@ class AgentJournal:
             self._turns_begun += 1
             await self._save([*self._saving.values(), Row(SIZE, b"size", _key(size))])
             self._saving = {}
-            self.size, self._turns_saved = size, self._turns_begun
-            saved, self._saved = self._saved, asyncio.Event()
+            self.size = size
+            self._turns_saved = self._turns_begun
+            saved = self._saved
+            self._saved = asyncio.Event()
             saved.set()
 
     async def _save(self, rows: Sequence[Row]) -> None:

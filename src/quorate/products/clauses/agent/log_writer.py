@@ -162,7 +162,7 @@ class LogWriter(LogHandler):
         anchor = Anchor(tools.network, log_id(self.log.key), head.size, Digest(head.root), growth)
         order = signed_order(tools.owner, tools.network, anchor, tools.draw)
         try:
-            self._keep(await tools.client.proposer.courier.ask(logs.post_anchor, order))
+            self._keep(await tools.client.api.ask(logs.post_anchor, order))
         except LogForked:
             if await self._compare_with_ledger() == old_size:
                 raise
@@ -172,7 +172,7 @@ class LogWriter(LogHandler):
         """The size of the last anchor. Raises LogForked unless the log continues it."""
         name = logs.LogName(self._tools.owner.node_id.hex(), log_id(self.log.key).hex())
         try:
-            return self._keep(await self._tools.client.proposer.courier.ask(logs.last_anchor, name))
+            return self._keep(await self._tools.client.api.ask(logs.last_anchor, name))
         except UnknownBlob:
             return 0
 

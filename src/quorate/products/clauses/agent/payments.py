@@ -84,17 +84,17 @@ def news_of_cover(case: CaseState, run: StepRun, cover: CoverState) -> StepHeld 
 class Payer:
     """Does the work of the stages `asking` and `owed`. Approvals reach the case from the handler for witnesses."""
 
-    def __init__(self, tools: AgentContext, shelf: TextStore, cases: Cases) -> None:
-        self._tools, self._shelf, self._cases = tools, shelf, cases
+    def __init__(self, tools: AgentContext, text_store: TextStore, cases: Cases) -> None:
+        self._tools, self._text_store, self._cases = tools, text_store, cases
         self._terms: dict[str, CoverTerms] = {}
         self._paid_since_ms: dict[bytes, int] = {}
 
     async def ask(self, case: CaseState, run: StepRun) -> PaymentAsked | StepGivenUp:
-        clause = self._shelf.clause(case.start.clause)
+        clause = self._text_store.clause(case.start.clause)
         step = clause.step(run.step.name)
         cover = await read_cover(self._tools.client, step.contract)
         # Nothing is awaited from here on, so the trail has every entry before the payment's own.
-        case = self._cases.tell(case.id, WitnessesCounted(len(cover.terms.witnesses)))
+        case = self._cases.apply(case.id, WitnessesCounted(len(cover.terms.witnesses)))
         files, entries = CaseFiles(self._tools, clause, case), list(map(self._tools.journal.entry, case.entries))
         return payment_asked(case, step, files.event, files.seen, entries, self._tools.now_ms())
 
@@ -113,9 +113,9 @@ class Payer:
         if approval.moved_micro:
             made = PaymentMade(**heading, job=approval.job, to=asked.to, amount_micro=approval.moved_micro)
             tools.journal.add(rows=[Row(TRANSFERS, _name(asked), entry_bytes(made))])
-        self._cases.tell(case.id, PaymentApproved(**heading, witness=witness, job=approval.job, receipt=file))
+        self._cases.apply(case.id, PaymentApproved(**heading, witness=witness, job=approval.job, receipt=file))
         if (made_now := self._transfer(asked)) and len(run.approvers) + 1 >= self._terms[asked.contract].needed:
-            self._cases.tell(case.id, made_now)
+            self._cases.apply(case.id, made_now)
         await tools.journal.saved()
 
     async def take_late(self, case: CaseState, attempt: int, witness: str, receipt: Receipt) -> bool:
@@ -131,7 +131,7 @@ class Payer:
         heading = case.heading(asked.step, tools.now_ms()) | {"attempt": attempt}
         vote = PaymentApproved(**heading, witness=witness, job=approval.job, receipt=tools.files.put(encode(receipt)))
         made = PaymentMade(**heading, job=approval.job, to=asked.to, amount_micro=approval.moved_micro)
-        self._cases.tell(case.id, PaidLate(vote, made))
+        self._cases.apply(case.id, PaidLate(vote, made))
         await tools.journal.saved()
         return True
 
@@ -139,7 +139,7 @@ class Payer:
         """Records a proven transfer now, and waits no longer for the receipts of the earlier votes."""
         for run in case.runs:
             if run.asked and (made := self._transfer(run.asked)):
-                self._cases.tell(case.id, made)
+                self._cases.apply(case.id, made)
 
     def _proven(self, asked: PaymentAsked, witness: str, receipt: Receipt) -> Approval:
         approval = approval_in(receipt, asked, self._tools.network)

@@ -38,19 +38,20 @@ CHANGES_SHOWN = 1_000
 
 
 class Judge(PolicyHistory):
-    def __init__(self, tools: AgentContext, shelf: TextStore) -> None:
+    def __init__(self, tools: AgentContext, text_store: TextStore) -> None:
         self._tools = tools
         self._policies = tools.client.policies
-        self._shelf = shelf
+        self._text_store = text_store
         self._one_check = asyncio.Lock()
-        self._papers = TrustStore(tools.folder.parents[1])
+        self._trust_store = TrustStore(tools.folder.parents[1])
 
     async def judge(self, case: CaseState, run: StepRun, draft: Draft | None) -> Judged:
         """A payment has no draft. It is no job of the agent: the witnesses judge it by their own policies."""
         heading = case.heading(run.step.name, self._tools.now_ms())
-        at_ms, book = heading["at_ms"], self._policies.book() if draft else Rulebook()
+        at_ms = heading["at_ms"]
+        book = self._policies.book() if draft else Rulebook()
         for digest in (texts := book.in_force(at_ms)):
-            await self._shelf.log_rules(book.texts[digest])
+            await self._text_store.log_rules(book.texts[digest])
         asked = await self._asked(case, run, draft, book) if draft else None
         found = judged(book, asked.question, at_ms) if asked else JobRuling(NO_POLICY)
         dossiers = self._demanded(case, run, at_ms)
@@ -73,12 +74,13 @@ class Judge(PolicyHistory):
     def _demanded(self, case: CaseState, run: StepRun, at_ms: int) -> list[bytes]:
         """The evidence bundles of what the clause demands of its programs. Raises BadCredential or
         RevokedCredential."""
-        clause = self._shelf.clause(case.start.clause)
+        clause = self._text_store.clause(case.start.clause)
         if not any(demands_at(clause, step := clause.step(run.step.name))):
             return []
-        trust = self._papers.trust()
+        trust = self._trust_store.trust()
         return [
-            dossier_of(one, trust, at_ms) for one in presentations_for(clause, step, self._papers.held(), trust, at_ms)
+            dossier_of(one, trust, at_ms)
+            for one in presentations_for(clause, step, self._trust_store.held(), trust, at_ms)
         ]
 
     async def _asked(self, case: CaseState, run: StepRun, draft: Draft, book: Rulebook) -> ProvenQuestion:

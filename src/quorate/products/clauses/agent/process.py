@@ -28,13 +28,13 @@ async def serve(folder: Path) -> None:
         is_ready = asyncio.Event()
         gc.freeze()
         working = asyncio.create_task(agent.run(is_ready.set))
-        door = asyncio.create_task(_listen(agent, is_ready))
+        listening = asyncio.create_task(_listen(agent, is_ready))
         for number in (signal.SIGTERM, signal.SIGINT):
-            asyncio.get_running_loop().add_signal_handler(number, door.cancel)
-        await asyncio.wait([working, door], return_when=asyncio.FIRST_COMPLETED)
+            asyncio.get_running_loop().add_signal_handler(number, listening.cancel)
+        await asyncio.wait([working, listening], return_when=asyncio.FIRST_COMPLETED)
         working.cancel()
-        door.cancel()
-        for fault in await asyncio.gather(working, door, return_exceptions=True):
+        listening.cancel()
+        for fault in await asyncio.gather(working, listening, return_exceptions=True):
             if isinstance(fault, Exception):
                 raise fault.exceptions[0] if isinstance(fault, ExceptionGroup) else fault
 

@@ -144,12 +144,15 @@ async def rerun_export(data: bytes, step_name: str = "", attempt: int = 0) -> Re
 class Reruns(RerunHandler):
     """The handler for reruns. It saves nothing, because the client key finds the job again."""
 
-    def __init__(self, tools: AgentContext, auditor: Auditor, shelf: TextStore) -> None:
-        self._tools, self._client, self._auditor, self._shelf = tools, tools.client, auditor, shelf
+    def __init__(self, tools: AgentContext, auditor: Auditor, text_store: TextStore) -> None:
+        self._tools = tools
+        self._client = tools.client
+        self._auditor = auditor
+        self._text_store = text_store
 
     async def rerun(self, caller: Caller, order: RerunOrder) -> RerunView:
         entries = [entry for _, entry in await self._auditor.case_entries(order.case)]
-        clause = self._shelf.clause(next(each.clause for each in entries if isinstance(each, CaseStarted)))
+        clause = self._text_store.clause(next(each.clause for each in entries if isinstance(each, CaseStarted)))
         step = await repeated_step(clause, entries, order.step, order.attempt, self._auditor.file)
         if refusal := withheld_from(caller, self._tools, entries).get(step.vote.job):
             # The answer has a digest without a salt, which confirms a guess.

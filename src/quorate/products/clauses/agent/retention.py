@@ -31,8 +31,8 @@ TIME_OVER = "its clause keeps it no longer"
 
 
 class Retention(RetentionHandler):
-    def __init__(self, tools: AgentContext, auditor: Auditor, shelf: TextStore, cases: Cases) -> None:
-        self._tools, self._auditor, self._shelf, self._cases = tools, auditor, shelf, cases
+    def __init__(self, tools: AgentContext, auditor: Auditor, text_store: TextStore, cases: Cases) -> None:
+        self._tools, self._auditor, self._text_store, self._cases = tools, auditor, text_store, cases
 
     async def run(self) -> None:
         while True:
@@ -45,9 +45,9 @@ class Retention(RetentionHandler):
     async def sweep(self) -> None:
         """A deletion cannot be undone. So it waits while most peers of the node have another time."""
         files = self._tools.files
-        if not self._shelf.by_digest:
+        if not self._text_store.by_digest:
             return
-        network = await self._tools.client.proposer.courier.ask(endpoints.network, None)
+        network = await self._tools.client.api.ask(endpoints.network, None)
         if 2 * len(network.clocks_off_ms) > network.peers:
             log.warning("old files are not deleted while the clock of this machine is in doubt")
             return
@@ -56,7 +56,7 @@ class Retention(RetentionHandler):
             free = files.names() - self._held() - files.fresh
             files.fresh.clear()
             uses = [use for use in self._uses(index) if use.name in free]
-            keep_ms = {clause.id: clause.keep_ms for clause in map(self._shelf.clause, self._clause_digests())}
+            keep_ms = {clause.id: clause.keep_ms for clause in map(self._text_store.clause, self._clause_digests())}
             due = {use.name: use for use in due_files(uses, self._ends_ms(index), keep_ms, self._tools.clock.now_ms())}
             for name, of_file in groupby(uses, key=lambda use: use.name):
                 if not since_deletion(of_file):
@@ -118,8 +118,8 @@ class Retention(RetentionHandler):
     def _held(self) -> set[FileName]:
         """What standing clauses and open cases may need, also if no entry names it yet."""
         live = self._cases.live.values()
-        digests = {text.digest for text in self._shelf.standing("clause")} | {case.start.clause for case in live}
-        of_clauses = (name for digest in digests for name in files_of(self._shelf, digest))
+        digests = {text.digest for text in self._text_store.standing("clause")} | {case.start.clause for case in live}
+        of_clauses = (name for digest in digests for name in files_of(self._text_store, digest))
         return {*of_clauses, *(name for case in live for name in case.sealed.values())}
 
     def _ends_ms(self, index: LogIndex) -> dict[str, int]:
@@ -130,13 +130,13 @@ class Retention(RetentionHandler):
         """A clause uses its files when it is published. So they also go if no case has ever run them."""
         published = (use for digest in self._clause_digests() for use in index.uses(digest) if use.kind == "published")
         of_clauses = (
-            use._replace(name=name, kind="clause") for use in published for name in files_of(self._shelf, use.name)
+            use._replace(name=name, kind="clause") for use in published for name in files_of(self._text_store, use.name)
         )
         return merge(index.uses(), sorted(of_clauses))
 
     def _clause_digests(self) -> list[FileName]:
-        return [digest for digest, text in self._shelf.by_digest.items() if text.facts.kind == "clause"]
+        return [digest for digest, text in self._text_store.by_digest.items() if text.facts.kind == "clause"]
 
     def _labels(self, clause_id: str) -> EntryLabels:
-        clauses = map(self._shelf.clause, self._clause_digests())
+        clauses = map(self._text_store.clause, self._clause_digests())
         return next((clause.labels() for clause in clauses if clause.id == clause_id), NO_LABELS)

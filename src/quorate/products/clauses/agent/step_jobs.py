@@ -55,12 +55,14 @@ def _arguments(step: Step, files: CaseFiles) -> list[int | bytes]:
 
 
 class StepJobs:
-    def __init__(self, tools: AgentContext, shelf: TextStore) -> None:
-        self._tools, self._shelf, self._client = tools, shelf, tools.client
+    def __init__(self, tools: AgentContext, text_store: TextStore) -> None:
+        self._tools = tools
+        self._text_store = text_store
+        self._client = tools.client
 
     async def prepared(self, case: CaseState, run: StepRun) -> PreparedStep:
         """The job before policy has had its say. Raises a UserError if the step cannot be made."""
-        clause = self._shelf.clause(case.start.clause)
+        clause = self._text_store.clause(case.start.clause)
         step, files = clause.step(run.step.name), CaseFiles(self._tools, clause, case)
         inputs = [files.input(each) for each in step.inputs]
         if step.kind == "call":
@@ -76,7 +78,7 @@ class StepJobs:
 
     async def submit(self, case: CaseState, run: StepRun, prepared: PreparedStep) -> StepSubmitted | StepHeld:
         """The client key finds the job if it exists already. A step is held only if it does not."""
-        clause, key = self._shelf.clause(case.start.clause), case.client_key(run)
+        clause, key = self._text_store.clause(case.start.clause), case.client_key(run)
         step = clause.step(run.step.name)
         draft = replace(prepared.draft, cause=self._cause(case, run, step))
         try:
@@ -112,7 +114,7 @@ class StepJobs:
             return job.hex()
 
     def _cause(self, case: CaseState, run: StepRun, step: Step) -> Cause:
-        text = self._shelf.by_digest[case.start.clause]
+        text = self._text_store.by_digest[case.start.clause]
         read = [*(each.step for each in step.inputs), *(name for each in step.values for name in steps_read_by(each))]
         return Cause(
             clause=text.id,
@@ -129,8 +131,11 @@ class StepJobs:
 
     async def vote(self, case: CaseState, run: StepRun) -> Voted:
         """Waits for the job. Only a result that its receipt proves is verified."""
-        clause = self._shelf.clause(case.start.clause)
-        step, receipt, kept, fault = clause.step(run.step.name), None, None, None
+        clause = self._text_store.clause(case.start.clause)
+        step = clause.step(run.step.name)
+        receipt = None
+        kept = None
+        fault = None
         proof = None
         try:
             result = await self._client.wait(run.job)
@@ -154,7 +159,7 @@ class StepJobs:
         if isinstance(answer, Fault):
             # The words of a fault may quote this output or an earlier one, and the log is public.
             is_private = step.private or any(output.private for output in case.outputs.values())
-            why = answer.reason + "; the output is not one JSON document" * (seen[step.name] is None)
+            why = answer.reason + ("; the output is not one JSON document" if seen[step.name] is None else "")
             reason = "`go_on` has no answer" + ("" if is_private else f": {why}")
             return Voted(entry, "failed", step.private, reason)
         return Voted(entry, "go on" if answer else "not met", step.private, "`go_on` says no")
@@ -187,7 +192,8 @@ class StepJobs:
         kept: KeptOutput | None,
         fault: QuorateError | None,
     ) -> StepVoted:
-        files, last = self._tools.files, receipt.verdict.rounds[-1] if receipt and receipt.verdict.rounds else None
+        files = self._tools.files
+        last = receipt.verdict.rounds[-1] if receipt and receipt.verdict.rounds else None
         others = ", ".join(member.hex()[:8] for member in last.dissented) if last else ""
         return StepVoted(
             **case.heading(run.step.name, self._tools.now_ms()),

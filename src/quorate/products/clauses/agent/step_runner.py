@@ -1,4 +1,4 @@
-"""Does what the stage of each step asks for, and tells its case what came of it."""
+"""The runner of steps: it does what the stage of each asks for, and reports the outcome to its case."""
 
 from __future__ import annotations
 
@@ -89,7 +89,9 @@ class StepWorkers:
             self._tasks[case.id] = tasks
 
     async def _work(self, case_id: str, key: tuple[int, str, bool]) -> None:
-        place, pause_s, prepared = f"{case_id} {key}", AGAIN_S, dict[int, PreparedStep]()
+        place = f"{case_id} {key}"
+        pause_s = AGAIN_S
+        prepared = dict[int, PreparedStep]()
         lines: list[JobPlaces] = []
         try:
             while key in self._tasks.get(case_id, ()):
@@ -99,7 +101,7 @@ class StepWorkers:
                 await self._queue(lines := self._lines(run), place, case, run)
                 await self._tools.journal.saved()
                 event = await self._tried(self._cases.live[case_id], run, prepared)
-                after = self._cases.tell(case_id, event).run_of(key[1]) if event else run
+                after = self._cases.apply(case_id, event).run_of(key[1]) if event else run
                 if after and (after.stage == run.stage or (after.stage == "judging" and after.waits_for)):
                     prepared.clear()
                     _leave(() if after.stage in _WITH_JOB else lines, place)

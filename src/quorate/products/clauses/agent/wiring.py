@@ -50,23 +50,24 @@ class Agent:
     def __init__(self, tools: AgentContext) -> None:
         self.tools = tools
         self.log_writer = LogWriter(tools)
-        self.shelf, self.cases = TextStore(tools), Cases(tools)
-        self.intake = Intake(tools, self.shelf, self.cases)
-        judge, payer = Judge(tools, self.shelf), Payer(tools, self.shelf, self.cases)
-        self.workers = StepWorkers(tools, self.cases, StepJobs(tools, self.shelf), judge, payer)
-        self.auditor = Auditor(tools, self.log_writer, self.shelf)
-        self.retention = Retention(tools, self.auditor, self.shelf, self.cases)
-        witnessing = WitnessRequests(tools, self.shelf, self.cases, self.log_writer, payer)
+        self.text_store = TextStore(tools)
+        self.cases = Cases(tools)
+        self.intake = Intake(tools, self.text_store, self.cases)
+        judge, payer = Judge(tools, self.text_store), Payer(tools, self.text_store, self.cases)
+        self.workers = StepWorkers(tools, self.cases, StepJobs(tools, self.text_store), judge, payer)
+        self.auditor = Auditor(tools, self.log_writer, self.text_store)
+        self.retention = Retention(tools, self.auditor, self.text_store, self.cases)
+        witness_handler = WitnessRequests(tools, self.text_store, self.cases, self.log_writer, payer)
         self.handlers = handlers = Handlers()
         handlers[credentials.AGENT_CREDENTIALS] = CredentialHandler(tools)
-        handlers[clauses.AGENT] = AgentHandler(tools, self.shelf, self.cases, self.intake, payer)
-        handlers[exports.AGENT_EXPORT] = Exporter(tools, self.cases, self.log_writer, witnessing, self.auditor)
+        handlers[clauses.AGENT] = AgentHandler(tools, self.text_store, self.cases, self.intake, payer)
+        handlers[exports.AGENT_EXPORT] = Exporter(tools, self.cases, self.log_writer, witness_handler, self.auditor)
         handlers[policies.AGENT_POLICY] = judge
         handlers[logs.LOG] = self.log_writer
-        handlers[witnesses.WITNESSES] = witnessing
+        handlers[witnesses.WITNESSES] = witness_handler
         handlers[audits.AUDIT] = self.auditor
         handlers[audits.RETENTION] = self.retention
-        handlers[audits.RERUN] = Reruns(tools, self.auditor, self.shelf)
+        handlers[audits.RERUN] = Reruns(tools, self.auditor, self.text_store)
 
     async def run(self, ready: Callable[[], None]) -> None:
         """Works until it is cancelled. Calls `ready` when the handlers may be asked."""
@@ -100,5 +101,5 @@ async def open_agent(folder: Path) -> AsyncIterator[Agent]:
     async with contextlib.AsyncExitStack() as held:
         held.push_async_callback(store.close)
         client = await held.enter_async_context(await aconnect(folder.parents[1], config.user))
-        client.proposer.courier.allow_at_once(JOBS_AT_ONCE + CONNECTIONS_MAX)  # each job that runs keeps one waiting
+        client.api.allow_at_once(JOBS_AT_ONCE + CONNECTIONS_MAX)  # each job that runs keeps one waiting
         yield Agent(AgentContext(folder, client, store, SystemClock(), DiskFolder))

@@ -40,9 +40,15 @@ _Said = TypeVar("_Said", bound=AboutStep)
 
 class WitnessRequests(WitnessHandler):
     def __init__(
-        self, tools: AgentContext, shelf: TextStore, cases: Cases, log_writer: LogWriter, payer: Payer
+        self, tools: AgentContext, text_store: TextStore, cases: Cases, log_writer: LogWriter, payer: Payer
     ) -> None:
-        self._tools, self._shelf, self._cases, self._logbook, self._payer = tools, shelf, cases, log_writer, payer
+        self._tools, self._text_store, self._cases, self._log_writer, self._payer = (
+            tools,
+            text_store,
+            cases,
+            log_writer,
+            payer,
+        )
         saved = (msgspec.msgpack.decode(row, type=CosignedNote) for _, row in tools.store.scan(COSIGNED))
         self._notes = {one.witness: one for one in saved}
 
@@ -51,7 +57,7 @@ class WitnessRequests(WitnessHandler):
 
     async def cosign(self, envelope: bytes) -> Heard:
         """Only the newest of each witness is kept, and it makes no entry. An entry would need the next cosignature."""
-        log = self._logbook.log
+        log = self._log_writer.log
         witness, said = opened_testimony(envelope, Cosigning, log.key)
         if witness not in self._notes and not await self._is_witness_of_any(witness):
             raise _stranger(witness, "any clause of this agent")
@@ -68,12 +74,12 @@ class WitnessRequests(WitnessHandler):
 
     async def take_objection(self, envelope: bytes) -> Heard:
         witness, said, terms, case = await self._heard(envelope, Objection)
-        self._shelf.clause(case.start.clause).step(said.step)
+        self._text_store.clause(case.start.clause).step(said.step)
         if case.ended_ms or case.is_waiting or case.attempt != said.attempt or witness in case.objectors:
             return Heard(is_new=False)
         heading, file = case.heading(said.step, self._tools.now_ms()), self._tools.files.put(envelope)
         entry = StepObjected(**heading, witness=witness, rule=said.rule, envelope=file)
-        self._cases.tell(case.id, Objected(entry, terms.objections_needed))
+        self._cases.apply(case.id, Objected(entry, terms.objections_needed))
         await self._tools.journal.saved()
         return Heard(is_new=True)
 
@@ -89,7 +95,7 @@ class WitnessRequests(WitnessHandler):
         return seal_to(said.seal_key, msgspec.msgpack.encode(files), disclosure_context(said), draw)
 
     def _private_files(self, case: CaseState) -> set[str]:
-        clause = self._shelf.clause(case.start.clause)
+        clause = self._text_store.clause(case.start.clause)
         with_inputs = clause.steps[-1].discloses == "inputs"
         steps = {step.name for step in steps_behind(clause)} if with_inputs else steps_deciding(clause)
         outputs = {one.job: one.file for name, one in case.outputs.items() if one.private and name in steps}
@@ -110,8 +116,8 @@ class WitnessRequests(WitnessHandler):
 
     async def _heard(self, envelope: bytes, kind: type[_Said]) -> tuple[str, _Said, CoverTerms, CaseState]:
         """The case is as it stands after the last await. Raises NotAllowed unless the signer is its witness."""
-        witness, said = opened_testimony(envelope, kind, self._logbook.log.key)
-        clause = self._shelf.clause(self._cases.named(said.case).start.clause)
+        witness, said = opened_testimony(envelope, kind, self._log_writer.log.key)
+        clause = self._text_store.clause(self._cases.named(said.case).start.clause)
         terms = await self._terms(clause)
         if terms is None or terms.seat_of(account_of(witness)) is None:
             raise _stranger(witness, clause.id)
@@ -119,7 +125,7 @@ class WitnessRequests(WitnessHandler):
 
     async def _is_witness_of_any(self, witness: str) -> bool:
         digests = {case.start.clause for case in self._cases.live.values()}
-        for clause in (*self._shelf.standing_clauses(), *map(self._shelf.clause, sorted(digests))):
+        for clause in (*self._text_store.standing_clauses(), *map(self._text_store.clause, sorted(digests))):
             if (terms := await self._terms(clause)) and terms.seat_of(account_of(witness)) is not None:
                 return True
         return False

@@ -1,1 +1,1 @@
-"""TODO: what this folder holds."""
+"""The endpoints of clauses. The agent is another process, so its handlers are protocols, which `agent/` implements."""

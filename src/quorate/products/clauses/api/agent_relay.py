@@ -73,7 +73,7 @@ async def answer_relayed(handlers: Handlers, reader: asyncio.StreamReader, write
             raise
         except Exception as fault:
             if not isinstance(fault, QuorateError):
-                log.exception("a verb failed")
+                log.exception("an endpoint failed")
             returned = _Returned(msgspec.json.encode(problem_of(fault)), _raw(None))
         await write_message(writer, returned)
 

@@ -7,11 +7,7 @@ from typing import Annotated, Protocol, TypeAlias
 import msgspec
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import (
-    ApiRole,
-    Caller,
-    Scope,
-)
+from quorate.api.endpoints.registry import ApiRole, Caller, Scope
 from quorate.model.audit_views import (
     CaseLineage,
     DeletionOrder,

@@ -7,11 +7,7 @@ from typing import Annotated, Literal, Protocol, TypeAlias
 import msgspec
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import (
-    ApiRole,
-    Caller,
-    Scope,
-)
+from quorate.api.endpoints.registry import ApiRole, Caller, Scope
 from quorate.model.case_views import (
     AgentView,
     CaseList,

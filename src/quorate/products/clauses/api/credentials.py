@@ -4,11 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from quorate.api.endpoints.registry import (
-    ApiRole,
-    Caller,
-    Scope,
-)
+from quorate.api.endpoints.registry import ApiRole, Caller, Scope
 from quorate.model.credential_views import (
     CredentialCheck,
     CredentialFile,
@@ -25,7 +21,7 @@ from quorate.products.clauses.api.agent_relay import RELAY
 class CredentialAnswers(Protocol):
     async def held(self) -> CredentialList: ...
 
-    async def papers(self) -> IssuerPapers: ...
+    async def issuer(self) -> IssuerPapers: ...
 
     async def issue(self, order: CredentialOrder) -> CredentialView: ...
 
@@ -56,7 +52,7 @@ async def issue_credential(handler: CredentialAnswers, caller: Caller, request: 
 @AGENT_CREDENTIALS.endpoint("GET", "/v1/credential-issuer", Scope.NODE_OPERATE)
 async def issuer_papers(handler: CredentialAnswers, caller: Caller, request: None) -> IssuerPapers:
     """The owner's name as an issuer, with its DID document and its newest status list."""
-    return await handler.papers()
+    return await handler.issuer()
 
 
 @AGENT_CREDENTIALS.endpoint("POST", "/v1/presentations", Scope.NODE_OPERATE)

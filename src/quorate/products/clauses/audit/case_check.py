@@ -121,9 +121,8 @@ def _after(story: Story, start: CaseStarted, index: int, depth: int) -> Event | 
         story.link = f"earlier case: {earlier.link}"
     stated = sum(link.standing != "shown" for link in earlier.links)
     story.link = "earlier case"
-    story.found(
-        f"{earlier.clause.id}: {end}" + f"; {stated} of its links are only stated" * bool(stated), is_shown=not stated
-    )
+    remark = f"; {stated} of its links are only stated" if stated else ""
+    story.found(f"{earlier.clause.id}: {end}{remark}", is_shown=not stated)
     return after_event(story.clause, earlier.clause, start.event_id, end, earlier.event.at_ms, earlier.values)
 
 
@@ -132,8 +131,11 @@ def _report(story: Story, walk: CaseWalk, case: str) -> CaseCheck:
     is_owed = not now.end and now.place < len(clause.steps)
     trigger = clause.on.source.partition("/")[0] if clause.on.kind != "schedule" else "schedule"
     chain = [printable(trigger), *(step.name for step in clause.steps if step.name in story.results)]
-    chain += ["payment"] * bool(walk.paid_micro) + [now.end] * (now.end not in ("", "done", "paid"))
-    count = f"{len(story.receipts)} receipt{'s' * (len(story.receipts) != 1)}"
+    if walk.paid_micro:
+        chain.append("payment")
+    if now.end not in ("", "done", "paid"):
+        chain.append(now.end)
+    count = "1 receipt" if len(story.receipts) == 1 else f"{len(story.receipts)} receipts"
     whole = "nothing missing" if now.end else "the case has not ended"
     return CaseCheck(
         outcome="valid",

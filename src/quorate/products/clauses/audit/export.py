@@ -1,4 +1,4 @@
-"""Puts one case into one zip. `products/clauses/audit/export_check.py` checks it. docs/clauses/export.md lists its
+"""Puts one case into one zip. `export_check.py` checks it. docs/guides/clauses/export.md lists its
 files.
 
 The check of the case chooses the files: a zip has exactly those that the check reads. So the office learns first if its

@@ -1,7 +1,7 @@
 """Checks the zip of a case offline, with the id of a network and the key of a log and nothing else.
 
 First the files are compared with the manifest. Then the entries are proven: by their paths to the checkpoint, and that
-by the ledger's anchor. `products/clauses/audit/case_check.py` then checks what the entries say. Without both pins, a
+by the ledger's anchor. `case_check.py` then checks what the entries say. Without both pins, a
 zip is at best `unauthenticated`: anybody can make a network and a log of their own.
 """
 
@@ -88,8 +88,10 @@ class _Reading:
 
     def __init__(self, contents: Contents, pins: ExportPins) -> None:
         self._manifest, self._key, self._files = contents
-        self._pins, self._unread = pins, set(self._files) - {MANIFEST}
-        self.path, self.case = MANIFEST, self._manifest.case
+        self._pins = pins
+        self._unread = set(self._files) - {MANIFEST}
+        self.path = MANIFEST
+        self.case = self._manifest.case
 
     def refuse_newer(self) -> None:
         """Raises OtherVersion if the genesis, the anchor or a receipt is of a newer protocol."""

@@ -1,4 +1,4 @@
-"""What came from what in one case: clause, trigger, input, code, run, proof, output, payment. It reads only entries."""
+"""The lineage of one case: clause, trigger, input, code, run, proof, output, payment. It reads only entries."""
 
 from __future__ import annotations
 
@@ -40,7 +40,9 @@ class _Walk:
         self._approvals: list[str] = []
 
     def read(self, place: int, entry: Entry) -> None:
-        self._place, self._entry, own = place, entry, f"entry {place}"
+        self._place = place
+        self._entry = entry
+        own = f"entry {place}"
         match entry:
             case kinds.CaseStarted():
                 self._clause = self._add("clause", entry.clause, (), entry.labels.clause)
@@ -56,7 +58,8 @@ class _Walk:
             case kinds.PaymentAsked():
                 # Witnesses approve the whole trail, so a payment rests on every output before it.
                 parents = (self._event, *self._outputs.values(), self._decisions.get(entry.step, ""))
-                self._owed, self._approvals = self._add("payment", own, parents, f"owed: {line_of(entry)}"), []
+                self._owed = self._add("payment", own, parents, f"owed: {line_of(entry)}")
+                self._approvals = []
             case kinds.PaymentApproved():
                 self._approvals.append(self._add("proof", entry.receipt, (self._owed,), f"approved {line_of(entry)}"))
             case kinds.PaymentMade():

@@ -44,7 +44,9 @@ class AuditLog:
     """Opens the log in `folder`, or an empty one, and checks all of it. Raises BrokenLog."""
 
     def __init__(self, folder: Folder, signer: NoteSigner) -> None:
-        self.folder, self.key, self.origin = folder, signer.key, signer.name
+        self.folder = folder
+        self.key = signer.key
+        self.origin = signer.name
         self.signer = signer
         self._last_signed = TreeHead(self.origin, 0, SHA256.empty)
         note = folder.read(CHECKPOINT)

@@ -1,4 +1,4 @@
-"""Whose a log is, and since when its entries exist. Both can be checked without a network.
+"""Checks of the owner of a log, and of the age of its entries. Neither needs a network.
 
 Entry 0 names a file in which the owner's identity signs the key of the log. An anchor is the word of the ledger that
 the owner has shown it a size and a root of that log.

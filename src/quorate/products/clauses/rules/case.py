@@ -86,7 +86,8 @@ def begin(clause: Clause, event: Event, envelope: FileName, sealed: dict[str, Fi
         event_id=event.id,
         event=envelope,
     )
-    steps, late = tuple(map(planned, clause.steps)), planned(clause.late) if clause.late else None
+    steps = tuple(map(planned, clause.steps))
+    late = planned(clause.late) if clause.late else None
     return CaseState(start, steps, late, clause.priority, now_ms, start_ms(clause, event, now_ms), sealed)
 
 

@@ -145,7 +145,7 @@ def _word(value: Any) -> str:
     """Safe for a terminal: the value comes from a sender or a program."""
     text = f"{value:,}" if type(value) in (int, float) else value if isinstance(value, str) else "?"
     text = str(value).lower() if isinstance(value, bool) else text
-    return "".join(letter if letter.isprintable() else "?" for letter in text[:60])
+    return "".join(character if character.isprintable() else "?" for character in text[:60])
 
 
 def _filled(words: str, values: Mapping[str, Any]) -> str:

@@ -1,4 +1,4 @@
-"""What an agent writes into its log. Cases make these entries; index, export and witnesses read them.
+"""The entries of an agent's log. Cases make them; index, export and witnesses read them.
 
 An entry is one line of JSON with sorted keys, so that a program in any language can read it. It never holds a document
 or personal data. It names a file beside the log by its SHA-256, and a private value by a salted digest.

@@ -1,4 +1,4 @@
-"""Reads the file of a clause, and refuses what could not run. docs/clauses/writing.md describes every key."""
+"""Reads the file of a clause, and refuses what could not run. docs/guides/clauses/writing.md describes every key."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""When a case starts: the times of a schedule, the end of another case, and the time before a forecast event."""
+"""Triggers of cases: the times of a schedule, the end of another case, and the time before a forecast event."""
 
 from __future__ import annotations
 

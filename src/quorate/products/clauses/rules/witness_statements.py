@@ -1,4 +1,4 @@
-"""What a witness tells an agent. Each statement is JSON in a DSSE envelope with one signature, that of the witness's
+"""The statements of a witness to an agent. Each is JSON in a DSSE envelope with one signature, that of the witness's
 account. It names the key of the log, so that it counts for no other office."""
 
 from __future__ import annotations

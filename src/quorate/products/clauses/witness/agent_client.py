@@ -1,4 +1,4 @@
-"""The questions of a witness to the node of an office. No answer is believed before it is checked."""
+"""A witness's client for the node of an office. No answer is believed before it is checked."""
 
 from __future__ import annotations
 

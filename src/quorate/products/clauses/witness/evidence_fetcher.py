@@ -49,22 +49,22 @@ def _unseen_step(clause: Clause, report: CaseCheck) -> str:
 class Examiner:
     def __init__(
         self,
-        charter: WitnessPolicy,
+        policy: WitnessPolicy,
         client: Client,
         office: AgentClient,
         history: History,
-        docket: CaseIndex,
+        case_index: CaseIndex,
         since_ms: int,
     ) -> None:
-        self._charter, self._client, self._office = charter, client, office
-        self._history, self._docket, self._since_ms = history, docket, since_ms
+        self._policy, self._client, self._office = policy, client, office
+        self._history, self._case_index, self._since_ms = history, case_index, since_ms
 
     async def objection(self, case: SeenCase, decisions: list[StepJudged]) -> tuple[StepJudged, str] | None:
         """The first of these steps that the witness's policy refuses, and the rule."""
-        clause = self._charter.clauses[case.start.clause]
-        for entry in decisions if self._charter.policies else ():
+        clause = self._policy.clauses[case.start.clause]
+        for entry in decisions if self._policy.policies else ():
             question, theirs = await self._question(entry), await self._policies(entry)
-            if rule := objection_to(self._charter, clause, clause.step(entry.step), question, theirs):
+            if rule := objection_to(self._policy, clause, clause.step(entry.step), question, theirs):
                 return entry, rule
         return None
 
@@ -82,21 +82,21 @@ class Examiner:
             return "the case does not owe this payment"
         if not report.is_owed_shown:
             return "the office does not disclose the outputs that the payment rests on"
-        if unseen := _unseen_step(self._charter.clauses[case.start.clause], report):
+        if unseen := _unseen_step(self._policy.clauses[case.start.clause], report):
             return f"the office does not disclose the input of step {unseen}"
         if found_rule := await self._objection_to_runs(case, files):
             return found_rule
-        clause = self._charter.clauses[case.start.clause]
+        clause = self._policy.clauses[case.start.clause]
         return refusal_of_time(clause, kept_event(clause, files[case.start.event] or b""), self._since_ms, now_ms)
 
     async def _objection_to_runs(self, case: SeenCase, files: dict[str, bytes | None]) -> str:
         decisions: dict[str, StepJudged] = {}
-        for entry in case.entries.values() if self._charter.policies else ():
+        for entry in case.entries.values() if self._policy.policies else ():
             if isinstance(entry, StepJudged):
                 decisions[entry.step] = entry
             elif isinstance(entry, StepVoted) and entry.verified:
                 parsed = ParsedReceipt(decode(files[entry.receipt or ""] or b"", Receipt))
-                if rule := objection_to_run(self._charter, parsed, await self._question(decisions[entry.step])):
+                if rule := objection_to_run(self._policy, parsed, await self._question(decisions[entry.step])):
                     return f"step {entry.step} as it ran: {rule}"
         return ""
 
@@ -107,7 +107,9 @@ class Examiner:
 
     async def _policies(self, entry: StepJudged) -> list[Policy]:
         """The office's policies. One that it does not show lets every provider through, as far as the witness knows."""
-        names = (self._docket.envelopes[digest] for digest in entry.policies if digest in self._docket.envelopes)
+        names = (
+            self._case_index.envelopes[digest] for digest in entry.policies if digest in self._case_index.envelopes
+        )
         texts = [read_signed(content, None) for name in names if (content := await self._office.file(name))]
         policies = [read_policy(text.payload) for text in texts if text.payload_type == POLICY_TYPE]
         return [policy for policy in policies if not policy.shadow]
@@ -117,7 +119,7 @@ class Examiner:
         tools = self._client.proposer
         key = SealKey.generate(tools.draw)
         wish = DisclosureWish(
-            log=self._charter.log_key, case=asked.case, attempt=asked.attempt, step=asked.step, seal_key=key.public
+            log=self._policy.log_key, case=asked.case, attempt=asked.attempt, step=asked.step, seal_key=key.public
         )
         sealed = await self._office.ask(witnesses.disclose, signed_testimony(wish, tools.draw_verifier.identity))
         contents = msgspec.msgpack.decode(open_from(key, sealed, disclosure_context(wish)), type=list[bytes])
@@ -129,8 +131,8 @@ class Examiner:
                 raise _NotFetched(name)
             return files[name]
 
-        entries = {index: self._history.entry(index) for index in (*self._docket.texts, *case.entries)}
-        records = CaseRecords(entries, fetched, self._client.parties.network, self._charter.trust())
+        entries = {index: self._history.entry(index) for index in (*self._case_index.texts, *case.entries)}
+        records = CaseRecords(entries, fetched, self._client.parties.network, self._policy.trust())
         wanted = [name for entry in case.entries.values() for name in kept_files(entry)]
         while True:
             for name in wanted:

@@ -41,7 +41,7 @@ from quorate.products.clauses.witness.evidence_fetcher import Examiner
 from quorate.products.clauses.witness.log_mirror import History
 from quorate.products.clauses.witness.policy import WitnessPolicy, refusal_of_money
 
-LOOK_S = 0.5
+POLL_S = 0.5
 AGAIN_MS, AGAIN_MS_MAX = 500, 30_000
 COSTLY_AGAIN_MS_MAX = 600_000
 """A call that fails costs a fee, and a check that fails costs time."""
@@ -70,7 +70,7 @@ class WitnessContext:
     store: Store
     folder: Folder
     clock: Clock
-    tell: Callable[[Deed], None]
+    report: Callable[[Deed], None]
     peers: Callable[[], dict[str, bytes]] = dict
     since_ms: int | None = None
 
@@ -89,20 +89,23 @@ class _NotNow(Exception):
 
 
 class Witness:
-    """`is_sound` says that the last look has found one history, and nobody who has seen more of it."""
+    """`is_consistent` says that the last poll has found one history, and nobody who has seen more of it."""
 
-    def __init__(self, charter: WitnessPolicy, tools: WitnessContext) -> None:
-        self._charter, self._tools, self._office = charter, tools, tools.office
+    def __init__(self, policy: WitnessPolicy, tools: WitnessContext) -> None:
+        self._policy = policy
+        self._tools = tools
+        self._office = tools.office
         self._identity = tools.client.proposer.draw_verifier.identity
         self.did = did_of(self._identity.node_id)
         seed = self._kept(KEY_FILE, tools.client.proposer.draw(KEY_BYTES))
         self.signer = NoteSigner(f"quorate/witness/{self._identity.node_id.hex()[:16]}", seed, witness=True)
         began_ms = int(self._kept(SINCE_FILE, b"%d" % tools.clock.now_ms()))
-        self.history, self._docket = History(tools.store, charter.log_key), CaseIndex(charter.clauses)
+        self.history = History(tools.store, policy.log_key)
+        self._case_index = CaseIndex(policy.clauses)
         since_ms = began_ms if tools.since_ms is None else tools.since_ms
-        self._examiner = Examiner(charter, tools.client, tools.office, self.history, self._docket, since_ms)
+        self._examiner = Examiner(policy, tools.client, tools.office, self.history, self._case_index, since_ms)
         self._approver = Approver(tools.client, tools.store)
-        self.is_sound = False
+        self.is_consistent = False
         self._opened: LogOpened | None = None
         self._anchor: list[_Elsewhere] = []
         self._anchor_due_ms = self._cosigned_size = 0
@@ -116,9 +119,9 @@ class Witness:
         """Works until it is cancelled. Raises LogForked, once the evidence lies in the folder `fork`."""
         try:
             self.history.require_one()
-            self._say("start", Deed("follows", "", f"{self._charter.log_key.partition('+')[0]} as {self.did}"))
+            self._say("start", Deed("follows", "", f"{self._policy.log_key.partition('+')[0]} as {self.did}"))
             async with asyncio.TaskGroup() as duties:
-                duties.create_task(self._repeat(self._look))
+                duties.create_task(self._repeat(self._poll))
                 duties.create_task(self._repeat(self._pay))
         except ExceptionGroup as faults:
             raise faults.exceptions[0] from None
@@ -130,58 +133,59 @@ class Witness:
     async def _repeat(self, provider_resources: Callable[[], Awaitable[None]]) -> None:
         while True:
             await provider_resources()
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
 
     # The log
 
-    async def _look(self) -> None:
+    async def _poll(self) -> None:
         if self._is_due("log"):
             with self._trying("log"):
                 await self._follow()
-        if self.is_sound and self._cosigned_size < len(self.history) and self._is_due("cosign"):
+        if self.is_consistent and self._cosigned_size < len(self.history) and self._is_due("cosign"):
             with self._trying("cosign"):
                 await self._cosign()
-        for case in list(self._docket.open):
-            if self._judged_up_to.get(case) != len(self._docket.places[case]) and self._is_due(f"judge {case}"):
+        for case in list(self._case_index.open):
+            if self._judged_up_to.get(case) != len(self._case_index.places[case]) and self._is_due(f"judge {case}"):
                 with self._trying(f"judge {case}", case):
                     await self._judge(self._case(case))
 
     async def _follow(self) -> None:
         """What others have seen is asked for first. So the office's own checkpoint cannot be older by chance."""
-        history, is_sound = self.history, False
+        history, is_consistent = self.history, False
         try:
             others = await self._elsewhere()
             await history.follow(await self._office.checkpoint(), self._office.tile)
-            while self._docket.size < len(history):
-                if odd := self._docket.take(history.entry(self._docket.size)):
+            while self._case_index.size < len(history):
+                if odd := self._case_index.take(history.entry(self._case_index.size)):
                     self._say("entry", Deed("warning", "", odd))
             if self._opened is None:
                 self._opened = await self._opening()
                 return
             if ahead := [one.found_in for one in others if not await history.compare(*one)]:
                 raise BrokenLog(f"the office shows fewer entries than {ahead[0]}", field="log")
-            is_sound = True
+            is_consistent = True
         finally:
-            self.is_sound = is_sound
+            self.is_consistent = is_consistent
 
     async def _opening(self) -> LogOpened:
         first = entry_of(self.history.entry(0)) if len(self.history) else None
         if not isinstance(first, LogOpened):
             raise BrokenLog("does not open a log", field="entry 0")
         binding = await self._office.file(first.binding) or b""
-        return checked_opening(first, binding, self._charter.log_key, self._tools.client.parties.network)
+        return checked_opening(first, binding, self._policy.log_key, self._tools.client.parties.network)
 
     async def _elsewhere(self) -> list[_Elsewhere]:
         """The log's own signature is the evidence, so it does not matter who has brought a checkpoint."""
         notes, now_ms = dict(self._tools.peers()), self._tools.clock.monotonic_ms()
-        if self._opened and (now_ms >= self._anchor_due_ms or not self.is_sound):
-            self._anchor, self._anchor_due_ms = await self._anchored(self._opened), now_ms + ANCHOR_MS
+        if self._opened and (now_ms >= self._anchor_due_ms or not self.is_consistent):
+            self._anchor = await self._anchored(self._opened)
+            self._anchor_due_ms = now_ms + ANCHOR_MS
             cosigned = await self._office.cosigned_notes()
             notes |= {f"the cosigned checkpoint number {at}": note for at, note in enumerate(cosigned, 1)}
         found = list(self._anchor)
         for found_in, note in notes.items():
             try:
-                found.append(_Elsewhere(checked_head(note, self._charter.log_key), note.decode(), found_in))
+                found.append(_Elsewhere(checked_head(note, self._policy.log_key), note.decode(), found_in))
             except BrokenLog as fault:
                 self._say(found_in, Deed("warning", "", f"{found_in}: {fault}"))
         return found
@@ -189,19 +193,19 @@ class Witness:
     async def _anchored(self, opened: LogOpened) -> list[_Elsewhere]:
         client, name = self._tools.client, logs.LogName(account_of(opened.owner).hex(), log_id(opened.key).hex())
         try:
-            proof = await client.proposer.courier.ask(logs.last_anchor, name)
+            proof = await client.api.ask(logs.last_anchor, name)
         except UnknownBlob:
             return []
         head = anchored_head(checked_anchor(proof, client.genesis, opened), opened.origin)
         return [_Elsewhere(head, msgspec.json.encode(proof).decode(), "the ledger's anchor")]
 
     async def _cosign(self) -> None:
-        head = checked_head(self.history.note, self._charter.log_key)
+        head = checked_head(self.history.note, self._policy.log_key)
         line = self.signer.cosignature(head, self._tools.clock.now_ms() // 1000)
         note = with_cosignatures(self.history.note, [line])
         self._tools.folder.write({NOTE_FILE: note})
         await self._testify(
-            witnesses.cosign, Cosigning(log=self._charter.log_key, key=self.signer.key, note=note.decode())
+            witnesses.cosign, Cosigning(log=self._policy.log_key, key=self.signer.key, note=note.decode())
         )
         self._cosigned_size = head.size
         self._say("cosign", Deed("cosigned", "", f"{head.size:,} entries"))
@@ -212,22 +216,26 @@ class Witness:
         name = case.start.case
         if not case.has_word_of(self.did) and (found := await self._examiner.objection(case, case.decisions())):
             judged, rule = found
-            about = {"log": self._charter.log_key, "case": name, "attempt": judged.attempt, "step": judged.step}
+            about = {"log": self._policy.log_key, "case": name, "attempt": judged.attempt, "step": judged.step}
             await self._testify(witnesses.object_to_step, msgspec.convert({**about, "rule": rule}, Objection))
             self._say(f"judge {name}", Deed("objected", name, f"to step {judged.step}: {rule}"))
         self._judged_up_to[name] = len(case.entries)
 
     async def _pay(self) -> None:
-        for name, index in list(self._docket.owing.items()):
-            if not self.is_sound or index in self._answered or not self._is_due(f"pay {index}"):
+        for name, index in list(self._case_index.owing.items()):
+            if not self.is_consistent or index in self._answered or not self._is_due(f"pay {index}"):
                 continue
             with self._trying(f"pay {index}", name):
                 case = self._case(name)
-                if self._docket.owing.get(name) == index and not case.has_word_of(self.did):
+                if self._case_index.owing.get(name) == index and not case.has_word_of(self.did):
                     self._say(f"pay {index}", await self._answer(case, index))
                 self._answered.add(index)
-        for (name, _), index in list(self._docket.unproven.items()):
-            if self._docket.owing.get(name) != index and index not in self._answered and self._is_due(f"late {index}"):
+        for (name, _), index in list(self._case_index.unproven.items()):
+            if (
+                self._case_index.owing.get(name) != index
+                and index not in self._answered
+                and self._is_due(f"late {index}")
+            ):
                 with self._trying(f"late {index}", name):
                     asked = entry_of(self.history.entry(index))
                     # The vote may have paid, although the case has gone on.
@@ -249,22 +257,22 @@ class Witness:
                 return Deed("paid", name, "other witnesses were enough")
             if cover.terms.seat_of(self._identity.node_id) is None:
                 return Deed("refused", name, f"the cover does not name {self.did} as a witness")
-            if refusal := refusal_of_money(self._charter, cover, asked, list(case.entries.values())):
+            if refusal := refusal_of_money(self._policy, cover, asked, list(case.entries.values())):
                 return Deed("refused", name, refusal)
             if (lack := cover.due_micro(payout) - cover.balance_micro) > 0:
                 raise _NotNow(Deed("waits", name, f"the cover lacks {lack:,} micro-credits"), AGAIN_MS_MAX)
             self.history.require_one()
         await self._approve(asked)
-        to = self._charter.clauses[case.start.clause].name_of(asked.to)
+        to = self._policy.clauses[case.start.clause].name_of(asked.to)
         return Deed("approved", name, f"{asked.amount_micro:,} to {to}")
 
     async def _approve(self, asked: PaymentAsked) -> None:
-        receipt, key = encode(await self._approver.approve(asked)), self._charter.log_key
+        receipt, key = encode(await self._approver.approve(asked)), self._policy.log_key
         said = Approving(log=key, case=asked.case, attempt=asked.attempt, step=asked.step, receipt=receipt)
         await self._testify(witnesses.hand_in_approval, said)
 
     def _case(self, name: str) -> SeenCase:
-        entries = {index: entry_of(self.history.entry(index)) for index in self._docket.places[name]}
+        entries = {index: entry_of(self.history.entry(index)) for index in self._case_index.places[name]}
         start = next(iter(entries.values()))
         assert isinstance(start, CaseStarted)
         return SeenCase(start, entries)
@@ -272,7 +280,7 @@ class Witness:
     async def _testify(self, endpoint: Endpoint[bytes, Heard], said: Testimony) -> None:
         await self._office.ask(endpoint, signed_testimony(said, self._identity))
 
-    # Patience
+    # Retries
 
     def _is_due(self, matter: str) -> bool:
         return self._pauses.get(matter, (0, 0))[0] <= self._tools.clock.monotonic_ms()
@@ -304,8 +312,8 @@ class Witness:
     def _say(self, matter: str, deed: Deed) -> None:
         if self._told.get(matter) != deed:
             self._told[matter] = deed
-            text = "".join(letter if letter.isprintable() else "?" for letter in deed.text[:500])
-            self._tools.tell(Deed(deed.kind, deed.case[:64], text))
+            text = "".join(character if character.isprintable() else "?" for character in deed.text[:500])
+            self._tools.report(Deed(deed.kind, deed.case[:64], text))
 
     def _kept(self, name: str, first: bytes) -> bytes:
         if (found := self._tools.folder.read(name)) is None:

@@ -75,7 +75,8 @@ class History:
             if self._tree.root() == head.root:
                 rows = [Row(ENTRY, index.to_bytes(8), entry) for index, entry in enumerate(news, old_size)]
                 await self._store.save([*rows, Row(STANDING, b"checkpoint", note)])
-                self.note, old_size = note, head.size
+                self.note = note
+                old_size = head.size
                 return news
         finally:
             self._tree.truncate(old_size)

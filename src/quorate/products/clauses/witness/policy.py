@@ -1,4 +1,4 @@
-"""What a witness has agreed to, and what follows from it for a step and for a payment. Nothing here asks anybody.
+"""The policy of a witness, and what follows from it for a step and for a payment. It has no IO.
 
 A clause is accepted by the digest of its text, which names authorities, senders, programs, cover and receiver. So no
 text that an office publishes by itself ever leads to an approval.
@@ -54,7 +54,7 @@ class WitnessPolicy:
 
 
 def objection_to(
-    charter: WitnessPolicy, clause: Clause, step: Step, asked: JobQuestion | None, theirs: Sequence[Policy]
+    policy: WitnessPolicy, clause: Clause, step: Step, asked: JobQuestion | None, theirs: Sequence[Policy]
 ) -> str:
     """The rule by which the witness refuses a step, or nothing. `asked` is the office's question to its own policies,
     which are `theirs`. What the clause says of the job counts more than what the office says."""
@@ -68,21 +68,21 @@ def objection_to(
     job |= {"privacy": "sealed" if step.private else "none", "simulated": False}
     job |= {} if step.kind == "call" else {"proof": step.proof}  # the owner of a contract has chosen that of a call
     question = JobQuestion(job, asked.open if asked else 0, asked.offers if asked else ())
-    return _refusing_rule(charter, question, theirs)
+    return _refusing_rule(policy, question, theirs)
 
 
-def objection_to_run(charter: WitnessPolicy, parsed: ParsedReceipt, asked: JobQuestion | None) -> str:
+def objection_to_run(policy: WitnessPolicy, parsed: ParsedReceipt, asked: JobQuestion | None) -> str:
     """The same for a job that has run. Its receipt shows the job and its members, whatever the office has asked. Only
     the claims of their credentials come from the question, which the check of the case has proven."""
     claims = {offer.get("provider"): offer.get("claims", {}) for offer in (asked.offers if asked else ())}
     members = (
         offer_facts(parsed.offers[one], parsed.operators[one], claims.get(did_of(one), {})) for one in parsed.asked
     )
-    return _refusing_rule(charter, JobQuestion(job_facts(parsed.job.core), 0, tuple(members)), ())
+    return _refusing_rule(policy, JobQuestion(job_facts(parsed.job.core), 0, tuple(members)), ())
 
 
-def _refusing_rule(charter: WitnessPolicy, question: JobQuestion, theirs: Sequence[Policy]) -> str:
-    own = judged(Rulebook(charter.policies), question, 0)
+def _refusing_rule(policy: WitnessPolicy, question: JobQuestion, theirs: Sequence[Policy]) -> str:
+    own = judged(Rulebook(policy.policies), question, 0)
     refusals = [] if own.start.allowed else [own.start]
     if own.offers:
         allowed = decide_each(theirs, "offer", question.job, question.offers)
@@ -90,7 +90,7 @@ def _refusing_rule(charter: WitnessPolicy, question: JobQuestion, theirs: Sequen
             mine for mine, other in zip(own.offers, allowed, strict=True) if other.allowed and not mine.allowed
         ]
     rule = refusals[0].reason if refusals else ""
-    return "".join(letter if " " <= letter <= "~" else "?" for letter in rule[:RULE_CHARACTERS_MAX])
+    return "".join(character if " " <= character <= "~" else "?" for character in rule[:RULE_CHARACTERS_MAX])
 
 
 def refusal_of_time(clause: Clause, event: Event, since_ms: int, now_ms: int) -> str:
@@ -103,7 +103,7 @@ def refusal_of_time(clause: Clause, event: Event, since_ms: int, now_ms: int) ->
     return ""
 
 
-def refusal_of_money(charter: WitnessPolicy, cover: CoverState, asked: PaymentAsked, entries: Sequence[Entry]) -> str:
+def refusal_of_money(policy: WitnessPolicy, cover: CoverState, asked: PaymentAsked, entries: Sequence[Entry]) -> str:
     """An event that has been paid gets more only as a correction: by a later attempt of the very case that paid it."""
     payout = payout_of(asked)
     if refusal := cover.refusal(payout):
@@ -115,4 +115,4 @@ def refusal_of_money(charter: WitnessPolicy, cover: CoverState, asked: PaymentAs
     earlier = (one.trail for one in entries if isinstance(one, PaymentAsked) and one.attempt < asked.attempt)
     if paid.trail.hex() not in earlier:
         return "the event was paid in another case: under another version, another clause or another log"
-    return "" if charter.corrections else "this witness approves no corrections"
+    return "" if policy.corrections else "this witness approves no corrections"

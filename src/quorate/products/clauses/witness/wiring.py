@@ -24,18 +24,18 @@ def witness_folder(client: Client, log_key: str) -> Path:
 async def run_witness(
     client: Client,
     office: ApiClient,
-    charter: WitnessPolicy,
-    tell: Callable[[Deed], None],
+    policy: WitnessPolicy,
+    report: Callable[[Deed], None],
     peers: Callable[[], dict[str, bytes]],
     since_ms: int | None,
 ) -> None:
     """Works until it is cancelled. Raises LogForked."""
-    make_private_folder(folder := witness_folder(client, charter.log_key))
+    make_private_folder(folder := witness_folder(client, policy.log_key))
     store = SqliteStore(folder / "store.db")  # its lock keeps a second process out of this folder
     try:
         tools = WitnessContext(
-            client, AgentClient(office), store, DiskFolder(folder), SystemClock(), tell, peers, since_ms
+            client, AgentClient(office), store, DiskFolder(folder), SystemClock(), report, peers, since_ms
         )
-        await Witness(charter, tools).run()
+        await Witness(policy, tools).run()
     finally:
         await store.close()

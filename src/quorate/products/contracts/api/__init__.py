@@ -1,1 +1,1 @@
-"""TODO: what this folder holds."""
+"""The endpoints of contracts. `plugin` adds them to the API."""

@@ -5,12 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from quorate.api.endpoints.authorization import guards, require_contract, require_signers, usage_of
-from quorate.api.endpoints.registry import (
-    ApiRole,
-    Caller,
-    Scope,
-    TenantCall,
-)
+from quorate.api.endpoints.registry import ApiRole, Caller, Scope, TenantCall
 from quorate.crypto.digests import body_digest
 from quorate.model.codec import decode
 from quorate.model.contract import Deployment

@@ -1,1 +1,1 @@
-"""TODO: what this folder holds."""
+"""The endpoints of services, and the gateway through which browsers reach them. `plugin` adds both to the API."""

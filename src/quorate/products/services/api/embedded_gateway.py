@@ -52,9 +52,9 @@ class EmbeddedGateway(GatewayHandler):
             if port != self._last_port():
                 note_port(folder / PORT_FILE, port)
             self._held = held.pop_all()
-        front = self._node.part(NetworkBackend)
+        backend = self._node.part(NetworkBackend)
         self._serving = [
-            asyncio.create_task(one) for one in (serve_gateway(listener, front), serve_backend(inner, front))
+            asyncio.create_task(one) for one in (serve_gateway(listener, backend), serve_backend(inner, backend))
         ]
         note = "" if wished in (0, port) else f"port {wished} is in use, so the gateway has port {port}"
         self._address = GatewayAddress(port, note)

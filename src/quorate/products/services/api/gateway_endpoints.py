@@ -6,11 +6,7 @@ from typing import Protocol
 
 import msgspec
 
-from quorate.api.endpoints.registry import (
-    ApiRole,
-    Caller,
-    Scope,
-)
+from quorate.api.endpoints.registry import ApiRole, Caller, Scope
 
 
 class GatewayAddress(msgspec.Struct, frozen=True):

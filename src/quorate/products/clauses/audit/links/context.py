@@ -1,4 +1,4 @@
-"""What a reader has of a case, and what the check has established so far."""
+"""The context of a check: the records of a case, and what the check has established so far."""
 
 from __future__ import annotations
 
@@ -75,12 +75,10 @@ class Story:
     def earlier(self) -> Story:
         """For the case that has started this one. What it reads counts as read here."""
         other = Story(self.records, self.entries)
-        other.opened, other.files, other.resolved, other.receipts = (
-            self.opened,
-            self.files,
-            self.resolved,
-            self.receipts,
-        )
+        other.opened = self.opened
+        other.files = self.files
+        other.resolved = self.resolved
+        other.receipts = self.receipts
         return other
 
     def found(self, sentence: str, *, is_shown: bool = True) -> None:
@@ -127,4 +125,4 @@ class Story:
 
 def printable(text: str) -> str:
     """Entries come from the office. Their words must not steer a terminal or fill it."""
-    return "".join(letter if letter.isprintable() else "?" for letter in text[:600])
+    return "".join(character if character.isprintable() else "?" for character in text[:600])

@@ -40,7 +40,8 @@ class Rulebooks:
     """Follows the policies and orders through the log, and checks the signatures of each."""
 
     def __init__(self, story: Story) -> None:
-        self._story, self._book = story, Rulebook()
+        self._story = story
+        self._book = Rulebook()
         self._ahead = [
             (index, entry)
             for index, entry in story.entries.items()

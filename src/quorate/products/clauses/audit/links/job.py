@@ -236,7 +236,7 @@ def check_output(story: Story, step: Step, vote: StepVoted, parsed: ParsedReceip
     agreed = len(verdict.rounds[-1].agreed)
     require(vote.agreed == agreed, f"{agreed} members have agreed, not {vote.agreed}")
     how = f"the proof holds; {BETA}" if vote.proof else f"{agreed} of {len(parsed.asked)} agree"
-    story.found(f"{step.program}: {how}" + ", sealed" * step.private)
+    story.found(f"{step.program}: {how}" + (", sealed" if step.private else ""))
     story.link, what = f"{step.name}: result", f"the output of {step.name}"
     content = story.disclosed(vote.output, what) if step.private and vote.output else story.file(vote.output, what)
     assert vote.output is not None

@@ -45,7 +45,8 @@ def check_clause(story: Story, index: int, start: CaseStarted) -> None:
             stands = False
     if clause is None or clause.digest != start.clause or not stands:
         raise StepFailed(f"{start.labels.clause} was not published, or did not stand any more when the case started")
-    story.clause, told = clause, story.told_of(story.signers)
+    story.clause = clause
+    told = story.told_of(story.signers)
     signed = f"{len(story.signers)} of {len(clause.authorities.dids)} authorities"
     names = ", ".join(map(clause.name_of, story.signers))
     story.found(f"{clause.id}, signed by {signed}: {names}{told}", is_shown=not told)

@@ -44,15 +44,22 @@ class CaseWalk:
     """`trail` has the entries that were taken."""
 
     def __init__(self, story: Story, index: int) -> None:
-        self.story, self.attempt, self.paid_micro = story, Attempt(), 0
+        self.story = story
+        self.attempt = Attempt()
+        self.paid_micro = 0
         self._unpaid: dict[int, Attempt] = {}
         """The attempts that have asked for money, and have no payment yet. Its receipt may come at any later time."""
         self.trail = [story.records.entries[index]]
-        self._steps, self._books, self._before, self._index = story.clause.steps, Rulebooks(story), index, index
+        self._steps = story.clause.steps
+        self._books = Rulebooks(story)
+        self._before = index
+        self._index = index
 
     def take(self, index: int, entry: log.Entry) -> None:
         story = self.story
-        self._before, self._index, story.link = self._index, index, f"entry {index}"
+        self._before = self._index
+        self._index = index
+        story.link = f"entry {index}"
         if not isinstance(entry, OfStep | OfPayment | log.CaseEnded):
             raise StepFailed("the case starts twice")
         step = None if isinstance(entry, log.CaseEnded) else story.clause.step(entry.step)
@@ -153,7 +160,8 @@ class CaseWalk:
             step.kind == "pay" and self.attempt.asked is None, "the clause has no such payment, or it is asked twice"
         )
         self.attempt.is_amount_shown = payment.check_asked(self.story, step, entry, self.trail)
-        self.attempt.asked, self._unpaid[entry.attempt] = entry, self.attempt
+        self.attempt.asked = entry
+        self._unpaid[entry.attempt] = self.attempt
 
     def _asked(self, entry: log.PaymentApproved | log.PaymentMade) -> tuple[log.PaymentAsked, Attempt]:
         attempt = self._unpaid.get(entry.attempt)

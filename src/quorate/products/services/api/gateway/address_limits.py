@@ -1,4 +1,4 @@
-"""The portion that one address gets of what all visitors of a gateway share. An empty address has no limits."""
+"""Per-address limits on what all visitors of a gateway share. An empty address has no limits."""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ from quorate.products.services.rules.backend import Backend
 NUMBER_HEADER = "quorate-message"
 
 
-async def reply_to(front: Backend, visit: ServiceVisit) -> WebReply:
+async def reply_to(backend: Backend, visit: ServiceVisit) -> WebReply:
     """The whole reply. If the request was a message, a header has its number."""
     asked = visit.request
     if not asked.target.isascii() or not asked.target.isprintable() or " " in asked.target:
@@ -36,9 +36,9 @@ async def reply_to(front: Backend, visit: ServiceVisit) -> WebReply:
         return sentence(404, f"{OWN_PATHS} belongs to the gateway")
     request, mark = request_of(asked.method, asked.target, headers, asked.body, "http")
     if request.method in READING_METHODS:
-        served = await front.read(visit.name, request, mark)
+        served = await backend.read(visit.name, request, mark)
     else:
-        served = await front.send(visit.name, message_of(request, visit.nonce))
+        served = await backend.send(visit.name, message_of(request, visit.nonce))
     body = bytearray(served.reply.body)
     if served.rest is not None:
         async with contextlib.aclosing(served.rest) as parts:

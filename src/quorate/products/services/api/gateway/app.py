@@ -1,4 +1,4 @@
-"""The ASGI app of a gateway. `serve_gateway(listener, front)` answers at NAME.localhost."""
+"""The ASGI app of a gateway. `serve_gateway(listener, backend)` answers at NAME.localhost."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from starlette.types import Receive, Scope, Send
 
 from quorate.api.bodies import FREE_BYTES, SENT_BYTES, SharedBytes, declared_size, whole_body
 from quorate.api.server_sent_events import send_until_gone
-from quorate.api.uvicorn_server import USUAL, Patience, affordable, answer_on
+from quorate.api.uvicorn_server import USUAL, ConnectionLimits, affordable, answer_on
 from quorate.errors import QuorateError, TooFast, TooLarge
 from quorate.model.service import is_service_name
 from quorate.model.units import DIGEST_BYTES, MIB
@@ -59,12 +59,16 @@ _NUMBER = re.compile(r"[0-9]{1,15}")
 class Gateway:
     """Serves the service NAME at NAME.`domain`, and at the hosts that `others` knows."""
 
-    def __init__(self, front: Backend, domain: str, patience: Patience, others: NameOfHost | None = None) -> None:
-        self._front, self._domain, self._others = front, domain, others
+    def __init__(
+        self, backend: Backend, domain: str, limits: ConnectionLimits, others: NameOfHost | None = None
+    ) -> None:
+        self._backend, self._domain, self._others = backend, domain, others
         # Streams never give way to a newcomer, so they get only a part of the places.
-        self._streams, self._streams_max = 0, patience.connections * 3 // 4
-        self._portions, self._proxy = AddressLimits(patience.per_address), patience.proxy
-        self._room, self._spare = SharedBytes(BODIES_BYTES, "bodies"), SharedBytes(SPARE_BYTES, "replies")
+        self._streams, self._streams_max = 0, limits.connections * 3 // 4
+        self._address_limits = AddressLimits(limits.per_address)
+        self._proxy = limits.proxy
+        self._room = SharedBytes(BODIES_BYTES, "bodies")
+        self._spare = SharedBytes(SPARE_BYTES, "replies")
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         with ExitStack() as held:
@@ -86,7 +90,7 @@ class Gateway:
     async def _served(self, asked: Request, held: ExitStack) -> Served:
         scope, method = asked.scope, asked.method
         query, visitor = scope["query_string"], visitor_of(asked, self._proxy)
-        self._portions.requests.take(visitor, held)
+        self._address_limits.requests.take(visitor, held)
         target = (scope["raw_path"] + (b"?" + query if query else b"")).decode("latin-1")
         if (name := await self._name_at(asked.headers.get("host", ""))) is None:
             return Served(sentence(421, f"this gateway does not know that Host: a service is at NAME.{self._domain}"))
@@ -100,20 +104,20 @@ class Gateway:
         return await self._answered(visitor, name, asked, target, held)
 
     async def _answered(self, visitor: str, name: str, asked: Request, target: str, held: ExitStack) -> Served:
-        scope, portions, is_read = asked.scope, self._portions, asked.method in READING_METHODS
+        scope, address_limits, is_read = asked.scope, self._address_limits, asked.method in READING_METHODS
         if (size := declared_size(asked)) is None or FREE_BYTES < size <= REQUEST_BYTES_MAX:
-            portions.bodies.take(visitor, held, size=size or REQUEST_BYTES_MAX)
+            address_limits.bodies.take(visitor, held, size=size or REQUEST_BYTES_MAX)
         body = await whole_body(asked, REQUEST_BYTES_MAX, self._room, name.encode(), held)
         request, mark = request_of(asked.method, target, scope["headers"], body, scope["scheme"])
         if is_read:
-            forward = partial(self._front.read, name, request, mark)
+            forward = partial(self._backend.read, name, request, mark)
         else:
-            forward = partial(self._front.send, name, message_of(request, secrets.token_bytes(DIGEST_BYTES)))
-        served = await portions.visit(visitor, name, forward)
+            forward = partial(self._backend.send, name, message_of(request, secrets.token_bytes(DIGEST_BYTES)))
+        served = await address_limits.visit(visitor, name, forward)
         if (size := len(served.reply.body)) <= FREE_BYTES:
             return served
         with contextlib.suppress(*() if is_read else (TooFast,)):
-            portions.bodies.take(visitor, held, size=size)
+            address_limits.bodies.take(visitor, held, size=size)
             self._room.take(name.encode(), size, held)
             return served
         with contextlib.suppress(TooFast):
@@ -136,11 +140,11 @@ class Gateway:
             return Served(sentence(400, "Last-Event-ID and ?after= take the number of a message"))
         if self._streams >= self._streams_max:
             return Served(sentence(503, f"this gateway has {self._streams_max} open streams: try again later"))
-        self._portions.streams.take(visitor, held, (name, steps[1]))
+        self._address_limits.streams.take(visitor, held, (name, steps[1]))
         self._streams += 1
         held.callback(self._stream_ended)
-        listen = partial(self._front.listen, name, steps[1], int(after) if after else None)
-        return await self._portions.visit(visitor, name, listen)
+        listen = partial(self._backend.listen, name, steps[1], int(after) if after else None)
+        return await self._address_limits.visit(visitor, name, listen)
 
     def _stream_ended(self) -> None:
         self._streams -= 1
@@ -148,7 +152,7 @@ class Gateway:
 
 async def serve_gateway(
     listener: socket.socket,
-    front: Backend,
+    backend: Backend,
     domain: str = LOCAL_DOMAIN,
     tls: SSLContext | None = None,
     others: NameOfHost | None = None,
@@ -157,8 +161,8 @@ async def serve_gateway(
     """Answers until it is cancelled. The address `proxy` names its visitors in X-Forwarded-For."""
     connections = affordable(CONNECTIONS)
     per_address = min(USUAL.per_address, connections // ADDRESSES_MIN)
-    patience = Patience(connections=connections, per_address=per_address, proxy=proxy)
-    await answer_on(listener, Gateway(front, domain, patience, others), tls, patience)
+    limits = ConnectionLimits(connections=connections, per_address=per_address, proxy=proxy)
+    await answer_on(listener, Gateway(backend, domain, limits, others), tls, limits)
 
 
 async def _send_whole(body: bytes, send: Send) -> None:

@@ -77,9 +77,9 @@ def _loaded(chain: Path, key: Path) -> tuple[ssl.SSLContext, list[str]]:
 class OwnDomains:
     """Any owner can write any domain into a record, and any operator can wish for any service. Both must agree."""
 
-    def __init__(self, front: RelayedBackend, allowed: Mapping[str, str]) -> None:
-        self._front, self._allowed = front, allowed
+    def __init__(self, backend: RelayedBackend, allowed: Mapping[str, str]) -> None:
+        self._backend, self._allowed = backend, allowed
 
     async def __call__(self, host: str) -> str | None:
         name = self._allowed.get(host)
-        return name if name and await self._front.claims(name, host) else None
+        return name if name and await self._backend.claims(name, host) else None

@@ -1,4 +1,4 @@
-"""What passes between a visitor and an app, and what does not. Neither of them is trusted."""
+"""The filter of requests and replies between a visitor and an app. Neither of them is trusted."""
 
 from __future__ import annotations
 

@@ -101,12 +101,12 @@ class RelayedBackend:
             raise NoNetwork("the node of this gateway does not answer; a message may still count") from None
 
 
-async def serve_backend(listener: socket.socket, front: NetworkBackend) -> None:
+async def serve_backend(listener: socket.socket, backend: NetworkBackend) -> None:
     """The node's end. Answers until it is cancelled. Only the owner can open the socket."""
     answering: set[asyncio.Task[None]] = set()
 
     def connected(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        answering.add(task := asyncio.create_task(_answer(front, reader, writer)))
+        answering.add(task := asyncio.create_task(_answer(backend, reader, writer)))
         task.add_done_callback(answering.discard)
 
     server = await asyncio.start_unix_server(connected, sock=listener.dup(), backlog=BACKLOG)
@@ -118,9 +118,9 @@ async def serve_backend(listener: socket.socket, front: NetworkBackend) -> None:
             task.cancel()
 
 
-async def _answer(front: NetworkBackend, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def _answer(backend: NetworkBackend, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     with contextlib.closing(writer), contextlib.suppress(*_GONE, QuorateError, msgspec.MsgspecError):
-        served = await _served(front, _QUESTIONS.decode(await read_message(reader)))
+        served = await _served(backend, _QUESTIONS.decode(await read_message(reader)))
         await write_message(writer, _ServedHead(served.reply, served.service, served.number, served.rest is not None))
         if served.rest is None:
             return
@@ -131,13 +131,13 @@ async def _answer(front: NetworkBackend, reader: asyncio.StreamReader, writer: a
         await write_message(writer, _ServedPart(b""))
 
 
-async def _served(front: NetworkBackend, asked: _FrontRead | _FrontSend | _FrontListen | _FrontClaim) -> Served:
+async def _served(backend: NetworkBackend, asked: _FrontRead | _FrontSend | _FrontListen | _FrontClaim) -> Served:
     match asked:
         case _FrontRead():
-            return await front.read(asked.name, asked.request, asked.mark)
+            return await backend.read(asked.name, asked.request, asked.mark)
         case _FrontSend():
-            return await front.send(asked.name, asked.message)
+            return await backend.send(asked.name, asked.message)
         case _FrontListen():
-            return await front.listen(asked.name, asked.stream, asked.after)
+            return await backend.listen(asked.name, asked.stream, asked.after)
         case _FrontClaim():
-            return Served(sentence(200 if await front.claims(asked.name, asked.domain) else 421, ""))
+            return Served(sentence(200 if await backend.claims(asked.name, asked.domain) else 421, ""))
