@@ -11,12 +11,13 @@ from typing import Any
 import pytest
 from blake3 import blake3
 from tests.support.buckets import S3Server, s3_server
+from tests.support.memory_blobs import MemoryBlobs
+from tests.support.memory_store import MemoryStore
 from tests.support.meshes import until
 
-from quorate.adapters.blobs import BLOB_KIND, RANGE_BYTES_MAX, ROW_BLOB_BYTES_MAX, FileBlobs, MemoryBlobs
+from quorate.adapters.blobs import BLOB_KIND, RANGE_BYTES_MAX, ROW_BLOB_BYTES_MAX, FileBlobs
 from quorate.adapters.copies.copied import CopiedBlobs
 from quorate.adapters.copies.s3 import Bucket
-from quorate.adapters.storage.memory import MemoryStore
 from quorate.adapters.storage.sqlite import SqliteStore
 from quorate.errors import InvalidField, TooLarge, WorldError
 from quorate.model.units import Digest

@@ -16,12 +16,12 @@ from tests.support import meshes
 from tests.support.buckets import KEY, S3Server, s3_server
 from tests.support.commands import is_refused, quorate
 from tests.support.guests import REVERSE, private
+from tests.support.memory_store import MemoryStore
 from tests.support.network import until
 from tests.support.sites import COMMAND_S, answer, homes, unused_address
 
 from quorate import connect
 from quorate.adapters.copies.copied import REMOVAL_KIND, CopiedBlobs
-from quorate.adapters.storage.memory import MemoryStore
 from quorate.client.drafting.defaults import TRUST
 from quorate.errors import InvalidField, MissingExtra
 from quorate.node.deployment import control

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from random import Random
 
+from tests.support.memory_blobs import MemoryBlobs
+from tests.support.memory_store import MemoryStore
 from tests.world.disks import MemoryChunks
 from tests.world.wire import Wire
 
-from quorate.adapters.blobs import MemoryBlobs
 from quorate.adapters.chain.sequencer import SequencerChain
 from quorate.adapters.clock import SystemClock
 from quorate.adapters.entropy import SystemEntropy
-from quorate.adapters.storage.memory import MemoryStore
 from quorate.model.network import Genesis
 from quorate.model.units import NodeId
 from quorate.node.ports import Ports

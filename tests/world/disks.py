@@ -10,11 +10,12 @@ import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from random import Random
 
+from tests.support.memory_blobs import MemoryBlobs
+from tests.support.memory_store import MemoryStore
 from tests.world.weather import Weather
 
-from quorate.adapters.blobs import BLOB_KIND, ROW_BLOB_BYTES_MAX, MemoryBlobs, check_blob, check_digest, check_range
+from quorate.adapters.blobs import BLOB_KIND, ROW_BLOB_BYTES_MAX, check_blob, check_digest, check_range
 from quorate.adapters.storage import check_rows
-from quorate.adapters.storage.memory import MemoryStore
 from quorate.crypto.digests import blob_digest
 from quorate.errors import WorldError
 from quorate.model.units import Digest

@@ -133,12 +133,12 @@ def test_a_refusal_in_a_closed_round_does_not_make_the_node_end_the_round_twice(
 def test_late_and_lost_greetings_do_not_mislead() -> None:
     peer = NodeId(bytes(32))
     presence = Presence(lambda: frozenset({peer}))
-    presence.look(Millis(1))
+    presence.poll(Millis(1))
     assert presence.goodbye(peer, 50, Millis(2))
     presence.hello(peer, 49)
     assert presence.departed == {peer}
     presence.hello(peer, 51)
     assert not presence.goodbye(peer, 50, Millis(3))
     assert presence.goodbye(peer, 60, Millis(4))
-    assert presence.look(Millis(5 + GOODBYE_MS)) == {peer}
+    assert presence.poll(Millis(5 + GOODBYE_MS)) == {peer}
     assert not presence.absence(peer)

@@ -157,7 +157,7 @@ def test_unchecked_shares_of_a_false_product_are_never_used(monkeypatch: pytest.
         bodies = {slot.member: slot.opening.body for slot in state.current.slots}
         await world.nodes[0].node.fetcher.bring([one.result_digest for one in bodies.values()], tuple(bodies), ())
         copies = tuple(Delivered(member, one.result_digest, one.log_digest) for member, one in bodies.items())
-        forged = replace(good, delivered=copies), await client._submitter.keys.of(state.job_id), client._api.get
+        forged = replace(good, delivered=copies), await client._submitter.keys.of(state.job_id), client.api.get
         with pytest.raises(SessionFailed):
             await client.shares.result(*forged)
         claims = await client.shares._claims(state.job_id)
@@ -186,9 +186,9 @@ def test_the_claims_of_another_job_unlock_no_unchecked_share(monkeypatch: pytest
         other, own = [await client.run(product()) for _ in range(2)]
         receipt, keys = await client.receipt(other.job), await client._submitter.keys.of(own.outcome.job)
         with monkeypatch.context() as patch:
-            patch.setattr(client._api, "ask", lambda verb, name: asyncio.sleep(0, receipt))
+            patch.setattr(client.api, "ask", lambda verb, name: asyncio.sleep(0, receipt))
             with pytest.raises(BadCommitment, match="does not prove this job"):
-                await client.shares.result(replace(own.outcome, delivered=()), keys, client._api.get)
+                await client.shares.result(replace(own.outcome, delivered=()), keys, client.api.get)
 
     played(story)
 

@@ -145,7 +145,7 @@ class LendsNothing(liars.Liar):
 class ClaimsAnotherTag(liars.Liar):
     async def _run(self, key: bytes) -> None:
         ran, _ = await self.runs.run(key, self.leases.live[key], lambda: True)
-        self._tell(key, replace(ran, body=replace(ran.body, vote=replace(ran.body.vote, tag=self.node.node_id))))
+        self._notify(key, replace(ran, body=replace(ran.body, vote=replace(ran.body.vote, tag=self.node.node_id))))
 
 
 @pytest.mark.parametrize("liar", [LendsNothing, ClaimsAnotherTag])

@@ -31,7 +31,7 @@ class BatchSignatures:
         self._fetch = fetch
         self._own = FIFOCache[Digest, Stamp](OWN_MAX)
         self._verified: FairShareCache[NodeId, Digest, Stamp] = FairShareCache(VERIFIED_MAX)
-        self._brought: dict[Digest, tuple[NodeId, Stamp]] = {}
+        self._unverified: dict[Digest, tuple[NodeId, Stamp]] = {}
 
     def add_own(self, stamp: Stamp) -> Digest:
         """Adds a stamp that this node has just made."""
@@ -48,22 +48,22 @@ class BatchSignatures:
     def bring(self, stamps: Iterable[Stamp], sender: NodeId) -> None:
         """Adds stamps that arrived with messages. They are not verified yet."""
         for stamp in stamps:
-            self._brought[value_digest(stamp)] = sender, stamp
+            self._unverified[value_digest(stamp)] = sender, stamp
 
     def proved(self, key: Digest) -> None:
         """Keeps a stamp, because it has verified a statement."""
-        brought = self._brought.pop(key, None)
-        if brought is not None:
-            self._verified.put(brought[0], key, brought[1])
+        unverified = self._unverified.pop(key, None)
+        if unverified is not None:
+            self._verified.put(unverified[0], key, unverified[1])
 
-    def drop_brought(self) -> None:
+    def drop_unverified(self) -> None:
         """Call this at the end of a turn. It forgets the stamps that arrived and verified nothing."""
-        if self._brought:
-            self._brought = {}
+        if self._unverified:
+            self._unverified = {}
 
     def find(self, key: Digest) -> Stamp | None:
-        brought = self._brought.get(key)
-        return self._own.get(key) or self._verified.get(key) or (brought[1] if brought else self._fetch(key))
+        unverified = self._unverified.get(key)
+        return self._own.get(key) or self._verified.get(key) or (unverified[1] if unverified else self._fetch(key))
 
     def get(self, key: Digest) -> Stamp:
         """The stamp with this digest. Raises BadSignature if it is not here."""

@@ -68,8 +68,8 @@ class Outgoing(NamedTuple):
 class OpenedEnvelope(NamedTuple):
     """An opened envelope. Inline blobs are not signed, because their digests identify them."""
 
-    letters: list[Message]
-    parcels: tuple[bytes, ...]
+    messages: list[Message]
+    inline_blobs: tuple[bytes, ...]
 
 
 def body_of(value: Value) -> EncodedValue:
@@ -122,7 +122,7 @@ class EnvelopeCodec(EvidenceVerifier):
         self,
         messages: Iterable[Outgoing],
         signed: Mapping[int, Signed],
-        parcels: Mapping[NodeId, Sequence[bytes]] | None = None,
+        inline_blobs: Mapping[NodeId, Sequence[bytes]] | None = None,
     ) -> list[tuple[NodeId, bytes]]:
         """The envelopes for all receivers. `signed` is the answer of `sign_evidence` for these messages. Messages that
         were signed earlier need one more envelope for each of their stamps. Inline blobs are sent before the messages
@@ -137,8 +137,8 @@ class EnvelopeCodec(EvidenceVerifier):
             covers.setdefault((peer, before.stamp if before else b""), []).append(said)
         envelopes = []
         for peer in dict.fromkeys(peer for peer, _ in covers):
-            for inline_blob in _in_parts((parcels or {}).get(peer, ()), len):
-                cover = Envelope(stamp=None, plain=(), leaves=(), stamps=(), parcels=tuple(inline_blob))
+            for blobs in _in_parts((inline_blobs or {}).get(peer, ()), len):
+                cover = Envelope(stamp=None, plain=(), leaves=(), stamps=(), parcels=tuple(blobs))
                 envelopes.append((peer, encode(cover)))
         for (peer, _), messages_of_one_stamp in covers.items():
             envelopes.extend((peer, self._envelope(part)) for part in _in_parts(messages_of_one_stamp, _Said.size))

@@ -61,7 +61,7 @@ from quorate.model.transaction import Answer, AskContract, AskOffer, AskStanding
 from quorate.model.upgrade import Upgraded
 from quorate.model.validators import AskEngine, AskHandovers, EngineAnswer, Handover, ValidatorPulse
 
-_LETTERS: tuple[type[Value], ...] = (
+_MESSAGES: tuple[type[Value], ...] = (
     Ack,
     Assignment,
     Brief,
@@ -78,7 +78,7 @@ _LETTERS: tuple[type[Value], ...] = (
     Stopping,
     Voucher,
 )
-VALUES: dict[str, type[Value]] = {type_tag(kind): kind for kind in _LETTERS}
+VALUES: dict[str, type[Value]] = {type_tag(kind): kind for kind in _MESSAGES}
 _PLAIN: tuple[type[Value], ...] = (
     AccountNews,
     AnchorNews,

@@ -51,8 +51,8 @@ class Fetcher:
     own, so that strangers cannot hold up a job. `line` is the bandwidth of the whole node, if its operator has
     capped it."""
 
-    def __init__(self, shelf: BlobStore, transport: Transport, size_max: int) -> None:
-        self.shelf = shelf
+    def __init__(self, store: BlobStore, transport: Transport, size_max: int) -> None:
+        self.store = store
         self.size_max = size_max
         self.line: Bandwidth | None = None
         self.ranges = PeerRanges(transport)
@@ -71,17 +71,17 @@ class Fetcher:
         """Fetches all missing blobs. The `sources` have announced them, and `others` may have them too. Returns the
         digests of those that did not come. Gives up when `wanted` returns False, and on a source that has been
         away for `absence_s`."""
-        lacking = [digest for digest in dict.fromkeys(digests) if not await self.shelf.has(digest)]
+        lacking = [digest for digest in dict.fromkeys(digests) if not await self.store.has(digest)]
         size_max = min(allowed.size_max or self.size_max, self.size_max)
         in_order, waiter = sorted(others), _Waiter(wanted, allowed.cap, size_max)
         came = await asyncio.gather(*(self._shared(digest, sources, in_order, waiter, absence_s) for digest in lacking))
         return tuple(digest for digest, here in zip(lacking, came, strict=True) if not here)
 
-    async def bring_into(
-        self, shelf: Downloads, digest: Digest, size_max: int, sources: Sequence[NodeId], others: Sequence[NodeId]
+    async def fetch_into(
+        self, store: Downloads, digest: Digest, size_max: int, sources: Sequence[NodeId], others: Sequence[NodeId]
     ) -> bool:
-        """As `bring`, for one file that is no blob. `shelf` takes it and checks its digest."""
-        download = _Download(self, shelf, digest, list(others))
+        """As `bring`, for one file that is no blob. `store` takes it and checks its digest."""
+        download = _Download(self, store, digest, list(others))
         download.join(sources, _Waiter(lambda: True, None, size_max), ABSENCE_S_MAX if sources else 0.0)
         try:
             return await download.run()
@@ -90,7 +90,7 @@ class Fetcher:
 
     async def is_sent_by(self, digest: Digest, source: NodeId) -> bool:
         """Whether the source sends all bytes of a blob that is already here."""
-        if (data := await self.shelf.get(digest)) is None:
+        if (data := await self.store.get(digest)) is None:
             return False
         for offset in range(0, len(data), RANGE_BYTES):
             if await self._range_of(source, digest, offset) != data[offset : offset + RANGE_BYTES]:
@@ -117,7 +117,7 @@ class Fetcher:
         absence_s: float,
     ) -> bool:
         if digest not in self.under_way:
-            begun = _Download(self, self.shelf, digest, [peer for peer in others if peer not in sources])
+            begun = _Download(self, self.store, digest, [peer for peer in others if peer not in sources])
             self.under_way[digest] = begun, asyncio.ensure_future(self._run(digest, begun))
         download, task = self.under_way[digest]
         download.join(sources, waiter, absence_s)
@@ -158,8 +158,10 @@ class _Question(NamedTuple):
 class _Download:
     """One blob on its way. `_authors` sent what is on the disk; None stands for those of an earlier download."""
 
-    def __init__(self, fetcher: Fetcher, shelf: Downloads, digest: Digest, others: list[NodeId]) -> None:
-        self._fetcher, self._shelf, self._ranges = fetcher, shelf, fetcher.ranges
+    def __init__(self, fetcher: Fetcher, store: Downloads, digest: Digest, others: list[NodeId]) -> None:
+        self._fetcher = fetcher
+        self._target = store
+        self._ranges = fetcher.ranges
         self._digest = digest
         self._others = others
         self._now = asyncio.get_running_loop().time
@@ -182,7 +184,7 @@ class _Download:
             self._holders.setdefault(source, _Holder(self._fetcher.places_of_sources))
 
     async def run(self) -> bool:
-        self._go_on_from_disk()
+        self._resume_from_disk()
         while self._is_wanted():
             self._look_for_holders()
             if not self._holders and not self._probes:
@@ -195,7 +197,7 @@ class _Download:
             self._take_answers()
             if await self._store():
                 return True
-        await self._shelf.discard(self._digest)
+        await self._target.discard(self._digest)
         return False
 
     def _is_wanted(self) -> bool:
@@ -218,11 +220,11 @@ class _Download:
         for task in self._tasks():
             task.cancel()
 
-    def _go_on_from_disk(self) -> None:
+    def _resume_from_disk(self) -> None:
         for task in self._asked:
             task.cancel()
         self._asked, self._parts = {}, {}
-        self._offset = self._shelf.received(self._digest)
+        self._offset = self._target.received(self._digest)
         self._authors = {None} if self._offset else set()
 
     # Questions
@@ -300,11 +302,11 @@ class _Download:
             await self._pay(len(part))
             end = self._offset + len(part)
             fits = any(end <= waiter.size_max for waiter in self._waiters)
-            if fits and await self._shelf.append(self._digest, self._offset, part) != end:
-                self._go_on_from_disk()  # the blob was removed meanwhile
+            if fits and await self._target.append(self._digest, self._offset, part) != end:
+                self._resume_from_disk()  # the blob was removed meanwhile
             elif fits and len(part) == RANGE_BYTES:
                 self._offset = end
-            elif fits and await self._shelf.finish(self._digest):
+            elif fits and await self._target.finish(self._digest):
                 return True
             else:
                 await self._spoiled(author)
@@ -315,5 +317,5 @@ class _Download:
             self._holders.pop(last, None)
         else:
             self._one_at_a_time = True
-        await self._shelf.discard(self._digest)
-        self._go_on_from_disk()
+        await self._target.discard(self._digest)
+        self._resume_from_disk()

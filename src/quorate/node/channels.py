@@ -12,10 +12,10 @@ from quorate.model.channel import AskChannel, ChannelDrawn, ChannelNews, Channel
 from quorate.model.codec import Value, decode
 from quorate.model.departure import Obligations
 from quorate.model.effects import Post, Send
-from quorate.model.evidence import Proven, Signed
+from quorate.model.evidence import Proven
 from quorate.model.transaction import Answer
 from quorate.model.units import Digest, NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop_turn import Asker, Turn
 from quorate.node.node import Node
 from quorate.node.state_machines import MachineKind, Machines, Needs, RetentionRule
 
@@ -29,7 +29,7 @@ def _needs(state: ChannelState) -> Needs:
     return Needs(statements=(*checkpoints, *filter(None, (state.voucher,))))
 
 
-class ChannelSide:
+class ChannelSide(Asker):
     """`jobs` has the most that each job under way can still cost, by channel and agreement."""
 
     def __init__(self, node: Node, side: Side) -> None:
@@ -37,7 +37,7 @@ class ChannelSide:
         self.side = side
         self.jobs: dict[bytes, dict[bytes, int]] = {}
         self.machines = Machines(node, self._kind(self.jobs), self._carry_out, self.became)
-        node.read(ChannelNews, self._told)
+        node.read(ChannelNews, self._on_news)
 
     def _kind(self, busy: Container[bytes]) -> MachineKind[ChannelState, ChannelEvent, ChannelEffect]:
         return MachineKind(
@@ -111,7 +111,7 @@ class ChannelSide:
             ask = AskChannel(self.node.network, key, height=0, proof=True, asked_ms=self.node.now())
             turn.send(self.node.ports.chain.address, ask, after_save=False)
 
-    def _told(self, message: Message, turn: Turn) -> None:
+    def _on_news(self, message: Message, turn: Turn) -> None:
         if self.node.ports.chain.speaks(message.sender):
             news = decode(message.body, ChannelNews)
             self.machines.step(news.channel, news, turn)
@@ -127,6 +127,3 @@ class ChannelSide:
 
     def answered(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
         self.machines.step(key, channel.DrawAnswered(answer.status == "ok"), turn)
-
-    def spoke(self, key: bytes, beside: Signed) -> None:
-        """Draws are posted alone."""

@@ -40,8 +40,8 @@ GATEWAY_SOCKET = "gate.sock"
 
 
 class TcpDoor(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """An API at HOST:PORT, or none if `address` is empty. `certificate` and `key` are paths. Pages of `origins` may use
-    it from a browser."""
+    """An API listener at HOST:PORT, or none if `address` is empty. `certificate` and `key` are paths. Pages of
+    `origins` may use it from a browser."""
 
     address: str = ""
     certificate: str = ""

@@ -22,7 +22,7 @@ class Contacts:
         self, own: NodeId, transport: Transport, members: Membership, lineage: ValidatorHistory, authority: NodeId
     ) -> None:
         self._own, self._transport, self._members = own, transport, members
-        self._lineage, self._authority = lineage, authority
+        self._validator_history, self._authority = lineage, authority
         self._peers: _Nodes = frozenset()
         self._made_of: tuple[_Nodes, _Nodes, bool] = (frozenset(), frozenset(), False)
 
@@ -39,9 +39,9 @@ class Contacts:
             self._peers = self._peers | {self._own} if itself else self._peers
         return self._peers
 
-    def to_tell(self, peers: _Nodes, heard: Mapping[NodeId, Millis]) -> list[NodeId]:
+    def to_notify(self, peers: _Nodes, heard: Mapping[NodeId, Millis]) -> list[NodeId]:
         """Sorted, as everywhere when a node sends to a set, so that simulations can be repeated."""
-        pillars = {*self._lineage.newest.accounts}
+        pillars = {*self._validator_history.newest.accounts}
         if self.is_large and self._own not in pillars:
             peers = peers.intersection((*pillars, self._authority, self._own, *heard))
         return sorted(peers)

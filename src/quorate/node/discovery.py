@@ -1,7 +1,7 @@
-"""What a node answers on the mesh, and how it asks the others (docs/adr/0110).
+"""Discovery: what a node advertises on the mesh, and how it asks the others (docs/adr/0110).
 
 Nothing proves an answer, and behind hubs not even its sender. So an answer is a hint: the digest of something to ask
-for by letter, or a value that the asker verifies.
+for in a message, or a value that the asker verifies.
 """
 
 from __future__ import annotations
@@ -27,7 +27,10 @@ class Discovery:
     """Any role may use it. A subject is a word, such as `auction`."""
 
     def __init__(self, own: NodeId, transport: Transport, members: Membership, now: Callable[[], Millis]) -> None:
-        self._own, self._transport, self._members, self._now = own, transport, members, now
+        self._own = own
+        self._transport = transport
+        self._members = members
+        self._now = now
         self._shown: dict[str, dict[str, bytes]] = {}
 
     @property

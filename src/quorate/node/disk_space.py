@@ -56,7 +56,7 @@ class Disk:
         """Whether a save waits for room."""
         return bool(self._full)
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Checks whether there is room. Nodes call this every second."""
         lack = self._full or self._lacking()
         before, self.lack = self.lack, lack
@@ -94,12 +94,12 @@ class Disk:
 
     async def _wait_for_room(self, fault: DiskFull) -> None:
         self._full = str(fault)
-        self.look()
+        self.poll()
         while self._full:
             await asyncio.sleep(RETRY_S)
             if self._attempts == 0:
                 await self._try_all()
-        self.look()
+        self.poll()
 
     async def _try_all(self) -> None:
         """Tries all waiting saves together. If a later save has already succeeded alone, older rows do not replace its

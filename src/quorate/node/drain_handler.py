@@ -82,7 +82,7 @@ class DrainHandler:
 
     def _require_idle(self, found: Obligations) -> None:
         if jobs := self._under_way(found):
-            why = f"this node is {self._service.state} and has {jobs} job{'s' * (jobs > 1)} under way"
+            why = f"this node is {self._service.state} and has {jobs} {'job' if jobs == 1 else 'jobs'} under way"
             raise JobsUnderWay(why, field="node", fix="quorate node drain --wait, then leave")
 
     async def _drained(self) -> Obligations:

@@ -1,4 +1,5 @@
-"""Whether a node takes new work. Its owner may drain it or let it leave, and after a restore it recovers first.
+"""The drain state: whether a node takes new work. Its owner may drain it or let it leave, and after a restore it
+recovers first.
 
     serving ◀──resume / drain──▶ drained ──leave──▶ left ──resume──▶ serving
     a store from a backup: recovering, until the ledger has nothing open for this node; then as its owner wished
@@ -57,7 +58,7 @@ class ServedNode(RequestingNode, Protocol):
 
     def peers(self) -> frozenset[NodeId]: ...
 
-    def to_tell(self, peers: frozenset[NodeId]) -> list[NodeId]: ...
+    def to_notify(self, peers: frozenset[NodeId]) -> list[NodeId]: ...
 
     def hello(self) -> Hello: ...
 
@@ -97,18 +98,19 @@ class DrainState:
         await in_turn(self._node.put, partial(self._change, wish))
 
     def _change(self, wish: ServiceWish, turn: Turn) -> None:
-        took_work, self.wish = self.takes_work, wish
+        took_work = self.takes_work
+        self.wish = wish
         turn.save(*_WISH, wish.encode())
-        self._tell_peers(turn)
+        self._notify_peers(turn)
         if self.takes_work != took_work:
-            self._tell_roles(turn)
+            self._notify_roles(turn)
 
-    def _tell_peers(self, turn: Turn) -> None:
+    def _notify_peers(self, turn: Turn) -> None:
         hello = self._node.hello()
-        for peer in self._node.to_tell(self._node.peers()):
+        for peer in self._node.to_notify(self._node.peers()):
             turn.send(peer, hello, after_save=True)
 
-    def _tell_roles(self, turn: Turn) -> None:
+    def _notify_roles(self, turn: Turn) -> None:
         log.info("this node is now %s", self.state)
         for role in self._node.roles:
             role.service_changed(turn)
@@ -124,8 +126,8 @@ class DrainState:
     def _recovered(self, turn: Turn) -> None:
         self.is_recovering = False
         turn.save(RESTORED.kind, RESTORED.key, None)
-        self._tell_peers(turn)
-        self._tell_roles(turn)
+        self._notify_peers(turn)
+        self._notify_roles(turn)
 
     async def obligations(self) -> Obligations:
         """What the ledger says after this call. Raises NoNetwork if it does not answer."""

@@ -21,8 +21,8 @@ from quorate.node.rate_limits import RateLimits
 from quorate.node.rows import pack, unpack
 
 ROW = ("friends", b"circle")
-TELL_EVERY_MS = 60_000
-FIRST_TELLING_MS = 2_000
+TABS_EVERY_MS = 60_000
+FIRST_TABS_MS = 2_000
 CREDITORS_MAX = 256
 
 
@@ -38,14 +38,14 @@ class Friends:
         """Who has said that this node is its friend, and what this node owes there."""
         self.on_tab: Callable[[list[NodeId]], None] = lambda nodes: None
         self._tabs = RateLimits(node.now, per_s=1)
-        self._telling = node.alarm("friends", self._tell)
+        self._next_tabs = node.alarm("friends", self._send_tabs)
         node.keep("friends' rows", lambda key, turn: None, self._restore)
         node.read(Tab, self._tab)
         node.read(Vouched, self._vouched)
 
     def _restore(self, turn: Turn) -> None:
         if self.circle != Circle():
-            self._telling.set(Millis(self._node.now() + FIRST_TELLING_MS))
+            self._next_tabs.set(Millis(self._node.now() + FIRST_TABS_MS))
 
     def change(self, circle: Circle, turn: Turn) -> None:
         before, self.circle = self.circle, circle
@@ -55,14 +55,14 @@ class Friends:
 
     # Messages
 
-    def _tell(self, key: bytes, turn: Turn) -> None:
+    def _send_tabs(self, key: bytes, turn: Turn) -> None:
         self.change(friends.with_defaults(self.circle, self._node.ports.clock.now_ms()), turn)
         circle = self.circle
         named = {*circle.rules, *(node for nodes in circle.vouched.values() for node in nodes)}
         debtors = {*circle.debts, *(node for node in named if friends.favour_of(circle, node, {}))}
         for node in sorted(debtors):
             self.send_tab(node, turn)
-        self._telling.set(Millis(self._node.now() + TELL_EVERY_MS) if debtors else None)
+        self._next_tabs.set(Millis(self._node.now() + TABS_EVERY_MS) if debtors else None)
 
     def send_tab(self, node: NodeId, turn: Turn) -> None:
         owed_micro = min(AMOUNT_MAX, self.circle.debts.get(node, Debt()).owed_micro)
@@ -94,7 +94,7 @@ class Friends:
     # The operator
 
     async def add(self, order: FriendOrder) -> FriendList:
-        _require_sound(order)
+        _require_valid(order)
         node = self._named(order.node)
         if node == self._node.node_id:
             raise InvalidField("this node itself", field="node", fix="its own jobs run here for nothing")
@@ -138,7 +138,7 @@ class Friends:
         def change(turn: Turn) -> None:
             debtors = set(self.circle.debts)
             self.change(changing(self.circle), turn)
-            self._tell(b"", turn)
+            self._send_tabs(b"", turn)
             for node in sorted(debtors - set(self.circle.debts)):
                 self.send_tab(node, turn)
             for creditor in sorted(self.own_debts):
@@ -188,7 +188,7 @@ class Friends:
         return member.name if member and member.name else node.hex()[:16]
 
 
-def _require_sound(order: FriendOrder) -> None:
+def _require_valid(order: FriendOrder) -> None:
     if not 0 <= order.credit_micro <= AMOUNT_MAX:
         raise InvalidField(str(order.credit_micro), field="credit", limit=f"0 to {AMOUNT_MAX}", fix="such as 5000")
     if order.free and order.credit_micro:

@@ -1,4 +1,4 @@
-"""What a node says about itself, whatever its roles are."""
+"""The status that a node reports about itself, whatever its roles are."""
 
 from __future__ import annotations
 

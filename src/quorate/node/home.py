@@ -1,4 +1,4 @@
-"""Where QUORATE_HOME is. Every command asks this before it loads anything else, so this file imports only `os`."""
+"""The path of QUORATE_HOME. Every command asks this before it loads anything else, so this file imports only `os`."""
 
 from __future__ import annotations
 

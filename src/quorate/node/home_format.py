@@ -1,4 +1,4 @@
-"""Which release's layout a home has. `deployment/migration.py` brings an older one up to date.
+"""The format version of a home. `deployment/migration.py` brings an older one up to date.
 
 The file `format` has two lines, such as `format 3` and `release 0.3.0`. Later releases must keep these two, so that
 this one can name them. Releases 0.1.0 and 0.2.0 wrote no such file.

@@ -1,8 +1,8 @@
 """The queue of everything that waits for a turn of the node's loop.
 
-There is one queue for the node's own work (clocks, results of runs, calls of its API) and one for the mail of each
-peer. Each turn takes items from all queues in rotation. So a peer that sends a flood delays only its own mail. No queue
-may be longer than the memory that is still free, so one peer cannot fill the memory that others need.
+There is one queue for the node's own work (clocks, results of runs, calls of its API) and one for the messages of each
+peer. Each turn takes items from all queues in rotation. So a peer that sends a flood delays only its own messages. No
+queue may be longer than the memory that is still free, so one peer cannot fill the memory that others need.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from quorate.model.units import MIB, NodeId
 from quorate.node.loop_turn import Work
 
 MAIL_BYTES_MAX = 256 * MIB
-"""The most bytes of mail from all peers together. One peer alone can use half of it, two peers a third each."""
+"""The most bytes of messages from all peers together. One peer alone can use half of it, two peers a third each."""
 ITEM_BYTES = 4_096
 """The size that is added for each message. It is more than a message really needs, and so also limits the number of
 messages."""
@@ -34,16 +34,16 @@ class Inbox:
 
     def __init__(self) -> None:
         self._own: deque[Work] = deque()
-        self._mail: dict[NodeId, deque[RawEnvelope]] = {}
+        self._envelopes: dict[NodeId, deque[RawEnvelope]] = {}
         self._bytes: dict[NodeId, int] = {}
         self._all_bytes = 0
         self.refused = 0
 
     def __len__(self) -> int:
-        return len(self._own) + sum(len(line) for line in self._mail.values())
+        return len(self._own) + sum(len(line) for line in self._envelopes.values())
 
     def __bool__(self) -> bool:
-        return bool(self._own or self._mail)
+        return bool(self._own or self._envelopes)
 
     def put(self, work: Work) -> None:
         self._own.append(work)
@@ -56,7 +56,7 @@ class Inbox:
             self.refused += 1
             return False
         self._bytes[sender], self._all_bytes = waiting, all_waiting
-        self._mail.setdefault(sender, deque()).append(message)
+        self._envelopes.setdefault(sender, deque()).append(message)
         return True
 
     def take(self, most: int) -> Iterator[Work | RawEnvelope]:
@@ -68,19 +68,19 @@ class Inbox:
         while self:
             if self._own:
                 yield self._own.popleft()
-            for sender in list(self._mail):
+            for sender in list(self._envelopes):
                 yield self._next_of(sender)
 
     def _next_of(self, sender: NodeId) -> RawEnvelope:
         """Takes a message of `sender`, and moves its queue to the end, so that the next turn starts with another
         one."""
-        line = self._mail.pop(sender)
+        line = self._envelopes.pop(sender)
         message = line.popleft()
         size = len(message.data) + ITEM_BYTES
         self._all_bytes -= size
         self._bytes[sender] -= size
         if line:
-            self._mail[sender] = line
+            self._envelopes[sender] = line
         else:
             del self._bytes[sender]
         return message

@@ -30,12 +30,13 @@ from quorate.model.recovery import (
     ReplaceKeys,
 )
 from quorate.model.units import DIGEST_BYTES, NodeId
-from quorate.node.ledger_client import ANSWER_S, LedgerClient
+from quorate.node.ledger_client import ANSWER_S, LedgerClient, ledger_silent
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.peer_requests import PeerRequests
 
 LOOK_S = 0.05
+_RETRY = "quorate node status; then try again"
 
 
 class KeyHandler:
@@ -88,7 +89,7 @@ class KeyHandler:
         ask = AskKeys(node.network, account, node.ports.entropy.draw(DIGEST_BYTES))
         news = await self._ledger_client.query(self._requests, ask, ask.nonce)
         if news is None:
-            raise _silent()
+            raise ledger_silent(_RETRY)
         if news.bundle is None:
             fix = "give the whole id that quorate key list shows to its owner"
             raise errors.UnknownAccount(f"no account {account.hex()} on this ledger", field="account", fix=fix)
@@ -97,7 +98,7 @@ class KeyHandler:
     async def _post(self, order: MoneyOrder) -> None:
         answer = await self._ledger_client.post(order)
         if answer is None:
-            raise _silent()
+            raise ledger_silent(_RETRY)
         if answer.status != Status.OK:
             raise _refusal(answer.status, answer.detail)
 
@@ -108,13 +109,13 @@ class KeyHandler:
                 if event.bundle == bundle:
                     return await self._proof(event)
             await asyncio.sleep(LOOK_S)
-        raise _silent()
+        raise ledger_silent(_RETRY)
 
     async def _proof(self, event: KeysReplaced) -> KeysProof:
         if event.number not in self._proofs:
             ask = AskChange(event.network, event.number)
             if (proof := await self._ledger_client.query(self._proof_requests, ask, encode(event))) is None:
-                raise _silent()
+                raise ledger_silent(_RETRY)
             self._proofs[event.number] = proof
         return self._proofs[event.number]
 
@@ -126,10 +127,6 @@ class KeyHandler:
             handovers = tuple(node.lineage.handovers[: last_era((proven,))])
             proof = KeysProof(proven, handovers, node.stamps.of(proven.checkpoints))
             self._proof_requests.answered(node.ports.chain.address, proven.event, proof)
-
-
-def _silent() -> errors.NoNetwork:
-    return errors.NoNetwork("the ledger does not answer", field="ledger", fix="quorate node status; then try again")
 
 
 def _refusal(status: str, detail: str) -> errors.QuorateError:

@@ -100,7 +100,7 @@ class LedgerClient:
             return
         answer = await self.post(order)
         if answer is None:
-            raise errors.NoNetwork("the ledger does not answer", field="ledger", fix="try again")
+            raise ledger_silent("try again")
         if answer.status not in (Status.OK, Status.ALREADY_REGISTERED):
             raise refusal_error(answer.status, answer.detail, "account")
 
@@ -137,6 +137,10 @@ class LedgerClient:
         if self._answers.is_waiting:
             answer = decode(message.body, Answer)
             self._answers.answered(message.sender, answer.account + answer.transaction, answer)
+
+
+def ledger_silent(fix: str = "quorate node status") -> errors.NoNetwork:
+    return errors.NoNetwork("the ledger does not answer", field="ledger", fix=fix)
 
 
 def _may_mean(text: str, member: KnownMember) -> bool:

@@ -28,7 +28,8 @@ class Asker(Protocol):
         """Called with the ledger's answer."""
 
     def spoke(self, key: bytes, beside: Signed) -> None:
-        """Called with a statement that was signed together with the transaction."""
+        """Called with a statement that was signed together with the transaction. Most are posted alone."""
+        return
 
 
 class Wish(NamedTuple):
@@ -121,8 +122,8 @@ class Turn:
             (self.inline_blobs_now, part.inline_blobs_now),
             (self.inline_blobs_later, part.inline_blobs_later),
         ):
-            for peer, parcels in others.items():
-                own.setdefault(peer, []).extend(parcels)
+            for peer, inline_blobs in others.items():
+                own.setdefault(peer, []).extend(inline_blobs)
 
 
 Work: TypeAlias = Callable[[Turn], Iterator[None] | None]

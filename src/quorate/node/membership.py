@@ -59,7 +59,7 @@ class Membership:
     def __init__(
         self, genesis: Genesis, store: Store, envelope_codec: EnvelopeCodec, lineage: ValidatorHistory
     ) -> None:
-        self._lineage = lineage
+        self._validator_history = lineage
         self._validators: frozenset[NodeId] = frozenset()
         self._envelope_codec = envelope_codec
         self._own = envelope_codec.identity.node_id
@@ -104,7 +104,7 @@ class Membership:
         """Takes the changes that come next, and tells the sender how many are saved. Anybody may bring them."""
         for proven in decode(message.body, MemberNews).changes:
             if _change_in(proven.event).number == self.known + 1:
-                self._envelope_codec.check_proven(proven, self._lineage)
+                self._envelope_codec.check_proven(proven, self._validator_history)
                 self.follow(proven.event, turn)
         self._acknowledge(message.sender, turn)
 

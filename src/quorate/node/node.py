@@ -256,7 +256,7 @@ class Node:
             task.cancel()
         await asyncio.gather(*self._background, return_exceptions=True)
         goodbye = Goodbye(now_ms=self.ports.clock.now_ms())
-        messages = [Outgoing(peer, goodbye) for peer in self.to_tell(self.peers())]
+        messages = [Outgoing(peer, goodbye) for peer in self.to_notify(self.peers())]
         await self._outbox.deliver(self.envelope_codec.seal(messages, {}))
         for role in self.roles:
             await role.close()
@@ -345,7 +345,7 @@ class Node:
         for key, due in turn.due.items():
             self.timers.set(key, due())
         await self._post_now(turn.now, turn.inline_blobs_now)
-        self.stamps.drop_brought()
+        self.stamps.drop_unverified()
         await self.pacing.each(note_end() for note_end in turn.ended.values())
         self._retain(turn)
         if turn.saves_side_rows or turn.later or turn.posts or turn.after:
@@ -354,10 +354,10 @@ class Node:
             self._idle_saves.release()
         await asyncio.sleep(self.pacing.linger_ms(len(turn.due), len(self._inbox)) / 1000)
 
-    async def _post_now(self, messages: list[Outgoing], parcels: dict[NodeId, list[bytes]]) -> None:
+    async def _post_now(self, messages: list[Outgoing], inline_blobs: dict[NodeId, list[bytes]]) -> None:
         if messages:
             signed = await self._outbox.sign_evidence(message.value for message in messages)
-            self.spawn(self._outbox.deliver(self._outbox.sealed(messages, signed, parcels)))
+            self.spawn(self._outbox.deliver(self._outbox.sealed(messages, signed, inline_blobs)))
 
     async def _finish(self, turn: Turn) -> None:
         try:
@@ -373,16 +373,16 @@ class Node:
         finally:
             self._idle_saves.release()
         if turn.later or turn.posts:
-            async with self._signing:  # or the letters of a later turn would overtake these
+            async with self._signing:  # or the messages of a later turn would overtake these
                 own = (value for wish in turn.posts for value in signed_first(wish.post))
                 signed = await self._outbox.sign_evidence((*(message.value for message in turn.later), *own))
                 for listener in turn.signed:
                     listener(signed)
                 messages = (*turn.later, *await self.transactions.messages(turn.posts, signed, self._outbox))
             await self._outbox.deliver(self._outbox.sealed(messages, signed, turn.inline_blobs_later))
-        await self.pacing.work_through(map(self._go_on, turn.after))
+        await self.pacing.work_through(map(self._run_after_save, turn.after))
 
-    def _go_on(self, work: Callable[[], Awaitable[None] | None]) -> None:
+    def _run_after_save(self, work: Callable[[], Awaitable[None] | None]) -> None:
         if (pending := work()) is not None:
             self.spawn_contained(self.node_id, pending)
 
@@ -397,8 +397,8 @@ class Node:
             if now >= pulse:
                 pulse = Millis(now + HEARTBEAT_MS)
                 self._send_heartbeats()
-                self.disk.look()
-                self._tell_of_room(now)
+                self.disk.poll()
+                self._announce_room(now)
             due = self.timers.pop(now)
             if due:
                 self.put(lambda turn, keys=due: self._tick_all(keys, turn))  # type: ignore[misc]
@@ -416,13 +416,14 @@ class Node:
             messages = [Outgoing(peer, hello) for peer in sorted(awaiting)]
             self.spawn(self._outbox.deliver(self.envelope_codec.seal(messages, {})))
 
-    def _tell_of_room(self, now: Millis) -> None:
+    def _announce_room(self, now: Millis) -> None:
         """A save that does not fit holds up all turns, so these messages need neither a turn nor the disk."""
         if self.disk.lack:
             self._lacked_ms = now
         if self._lack_told_ms + LACK_AGAIN_MS <= now <= self._lacked_ms + LACK_AFTER_MS:
-            self._lack_told_ms, hello = now, self.hello()
-            messages = [Outgoing(peer, hello) for peer in self.to_tell(self.peers())]
+            self._lack_told_ms = now
+            hello = self.hello()
+            messages = [Outgoing(peer, hello) for peer in self.to_notify(self.peers())]
             for role in self.roles if self.disk.is_stuck else ():
                 messages += [Outgoing(self.ports.chain.address, value) for value in role.retractions()]
             self.spawn(self._post_now(messages, {}))
@@ -437,16 +438,16 @@ class Node:
         """The nodes that can be reached now. A node with several roles is a peer of its own."""
         return self.contacts.peers(itself=len(self.roles) > 1)
 
-    def to_tell(self, peers: frozenset[NodeId]) -> list[NodeId]:
-        return self.contacts.to_tell(peers, self.heard)
+    def to_notify(self, peers: frozenset[NodeId]) -> list[NodeId]:
+        return self.contacts.to_notify(peers, self.heard)
 
     def _watch_peers(self) -> None:
-        fresh = self.presence.look(self.now())
+        fresh = self.presence.poll(self.now())
         if self.clocks.has_leapt():  # all compare their clocks anew
             self.skewed.clear()
             fresh = self.peers()
         if fresh:
-            self.put(lambda turn: self._greet(self.to_tell(fresh), turn))
+            self.put(lambda turn: self._greet(self.to_notify(fresh), turn))
 
     def _greet(self, peers: Iterable[NodeId], turn: Turn) -> None:
         hello = self.hello()
@@ -478,16 +479,16 @@ class Node:
 
     def _open(self, sender: NodeId, message: bytes, turn: Turn) -> Iterator[None]:
         try:
-            mail = self.envelope_codec.open(sender, message)
+            opened = self.envelope_codec.open(sender, message)
         except Exception as fault:
             if ends_node(fault):
                 raise
             self.fault_log.note(sender, fault)
             return
-        for inline_blob in mail.parcels:
+        for inline_blob in opened.inline_blobs:
             for role in self.roles:
                 role.inline_blob(inline_blob)
-        for received in mail.letters:
+        for received in opened.messages:
             yield
             if counter := self.quorum_reads.readers.get(received.noun):
                 self.attempt(sender, partial(counter, received), turn)

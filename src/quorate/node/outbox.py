@@ -44,11 +44,11 @@ class Outbox(NamedTuple):
         return dict(zip(distinct, await self.sign(distinct.values()), strict=True))
 
     def sealed(
-        self, messages: Sequence[Outgoing], signed: dict[int, Signed], parcels: dict[NodeId, list[bytes]]
+        self, messages: Sequence[Outgoing], signed: dict[int, Signed], inline_blobs: dict[NodeId, list[bytes]]
     ) -> list[tuple[NodeId, bytes]]:
         """The envelopes of a turn. If one message cannot be packed, the others are still sent."""
         try:
-            return self.envelope_codec.seal(messages, signed, parcels)
+            return self.envelope_codec.seal(messages, signed, inline_blobs)
         except Exception as fault:
             if ends_node(fault):
                 raise
@@ -56,7 +56,7 @@ class Outbox(NamedTuple):
                 self.fault_log.note(messages[0].to, fault)
                 return []
         alone = [envelope for message in messages for envelope in self.sealed([message], signed, {})]
-        return [*self.envelope_codec.seal((), {}, parcels), *alone]
+        return [*self.envelope_codec.seal((), {}, inline_blobs), *alone]
 
     async def deliver(self, envelopes: Iterable[tuple[NodeId, bytes]]) -> None:
         for peer, envelope in envelopes:

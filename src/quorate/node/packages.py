@@ -44,7 +44,7 @@ async def download(
     await arriving.discard(digest)
     try:
         async with asyncio.timeout(patience_s(size_bytes)):
-            return await fetcher.bring_into(arriving, digest, size_bytes, sources, others)
+            return await fetcher.fetch_into(arriving, digest, size_bytes, sources, others)
     except TimeoutError:
         return False
 

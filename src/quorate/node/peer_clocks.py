@@ -1,4 +1,4 @@
-"""What the clocks of a node's peers read now, judging by their last greetings."""
+"""The clocks of a node's peers, estimated from their last greetings."""
 
 from __future__ import annotations
 

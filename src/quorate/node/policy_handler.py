@@ -1,4 +1,4 @@
-"""Lets policies stand at a node, and asks them at its APIs: who may read which result."""
+"""The handler for policies: it adopts them, and asks them who may read which result through the API."""
 
 from __future__ import annotations
 
@@ -66,5 +66,5 @@ def _results_named(jobs: JobHandler, scope: Scope, ask: Any) -> list[JobId]:
         return [JobId(job) for job in ask.jobs] if ask.results else []
     if scope is not Scope.RESULTS_READ or not (name := getattr(ask, "job", "")):
         return []
-    is_id = not name.strip("0123456789abcdef")  # if not, the verb refuses it
+    is_id = not name.strip("0123456789abcdef")  # if not, the endpoint refuses it
     return [state.job_id for state in islice(jobs.beginning(name), 2)] if is_id else []

@@ -1,4 +1,4 @@
-"""Which peers are there, which have said goodbye, and which cannot be reached (docs/adr/0073)."""
+"""The presence of peers: which are there, have said goodbye, or cannot be reached (docs/adr/0073)."""
 
 from __future__ import annotations
 
@@ -25,16 +25,16 @@ class Presence:
         self._connected = connected
         self._peers: frozenset[NodeId] = frozenset()
         self._first_ms: Millis | None = None
-        self._looked_ms = Millis(0)
+        self._polled_ms = Millis(0)
         self._missed_ms: dict[NodeId, Millis] = {}
         self._said_ms: dict[NodeId, int] = {}
         self._goodbyes: dict[NodeId, Millis] = {}
         self._services: dict[NodeId, tuple[ServiceState, Millis]] = {}
 
-    def look(self, now: Millis) -> frozenset[NodeId]:
+    def poll(self, now: Millis) -> frozenset[NodeId]:
         """Returns the peers that have appeared since the last look."""
         peers = self._connected()
-        self._first_ms, self._looked_ms = self._first_ms or now, now
+        self._first_ms, self._polled_ms = self._first_ms or now, now
         fresh = _NOBODY
         if peers is not self._peers:
             self._missed_ms |= dict.fromkeys(self._peers - peers, now)
@@ -49,7 +49,7 @@ class Presence:
     def hello(self, peer: NodeId, said_ms: int, service: ServiceState = "serving") -> None:
         """Messages may overtake each other, so only a later Hello takes a goodbye back."""
         if said_ms >= self._said_ms.get(peer, 0) and service != self.service_of(peer):
-            self._services[peer] = service, self._looked_ms
+            self._services[peer] = service, self._polled_ms
         if said_ms > self._said_ms.get(peer, 0):
             self._said_ms[peer] = said_ms
             self._goodbyes.pop(peer, None)
@@ -72,7 +72,7 @@ class Presence:
 
     def is_withdrawing(self, peer: NodeId) -> bool:
         """Whether the peer has just stopped taking work, so that the ledger may still list its offer."""
-        return self.service_of(peer) != "serving" and self._looked_ms < self._services[peer][1] + WITHDRAWAL_MS
+        return self.service_of(peer) != "serving" and self._polled_ms < self._services[peer][1] + WITHDRAWAL_MS
 
     def missed_since(self, peer: NodeId) -> int:
         """When an absent peer went, or 0 if this node has never seen it."""
@@ -84,5 +84,5 @@ class Presence:
             return "has said goodbye"
         if peer in self._peers or self._first_ms is None:
             return ""
-        missing_ms = self._looked_ms - self._missed_ms.get(peer, self._first_ms)
+        missing_ms = self._polled_ms - self._missed_ms.get(peer, self._first_ms)
         return "cannot be reached from this node" if missing_ms > FLAP_MS and peer not in self._connected() else ""

@@ -40,7 +40,7 @@ ABSENT_MS = 10_000
 
 
 class HearingNode(Protocol):
-    """What the voices need of their node."""
+    """What quorum reads need of their node."""
 
     genesis: Genesis
     node_id: NodeId
@@ -76,19 +76,19 @@ class QuorumReads:
         self.readers: dict[str, MessageHandler] = {}
         self._node = node
         self._chain = chain
-        self._lineage = node.lineage
+        self._validator_history = node.lineage
         self._polls: FairShareCache[NodeId, Digest, _Poll] = FairShareCache(POLLS_MAX)
         self._stalled: set[NodeId] = set()
         self._began_ms = node.now()
-        self._next_look = node.alarm("voices", self._look)
+        self._next_tick = node.alarm("voices", self._tick)
         if node.genesis.validators:
             self._listen(store)
 
     def _listen(self, store: Store) -> None:
         for handover in own_row(lambda: [decode(row, Handover) for _, row in store.scan(HANDOVER)]):
-            self._lineage.add(handover)
+            self._validator_history.add(handover)
         self._follow()
-        self._next_look.set(Millis(self._began_ms + LOOK_MS))
+        self._next_tick.set(Millis(self._began_ms + LOOK_MS))
         self.readers = dict.fromkeys(LEDGER_ANSWERS, self._answered) | {
             type_tag(Proven): self._proved,
             type_tag(MemberNews): self._told_members,
@@ -102,7 +102,7 @@ class QuorumReads:
 
     def _count(self, sender: NodeId, *parts: bytes) -> _Poll:
         """Whoever repeats a message that has passed begins a new poll, because the node has asked again."""
-        if sender not in self._lineage.newest.accounts:
+        if sender not in self._validator_history.newest.accounts:
             return _Poll()
         key = digest("validator letter", *parts)
         poll = self._polls.get(key)
@@ -115,7 +115,7 @@ class QuorumReads:
 
     def _answered(self, message: Message, turn: Turn) -> None:
         poll = self._count(message.sender, message.noun.encode(), message.body)
-        if not poll.is_passed and self._lineage.newest.vouched_by(poll.senders):
+        if not poll.is_passed and self._validator_history.newest.vouched_by(poll.senders):
             poll.is_passed = True
             self._node.dispatch(message._replace(sender=self._chain.address), turn)
 
@@ -127,11 +127,11 @@ class QuorumReads:
         poll = self._count(message.sender, signed.body, proven.event, b"%d" % proven.index, *proven.path)
         if poll.is_passed or not poll.senders:
             return
-        era = self._lineage.of(decode(signed.body, Checkpoint).era)
+        era = self._validator_history.of(decode(signed.body, Checkpoint).era)
         if message.sender in era.accounts:
             self._node.envelope_codec.verify(signed)
             poll.checkpoints[message.sender] = signed
-        if era.vouched_by(poll.checkpoints) and self._lineage.newest.vouched_by(poll.senders):
+        if era.vouched_by(poll.checkpoints) and self._validator_history.newest.vouched_by(poll.senders):
             checkpoints = tuple(poll.checkpoints.pop(signer) for signer in sorted(poll.checkpoints))
             poll.is_passed = True
             body = encode(msgspec.structs.replace(proven, checkpoints=checkpoints))
@@ -140,7 +140,7 @@ class QuorumReads:
     def _told_members(self, message: Message, turn: Turn) -> None:
         """Validators tell of a change at different heights, so only the events are compared."""
         events = (proven.event for proven in decode(message.body, MemberNews).changes)
-        newest = self._lineage.newest
+        newest = self._validator_history.newest
         agreed = [event for event in events if newest.vouched_by(self._count(message.sender, event).senders)]
         self._node.members.believe(agreed, message.sender, turn)
 
@@ -149,33 +149,33 @@ class QuorumReads:
     def hand_over(self, handover: Handover, turn: Turn) -> None:
         """Takes a handover if it is the next one. Raises PeerError if it is forged."""
         era = handover.validators.era
-        if era == self._lineage.newest.era + 1:
-            self._lineage.add(handover)
+        if era == self._validator_history.newest.era + 1:
+            self._validator_history.add(handover)
             turn.save(HANDOVER, era.to_bytes(8, "big"), encode(handover))
             self._follow()
 
     def _follow(self) -> None:
-        node, validators = self._node, self._lineage.newest.accounts
-        for account, bundle in self._lineage.keys.items():
+        node, validators = self._node, self._validator_history.newest.accounts
+        for account, bundle in self._validator_history.keys.items():
             node.envelope_codec.directory.hold(account, bundle)
         node.members.hear_validators(frozenset(validators))
         self._chain.set_validators([account for account in validators if account != node.node_id])
         self._began_ms = node.now()
 
     def _ask(self, peer: NodeId, turn: Turn) -> None:
-        turn.send(peer, AskHandovers(era=self._lineage.newest.era), after_save=False)
+        turn.send(peer, AskHandovers(era=self._validator_history.newest.era), after_save=False)
 
     def _asked(self, message: Message, turn: Turn) -> None:
         era = decode(message.body, AskHandovers).era
-        for handover in self._lineage.handovers[era : era + HANDOVERS_AT_ONCE]:
+        for handover in self._validator_history.handovers[era : era + HANDOVERS_AT_ONCE]:
             turn.send(message.sender, handover, after_save=False)
 
     def _greeted(self, message: Message, turn: Turn) -> None:
         node, address = self._node, self._chain.address
         node.dispatch(message, turn)
-        if message.sender not in self._lineage.newest.accounts:
+        if message.sender not in self._validator_history.newest.accounts:
             return
-        if not self._lineage.newest.vouched_by(node.skewed):
+        if not self._validator_history.newest.vouched_by(node.skewed):
             node.skewed.pop(address, None)
         elif message.sender in node.skewed:
             node.skewed[address] = node.skewed[message.sender]
@@ -187,23 +187,23 @@ class QuorumReads:
     def _pulse(self, message: Message, turn: Turn) -> None:
         pulse = decode(message.body, ValidatorPulse)
         (self._stalled.add if pulse.stalled else self._stalled.discard)(message.sender)
-        if pulse.era > self._lineage.newest.era:
+        if pulse.era > self._validator_history.newest.era:
             self._ask(message.sender, turn)
 
-    def _look(self, key: bytes, turn: Turn) -> None:
+    def _tick(self, key: bytes, turn: Turn) -> None:
         """If validators are missing, others may have taken over. A founder that has lost its store knows only itself.
         The authority's node is a member for ever."""
         node = self._node
-        others = set(self._lineage.newest.accounts) - {node.node_id}
+        others = set(self._validator_history.newest.accounts) - {node.node_id}
         if not others or not node.peers().issuperset(others):
             self._ask(node.genesis.joining.authority, turn)
-        self._next_look.set(Millis(node.now() + LOOK_MS))
+        self._next_tick.set(Millis(node.now() + LOOK_MS))
 
     def require_quorum(self) -> None:
         """Raises LedgerHalted while the validators make no blocks, or this node hears too few of them."""
         if not self.readers:
             return
-        node, newest = self._node, self._lineage.newest
+        node, newest = self._node, self._validator_history.newest
         there = node.peers() | {node.node_id}
         lately = {key for key in newest.accounts if node.heard.get(key, self._began_ms) + ABSENT_MS > node.now()}
         if not newest.vouched_by((there | lately) - self._stalled):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from typing import NamedTuple
 
 from quorate import __version__
@@ -22,6 +21,7 @@ from quorate.node.loop_turn import Turn
 from quorate.node.membership import KnownMember
 from quorate.node.node import Node
 from quorate.node.peer_requests import PeerRequests
+from quorate.node.timers import set_within
 
 REPORT_S = 4.0
 NAMES_SHOWN = 8
@@ -125,8 +125,7 @@ class Releases:
             fix = "see quorate ledger status, and compare the clocks; then try again"
             raise PolicyRefused(why or "the ledger cannot read the reports of its validators", field="ledger", fix=fix)
         if answer is not None and node.members.protocol < protocol:
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._upgraded.wait(), ANSWER_S)
+            await set_within(self._upgraded, 1000 * ANSWER_S)
         if node.members.protocol < protocol:
             fix = "let no machine go back to an older release, and run the command again"
             raise NoNetwork("does not answer; the upgrade may still take effect", field="ledger", fix=fix)

@@ -1,7 +1,7 @@
 """A role is one task of a node, for example to run the jobs of users or to order the ledger. A node may have several.
 
 To add a role, write a subclass of `Role` in `node/roles/` and name it in `node/wiring.py`. A role gets its node when it
-is made. It keeps its machines with `node.host.Machines`, sets its clocks with `node.alarm`, and posts transactions with
+is made. It keeps its machines with `Machines`, sets its clocks with `node.alarm`, and posts transactions with
 `node.transactions`. It overrides only the methods below that it needs.
 """
 

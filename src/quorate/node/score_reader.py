@@ -6,7 +6,6 @@ from collections.abc import Iterator
 
 from cachetools import FIFOCache
 
-from quorate.errors import NoNetwork
 from quorate.ledger.reputation import SCORING, scorer
 from quorate.messaging.envelopes import Message
 from quorate.model.codec import decode, type_tag_in
@@ -15,7 +14,7 @@ from quorate.model.evidence import Proven
 from quorate.model.scores import PAGE_EVENTS, AskScores, ScoreChange, ScoreFeed, ScoreNews
 from quorate.model.settlement import Settlement
 from quorate.model.units import DIGEST_BYTES, NodeId
-from quorate.node.ledger_client import LedgerClient
+from quorate.node.ledger_client import LedgerClient, ledger_silent
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.peer_requests import PeerRequests
@@ -52,7 +51,7 @@ class ScoreReader:
                     return ScoreFeed(changes, news.next, news.is_whole, scores)
         finally:
             del self._pages[ask.nonce]
-        raise NoNetwork("the ledger does not answer", field="ledger", fix="quorate node status")
+        raise ledger_silent()
 
     def _changes(self, place: int, data: bytes) -> Iterator[ScoreChange]:
         event = decode(data, SCORING[type_tag_in(data)])

@@ -17,19 +17,21 @@ from quorate.node.node import Node
 from quorate.node.process_limits import keep_to
 from quorate.node.roles.authority.admission_handler import answer
 from quorate.node.roles.authority.role import AuthorityRole
-from quorate.node.wiring import papers_of
+from quorate.node.wiring import certificates_of
 
 
 async def start(config: NodeConfig, node: Node) -> None:
     """The admission endpoint renews without the mesh and the ledger, so a network comes back after all certificates
     have expired."""
-    papers, desk = papers_of(config), config.desk_listen or config.desk
+    certificates, desk = certificates_of(config), config.desk_listen or config.desk
     authority = node.role(AuthorityRole)
     ask = (
-        partial(answer, authority) if authority else partial(call_authority, desk, fingerprint_of(papers.authority_pem))
+        partial(answer, authority)
+        if authority
+        else partial(call_authority, desk, fingerprint_of(certificates.authority_pem))
     )
     listener = AdmissionListener(desk, Path(config.home), ask) if authority else None
-    renewal = Renewal(node, papers, ask)
+    renewal = Renewal(node, certificates, ask)
     if os.environ.get("QUORATE_TRACES"):
         _export_spans(node)
     await renewal.before_start()

@@ -104,7 +104,7 @@ class Machines(Generic[State, Event, Effect]):
         node.sweeper.shrinks[self._ended_tag] = self._shrink
 
     def get(self, key: bytes) -> State | None:
-        """The state of a machine, also of one that has ended. None once only its remains are left, in `old`."""
+        """The state of a machine, also of one that has ended. None once only its archived record is left, in `old`."""
         state = self.live.get(key) or self._ended.get(key)
         if state is None:
             row = self._rows.load(self._ended_tag, key)

@@ -50,15 +50,15 @@ class Transactions:
         lineage: ValidatorHistory,
         chain: Chain,
         envelope_codec: EnvelopeCodec,
-        kept: EvidenceStore,
+        evidence: EvidenceStore,
         now: Callable[[], Millis],
         again: Alarm,
     ) -> None:
         self.pending: dict[Digest, Pending] = {}
-        self._lineage = lineage
+        self._validator_history = lineage
         self._chain = chain
         self._envelope_codec = envelope_codec
-        self._kept = kept
+        self._evidence = evidence
         self._now = now
         self._again = again
         self._lack, self._lack_ms = "", Millis(0)
@@ -81,7 +81,7 @@ class Transactions:
         turn nobody could tell whose fault it is, and the node would end."""
         encode(post.transaction)
         if isinstance(post.transaction, Equivocation):
-            self._kept.keep((post.transaction.first, post.transaction.second))
+            self._evidence.keep((post.transaction.first, post.transaction.second))
         turn.posts.append(Wish(asker, key, post))
 
     async def messages(self, wishes: Iterable[Wish], signed: dict[int, Signed], outbox: Outbox) -> list[Outgoing]:
@@ -92,7 +92,7 @@ class Transactions:
             own = tuple(signed[id(value)] for value in wish.post.own)
             beside = tuple(signed[id(value)] for value in wish.post.beside)
             # Keep these stamps, because the ledger may answer much later and they are needed then.
-            self._kept.keep((*own, *beside))
+            self._evidence.keep((*own, *beside))
             for statement in beside:
                 wish.asker.spoke(wish.key, statement)
             if own:
@@ -111,11 +111,13 @@ class Transactions:
 
     def needs(self) -> Iterable[Thing]:
         """What the node needs to repeat its transactions."""
-        return self._kept.things(signed for waiting in self.pending.values() for signed in quoted(waiting.transaction))
+        return self._evidence.things(
+            signed for waiting in self.pending.values() for signed in quoted(waiting.transaction)
+        )
 
     def _patience_ms(self, more: int = 0) -> int:
         """Several validators need seconds for a large batch, and each of them has to check a repetition."""
-        queued = len(self.pending) + more if len(self._lineage.newest.seats) > 1 else 0
+        queued = len(self.pending) + more if len(self._validator_history.newest.seats) > 1 else 0
         return min(RESEND_MS + QUEUED_MS * queued, RESEND_MS_MAX)
 
     def _due(self) -> Millis | None:
@@ -154,7 +156,7 @@ class Transactions:
         """The event in a message. None unless its proof is valid; anybody may send it."""
         event = decode(message.body, Proven)
         try:
-            self._envelope_codec.check_proven(event, self._lineage)
+            self._envelope_codec.check_proven(event, self._validator_history)
         except QuorateError as fault:
             log.warning("an event without a valid proof: %s", fault)
             return None

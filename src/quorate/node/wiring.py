@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 import re
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
@@ -27,7 +28,7 @@ from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity, node_id
 from quorate.crypto.tls_certificates import Authority, TlsKey
 from quorate.crypto.wrapping import SealKey
-from quorate.errors import ContradictoryOptions, InvalidField, UnreadableFile
+from quorate.errors import ContradictoryOptions, InvalidField, UnreadableFile, WorldError
 from quorate.execute.containers.engine import Containers
 from quorate.execute.cpu_share import WHOLE_CORE, Governor
 from quorate.execute.engine import FULL, Engine
@@ -52,6 +53,7 @@ from quorate.model.consensus import Voter
 from quorate.model.device_profiles import no_profile_on_ray, profile_named
 from quorate.model.network import Genesis
 from quorate.model.offer import RAY_WEAKENS, SIM_ENCLAVE, Offer, enclave_classes, prices_of, tiers_of
+from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.node.addresses import host_towards
 from quorate.node.admission.certificate_renewal import Certificates
 from quorate.node.bandwidth import bandwidth_of
@@ -291,7 +293,19 @@ def backup_tools() -> BackupTools:
     return BackupTools(SqliteStore, copy_store, write_archive, read_archive)
 
 
-def papers_of(config: NodeConfig) -> Certificates:
+async def try_bucket(url: str, region: str, credentials: bytes) -> None:
+    """Writes, lists, reads and removes one blob, before a deployment relies on the bucket."""
+    bucket = Bucket(url, region, credentials, "trial")
+    name = Digest(os.urandom(DIGEST_BYTES))
+    await bucket.put(name, name)
+    try:
+        if name not in await bucket.sizes() or await bucket.get(name, len(name)) != name:
+            raise WorldError("it does not return what it was given", field="bucket", fix="choose another storage")
+    finally:
+        await bucket.remove(name)
+
+
+def certificates_of(config: NodeConfig) -> Certificates:
     path, key = config.folder / "tls.pem", TlsKey.from_pem(read_secret(config.folder / "tls.key"))
     certificate_pem = _read_pem(path) if path.exists() else b""
     return Certificates(

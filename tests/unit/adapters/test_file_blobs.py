@@ -16,10 +16,10 @@ from typing import Any
 
 import pytest
 from blake3 import blake3
+from tests.support.memory_store import MemoryStore
 
 from quorate.adapters import blob_folder
 from quorate.adapters.blobs import ROW_BLOB_BYTES_MAX, FileBlobs
-from quorate.adapters.storage.memory import MemoryStore
 from quorate.errors import WorldError
 from quorate.model.units import Digest
 from quorate.ports import Row

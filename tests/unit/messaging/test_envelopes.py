@@ -48,7 +48,7 @@ def altered(message: bytes, **changes: Any) -> bytes:
 
 
 def test_evidence_comes_with_its_proof_and_the_rest_without() -> None:
-    plain, signed = envelope_codec(BEN, ANN).open(ANN.node_id, envelope(ANN, ACK, STARTED)).letters
+    plain, signed = envelope_codec(BEN, ANN).open(ANN.node_id, envelope(ANN, ACK, STARTED)).messages
     assert (plain.noun, plain.body, plain.signed) == ("started", encode(STARTED), None)
     assert (signed.noun, signed.body, signed.sender) == ("ack", encode(ACK), ANN.node_id)
     postbox_of_another = envelope_codec(EVE, ANN)
@@ -104,7 +104,7 @@ def passed_on(author: Identity, courier: Identity, *values: Value) -> bytes:
 
 
 def test_a_transaction_is_its_signers_whoever_brings_it() -> None:
-    (letter,) = envelope_codec(BEN, ANN, EVE).open(EVE.node_id, passed_on(ANN, EVE, CLOSING)).letters
+    (letter,) = envelope_codec(BEN, ANN, EVE).open(EVE.node_id, passed_on(ANN, EVE, CLOSING)).messages
     assert (letter.sender, letter.evidence.signer) == (EVE.node_id, ANN.node_id)
     assert letter.body == encode(CLOSING)
 
@@ -127,7 +127,7 @@ def test_a_registration_brings_the_keys_of_a_stranger_and_of_nobody_else() -> No
     box = envelope_codec(BEN, EVE)
     with pytest.raises(BadSignature, match="signer"):
         box.open(EVE.node_id, passed_on(ANN, EVE, another))
-    assert len(box.open(EVE.node_id, passed_on(ANN, EVE, mine)).letters) == 1
+    assert len(box.open(EVE.node_id, passed_on(ANN, EVE, mine)).messages) == 1
     assert box.directory[ANN.node_id] == ANN.bundle
 
 
@@ -152,7 +152,7 @@ def test_a_stranger_is_known_after_a_hello_with_its_own_keys() -> None:
     with pytest.raises(BadSignature, match="signer"):
         box.open(ANN.node_id, envelope(ANN, ACK))
     box.open(ANN.node_id, envelope(ANN, hello(ANN.bundle)))
-    assert len(box.open(ANN.node_id, envelope(ANN, ACK)).letters) == 1
+    assert len(box.open(ANN.node_id, envelope(ANN, ACK)).messages) == 1
 
 
 def test_a_hello_with_the_keys_of_another_introduces_nobody() -> None:
@@ -173,4 +173,4 @@ def test_the_keys_that_the_ledger_names_are_not_undone_by_a_hello() -> None:
     assert box.directory[ANN.node_id] == new.bundle
     with pytest.raises(BadSignature, match="does not verify"):
         box.open(ANN.node_id, envelope(ANN, ACK))
-    assert len(box.open(ANN.node_id, envelope(new, ACK)).letters) == 1
+    assert len(box.open(ANN.node_id, envelope(new, ACK)).messages) == 1

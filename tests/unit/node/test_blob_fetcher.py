@@ -12,11 +12,11 @@ from random import Random
 from typing import NamedTuple
 
 import pytest
+from tests.support.memory_blobs import MemoryBlobs
 from tests.world.clock import Life, VirtualLoop
 from tests.world.weather import Weather
 from tests.world.wire import Wire
 
-from quorate.adapters.blobs import MemoryBlobs
 from quorate.crypto.digests import blob_digest
 from quorate.model.units import Digest, NodeId
 from quorate.node import packages

@@ -7,9 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 from tests.support.data_sets import noise, sealed_set
+from tests.support.memory_store import MemoryStore
 
 from quorate.adapters.chunk_folder import ChunkFolder
-from quorate.adapters.storage.memory import MemoryStore
 from quorate.crypto.data_sealing import chunk_list, use_of
 from quorate.errors import DiskFull
 from quorate.model.dataset import DataUse, stored_bytes
@@ -32,18 +32,18 @@ class Room:
 
     def restart(self, free_bytes_min: int = 0) -> None:
         chunks = ChunkFolder(self.folder, 3 * stored_bytes(SIZE), free_bytes_min)
-        self.shelf = DataStore(chunks, self.store, SimpleNamespace(now_ms=lambda: self.time_ms), 0)
-        self.shelf.needs.append(lambda: self.needed)
+        self.data = DataStore(chunks, self.store, SimpleNamespace(now_ms=lambda: self.time_ms), 0)
+        self.data.needs.append(lambda: self.needed)
 
     async def fetch(self, names: str) -> None:
         for name in names:
             self.time_ms += 1
-            await self.shelf.expect(USES[name])
-            await self.shelf.put(USES[name].digest, 0, SETS[name][1][0])
+            await self.data.expect(USES[name])
+            await self.data.put(USES[name].digest, 0, SETS[name][1][0])
 
     async def hold(self, name: str, holder: bytes = b"user") -> None:
-        await self.shelf.hold(holder, chunk_list(SETS[name][0]))
-        await self.shelf.put(USES[name].digest, 0, SETS[name][1][0])
+        await self.data.hold(holder, chunk_list(SETS[name][0]))
+        await self.data.put(USES[name].digest, 0, SETS[name][1][0])
 
     def on_disk(self) -> str:
         return "".join(name for name, use in USES.items() if (self.folder / use.digest.hex()).exists())
@@ -57,13 +57,13 @@ def room(tmp_path: Path) -> Room:
 async def test_what_was_fetched_is_not_missing_after_a_restart(room: Room) -> None:
     await room.fetch("a")
     room.restart()
-    assert [room.shelf.missing(USES[name]) for name in "ab"] == [[], [0]]
+    assert [room.data.missing(USES[name]) for name in "ab"] == [[], [0]]
 
 
 async def test_the_set_with_the_oldest_use_makes_room_but_only_for_bytes_that_came(room: Room) -> None:
     await room.fetch("abca")
     room.restart()
-    await room.shelf.expect(USES["d"])
+    await room.data.expect(USES["d"])
     assert room.on_disk() == "abc"
     await room.fetch("d")
     assert room.on_disk() == "acd"
@@ -82,21 +82,21 @@ async def test_a_fetched_set_goes_after_a_week_or_when_the_disk_fills(room: Room
     await room.hold("a")
     await room.fetch("bc")
     room.time_ms += 7 * DAY_MS - 1
-    await room.shelf.sweep()
+    await room.data.sweep()
     assert room.on_disk() == "ac"
     room.restart(free_bytes_min=1 << 62)
-    await room.shelf.sweep()
+    await room.data.sweep()
     assert room.on_disk() == "a"
 
 
 async def test_a_set_goes_with_its_last_holder(room: Room) -> None:
     await room.hold("a", b"ann")
     await room.hold("a", b"ben")
-    await room.shelf.release(b"ben")
+    await room.data.release(b"ben")
     assert room.on_disk() == "a"
-    await room.shelf.release(b"ann")
+    await room.data.release(b"ann")
     room.restart()
-    assert (room.on_disk(), room.shelf.sets, room.shelf.held) == ("", {}, {})
+    assert (room.on_disk(), room.data.sets, room.data.held) == ("", {}, {})
 
 
 async def test_the_number_of_sets_is_limited(room: Room, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -6,10 +6,10 @@ import asyncio
 
 import pytest
 from tests.support.job_town import Town
+from tests.support.memory_store import MemoryStore
 from tests.support.node_ports import node_ports
 
 from quorate.adapters.entropy import SystemEntropy
-from quorate.adapters.storage.memory import MemoryStore
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, WorldError
 from quorate.messaging.batch_signatures import BatchSignatures

@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 from tests.support.job_town import Town
+from tests.support.memory_store import MemoryStore
 from tests.support.node_ports import node_ports
 from tests.world.wire import Wire
 
-from quorate.adapters.storage.memory import MemoryStore
 from quorate.crypto.signing import Identity
 from quorate.model.units import NodeId
 from quorate.node import node as shell

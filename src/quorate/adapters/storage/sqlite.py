@@ -30,7 +30,6 @@ from typing import Any, Protocol, TypeVar
 
 from quorate.adapters.group_writer import GroupWriter
 from quorate.adapters.storage import check_rows
-from quorate.adapters.storage.sqlite_copies import copy_database
 from quorate.errors import DiskFull, QuorateError, WorldError
 from quorate.files.private import (
     FILE_MODE,
@@ -307,7 +306,7 @@ def _prepare(connection: SqlConnection, path: Path) -> None:
 def copy_store(source: Path, target: Path) -> None:
     """Copies a store, also while a node writes to it. Raises DiskFull or WorldError."""
     try:
-        copy_database(source, target)
+        _copy_database(source, target)
     except sqlite3.Error as fault:
         raise _named(fault, target if fault.sqlite_errorcode == sqlite3.SQLITE_FULL else source) from None
     except OSError as fault:
@@ -334,3 +333,21 @@ def _named(fault: Exception, path: Path) -> WorldError:
     if code in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB):
         return WorldError(f"{path} is damaged: {fault}", field="store", fix="quorate node restore BACKUP")
     return WorldError(f"{path}: {fault}", field="store")
+
+
+def _copy_database(source: Path, target: Path) -> None:
+    """Writes the state after one save into a file of mode 0600. Writers do not wait for it. `target` never has a part
+    of a copy. Raises OSError or sqlite3.Error."""
+    beside = target.with_name(target.name + ".new")
+    beside.unlink(missing_ok=True)
+    os.close(create_private_file(beside))
+    try:
+        with (
+            contextlib.closing(sqlite3.connect(f"{source.absolute().as_uri()}?mode=rw", uri=True)) as read,
+            contextlib.closing(sqlite3.connect(beside)) as written,
+        ):
+            read.backup(written)  # in one step, which is one read transaction
+        beside.replace(target)
+        sync_folder(target.parent)
+    finally:
+        beside.unlink(missing_ok=True)

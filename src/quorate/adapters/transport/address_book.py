@@ -50,7 +50,8 @@ class AddressBook:
         assert self._path is not None
         try:
             replace_file(self._path, msgspec.json.encode({node.hex(): str(at) for node, at in learned.items()}))
-            self._saved, self._has_failed = learned, False
+            self._saved = learned
+            self._has_failed = False
         except QuorateError as fault:
             if not self._has_failed:
                 _LOG.warning("the addresses of peers are not saved yet: %s", fault)

@@ -1,4 +1,4 @@
-"""Which peers count as reachable. One that is only reopening its session still does, so that jobs go on drawing it."""
+"""The set of reachable peers. One that is only reopening its session still does, so that jobs go on drawing it."""
 
 from __future__ import annotations
 

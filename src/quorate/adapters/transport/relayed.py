@@ -115,7 +115,9 @@ class RelayedRoutes(Routes):
     def _granted(self, node: NodeId, note: bytes) -> None:
         peer = self._peers.setdefault(node, _Peer())
         peer.run, address = _read(note)
-        peer.ask_at, peer.ask_again_s, peer.granted_at = inf, _ASK_AGAIN_S_MIN, time.monotonic()
+        peer.ask_at = inf
+        peer.ask_again_s = _ASK_AGAIN_S_MIN
+        peer.granted_at = time.monotonic()
         self._addresses.pop(node, None)
         with contextlib.suppress(InvalidField):  # it is no hub
             self._addresses[node] = parse_endpoint(address, "hub")
@@ -190,7 +192,8 @@ class RelayedRoutes(Routes):
                 self._grants.forget(node)
 
     def tick(self, silent_s: Mapping[NodeId, float]) -> None:
-        now, self._asks_left = time.monotonic(), _ASKS_A_TICK
+        now = time.monotonic()
+        self._asks_left = _ASKS_A_TICK
         self._grants.tick()
         for node, peer in list(self._peers.items()):
             silence_s = min(silent_s.get(node, 0.0), now - peer.granted_at)

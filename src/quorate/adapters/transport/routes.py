@@ -1,4 +1,4 @@
-"""What the two shapes of a mesh have in common: `direct` links between all nodes, or links to `hubs`."""
+"""The base of both shapes of a mesh: `direct` links between all nodes, or links to `hubs`."""
 
 from __future__ import annotations
 

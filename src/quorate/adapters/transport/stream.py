@@ -66,7 +66,8 @@ class Stream:
             raise ValueError("no frame")
         kind, number, other, let_go, name, arrived = _HEAD.unpack_from(frame)
         self._arrived = max(self._arrived, let_go) if other == self._other else let_go
-        self._other, self.silent_ticks = other, 0
+        self._other = other
+        self.silent_ticks = 0
         if name == self._name:
             before = self.kept_bytes
             self._release(arrived)

@@ -145,7 +145,10 @@ class _Post:
     def __init__(
         self, settings: MeshSettings, inbox: HandlerQueue, blobs: BlobSource, observer: Observer | None
     ) -> None:
-        self._node, self._inbox, self._blobs, self._observer = settings.node, inbox, blobs, observer
+        self._node = settings.node
+        self._inbox = inbox
+        self._blobs = blobs
+        self._observer = observer
         self.routes = _routes(settings, Above(self._receive, self._reached, lambda: inbox.waiting_bytes))
         self._ranges = Ranges(blobs, partial(self.send, Channel.BLOBS))
         self._streams: dict[NodeId, list[Stream]] = {}

@@ -59,7 +59,10 @@ class Session:
     """Its methods run on the event loop unless their docstring names another thread."""
 
     def __init__(self, session: zenoh.Session, keys: KeyNames, node: NodeId, listener: Listener) -> None:
-        self._session, self._keys, self._node, self._listener = session, keys, node, listener
+        self._session = session
+        self._keys = keys
+        self._node = node
+        self._listener = listener
         self._bridge = Bridge(asyncio.get_running_loop())
         self._senders = [ThreadPoolExecutor(_SENDER_THREADS, "zenoh-send") for _ in Channel]
         self._lanes: dict[tuple[NodeId, int, Channel], Lane] = {}

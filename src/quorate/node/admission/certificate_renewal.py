@@ -26,7 +26,7 @@ START_PAUSE_S = 0.25
 
 
 class Certificates(NamedTuple):
-    """The TLS papers of a process. `keep` saves a new certificate where the transport reads it. An empty
+    """The TLS certificates of a process. `keep` saves a new certificate where the transport reads it. An empty
     `certificate_pem` stands for one that is lost."""
 
     authority_pem: bytes
@@ -36,16 +36,16 @@ class Certificates(NamedTuple):
 
 
 class Renewal:
-    def __init__(self, node: Node, papers: Certificates, ask: AskAuthority) -> None:
+    def __init__(self, node: Node, certificates: Certificates, ask: AskAuthority) -> None:
         self._node = node
-        self._papers = papers
+        self._certificates = certificates
         self._ask = ask
         self._now = node.ports.clock.now_ms
 
     async def before_start(self) -> None:
         """Gets a certificate if the present one is of no use. The authority may be starting too, so this waits."""
-        papers, until = self._papers, self._node.now() + START_WAIT_MS
-        if papers.certificate_pem and not is_issued_by(papers.certificate_pem, papers.authority_pem):
+        certificates, until = self._certificates, self._node.now() + START_WAIT_MS
+        if certificates.certificate_pem and not is_issued_by(certificates.certificate_pem, certificates.authority_pem):
             fix = "remove this file; a member gets a new one at its next start"
             raise WrongNetwork("is a certificate of another network", field="tls.pem", fix=fix)
         while not self._is_good():
@@ -62,7 +62,7 @@ class Renewal:
         """Runs as long as the node is a member. A failure is logged, and the next look tries again."""
         pause_s = 1  # short at first, because the authority may be starting too
         while not self._node.members.is_removed:
-            left_ms = expiry_of(self._papers.certificate_pem) - self._now()
+            left_ms = expiry_of(self._certificates.certificate_pem) - self._now()
             if not LEFT_MS_MIN <= left_ms <= CERTIFICATE_MS + DAY_MS:
                 try:
                     await self._renew()
@@ -76,20 +76,22 @@ class Renewal:
 
     def _is_good(self) -> bool:
         try:
-            self._check(self._papers.certificate_pem)
+            self._check(self._certificates.certificate_pem)
         except BadSignature:
             return False
         return True
 
     def _check(self, certificate_pem: bytes) -> None:
-        papers = self._papers
-        check_own_certificate(certificate_pem, papers.authority_pem, self._node.node_id, papers.key, self._now())
+        certificates = self._certificates
+        check_own_certificate(
+            certificate_pem, certificates.authority_pem, self._node.node_id, certificates.key, self._now()
+        )
 
     async def _renew(self) -> None:
-        identity, key = self._node.identity, self._papers.key.public_pem
+        identity, key = self._node.identity, self._certificates.key.public_pem
         request = RenewRequest(network=self._node.network, bundle=identity.bundle, tls_key=key, now_ms=self._now())
         renewed = read_answer(await self._ask(signed_request(request, [identity])), Renewed).certificate_pem
         self._check(renewed)
-        self._papers.keep(renewed)
-        self._papers = self._papers._replace(certificate_pem=renewed)
+        self._certificates.keep(renewed)
+        self._certificates = self._certificates._replace(certificate_pem=renewed)
         log.info("the certificate is renewed")

@@ -1,4 +1,4 @@
-"""What both sides check, so that a newcomer learns of a mistake before it sends its secret."""
+"""The checks that both sides make, so that a newcomer learns of a mistake before it sends its secret."""
 
 from __future__ import annotations
 

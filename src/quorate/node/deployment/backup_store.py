@@ -53,7 +53,7 @@ class BackupStore:
     def _require_idle(self) -> None:
         service, jobs = self._node.service, sum(role.under_way() for role in self._node.roles)
         if service.wish == "serving" or jobs:
-            said = f"this node is {service.state} and has {jobs} job{'s' * (jobs != 1)} under way"
+            said = f"this node is {service.state} and has {jobs} {'job' if jobs == 1 else 'jobs'} under way"
             raise JobsUnderWay(said, field="node", limit="drained, without jobs", fix="quorate node drain --wait")
 
     def _restore(self, path: Path, stop_soon: Callable[[], object]) -> Path:

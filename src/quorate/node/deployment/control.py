@@ -387,7 +387,7 @@ def down(home: Path, *, purge: bool = False) -> list[str]:
 
 
 def _end_warm(home: Path) -> None:
-    """Ends the warm processes and removes their files. Without an API, no command starts a new one."""
+    """Ends the warm processes and removes their files. Without an API listener, no command starts a new one."""
     stop(warm_processes(home))
     with contextlib.suppress(OSError):
         for path in (home / WARM).iterdir():

@@ -5,19 +5,41 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
 from quorate.crypto.tls_certificates import fingerprint_of
-from quorate.errors import NoNetwork, QuorateError
+from quorate.errors import NetworkRunning, NoNetwork, QuorateError
 from quorate.files.keys import read_secret
-from quorate.model.units import Millis
-from quorate.node.admission.client import call_authority
-from quorate.node.admission.restore_check import await_absence, still_running
+from quorate.model.admission import PresenceAnswer, PresenceRequest
+from quorate.model.units import Digest, Millis
+from quorate.node.admission.client import AskAuthority, call_authority
+from quorate.node.admission.requests import read_answer, signed_request
 from quorate.node.config import load_config, load_genesis
 from quorate.node.deployment.control import is_up
+
+LOOK_S = 0.5
+LOOKS_MAX = 40
+"""The links of a machine that has lost its power end only with their leases."""
+
+
+async def await_absence(ask: AskAuthority, network: Digest, identity: Identity, now: Callable[[], Millis]) -> None:
+    """Asks the admission endpoint whether somebody with these keys is on the mesh (docs/adr/0085). Raises
+    NetworkRunning if the node stays connected, and NoNetwork if the endpoint does not answer."""
+    for _ in range(LOOKS_MAX):
+        request = PresenceRequest(network=network, bundle=identity.bundle, now_ms=now())
+        if not read_answer(await ask(signed_request(request, [identity])), PresenceAnswer).is_present:
+            return
+        await asyncio.sleep(LOOK_S)
+    raise still_running("and is connected to the founder")
+
+
+def still_running(where: str) -> NetworkRunning:
+    fix = "quorate node stop there, and never start it again"
+    return NetworkRunning(f"the node of this backup still runs {where}", field="node", limit="one copy", fix=fix)
 
 
 def require_stopped(folder: Path, *, is_promised: bool) -> None:

@@ -8,12 +8,11 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
-from quorate.errors import ContradictoryOptions, InvalidField, WorldError
+from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.files.keys import write_secret
 from quorate.model.addresses import parse_endpoint
 from quorate.model.device_profiles import no_profile_on_ray, profile_named
 from quorate.model.offer import DeviceClass
-from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.node.config import BUCKET_KEY, BUCKET_REGION, NodeConfig, TcpDoor
 from quorate.node.deployment.resource_caps import NO_CAPS, NodeCaps
 
@@ -55,7 +54,9 @@ class Extras:
         if self.bucket:
             import asyncio  # `localnet up` does without it
 
-            asyncio.run(_try(self))
+            from quorate.node.wiring import try_bucket
+
+            asyncio.run(try_bucket(self.bucket, self.region, self.credentials))
 
     def added_to(self, config: NodeConfig) -> NodeConfig:
         """Also saves the bucket's key."""
@@ -107,16 +108,3 @@ def extras_of(bucket: str, ray: str = "", door: TcpDoor | None = None) -> Extras
         fix = f"set {' and '.join(KEY_VARIABLES)}, without AWS_SESSION_TOKEN"
         raise InvalidField("it needs a key that does not expire", field="bucket", fix=fix)
     return Extras(ray, bucket, os.environ.get("AWS_REGION") or BUCKET_REGION, os.fsencode("\n".join(key)), door)
-
-
-async def _try(extras: Extras) -> None:
-    from quorate.adapters.copies.s3 import Bucket
-
-    bucket = Bucket(extras.bucket, extras.region, extras.credentials, "trial")
-    name = Digest(os.urandom(DIGEST_BYTES))
-    await bucket.put(name, name)
-    try:
-        if name not in await bucket.sizes() or await bucket.get(name, len(name)) != name:
-            raise WorldError("it does not return what it was given", field="bucket", fix="choose another storage")
-    finally:
-        await bucket.remove(name)

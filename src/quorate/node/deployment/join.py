@@ -105,7 +105,7 @@ def _check_terms(wishes: Wishes, terms: DeskTerms) -> None:
     if terms.hubs and wishes.listen and not wishes.hub and wishes.role != "validator":
         fix = f"{AGAIN} with --hub or without --listen"
         raise ContradictoryOptions("only hubs listen in this network", field="listen", fix=fix)
-    if wishes.role == "validator" and terms.vote_key_bytes:  # under a sequencer, the desk refuses the role
+    if wishes.role == "validator" and terms.vote_key_bytes:  # under a sequencer, the founder refuses the role
         require_same_kind(terms.vote_key_bytes, wishes.consensus_key, AGAIN)
 
 

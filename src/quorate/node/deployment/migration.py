@@ -141,7 +141,8 @@ def _is_folder(name: str, entry: os.DirEntry[str]) -> bool:
 
 
 def _require_room(home: Path) -> None:
-    disk, needed = os.statvfs(home), SPARE_BYTES
+    disk = os.statvfs(home)
+    needed = SPARE_BYTES
     device, can_link = home.stat().st_dev, format_of(home) != FIRST
     for name, entry in _entries(home):
         found = entry.stat(follow_symlinks=False)

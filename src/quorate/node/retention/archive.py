@@ -1,4 +1,4 @@
-"""What remains of ended machines after their blobs have gone, until a year is over.
+"""The archived records of ended machines, which outlive their blobs until a year is over.
 
 Machines that ended at about the same time have much in common: names of fields, members, checkpoints, parts of Merkle
 paths. So their remains are compressed together, as one volume. A small row for each machine names its volume.

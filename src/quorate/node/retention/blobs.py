@@ -21,10 +21,10 @@ class DatedBlobs:
     """A `BlobStore` around another one. `save_soon` is called when new bytes wait for their date to be saved."""
 
     def __init__(
-        self, shelf: BlobStore, expiry_index: ExpiryIndex, sweeper: Sweeper, save_soon: Callable[[], None]
+        self, store: BlobStore, expiry_index: ExpiryIndex, sweeper: Sweeper, save_soon: Callable[[], None]
     ) -> None:
         self.row_bytes_max = -1  # a put may wait for the sweeper, so it promises no place among the saves
-        self._shelf = shelf
+        self._store = store
         self._expiry_index = expiry_index
         self._sweeper = sweeper
         self._save_soon = save_soon
@@ -43,37 +43,37 @@ class DatedBlobs:
 
     async def put_many(self, blobs: Sequence[bytes]) -> list[Digest]:
         await self._arriving([blob_digest(data) for data in blobs])
-        return await self._shelf.put_many(blobs)
+        return await self._store.put_many(blobs)
 
     async def get(self, digest: Digest) -> bytes | None:
         await self._use([digest], ASKED_DAYS)
-        return await self._shelf.get(digest)
+        return await self._store.get(digest)
 
     async def has(self, digest: Digest) -> bool:
         await self._use([digest], ASKED_DAYS)
-        return await self._shelf.has(digest)
+        return await self._store.has(digest)
 
     def small(self, digest: Digest) -> bytes | None:
-        return None if digest in self._sweeper.leaving else self._shelf.small(digest)
+        return None if digest in self._sweeper.leaving else self._store.small(digest)
 
     async def read_range(self, digest: Digest, offset: int, size: int) -> bytes | None:
         """Peers read ranges. That is no use, or any of them could keep the disk full."""
-        return await self._shelf.read_range(digest, offset, size)
+        return await self._store.read_range(digest, offset, size)
 
     async def remove(self, *digests: Digest) -> None:
-        await self._shelf.remove(*digests)
+        await self._store.remove(*digests)
 
     def received(self, digest: Digest) -> int:
-        return self._shelf.received(digest)
+        return self._store.received(digest)
 
     async def append(self, digest: Digest, offset: int, data: bytes) -> int:
         await self._arriving([digest])
-        return await self._shelf.append(digest, offset, data)
+        return await self._store.append(digest, offset, data)
 
     async def finish(self, digest: Digest, name: Digest | None = None) -> bool:
         if name:
             await self._arriving([digest])
-        return await self._shelf.finish(digest, name)
+        return await self._store.finish(digest, name)
 
     async def discard(self, digest: Digest) -> None:
-        await self._shelf.discard(digest)
+        await self._store.discard(digest)

@@ -68,7 +68,8 @@ class ExpiryIndex:
         self._believe(max(self.believed_ms, min(self._clock.now_ms(), most_ms)))
 
     def _believe(self, time_ms: int) -> None:
-        self.believed_ms, self._looked_ms = time_ms, self._clock.monotonic_ms()
+        self.believed_ms = time_ms
+        self._looked_ms = self._clock.monotonic_ms()
         self.rows.put("believed", b"time", time_ms.to_bytes(8))
 
     # Noting
@@ -82,7 +83,8 @@ class ExpiryIndex:
         """Keeps things that others may need too for at least `days` from now."""
         hour = self.hour() + 1  # an hour after the rows that name them, so that these always go first
         if hour != self._noted_hour or len(self._noted) > REMEMBERED_MAX:
-            self._noted, self._noted_hour = {}, hour
+            self._noted = {}
+            self._noted_hour = hour
         for thing in things:
             if self._noted.get(thing, 0) < days:
                 self._noted[thing] = days

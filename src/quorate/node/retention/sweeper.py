@@ -61,14 +61,14 @@ class Sweeper:
                 self._expiry_index.rows.put(kind, key, None)
         self.leaving = frozenset(turn.removed)
         self._saved.clear()
-        turn.after.append(self._go_on)
+        turn.after.append(self._resume)
 
     def _unneeded(self, things: list[Thing]) -> list[Thing]:
         needed = {thing for needs in self.needs for thing in needs()} if things else set()
         self._expiry_index.use((thing for thing in things if thing in needed), self._expiry_index.usual_days)
         return [thing for thing in things if thing not in needed]
 
-    def _go_on(self) -> None:
+    def _resume(self) -> None:
         self.leaving = frozenset()
         self._saved.set()
         self._wake()

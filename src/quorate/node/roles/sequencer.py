@@ -103,7 +103,7 @@ class Sequencer(LedgerReplica):
         turn.undoing.append(
             partial(self._go_back, self.state, self._checkpoint, len(self.journal), self.snapshots.work)
         )
-        batch = [tx for tx in batch if not self._has_new_keys(tx.signer)]  # their couriers repeat them
+        batch = [tx for tx in batch if not self._has_new_keys(tx.signer)]  # their submitters repeat them
         now_ms = max(now_ms, self.records.marks.floor_ms)
         context = next_context(self.state, now_ms, self.node.ports.entropy.draw(32))
         self.record(produce(self.state, self.journal, batch, context, self._verify), batch, self._next, turn)

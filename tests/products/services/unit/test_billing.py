@@ -34,7 +34,7 @@ def watched(until_ms: int, load: int = 0, watch: BillWatch | None = None, since_
     for now in range(since_ms + LOOK_MS, until_ms + 1, LOOK_MS):
         for member in (OWN, LEADER, THERE):
             watch.hear(member, MemberTally(RECORD.service, HEAD.count, load), now)
-        watch.look(now, HEAD.fuel)
+        watch.tick(now, HEAD.fuel)
     return watch
 
 
@@ -69,7 +69,7 @@ def test_a_seat_that_was_a_slot_ahead_at_the_end_signs_the_last_bill_however_lat
     watch, ahead, late = watched(HOUR_MS), replace(HEAD, count=10, fuel=1_100), HOUR_MS + QUARREL_MS
     watch.follow(replace(RECORD, status="ended"), HOUR_MS)
     for now in range(HOUR_MS, late + 1, LOOK_MS):
-        watch.look(now, ahead.fuel)
+        watch.tick(now, ahead.fuel)
     bill = watch.proposal(HEAD, STORED, late)
     assert watch.why_unfair(bill, ahead, STORED, late) == ""
     assert watch.why_unfair(replace(bill, fuel=999), ahead, STORED, late)

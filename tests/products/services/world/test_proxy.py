@@ -113,9 +113,9 @@ async def reads_by_member(service: WorldService) -> Counter[NodeId]:
 async def asked(service: WorldService, member: NodeId, question: AskRead | AskSitePieces) -> Value:
     """As a node that keeps to no rule of gateways."""
     node = service.world.computers[FOUNDER].node
-    visited = Upstream(node, service.record, lambda visited: None)
-    with visited.request(question.nonce) as request:
-        visited.tell([member], question)
+    upstream = Upstream(node, service.record, lambda upstream: None)
+    with upstream.request(question.nonce) as request:
+        upstream.send([member], question)
         answer = await request.answer(5_000)
     assert answer is not None
     return answer[1]
@@ -201,9 +201,9 @@ def test_a_member_that_lies_in_reads_is_found_and_avoided(lie: str) -> None:
         got = [(await get(world))[1] for _ in range(120)]
         assert (LIE.body in got) == (lie != "signature")
         assert set(got[-20:]) == {b"0"}
-        visited = await front_of(world).visited("book")
-        assert isinstance(visited, Upstream)
-        assert [one for one, gauge in visited.gauges.items() if gauge.barred_until] == [liar] * (lie == "reply")
+        upstream = await front_of(world).upstream("book")
+        assert isinstance(upstream, Upstream)
+        assert [one for one, gauge in upstream.gauges.items() if gauge.barred_until] == [liar] * (lie == "reply")
 
     hosted(story)
 

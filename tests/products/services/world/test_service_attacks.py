@@ -35,7 +35,7 @@ def lead_by_hand(service: WorldService, *messages: ServiceMessage) -> None:
     slot = MessageSlot(service.service, state.base.count, state.base.head, leader.clock.now_ms(), messages)
     lead = SlotLead(service.service, state.term, state.base, value_digest(slot))
     said = SlotOpened(SignedLead(lead, kept.place.key.sign(lead)), slot, state.agreed)
-    leader.node.put(lambda turn: kept.place.tell(kept.place.other_seats, said, turn))
+    leader.node.put(lambda turn: kept.place.send(kept.place.other_seats, said, turn))
 
 
 def test_a_slot_that_cannot_be_checked_does_not_keep_its_leader_in_place() -> None:
@@ -200,8 +200,8 @@ def test_an_owner_pays_for_all_that_members_keep_and_its_other_uploads_go(monkey
             await asyncio.sleep(6)
             await service.ask(member, PiecesGiven((piece,)), PiecesLacking)
         await asyncio.sleep(11)
-        assert [kept.replica.shelf.has(blob_digest(piece)) for piece in junk] == [False, True, True]
-        assert all(map(kept.replica.shelf.has, pieces))
+        assert [kept.replica.chunks.has(blob_digest(piece)) for piece in junk] == [False, True, True]
+        assert all(map(kept.replica.chunks.has, pieces))
 
     hosted(story, providers=1)
 
@@ -212,7 +212,7 @@ def test_what_an_owners_own_member_hands_to_the_others_counts_as_uploads(monkeyp
 
     async def story(world: World) -> None:
         service, pieces = await opened(world), HeldPieces()
-        victim, own = service.kept(service.leader).replica.shelf, service.kept(service.followers[0]).replica.shelf
+        victim, own = service.kept(service.leader).replica.chunks, service.kept(service.followers[0]).replica.chunks
         junk = [pieces.put(DATA + bytes([number]) * 10_000) for number in range(10)]
         items = [FolderItem(one.hex(), False, 1, one) for one in (*junk, blob_digest(b"never"))]
         release = put_release(pieces, made(Release, kind="site", files=put_listing(pieces, items)[0]))

@@ -165,7 +165,7 @@ def test_a_node_cannot_have_an_honest_operator_shunned() -> None:
         outcome = (await client.run(product())).outcome
         first, *others = outcome.delivered
         false = replace(outcome, delivered=(replace(first, result_digest=first.log_digest), *others))
-        result = await client.shares.result(false, await client._submitter.keys.of(outcome.job), client._api.get)
+        result = await client.shares.result(false, await client._submitter.keys.of(outcome.job), client.api.get)
         assert (result.decrypt(), result.wrong, client._keyring.shunned()) == (ANSWER, (), set())
 
     play(story, providers=3, shares=True)

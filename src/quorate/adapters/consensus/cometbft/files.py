@@ -73,7 +73,9 @@ class EngineFiles:
         self.key, self.signed = folder / "consensus.key", folder / "consensus.signed"
         self.home, self.log = folder / "cometbft", folder / "cometbft.log"
         # No name is longer than door.sock, whose path was checked.
-        self.abci, self.rpc, self.relay = folder / "abci.sock", folder / "rpc.sock", folder / "ask.sock"
+        self.abci = folder / "abci.sock"
+        self.rpc = folder / "rpc.sock"
+        self.relay = folder / "ask.sock"
         self._first = self.home / "data" / "first_block"
         self.first_block = int(self._first.read_text()) if self._first.exists() else 0
 

@@ -1,1 +1,1 @@
-"""What a sequencer and a validator have in common: they keep the ledger, with its history, and answer for it."""
+"""The ledger replica of a sequencer or a validator: its state, its history, and its answers to queries."""

@@ -1,4 +1,4 @@
-"""What a replica has in its store: blocks, snapshots, and how far it has checked and removed them.
+"""The store of a replica: blocks, snapshots, and how far it has checked and removed them.
 
 removed │ checked, and kept for some days │ not checked yet │ replayed at a start │
       base                             checked        newest snapshot         last block

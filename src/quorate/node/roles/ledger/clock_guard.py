@@ -55,7 +55,10 @@ class ClockGuard:
     One that `is_alone` shares its clock with all members."""
 
     def __init__(self, node: Node, ledger_ms: Callable[[], int], kernel: Callable[[], KernelTime]) -> None:
-        self._node, self._clock, self._ledger_ms, self._kernel = node, node.ports.clock, ledger_ms, kernel
+        self._node = node
+        self._clock = node.ports.clock
+        self._ledger_ms = ledger_ms
+        self._kernel = kernel
         row = node.ports.store.load(*_ROW)
         # Without a mark the ledger is new, or of a release that kept none. Nothing says then how long it was off.
         self._mark = unpack(row, _Mark) if row else _Mark(0, b"", 0)
@@ -80,9 +83,9 @@ class ClockGuard:
         is_news, self.trouble = bool(trouble) != bool(self.trouble), trouble
         if is_news:
             log.warning("the ledger %s", f"takes no work: {trouble}" if trouble else "goes on")
-            self._tell_all(turn)
+            self._notify_all(turn)
         elif trouble:  # or a peer that gets an answer would take the ledger for ready
-            self._tell({message.to for message in (*turn.now, *turn.later)} & self._node.members.ids, turn)
+            self._notify({message.to for message in (*turn.now, *turn.later)} & self._node.members.ids, turn)
         if is_news or not self._next_look.is_set:
             self._next_look.set(Millis(self._node.now() + (TELL_MS if trouble else MARK_MS)))
         return None if self.leap_ms else now_ms
@@ -92,7 +95,8 @@ class ClockGuard:
         self._believe(self._clock.now_ms(), turn)
 
     def _believe(self, now_ms: int, turn: Turn) -> None:
-        self._believed_ms, self._believed_at_ms = now_ms, self._clock.monotonic_ms()
+        self._believed_ms = now_ms
+        self._believed_at_ms = self._clock.monotonic_ms()
         if abs(now_ms - self._mark.time_ms) >= MARK_MS and not self._node.disk.lack:
             kernel = self._kernel()
             self._mark = _Mark(now_ms, kernel.boot, kernel.up_ms)
@@ -115,12 +119,12 @@ class ClockGuard:
     def _remind(self, _: bytes, turn: Turn) -> None:
         """The end of this turn looks again."""
         if self.trouble:
-            self._tell_all(turn)
+            self._notify_all(turn)
 
-    def _tell_all(self, turn: Turn) -> None:
-        self._tell(self._node.peers(), turn)
+    def _notify_all(self, turn: Turn) -> None:
+        self._notify(self._node.peers(), turn)
 
-    def _tell(self, peers: Iterable[NodeId], turn: Turn) -> None:
+    def _notify(self, peers: Iterable[NodeId], turn: Turn) -> None:
         """Sends the cause ahead of all else that these peers get in this turn."""
         nothing = Digest(bytes(DIGEST_BYTES))
         for peer in sorted(peers):

@@ -1,4 +1,4 @@
-"""A node that has the ledger answers questions about disputes and scores, and tells a node that its job was refuted.
+"""A replica's answers about disputes and scores, and its notice to a node whose job was refuted.
 
 The log has only the digests of events. So this keeps each event that changes a score, as long as its block is kept.
 """

@@ -1,4 +1,4 @@
-"""A node that has the ledger signs for EVM contracts. `ledger/evm.py` says what it may sign."""
+"""A replica's signer for EVM contracts. `ledger/evm.py` says what it may sign."""
 
 from __future__ import annotations
 

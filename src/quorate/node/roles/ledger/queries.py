@@ -1,5 +1,4 @@
-"""A node that has the ledger tells the others who the members are, what an account has, and their keys for tickets
-(docs/adr/0069).
+"""A replica's answers about members, accounts, and keys for tickets (docs/adr/0069).
 
 It tells each peer of changes until the peer says that it has saved them all. It forgets this when the peer goes away or
 greets again, because the peer may come back from a backup. So no message is sent while nothing changes.
@@ -47,7 +46,7 @@ class LedgerQueries:
         self._prove = prove
         self._known: dict[NodeId, int] = {}
         self._parting: dict[NodeId, int] = {}
-        self._again = node.alarm("herald", self._tell_all)
+        self._again = node.alarm("herald", self._notify_all)
         self._again.set(node.now())
 
     def message_handlers(self) -> Mapping[type[Value], MessageHandler]:
@@ -75,9 +74,9 @@ class LedgerQueries:
                 self._parting[change.account] = self._node.now() + FAREWELL_MS
                 members.keep_hearing(frozenset(self._parting))
         if fresh:
-            self._tell_all(b"", turn)
+            self._notify_all(b"", turn)
 
-    def _tell_all(self, key: bytes, turn: Turn) -> None:
+    def _notify_all(self, key: bytes, turn: Turn) -> None:
         now = self._node.now()
         if self._parting:
             self._parting = {peer: until for peer, until in self._parting.items() if until > now}
@@ -85,10 +84,10 @@ class LedgerQueries:
         peers = self._node.peers() - {self._node.node_id}
         self._known = {peer: known for peer, known in self._known.items() if peer in peers}
         for peer in sorted(peers):
-            self._tell(peer, turn)
+            self._notify(peer, turn)
         self._again.set(Millis(now + TELL_AGAIN_MS) if self._state().changes else None)
 
-    def _tell(self, peer: NodeId, turn: Turn) -> None:
+    def _notify(self, peer: NodeId, turn: Turn) -> None:
         """A peer that has not said what it knows gets the latest change. Its answer shows what else it lacks."""
         changes = self._state().changes
         known = self._known.get(peer, max(0, len(changes) - 1))
@@ -103,13 +102,13 @@ class LedgerQueries:
 
     def _greeted(self, message: Message, turn: Turn) -> None:
         self._known.pop(message.sender, None)
-        self._tell(message.sender, turn)
+        self._notify(message.sender, turn)
 
     def _asked_members(self, message: Message, turn: Turn) -> None:
         known = decode(message.body, AskMembers).known
         if known != self._known.get(message.sender):
             self._known[message.sender] = known
-            self._tell(message.sender, turn)
+            self._notify(message.sender, turn)
 
     def _asked_change(self, message: Message, turn: Turn) -> None:
         kept = self._state().changes.get(decode(message.body, AskChange).number)

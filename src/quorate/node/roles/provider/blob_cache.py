@@ -22,8 +22,8 @@ class BlobCache:
         self._seen = FIFOCache[bytes, None](SEEN_MAX)
 
     def at_hand(self, digest: Digest) -> bool:
-        """Whether a run can surely have this blob without waiting for a peer. `sound` mends it if that is no longer
-        true."""
+        """Whether a run can surely have this blob without waiting for a peer. `get_or_fetch` mends it if that is no
+        longer true."""
         return digest in self._held or digest in self._seen or self._node.ports.blobs.small(digest) is not None
 
     def hold(self, digest: bytes, data: bytes) -> None:
@@ -44,7 +44,7 @@ class BlobCache:
             self._seen.setdefault(digest, None)
         return data
 
-    async def sound(self, digest: Digest, source: NodeId) -> bytes | None:
+    async def get_or_fetch(self, digest: Digest, source: NodeId) -> bytes | None:
         """The blob. If the local copy is corrupt, reading removes it, and the blob is fetched again, first from
         `source`."""
         data = await self.get(digest)

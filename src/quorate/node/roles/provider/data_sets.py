@@ -59,7 +59,7 @@ class MemberData:
     """The data sets of one provider. At most `PLACES` chunks are in its memory. Its methods raise DataUnavailable."""
 
     def __init__(self, node: Node) -> None:
-        self._shelf = node.data
+        self._store = node.data
         self._fetcher, self._ranges = node.fetcher, node.fetcher.ranges
         self._places = DownloadPlaces(PLACES)
         self._fetching: WeakValueDictionary[tuple[Digest, NodeId], asyncio.Lock] = WeakValueDictionary()
@@ -70,11 +70,11 @@ class MemberData:
         try:
             async with self._fetching.setdefault((data, wanted.source), asyncio.Lock()):
                 if damaged is not None:
-                    await self._shelf.is_sound(data, damaged, wanted.chunks[damaged])
-                await self._shelf.expect(wanted.use)
-                for number in self._shelf.missing(wanted.use):
+                    await self._store.is_sound(data, damaged, wanted.chunks[damaged])
+                await self._store.expect(wanted.use)
+                for number in self._store.missing(wanted.use):
                     async with self._places.of(wanted.source):
-                        await self._shelf.put(data, number, await self._sound_chunk(wanted, number))
+                        await self._store.put(data, number, await self._intact_chunk(wanted, number))
         except DiskFull:
             raise DataUnavailable(f"disk full: no room for a data set of {wanted.use.size_bytes:,} bytes") from None
         except WorldError:
@@ -94,10 +94,10 @@ class MemberData:
 
     def _opened(self, wanted: WantedSet, block: int) -> bytes:
         number, place = divmod(block, CHUNK_BLOCKS)
-        sealed = self._shelf.chunks.read(wanted.use.digest, number, place * SEALED_BLOCK_BYTES, SEALED_BLOCK_BYTES)
+        sealed = self._store.chunks.read(wanted.use.digest, number, place * SEALED_BLOCK_BYTES, SEALED_BLOCK_BYTES)
         return wanted.cipher.open_block(block, sealed or b"")
 
-    async def _sound_chunk(self, wanted: WantedSet, number: int) -> bytes:
+    async def _intact_chunk(self, wanted: WantedSet, number: int) -> bytes:
         size = sealed_chunk_bytes(wanted.use.size_bytes, number)
         for _ in range(COPIES_MAX):
             chunk = await self._chunk(wanted, number, size)

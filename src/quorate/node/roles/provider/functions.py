@@ -78,16 +78,16 @@ class FunctionStore:
 class SoldFunctions:
     """Those of the store that load on this machine now."""
 
-    def __init__(self, shelf: FunctionStore, settings: PoolSettings) -> None:
+    def __init__(self, store: FunctionStore, settings: PoolSettings) -> None:
         self.offered: tuple[FunctionOffer, ...] = ()
-        self._shelf = shelf
+        self._store = store
         self._settings = settings
         self._listed: tuple[FunctionOffer, ...] = ()
         self._tested: dict[tuple[FunctionOffer, tuple[InstalledFunction, ...]], FunctionOffer] = {}
 
     async def survey(self) -> tuple[FunctionOffer, ...]:
         """Tests each that is new, has failed before, or whose package has another version."""
-        self._listed = self._shelf.listed()
+        self._listed = self._store.listed()
         installed = await asyncio.to_thread(installed_functions) if self._listed else []
         before, self._tested = self._tested, {}
         for sale in self._listed:
@@ -106,6 +106,6 @@ class SoldFunctions:
         while True:
             for _ in range(LOOKS_PER_SURVEY):
                 await asyncio.sleep(LOOK_S)
-                if self._shelf.listed() != self._listed:
+                if self._store.listed() != self._listed:
                     break
             sell(await self.survey())

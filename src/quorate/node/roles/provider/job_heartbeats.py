@@ -1,4 +1,4 @@
-"""Tells requesters' nodes how their long jobs are getting on, and gives them the live log (ADR 0067)."""
+"""Job heartbeats: the progress and the live log of long jobs, for their requesters' nodes (ADR 0067)."""
 
 from __future__ import annotations
 

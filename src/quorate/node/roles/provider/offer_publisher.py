@@ -16,13 +16,12 @@ from quorate.messaging.envelopes import Message
 from quorate.model.agreement import Roster
 from quorate.model.codec import Value, decode, encode
 from quorate.model.effects import Post
-from quorate.model.evidence import Signed
 from quorate.model.offer import FunctionOffer, Offer, Prices
 from quorate.model.protocols import NEWEST, OLDEST, RULES
 from quorate.model.transaction import Answer, AskOffer, PostOffer, WithdrawOffer
 from quorate.model.units import DIGEST_BYTES, Digest, Millis, NodeId
 from quorate.model.views import NO_STAKE
-from quorate.node.loop_turn import Turn
+from quorate.node.loop_turn import Asker, Turn
 from quorate.node.node import Node
 from quorate.node.roles.provider.selftest import same_but_dates, still_true
 from quorate.privacy.tiers import tier_prices
@@ -48,12 +47,13 @@ def _able_to(offer: Offer, capabilities: tuple[str, ...]) -> Offer:
     return msgspec.structs.replace(offer, capabilities=capabilities, tiers=tiers, enclave=enclave)
 
 
-class OfferPublisher:
+class OfferPublisher(Asker):
     """`offer` is the present offer. Its capabilities are the measured ones and the installed `runtimes`."""
 
     def __init__(self, node: Node, measured: Offer, runtimes: tuple[str, ...]) -> None:
         self._node = node
-        self._measured, self.runtimes = measured.capabilities, runtimes
+        self._measured = measured.capabilities
+        self.runtimes = runtimes
         measured = self._as_offered(measured)
         self._saved, made = (
             b"" if node.service.is_recovering else node.ports.store.load("own_offer", key) or b""
@@ -67,7 +67,7 @@ class OfferPublisher:
         if node.service.takes_work:  # before the mesh opens, so that whoever sees this node can also find it
             self.publish()
         self.renewal = node.alarm("offer", lambda key, turn: self.renew(turn))
-        self._look = node.alarm("offer age", self._renew_if_old)
+        self._alarm = node.alarm("offer age", self._renew_if_old)
         node.members.on_upgraded.append(self._upgraded)
 
     def _as_offered(self, offer: Offer) -> Offer:
@@ -84,7 +84,7 @@ class OfferPublisher:
 
     def begin(self, turn: Turn) -> None:
         """Posts the offer. Withdraws the offer of an earlier start that this machine can no longer keep."""
-        self._look.set(Millis(self._node.now() + LOOK_MS))
+        self._alarm.set(Millis(self._node.now() + LOOK_MS))
         if not self._node.service.takes_work:
             turn.save("own_offer", b"offer", None)
             turn.save("own_offer", b"made", b"".join(self._made))
@@ -139,7 +139,7 @@ class OfferPublisher:
         return self._node.ports.clock.now_ms() - self.offer.issued_ms
 
     def _renew_if_old(self, key: bytes, turn: Turn) -> None:
-        self._look.set(Millis(self._node.now() + LOOK_MS))
+        self._alarm.set(Millis(self._node.now() + LOOK_MS))
         if self._age_ms() > (self.offer.expires_ms - self.offer.issued_ms) // 2 + LOOK_MS:
             self.renew(turn)
 
@@ -210,6 +210,3 @@ class OfferPublisher:
             self.renewal.set(Millis(self._node.now() + WITHDRAWN_PAUSE_MS))
         elif answer.status == "stake_too_low":
             self.renewal.set(Millis(self._node.now() + UNSTAKED_PAUSE_MS))
-
-    def spoke(self, key: bytes, beside: Signed) -> None:
-        """Offers are posted alone."""

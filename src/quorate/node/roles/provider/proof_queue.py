@@ -118,6 +118,6 @@ class ProofQueue:
 
     async def _files(self, state: LeaseState, proof: bytes) -> ProofFiles | None:
         job = state.job
-        program = await self._held.sound(job.core.program.digest, state.node)
-        given = await self._held.sound(job.input_digest, state.node)
+        program = await self._held.get_or_fetch(job.core.program.digest, state.node)
+        given = await self._held.get_or_fetch(job.input_digest, state.node)
         return None if program is None or given is None else ProofFiles(state.context.job.body, program, given, proof)

@@ -69,9 +69,8 @@ from quorate.node.roles.provider.briefs import Briefs, HeldBrief
 from quorate.node.roles.provider.credential_publisher import CredentialPublisher
 from quorate.node.roles.provider.enclave import EnclaveHost
 from quorate.node.roles.provider.job_heartbeats import JobHeartbeats
-from quorate.node.roles.provider.lease_kind import LEASE, uncounted_rows
 from quorate.node.roles.provider.lease_spans import LeaseSpans
-from quorate.node.roles.provider.lost_leases import lost_reveals
+from quorate.node.roles.provider.lease_storage import LEASE, lost_reveals, uncounted_rows
 from quorate.node.roles.provider.offer_publisher import OfferPublisher
 from quorate.node.roles.provider.proof_queue import ProofQueue
 from quorate.node.roles.provider.resources import ProviderResources
@@ -80,7 +79,7 @@ from quorate.node.roles.provider.runtime_recompiler import prepare_again
 from quorate.node.roles.provider.selling.bids import Answers
 from quorate.node.roles.provider.selling.channels import PayeeChannels
 from quorate.node.roles.provider.selling.prices import OwnPrices
-from quorate.node.roles.provider.selling.wiring import Ways
+from quorate.node.roles.provider.selling.ways import Ways
 from quorate.node.roles.provider.stale_leases import StaleLeases
 from quorate.node.roles.provider.wheels import MemberWheels
 from quorate.node.state_machines import Machines
@@ -148,7 +147,7 @@ class Provider(Role):
         )
         arrays = Arrays(self.engine, self.promise.offer.slots)
         wheels = MemberWheels(self.node, self._resources.native) if self._resources.native else None
-        self.runs = Runs(self.node, self.held, arrays, self._seal_key, self._tell, self.enclave, wheels)
+        self.runs = Runs(self.node, self.held, arrays, self._seal_key, self._notify, self.enclave, wheels)
         self.ways.open(self.runs.holds)
 
     def restore(self, turn: Turn) -> None:
@@ -422,18 +421,18 @@ class Provider(Role):
         lacking = tuple(digest for digest in effect.digests if not self.held.at_hand(digest))
         if lacking:
             self.leases.step(key, lease.Lingering(), turn)
-            turn.after.append(lambda: self._bring(key, lacking, effect.sources))
+            turn.after.append(lambda: self._download(key, lacking, effect.sources))
         else:
             self.leases.step(key, lease.Fetched(()), turn)
 
-    async def _bring(self, key: bytes, digests: tuple[Digest, ...], sources: tuple[NodeId, ...]) -> None:
+    async def _download(self, key: bytes, digests: tuple[Digest, ...], sources: tuple[NodeId, ...]) -> None:
         live = self.leases.live
         cap = bandwidth_of(live[key].job.core.resources.bandwidth_bytes_per_s if key in live else 0)
         peers, allowed = self.node.peers(), Allowance(cap)
         missing = await self.node.fetcher.bring(digests, sources, peers, lambda: key in live, allowed=allowed)
-        self._tell(key, lease.Fetched(missing))
+        self._notify(key, lease.Fetched(missing))
 
-    def _tell(self, key: bytes, event: LeaseEvent) -> None:
+    def _notify(self, key: bytes, event: LeaseEvent) -> None:
         self.node.put(lambda turn: self.leases.step(key, event, turn))
 
     def _begin_run(self, key: bytes, turn: Turn) -> None:
@@ -465,7 +464,7 @@ class Provider(Role):
             turn.blobs.extend(blob for blob in blobs if blob)
             self.leases.step(key, event, turn)
             if (after := self.leases.live.get(key)) is not None:
-                self.ways.favours.ran(after, turn)
+                self.ways.friend_sales.ran(after, turn)
             if after is not None and after.body is not None and after.job.core.effective_call:
                 # A jury needs the arguments even if the caller hides them. They may have come only into memory.
                 turn.blobs.extend(filter(None, [self.held.in_memory(after.job.input_digest)]))
@@ -477,7 +476,7 @@ class Provider(Role):
     async def _stop(self, key: bytes) -> None:
         await self.runs.cancel(key)
         await self.proving.cancel(key)
-        self._tell(key, lease.Stopped())
+        self._notify(key, lease.Stopped())
 
     # The ledger
 

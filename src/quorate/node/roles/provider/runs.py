@@ -58,7 +58,7 @@ class ProgramInUse:
 
 
 class Runs:
-    """The runs of one provider. `tell` passes an event to a lease while its guest runs."""
+    """The runs of one provider. `notify` passes an event to a lease while its guest runs."""
 
     def __init__(
         self,
@@ -66,7 +66,7 @@ class Runs:
         held: BlobCache,
         arrays: Arrays,
         seal_key: SealKey,
-        tell: Callable[[bytes, lease.LeaseEvent], None],
+        notify: Callable[[bytes, lease.LeaseEvent], None],
         enclave: EnclaveHost | None,
         wheels: MemberWheels | None,
     ) -> None:
@@ -79,9 +79,9 @@ class Runs:
         self._node = node
         self._held = held
         self._seal_key = seal_key
-        self._tell = tell
+        self._notify = notify
         self._in_use: WeakValueDictionary[tuple[bytes, Program], ProgramInUse] = WeakValueDictionary()
-        self._tellings: dict[bytes, asyncio.TimerHandle] = {}
+        self._start_notices: dict[bytes, asyncio.TimerHandle] = {}
 
     async def run(self, key: bytes, state: LeaseState, is_wanted: Callable[[], bool]) -> Ended:
         """Runs the guest of a lease. The blobs are its result, its log, and what the run leaves behind."""
@@ -99,7 +99,7 @@ class Runs:
         try:
             async with program.reading:
                 modules = program.modules = program.modules or await self._modules(state)
-            blob = await self._held.sound(job.input_of(state.number), state.node)
+            blob = await self._held.get_or_fetch(job.input_of(state.number), state.node)
         except TooLarge as fault:
             return Ended(lease.Unopenable(named(fault)))
         further = await self._further(state, kind)
@@ -118,7 +118,7 @@ class Runs:
             if opened.seeds:
                 guest = guest._replace(trio=Trio(state.agreement_id, state.members, state.number, opened.seeds))
             if kind.has_wheels and self.wheels:
-                self._tell(key, lease.Lingering())
+                self._notify(key, lease.Lingering())
                 held.push_async_exit(await self.wheels.bring(key, state.node, modules, is_wanted))
             if job.core.data or guest.workspace.data:
                 guest = await self._with_data(key, state, guest, is_wanted)
@@ -134,7 +134,7 @@ class Runs:
         # Do not send Started for a run that ends at once, or that still waits for a slot.
         loop, step_s = asyncio.get_running_loop(), tier_of(job.core).step_ms / 1000
         began_s = loop.time()
-        self._tellings[key] = loop.call_later(step_s + STARTED_AFTER_S, self._tell_started, key)
+        self._start_notices[key] = loop.call_later(step_s + STARTED_AFTER_S, self._notify_started, key)
         try:
             task = kind.task(key, job.core, guest)
             execution = await self.holds.run(task, state)
@@ -144,7 +144,7 @@ class Runs:
         except (DataUnavailable, NoSlot) as fault:
             return Ended(lease.Unopenable(str(fault)))
         finally:
-            self._tellings.pop(key).cancel()
+            self._start_notices.pop(key).cancel()
         if execution.status == "cancelled":
             return Ended(None)
         draw = self._node.ports.entropy.draw
@@ -158,11 +158,11 @@ class Runs:
     async def _in_enclave(self, order: RunSealed, program: Digest) -> Ended:
         assert self.enclave is not None  # the assignment was checked against the offer
         key = order.agreement
-        self._tellings[key] = asyncio.get_running_loop().call_later(STARTED_AFTER_S, self._tell_started, key)
+        self._start_notices[key] = asyncio.get_running_loop().call_later(STARTED_AFTER_S, self._notify_started, key)
         try:
             ended = await self.enclave.run(order, program)
         finally:
-            self._tellings.pop(key).cancel()
+            self._start_notices.pop(key).cancel()
         if isinstance(ended, str):
             return Ended(lease.Unopenable(ended) if ended else None)
         done, final = ended
@@ -187,7 +187,7 @@ class Runs:
         sets = tuple(wanted_set(data, state.node, is_wanted, cap) for data in guest.workspace.data)
         if tuple(wanted.use for wanted in sets) != state.job.core.data:
             raise DataUnavailable("the input has other data sets than the job names")
-        self._tell(key, lease.Lingering())
+        self._notify(key, lease.Lingering())
         self._awaiting_data.add(key)
         try:
             for wanted in sets:
@@ -196,20 +196,20 @@ class Runs:
             self._awaiting_data.discard(key)
         return guest._replace(blocks=partial(self._data.block, sets))
 
-    def _tell_started(self, key: bytes) -> None:
+    def _notify_started(self, key: bytes) -> None:
         """Tells the requester's side that the guest runs. This starts the run clock, so it is sent only when the guest
         has a slot."""
         if self.arrays.is_running(key) or (self.enclave and key in self.enclave.running):
-            self._tell(key, lease.Running())
+            self._notify(key, lease.Running())
         else:
-            self._tell(key, lease.Lingering())
-            self._tellings[key] = asyncio.get_running_loop().call_later(QUEUED_LOOK_S, self._tell_started, key)
+            self._notify(key, lease.Lingering())
+            self._start_notices[key] = asyncio.get_running_loop().call_later(QUEUED_LOOK_S, self._notify_started, key)
 
     async def _further(self, state: LeaseState, kind: ProgramKind) -> dict[str, bytes] | None:
         """The further blobs that this kind of program needs, None if one is missing."""
         found = {}
         for name, digest in kind.blobs(state.job.core).items():
-            data = await self._held.sound(digest, state.node)
+            data = await self._held.get_or_fetch(digest, state.node)
             if data is None:
                 return None
             found[name] = data
@@ -220,7 +220,7 @@ class Runs:
         allows."""
         program, found, left = state.job.core.program, list[Module](), GUARD.module_bytes
         for digest in (program.digest, *program.dependencies):
-            code = await self._held.sound(digest, state.node)
+            code = await self._held.get_or_fetch(digest, state.node)
             if code is None:
                 return None
             found.append(Module(digest, code))

@@ -26,16 +26,16 @@ class StaleLeases:
     def __init__(self, node: Node, live: Mapping[bytes, LeaseState], post: Callable[[bytes, Post, Turn], None]) -> None:
         self._node, self._live, self._post = node, live, post
         self._last = b""
-        self._look = node.alarm("quiet leases", self._ask)
+        self._alarm = node.alarm("quiet leases", self._ask)
 
     def watch(self) -> None:
-        if self._live and not self._look.is_set:
-            self._look.set(Millis(self._node.now() + QUIET_MS))
+        if self._live and not self._alarm.is_set:
+            self._alarm.set(Millis(self._node.now() + QUIET_MS))
 
     def ask_soon(self) -> None:
         """For a member that was away."""
         if self._live:
-            self._look.set(self._node.now())
+            self._alarm.set(self._node.now())
 
     def _ask(self, _: bytes, turn: Turn) -> None:
         now = self._node.now()

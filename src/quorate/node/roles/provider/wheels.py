@@ -74,7 +74,9 @@ class MemberWheels:
 
     async def _ready(self, key: bytes, source: NodeId, modules: Sequence[Module]) -> AsyncExitStack:
         """Jobs with one lock take turns, so each wheel comes once."""
-        store, lock, held = self._native.store, NO_WHEELS, AsyncExitStack()
+        store = self._native.store
+        lock = NO_WHEELS
+        held = AsyncExitStack()
         try:
             self._waiting[key] = lock = lock_of(modules[0].code)
             async with self._turns.setdefault((modules[0].digest, source), asyncio.Lock()):

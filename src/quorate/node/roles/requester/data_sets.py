@@ -27,9 +27,9 @@ GrantedSpaces = Callable[[Caller, bytes], list[bytes]]
 class DataHandler:
     """What the endpoints about data sets do. `granted` names the tenants who have granted a set to a caller."""
 
-    def __init__(self, shelf: DataStore, granted: GrantedSpaces) -> None:
+    def __init__(self, store: DataStore, granted: GrantedSpaces) -> None:
         self._granted = granted
-        self._shelf = shelf
+        self._store = store
 
     def space_for(self, caller: Caller, data: Digest) -> bytes:
         """Whose copy of a set the caller reads: a granted one that is whole, or else the own."""
@@ -37,46 +37,46 @@ class DataHandler:
         return next(filter(is_whole, self._granted(caller, data)), caller.space)
 
     def is_whole(self, space: bytes, data: Digest) -> bool:
-        return data in self._sets_of(space) and not self._shelf.missing(self._use(data), space)
+        return data in self._sets_of(space) and not self._store.missing(self._use(data), space)
 
     async def hold(self, space: bytes, order: DataOrder) -> None:
-        others = sum(holder.endswith(space) and holder != order.label + space for holder in self._shelf.held)
+        others = sum(holder.endswith(space) and holder != order.label + space for holder in self._store.held)
         if space and others >= TENANT_SETS_MAX:
             raise AboveCap("the tenant has too many", field="data", limit=f"{TENANT_SETS_MAX} sets", fix="remove some")
-        await self._shelf.hold(order.label + space, order.chunks)
+        await self._store.hold(order.label + space, order.chunks)
 
     def holds(self, space: bytes, order: DataOrder) -> bool:
         return use_of(order.chunks).digest in self._sets_of(space)
 
     async def release(self, space: bytes, label: Digest) -> None:
-        await self._shelf.release(label + space)
+        await self._store.release(label + space)
 
     def listing(self, caller: Caller) -> list[HeldData]:
         own = self._sets_of(caller.space)
         spaces = {self._use(data): self.space_for(caller, data) for data in sorted(self._sets_of(b""))}
         return [
-            HeldData(use.digest.hex(), use.size_bytes, len(self._shelf.missing(use, space)))
+            HeldData(use.digest.hex(), use.size_bytes, len(self._store.missing(use, space)))
             for use, space in spaces.items()
             if use.digest in own or space != caller.space
         ]
 
     async def check(self, space: bytes, data: Digest, number: int) -> bool:
         listed = self._chunk_digest(space, data, number)
-        return self._shelf.shows(space, data, number) and await self._shelf.is_sound(data, number, listed)
+        return self._store.shows(space, data, number) and await self._store.is_sound(data, number, listed)
 
     async def put(self, space: bytes, data: Digest, number: int, chunk: bytes) -> None:
         listed = self._chunk_digest(space, data, number)
         size = sealed_chunk_bytes(self._use(data).size_bytes, number)
         if len(chunk) != size or await asyncio.to_thread(blob_digest, chunk) != listed:
             raise InvalidField(f"these bytes are not chunk {number} of the data set", field="data", fix=ADD_AGAIN)
-        await self._shelf.put(data, number, chunk, space)
+        await self._store.put(data, number, chunk, space)
 
     def block(self, caller: Caller, data: Digest, block: int) -> bytes:
         space = self.space_for(caller, data)
         number, place = divmod(block, CHUNK_BLOCKS)
         self._chunk_digest(space, data, number)
-        sealed = self._shelf.chunks.read(data, number, place * SEALED_BLOCK_BYTES, SEALED_BLOCK_BYTES)
-        if not sealed or not self._shelf.shows(space, data, number):
+        sealed = self._store.chunks.read(data, number, place * SEALED_BLOCK_BYTES, SEALED_BLOCK_BYTES)
+        if not sealed or not self._store.shows(space, data, number):
             raise UnknownData(f"chunk {number} of the data set is missing", field="data", fix=ADD_AGAIN)
         return sealed
 
@@ -86,20 +86,20 @@ class DataHandler:
             space = self.space_for(caller, use.digest)
             if use.digest not in self._sets_of(space) or self._use(use.digest) != use:
                 raise _unknown(use.digest)
-            if missing := self._shelf.missing(use, space):
+            if missing := self._store.missing(use, space):
                 what = f"chunk {missing[0]} of data set {use.digest.hex()[:16]} is missing at the node"
                 raise UnknownData(what, field="data", fix=ADD_AGAIN)
 
     def _use(self, data: Digest) -> DataUse:
-        return DataUse(digest=data, size_bytes=self._shelf.sets[data].size_bytes)
+        return DataUse(digest=data, size_bytes=self._store.sets[data].size_bytes)
 
     def _sets_of(self, space: bytes) -> set[Digest]:
-        return {data for holder, data in self._shelf.held.items() if holder.endswith(space)}
+        return {data for holder, data in self._store.held.items() if holder.endswith(space)}
 
     def _chunk_digest(self, space: bytes, data: Digest, number: int) -> Digest:
         if data not in self._sets_of(space):
             raise _unknown(data)
-        if not (listed := self._shelf.chunk_digest(data, number)):
+        if not (listed := self._store.chunk_digest(data, number)):
             raise InvalidField(f"the data set has no chunk {number}", field="number", fix="count from 0")
         return listed
 

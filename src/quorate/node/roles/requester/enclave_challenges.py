@@ -4,7 +4,6 @@ client asks again with a new nonce."""
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Iterable, Mapping
 from functools import partial
 from typing import NamedTuple
@@ -16,6 +15,7 @@ from quorate.model.enclave import EvidenceOrder, GatheredEvidence, MemberEvidenc
 from quorate.model.units import Digest, NodeId
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
+from quorate.node.timers import set_within
 from quorate.verify.methods import method_of
 
 AGAIN_MS = 1_000
@@ -59,8 +59,7 @@ class EvidenceHandler:
                     again = now + AGAIN_MS
                     self._node.put(partial(self._ask, lacking, asked))
                 asked.news.clear()
-                with contextlib.suppress(TimeoutError):
-                    await asyncio.wait_for(asked.news.wait(), (again - now) / 1000)
+                await set_within(asked.news, again - now)
         finally:
             del self._open[ticket]
 

@@ -25,6 +25,7 @@ from quorate.model.units import DIGEST_BYTES, Digest, JobId, NodeId
 from quorate.model.validators import ValidatorSet
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
+from quorate.node.timers import set_within
 from quorate.receipt.evm import evm_digest, evm_receipt_of, is_of_seat
 
 ROUNDS, ROUND_S = 10, 1.0
@@ -102,12 +103,8 @@ class EvmHandler:
         is asked again, because they may be a block behind."""
         for number in range(ROUNDS):
             self._node.put(partial(self._ask, gathering))
-            try:
-                await asyncio.wait_for(gathering.all_agree.wait(), ROUND_S)
-            except TimeoutError:
-                is_final = number > 0
-            else:
-                is_final = True
+            await set_within(gathering.all_agree, 1000 * ROUND_S)
+            is_final = gathering.all_agree.is_set() or number > 0
             gathering.all_agree.clear()
             signers = self._node.lineage.newest
             if given := gathering.signed(signers):

@@ -30,7 +30,7 @@ class InlineBlobs:
         else:
             self._send(job.input_digest, briefs, turn)
         if job.core.call:
-            return  # a parcel stays in memory, and the members of a contract have to keep its program on their disks
+            return  # an inline blob stays in memory, and the members of a contract need its program on disk
         program = job.core.program.digest
         if first := [brief for brief in briefs if (brief.to, program) not in self._programs_sent]:
             if len(self._programs_sent) >= SENT_MAX:

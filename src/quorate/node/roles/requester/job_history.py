@@ -70,7 +70,9 @@ class JobHistory:
     ) -> JobList:
         """The wanted jobs that follow the place `after`, newest first. The node works on meanwhile. A long search ends
         early, and says where to go on."""
-        found, work, pause_at = list[JobView](), 0, WORK_AT_ONCE
+        found = list[JobView]()
+        work = 0
+        pause_at = WORK_AT_ONCE
         for place, row in self._listed(accounts, wanted, after):
             key, (word, _, name) = place.translate(_BACKWARDS), row.decode().partition(" ")
             if int.from_bytes(key[:-_SHORT_BYTES]) < wanted.since_ms:

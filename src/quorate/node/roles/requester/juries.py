@@ -29,6 +29,7 @@ from quorate.model.dispute import JOB_BYTES_MAX, AskCase, AskExhibits, Case, Cas
 from quorate.model.job import Job
 from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.model.views import JobView
+from quorate.node.ledger_client import ledger_silent
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.peer_requests import PeerRequests
@@ -66,7 +67,7 @@ class Juries:
         self._refuted = {key: decode(row, Refuted) for key, row in self._node.ports.store.scan(REFUTATION)}
 
     def message_handlers(self) -> Mapping[type[Value], MessageHandler]:
-        return {CaseNews: self._told, AskExhibits: self._asked_exhibits}
+        return {CaseNews: self._on_news, AskExhibits: self._asked_exhibits}
 
     # The accuser's side
 
@@ -76,10 +77,10 @@ class Juries:
         self._require_own_fit(job)
         news = await self._requests.ask(self._question(job), job, ANSWER_S)
         if news is None:
-            raise errors.NoNetwork("the ledger does not answer", field="ledger", fix="quorate node status")
+            raise ledger_silent()
         if news.case is None:
             raise refusal(news.status, news.detail)
-        await self._bring(job, news.case)
+        await self._download(job, news.case)
         return news
 
     def _require_own_fit(self, job: JobId) -> None:
@@ -101,14 +102,14 @@ class Juries:
     def _question(self, job: JobId) -> Outgoing:
         return Outgoing(self._node.ports.chain.address, AskCase(self._node.network, job))
 
-    def _told(self, message: Message, turn: Turn) -> None:
+    def _on_news(self, message: Message, turn: Turn) -> None:
         if not self._node.ports.chain.speaks(message.sender):
             return
         news = decode(message.body, CaseNews)
         self._news[news.job] = news
         self._requests.answered(message.sender, news.job, news)
 
-    async def _bring(self, job: JobId, case: Case) -> None:
+    async def _download(self, job: JobId, case: Case) -> None:
         node = self._node
         if JobId(body_digest("job", case.job)) != job:
             raise errors.BadCommitment("the ledger has shown another job", field="job")

@@ -61,7 +61,8 @@ class MonitoringHandler:
         with self._streaming():
             while (last is None or last.stage != "done") and (state := self._saved(job)):
                 if state is not last:
-                    last, view = state, view_of(state, self._now_ms())
+                    last = state
+                    view = view_of(state, self._now_ms())
                     if (version := version_of(view)) != seen:
                         yield JobChange(seen := version, view)
                 elif not await self._feed.next_change((job,), QUIET_S):
@@ -110,10 +111,8 @@ class MonitoringHandler:
     def timeline(self, state: JobState) -> Timeline:
         now_ms, settled = self._now_ms(), state.settled
         refunds = (paid.amount_micro for paid in (settled.payments if settled else ()) if paid.reason == "refund")
-        left_ms, method = (
-            explain(state, now_ms).clock_left_ms,
-            method_of(state.terms.proof) if state.agreement else None,
-        )
+        left_ms = explain(state, now_ms).clock_left_ms
+        method = method_of(state.terms.proof) if state.agreement else None
         return Timeline(
             job=self._requester.juries.shown(view_of(state, now_ms)),
             now_ms=now_ms,

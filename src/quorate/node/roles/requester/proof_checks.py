@@ -68,7 +68,7 @@ class ProofChecks:
         return ProofRefuted(opening, files, found) if is_its_own else None
 
     async def _is_known(self, digest: Digest) -> bool:
-        return digest in self._node.fetcher.under_way or await self._node.fetcher.shelf.has(digest)
+        return digest in self._node.fetcher.under_way or await self._node.fetcher.store.has(digest)
 
     async def _is_sent(self, wish: VerifyProof) -> bool:
         return await self._node.fetcher.is_sent_by(Digest(wish.opening.body.evidence), wish.opening.member)

@@ -22,7 +22,7 @@ RESULT_DAYS = 30
 
 
 def job_retention(trade: MarketState) -> RetentionRule[JobState]:
-    return RetentionRule(days=RESULT_DAYS, needs=_needs, remains=_remains, remains_need=partial(_receipt_needs, trade))
+    return RetentionRule(days=RESULT_DAYS, needs=_needs, remains=_archived, remains_need=partial(_receipt_needs, trade))
 
 
 def delivered(state: JobState) -> tuple[Digest, ...]:
@@ -59,7 +59,7 @@ def _receipt_needs(trade: MarketState, state: JobState) -> Needs:
     return Needs(outcomes + plans, statements, [(ANSWER_ROWS if state.ask else "offer", offer) for offer in offers])
 
 
-def _remains(state: JobState) -> bytes:
+def _archived(state: JobState) -> bytes:
     """The receipt has the assignment of each member that was asked, with its wrap. No other wrap is needed."""
     asked = {slot.member for past in state.rounds for slot in past.slots}
     wraps = tuple(wrap for wrap in state.wraps if wrap.member in asked)

@@ -320,9 +320,9 @@ class Requester(Role):
                 # brought.
                 self.jobs.step(key, Stored(effect.digests), turn)
             elif isinstance(effect, Fetch) and self.is_of_tenant(key):
-                turn.after.append(partial(self._bring_for_tenant, job_id, effect, kept))
+                turn.after.append(partial(self._download_for_tenant, job_id, effect, kept))
             elif isinstance(effect, Fetch):
-                turn.after.append(partial(self._bring, job_id, effect))
+                turn.after.append(partial(self._download, job_id, effect))
 
     async def _post_call(self, job_id: JobId, wish: Post) -> None:
         state = self.jobs.live.get(job_id)
@@ -364,17 +364,17 @@ class Requester(Role):
         event = self.trade.match(state, self.jobs.live.values(), self.node.ports.clock.now_ms(), panel or ())
         self.jobs.step(job_id, event, turn)
 
-    async def _bring(self, job_id: JobId, wish: Fetch) -> None:
+    async def _download(self, job_id: JobId, wish: Fetch) -> None:
         wanted = tuple(digest for digest in wish.digests if digest != EMPTY_BLOB)
         allowed = Allowance(cap_of_results(self.jobs.live.get(job_id)))
         missing = await self.node.fetcher.bring(wanted, wish.sources, allowed=allowed)
         self._stored(job_id, tuple(digest for digest in wish.digests if digest not in missing))
 
-    async def _bring_for_tenant(self, job_id: JobId, wish: Fetch, kept: set[Digest]) -> None:
+    async def _download_for_tenant(self, job_id: JobId, wish: Fetch, kept: set[Digest]) -> None:
         """A member has to send even bytes that the node has. It could otherwise name those of another tenant."""
         fetcher, (member,) = self.node.fetcher, wish.sources
         wanted = [digest for digest in wish.digests if digest not in kept]
-        known = [digest for digest in wanted if digest in fetcher.under_way or await fetcher.shelf.has(digest)]
+        known = [digest for digest in wanted if digest in fetcher.under_way or await fetcher.store.has(digest)]
         cap = cap_of_results(self.jobs.live.get(job_id))
         if await fetcher.bring(wanted, wish.sources, allowed=Allowance(cap)) or (job_id, member) in self._proving:
             return

@@ -1,4 +1,4 @@
-"""What a requester's node shows through its API: draws, results, receipts, and views of jobs and of the network. This
+"""The views of a requester's API: draws, results, receipts, jobs and the network. This
 code only reads."""
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What validators agree on after a block of their engine."""
+"""The committed state that validators agree on after a block of their engine, and its app hash."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Offered(msgspec.Struct, frozen=True):
     index: bytes = b""
 
 
-class Standpoint(msgspec.Struct, frozen=True):
+class CommittedState(msgspec.Struct, frozen=True):
     """`ledger` is the running digest of the ledger. `eras` vote for this block and the next two. `block` is the hash of
     this block if the next one must show its votes. `accused` are slashed when the ledger goes on. The height is left
     out, so that an empty block changes nothing and the engine can rest."""
@@ -42,6 +42,6 @@ def agreed_hash(packed: bytes) -> Digest:
     return digest("validators' standpoint", packed)
 
 
-def saved_standpoint(store: Store) -> tuple[int, Standpoint] | None:
+def saved_state(store: Store) -> tuple[int, CommittedState] | None:
     row = store.load(*_ROW)
-    return (int.from_bytes(row[:8], "big"), unpack(row[8:], Standpoint)) if row else None
+    return (int.from_bytes(row[:8], "big"), unpack(row[8:], CommittedState)) if row else None

@@ -28,7 +28,7 @@ from quorate.model.units import CLOCK_SKEW_MS_MAX, DAY_MS, MIB, NodeId
 from quorate.node.fault_log import ends_node
 from quorate.node.loop_turn import Turn
 from quorate.node.roles.ledger.replica import LedgerReplica, Submissions
-from quorate.node.roles.validator.app_hash import Offered, Standpoint, agreed_hash, saved_standpoint
+from quorate.node.roles.validator.app_hash import CommittedState, Offered, agreed_hash, saved_state
 from quorate.node.roles.validator.state_sync import ArrivingSnapshot, OfferedSnapshots
 from quorate.node.rows import pack, unpack
 
@@ -43,18 +43,18 @@ ENTRY_FRAME_BYTES = 8
 class LedgerApplication:
     """`height` is the engine's last committed block. `committed` is called in the turn that saves a block."""
 
-    def __init__(self, keeper: LedgerReplica, draw_seed: bytes, committed: Callable[[Turn], None]) -> None:
-        self._keeper = keeper
-        self._node = keeper.node
+    def __init__(self, replica: LedgerReplica, draw_seed: bytes, committed: Callable[[Turn], None]) -> None:
+        self._replica = replica
+        self._node = replica.node
         self._seed = draw_seed
         self._committed = committed
         self._reader = EntryReader(self._node.network)
         self._store = self._node.ports.store
         self._offered = OfferedSnapshots(self._store)
         self._arriving: ArrivingSnapshot | None = None
-        self._decided: asyncio.Future[tuple[Agreed, Standpoint, Turn]] | None = None
+        self._decided: asyncio.Future[tuple[Agreed, CommittedState, Turn]] | None = None
         self._saving: asyncio.Future[None] | None = None
-        self.height, self._point = saved_standpoint(self._store) or (0, Standpoint(keeper.state.digest))
+        self.height, self._point = saved_state(self._store) or (0, CommittedState(replica.state.digest))
 
     @property
     def is_saved(self) -> bool:
@@ -64,12 +64,12 @@ class LedgerApplication:
     async def info(self) -> Agreed:
         if self._saving:
             await asyncio.shield(self._saving)
-        first = () if self.height else self._keeper.state.council.voters(0)
+        first = () if self.height else self._replica.state.council.voters(0)
         return Agreed(self.height, agreed_hash(pack(self._point)), first)
 
     async def check(self, entry: bytes) -> str:
         try:
-            self._reader.check(self._keeper.state, entry)
+            self._reader.check(self._replica.state, entry)
         except Exception as fault:
             return _reason(fault)
         return ""
@@ -78,7 +78,7 @@ class LedgerApplication:
 
     def _voted(self, height: int, block: bytes) -> VotedBlock:
         era = self._point.eras[height > self.height]
-        return VotedBlock(self._node.network, self._keeper.state.council, era, self._point.coin, (height, block))
+        return VotedBlock(self._node.network, self._replica.state.council, era, self._point.coin, (height, block))
 
     def _tossed(self, entries: Sequence[bytes]) -> Tossed:
         """Raises PeerError if a block that must show the votes for the last one does not begin with them."""
@@ -88,7 +88,7 @@ class LedgerApplication:
 
     def _waits(self, tossed: Tossed) -> bool:
         """Whether the ledger stands still in this block, because it has to draw first and the coin is not ready."""
-        return self._keeper.state.awaits_block and tossed.entropy is None
+        return self._replica.state.awaits_block and tossed.entropy is None
 
     async def prepare(self, entries: Sequence[bytes], votes: Sequence[Extension], bytes_max: int) -> list[bytes]:
         shares = [self._voted(self.height, self._point.block).entry(votes)] if self._point.block else []
@@ -127,70 +127,74 @@ class LedgerApplication:
         self._decided = self._decided or asyncio.ensure_future(self._finalize(decided))
         return (await asyncio.shield(self._decided))[0]
 
-    async def _finalize(self, decided: Proposal) -> tuple[Agreed, Standpoint, Turn]:
+    async def _finalize(self, decided: Proposal) -> tuple[Agreed, CommittedState, Turn]:
         turn, before, tossed = Turn(), self._point, self._tossed(decided.entries)
         offered, accused = before.offered, self._accused(decided, tossed)
         if not self._waits(tossed):
-            context = next_context(self._keeper.state, decided.time_ms, tossed.entropy or bytes(32))
+            context = next_context(self._replica.state, decided.time_ms, tossed.entropy or bytes(32))
             offered, accused = await self._apply(decided, context._replace(offenders=accused), turn), ()
-        state, (_, era, next_era) = self._keeper.state, before.eras
+        state, (_, era, next_era) = self._replica.state, before.eras
         # If this block has changed the coin, its own votes were made for the old one.
         votes_count = tossed.coin == before.coin and (state.awaits_block or not tossed.coin.of(era))
         block = decided.hash if votes_count else b""
-        point = Standpoint(state.digest, (era, next_era, state.council.era), block, offered, tossed.coin, accused)
+        point = CommittedState(state.digest, (era, next_era, state.council.era), block, offered, tossed.coin, accused)
         return Agreed(decided.height, agreed_hash(pack(point)), state.council.changes_since(next_era)), point, turn
 
     async def _apply(self, decided: Proposal, context: BlockContext, turn: Turn) -> Offered:
         """Returns the newest snapshot for newcomers."""
-        keeper = self._keeper
-        day = keeper.state.time_ms // DAY_MS
+        replica = self._replica
+        day = replica.state.time_ms // DAY_MS
         for offender in context.offenders:
             log.warning("validator %s has voted twice or dealt a wrong share, and loses its stake", offender.hex()[:8])
-        brought = self._brought(decided.entries[bool(self._point.block) :])
-        produced = self._produce(brought, context, turn)
-        keeper.record(produced, brought.transactions, brought, turn)
+        submissions = self._submissions(decided.entries[bool(self._point.block) :])
+        produced = self._produce(submissions, context, turn)
+        replica.record(produced, submissions.transactions, submissions, turn)
         if decided.time_ms < self._node.ports.clock.now_ms() - 2 * CLOCK_SKEW_MS_MAX:
             turn.later.clear()  # this node catches up, and nobody waits for these answers
-        state, offered = keeper.state, self._point.offered
-        if state.time_ms // DAY_MS > day or _admits_validator(produced, brought):
-            content = await asyncio.to_thread(packed, keeper.state_to_pack(), keeper.journal.edge())
+        state, offered = replica.state, self._point.offered
+        if state.time_ms // DAY_MS > day or _admits_validator(produced, submissions):
+            content = await asyncio.to_thread(packed, replica.state_to_pack(), replica.journal.edge())
             offered = await self._offered.write(decided.height, state.time_ms, content, turn.rows)
         return offered
 
     def _accused(self, decided: Proposal, tossed: Tossed) -> tuple[NodeId, ...]:
-        council = self._keeper.state.council
-        accused = {*filter(None, map(council.account_at, decided.offenders)), *tossed.cheats, *self._point.accused}
-        return tuple(sorted(accused.difference(council.banned)))
+        validator_set = self._replica.state.council
+        accused = {
+            *filter(None, map(validator_set.account_at, decided.offenders)),
+            *tossed.cheats,
+            *self._point.accused,
+        }
+        return tuple(sorted(accused.difference(validator_set.banned)))
 
-    def _brought(self, entries: Sequence[bytes]) -> Submissions:
-        brought = Submissions([], {}, defaultdict(set))
+    def _submissions(self, entries: Sequence[bytes]) -> Submissions:
+        submissions = Submissions([], {}, defaultdict(set))
         for data in entries:
             try:
-                entry = self._reader.take(self._keeper.state, data)
+                entry = self._reader.take(self._replica.state, data)
             except Exception as fault:
                 self._node.fault_log.tell(logging.INFO, "proposer", _reason(fault), kind="bad entry")
                 continue
-            brought.stamps.update(entry.stamps)
+            submissions.stamps.update(entry.stamps)
             for tx in entry.transactions:
-                brought.add(tx, entry.courier)
-        return brought
+                submissions.add(tx, entry.courier)
+        return submissions
 
-    def _produce(self, brought: Submissions, context: BlockContext, turn: Turn) -> Produced:
-        state, journal = self._keeper.state, self._keeper.journal
-        verify = partial(self._reader.signers.check_quoted, state, brought.stamps)
+    def _produce(self, submissions: Submissions, context: BlockContext, turn: Turn) -> Produced:
+        state, journal = self._replica.state, self._replica.journal
+        verify = partial(self._reader.signers.check_quoted, state, submissions.stamps)
         with contextlib.suppress(Exception):  # the search for its cause meets the error again
-            return produce(state, journal, brought.transactions, context, verify)
+            return produce(state, journal, submissions.transactions, context, verify)
         journal.truncate(state.events)
-        brought.transactions[:] = self._harmless(brought, context, verify, turn)
-        return produce(state, journal, brought.transactions, context, verify)
+        submissions.transactions[:] = self._harmless(submissions, context, verify, turn)
+        return produce(state, journal, submissions.transactions, context, verify)
 
     def _harmless(
-        self, brought: Submissions, context: BlockContext, verify: Verify, turn: Turn
+        self, submissions: Submissions, context: BlockContext, verify: Verify, turn: Turn
     ) -> list[AuthenticatedTx]:
         """Refuses the transactions that cause an unforeseen error, which would otherwise end all validators."""
-        begun, harmless = begin(self._keeper.state, context), []
-        state = begun.applied.state if begun else self._keeper.state
-        for tx in brought.transactions:
+        begun, harmless = begin(self._replica.state, context), []
+        state = begun.applied.state if begun else self._replica.state
+        for tx in submissions.transactions:
             try:
                 state = apply(state, tx, context, verify).state
                 harmless.append(tx)
@@ -198,20 +202,21 @@ class LedgerApplication:
                 raise  # this release is too old for the block, and must not decide it
             except Exception as fault:
                 self._node.fault_log.tell(logging.ERROR, tx.signer.hex()[:8], _reason(fault), kind="unforeseen")
-                self._keeper.refuse_unforeseen(tx, brought, turn)
+                self._replica.refuse_unforeseen(tx, submissions, turn)
         return harmless
 
     async def commit(self) -> int:
         self._saving = asyncio.get_running_loop().create_future()
         self._node.put(partial(self._save, self._saving))
         await asyncio.shield(self._saving)
-        return self._offered.height_before(self._keeper.state.time_ms - self._keeper.pace.keep_ms)
+        return self._offered.height_before(self._replica.state.time_ms - self._replica.pace.keep_ms)
 
     def _save(self, saved: asyncio.Future[None], turn: Turn) -> None:
         assert self._decided is not None
         (agreed, point, collected), self._decided = self._decided.result(), None
         offer = self._offered.add(point) if point.offered.height == agreed.height else []
-        self.height, self._point = agreed.height, point
+        self.height = agreed.height
+        self._point = point
         self._node.attempt(self._node.node_id, self._committed, turn)
         # The engines have decided, so the answers are true even if this node loses the block.
         collected.now, collected.later = collected.now + collected.later, []
@@ -229,7 +234,7 @@ class LedgerApplication:
         return self._offered.chunk(height, number)
 
     async def offer_snapshot(self, offer: SnapshotOffer, agreed_hash: bytes) -> bool:
-        point = _standpoint_in(offer, agreed_hash) if offer.height > self.height and self.is_saved else None
+        point = _state_in(offer, agreed_hash) if offer.height > self.height and self.is_saved else None
         self._arriving = ArrivingSnapshot(self._store, point) if point else None
         return point is not None
 
@@ -244,20 +249,20 @@ class LedgerApplication:
 
     async def _adopt(self, arrived: ArrivingSnapshot) -> None:
         point, height = arrived.point, arrived.point.offered.height
-        await self._keeper.adopt(bytes(arrived.content), [point.row(height), *self._offered.add(point)])
+        await self._replica.adopt(bytes(arrived.content), [point.row(height), *self._offered.add(point)])
         self.height, self._point = height, point
         log.info("this validator begins with the snapshot after block %d", height)
 
 
-def _standpoint_in(offer: SnapshotOffer, signed_hash: bytes) -> Standpoint | None:
+def _state_in(offer: SnapshotOffer, signed_hash: bytes) -> CommittedState | None:
     if agreed_hash(offer.metadata) != signed_hash:
         return None
-    point = unpack(offer.metadata, Standpoint)
+    point = unpack(offer.metadata, CommittedState)
     return point if (point.offered.height, point.offered.chunks, point.offered.index) == offer[:3] else None
 
 
-def _admits_validator(produced: Produced, brought: Submissions) -> bool:
-    pairs = zip(brought.transactions, produced.replies, strict=True)
+def _admits_validator(produced: Produced, submissions: Submissions) -> bool:
+    pairs = zip(submissions.transactions, produced.replies, strict=True)
     done = (tx.value for tx, reply in pairs if reply.fresh and reply.events)
     return any(isinstance(value, Register) and value.role == VALIDATOR for value in done)
 

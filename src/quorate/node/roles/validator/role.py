@@ -116,7 +116,7 @@ class Validator(LedgerReplica):
         if submitter != self.node.node_id and self._budget.is_spent(submitter):
             text = "too many of its transactions were refused or repeated, so the next ones must wait"
             self.node.fault_log.tell(logging.WARNING, submitter.hex()[:8], text, kind="waste")
-            return  # without an answer, the courier repeats it
+            return  # without an answer, the submitter repeats it
         if all(self.node.stamps.find(signed.stamp) for signed in quoted(tx.value)):
             self._waiting[submitter, tx.signed.stamp].append(tx)
             if len(self._under_way) < UNDER_WAY_MAX:
@@ -164,29 +164,35 @@ class Validator(LedgerReplica):
 
     # Blocks
 
-    def record(self, produced: Produced, batch: Sequence[AuthenticatedTx], brought: Submissions, turn: Turn) -> None:
-        super().record(produced, batch, brought, turn)
-        for key, submitters in brought.submitters.items():
+    def record(
+        self, produced: Produced, batch: Sequence[AuthenticatedTx], submissions: Submissions, turn: Turn
+    ) -> None:
+        super().record(produced, batch, submissions, turn)
+        for key, submitters in submissions.submitters.items():
             for submitter in submitters:
                 self._under_way.pop(submitter + key, None)
         for tx, reply in zip(batch, produced.replies, strict=True):
             if reply.fresh and reply.answer.status == Status.OK:
-                for submitter in brought.submitters[tx.signer + tx.id]:
+                for submitter in submissions.submitters[tx.signer + tx.id]:
                     self._budget.accepted(submitter, tx)
 
     def _committed(self, turn: Turn) -> None:
-        node, council = self.node, self.state.council
+        node, validator_set = self.node, self.state.council
         self._under_way = {key: lost for key, lost in self._under_way.items() if lost > self.application.height}
         self._block_ms = self._company_ms = node.now()
-        for handover in council.handovers[self._era_told :]:
+        for handover in validator_set.handovers[self._era_told :]:
             node.quorum_reads.hand_over(handover, turn)
             for peer in sorted(node.peers()):
                 turn.send(peer, handover, after_save=False)
-        self._era_told = council.era
-        if council.chosen and council.chosen.era > self._era_endorsed and awaits_endorsement(self.state, node.node_id):
-            self._era_endorsed = council.chosen.era
-            signature = node.identity.sign(HANDOVER_DOMAIN, node.network, value_digest(council.chosen))
-            node.transactions.post(self, b"", Post(Endorse(node.network, council.chosen.era, signature)), turn)
+        self._era_told = validator_set.era
+        if (
+            validator_set.chosen
+            and validator_set.chosen.era > self._era_endorsed
+            and awaits_endorsement(self.state, node.node_id)
+        ):
+            self._era_endorsed = validator_set.chosen.era
+            signature = node.identity.sign(HANDOVER_DOMAIN, node.network, value_digest(validator_set.chosen))
+            node.transactions.post(self, b"", Post(Endorse(node.network, validator_set.chosen.era, signature)), turn)
         period, self._roll_period = self._roll_period, self.state.time_ms // ROLL_AGAIN_MS
         if self.rolls and period != self._roll_period:
             self._call_again(b"", turn)  # on a busy ledger, their alarms find the validators at different checkpoints

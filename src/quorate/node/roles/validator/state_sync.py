@@ -19,7 +19,7 @@ from quorate.ledger.archive import ROW_KINDS, TILE_KIND, ignored_from_ms
 from quorate.model.consensus import SnapshotOffer
 from quorate.model.units import DIGEST_BYTES, MIB
 from quorate.node.roles.ledger.block_store import height_key
-from quorate.node.roles.validator.app_hash import Offered, Standpoint
+from quorate.node.roles.validator.app_hash import CommittedState, Offered
 from quorate.node.rows import NewRows, pack, unpack
 from quorate.ports import Row, Store
 
@@ -35,7 +35,7 @@ _Item = tuple[str, bytes, bytes]
 class OfferedSnapshots:
     def __init__(self, store: Store) -> None:
         self._store = store
-        self._points = [unpack(row, Standpoint) for _, row in store.scan(OFFER)]
+        self._points = [unpack(row, CommittedState) for _, row in store.scan(OFFER)]
 
     def offers(self) -> list[SnapshotOffer]:
         points = self._points[-OFFERS_KEPT:]
@@ -60,7 +60,7 @@ class OfferedSnapshots:
         await self._store.save([Row(CHUNK, _chunk_key(height, 0), index)])
         return Offered(height, time_ms, 1 + len(digests), blob_digest(index))
 
-    def add(self, point: Standpoint) -> list[Row]:
+    def add(self, point: CommittedState) -> list[Row]:
         """Offers a snapshot whose chunks are saved. Returns the rows to save for that."""
         self._points.append(point)
         gone = [at.offered for at in self._points[-OFFERS_KEPT - 1 : -OFFERS_KEPT]]
@@ -83,7 +83,7 @@ class ArrivingSnapshot:
     """Takes the chunks of an agreed standpoint. Rows of the archive are saved at once, with the chunk, which this node
     will offer too. `content` collects the state."""
 
-    def __init__(self, store: Store, point: Standpoint) -> None:
+    def __init__(self, store: Store, point: CommittedState) -> None:
         self.point = point
         self.content = bytearray()
         self._store = store

@@ -1,1 +1,1 @@
-"""TODO: what this folder holds."""
+"""The node's side of notes and tickets: their handlers, and the access of their holders."""

@@ -39,7 +39,10 @@ class Hourly:
 
 class HolderGate:
     def __init__(self, node: Node, ledger: LedgerClient, registry: Registry, tenant_usage: TenantUsage) -> None:
-        self._node, self._ledger_client, self._registry, self._tenant_usage = node, ledger, registry, tenant_usage
+        self._node = node
+        self._ledger_client = ledger
+        self._registry = registry
+        self._tenant_usage = tenant_usage
         self._lately = Hourly(HOLDERS_AN_HOUR, "redemptions")
         self.has, self.signer_of = registry.is_holder, tenant_usage.signer_of
 

@@ -39,7 +39,7 @@ from quorate.model.service_receipt import RecordProof
 from quorate.model.ticket import TicketTerms
 from quorate.model.units import DIGEST_BYTES, NodeId
 from quorate.node.admission.proof_of_work import solves, ticket_puzzle
-from quorate.node.ledger_client import LedgerClient
+from quorate.node.ledger_client import LedgerClient, ledger_silent
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.peer_requests import PeerRequests
@@ -49,6 +49,7 @@ from quorate.verify.stark import notes
 PROOFS_MAX, VERDICTS_MAX = 256, 16_384
 PROOF_TRIES, PROOF_WAIT_S = 40, 0.05
 _EVENTS = (type_tag(NoteAdded), type_tag(NoteSpent))
+_RETRY = "try again; no note is lost"
 
 
 class NoteHandler:
@@ -142,7 +143,7 @@ class NoteHandler:
         ask = replace(question, nonce=self._node.ports.entropy.draw(DIGEST_BYTES))
         news = await self._ledger_client.query(self._requests, ask, ask.nonce)
         if news is None:
-            raise _no_ledger()
+            raise ledger_silent(_RETRY)
         return news
 
     async def _proven(self, question: AskNotes, *, is_there: bool = False) -> tuple[NoteNews, RecordProof | None]:
@@ -152,7 +153,7 @@ class NoteHandler:
             if news.event in self._proofs or not (news.event or is_there):
                 return news, self._proofs.get(news.event)
             await asyncio.sleep(PROOF_WAIT_S)
-        raise _no_ledger()
+        raise ledger_silent(_RETRY)
 
     def _proved(self, message: Message, turn: Turn) -> None:
         node = self._node
@@ -166,15 +167,11 @@ class NoteHandler:
         """Another node may have been faster with the same spend. Its event says who has got the note."""
         answer = await self._ledger_client.post(order)
         if answer is None:
-            raise _no_ledger()
+            raise ledger_silent(_RETRY)
         if answer.status == Status.BALANCE_TOO_LOW:
             raise await self._ledger_client.too_few_credits(answer.account, price_micro, "note")
         if answer.status not in (Status.OK, Status.NOTE_SPENT):
             raise _refusal(answer.status, answer.detail)
-
-
-def _no_ledger() -> errors.NoNetwork:
-    return errors.NoNetwork("the ledger does not answer", field="ledger", fix="try again; no note is lost")
 
 
 def _refusal(status: str, detail: str = "") -> errors.QuorateError:

@@ -39,7 +39,7 @@ from quorate.model.ticket import (
 )
 from quorate.model.units import CLOCK_SKEW_MS_MAX, DIGEST_BYTES, Digest, MicroCredits
 from quorate.node.admission.proof_of_work import solves, ticket_puzzle
-from quorate.node.ledger_client import LedgerClient
+from quorate.node.ledger_client import LedgerClient, ledger_silent
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.peer_requests import PeerRequests
@@ -51,6 +51,7 @@ LAG_MS = 60_000
 RENEWALS_AN_HOUR = HOLDERS_AN_HOUR // 2
 """Purchases of holders, whom the owner cannot remove. With more, they could take every place until the tickets of
 others expire, and would get a share of those."""
+_RETRY = "try again; no ticket is lost"
 
 
 class Issuer:
@@ -85,14 +86,14 @@ class Issuer:
                 stamps = tuple(dict.fromkeys(stamp for proof in proofs for stamp in proof[2]))
                 return TicketSales(self._node.node_id, self.holders.terms.puzzle_bits, events, handovers, stamps)
             await asyncio.sleep(PROOF_WAIT_S)
-        raise _no_ledger()
+        raise ledger_silent(_RETRY)
 
     async def _news(self) -> tuple[TicketsSold, ...]:
         after, until_ms = self._posted
         ask = AskTickets(self._node.network, after if self._node.now() < until_ms else None, self._draw(DIGEST_BYTES))
         news = await self._ledger_client.query(self._requests, ask, ask.nonce)
         if news is None:
-            raise _no_ledger()
+            raise ledger_silent(_RETRY)
         return news.sales
 
     def _proved(self, message: Message, turn: Turn) -> None:
@@ -169,17 +170,13 @@ class Issuer:
     async def _post(self, order: MoneyOrder, also_good: str = Status.OK, price_micro: int = 0) -> None:
         answer = await self._ledger_client.post(order)
         if answer is None:
-            raise _no_ledger()
+            raise ledger_silent(_RETRY)
         if answer.status == Status.BALANCE_TOO_LOW:
             raise await self._ledger_client.too_few_credits(answer.account, price_micro, "ticket")
         if answer.status not in (Status.OK, also_good):
             raise _refusal(answer.status, answer.detail)
         if answer.status == Status.OK and answer.account == self._node.node_id:
             self._posted = answer.transaction, self._node.now() + LAG_MS
-
-
-def _no_ledger() -> errors.NoNetwork:
-    return errors.NoNetwork("the ledger does not answer", field="ledger", fix="try again; no ticket is lost")
 
 
 def _refusal(status: str, detail: str = "") -> errors.QuorateError:

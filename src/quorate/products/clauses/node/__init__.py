@@ -1,1 +1,1 @@
-"""TODO: what this folder holds."""
+"""The node's side of clauses: it anchors the logs of agents on the ledger."""

@@ -14,7 +14,7 @@ from quorate.model.evidence import Proven
 from quorate.model.money import MoneyOrder
 from quorate.model.transaction import Answer
 from quorate.model.units import DIGEST_BYTES, Digest, NodeId
-from quorate.node.ledger_client import LedgerClient
+from quorate.node.ledger_client import LedgerClient, ledger_silent
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.peer_requests import PeerRequests
@@ -41,7 +41,7 @@ class AnchorHandler:
             raise errors.InvalidField(tx.signed.noun, field="transaction", limit="anchor")
         answer = await self._ledger_client.post(order)
         if answer is None:
-            raise _silent()
+            raise ledger_silent()
         if answer.status != Status.OK:
             raise _refusal(answer)
         return await self.last(tx.signer, tx.value.log, tx.value.size)
@@ -62,7 +62,7 @@ class AnchorHandler:
                     return proof
         finally:
             del self._proofs[ask]
-        raise _silent()
+        raise ledger_silent()
 
     def _proven(self, message: Message, turn: Turn) -> None:
         proven = self._node.transactions.proven(message) if self._proofs else None
@@ -73,10 +73,6 @@ class AnchorHandler:
         for ask, proofs in self._proofs.items():
             if (ask.account, ask.log) == (event.account, event.log):
                 proofs[proven.event] = AnchorProof(proven, handovers, node.envelope_codec.stamps.of(proven.checkpoints))
-
-
-def _silent() -> errors.NoNetwork:
-    return errors.NoNetwork("the ledger does not answer", field="ledger", fix="quorate node status")
 
 
 def _refusal(answer: Answer) -> errors.QuorateError:

@@ -1,1 +1,1 @@
-"""TODO: what this folder holds."""
+"""The node's side of contracts: the requester's `handler`, and the retention of programs and states."""

@@ -14,7 +14,7 @@ from cachetools import FIFOCache
 
 from quorate.crypto.digests import blob_digest, body_digest
 from quorate.crypto.sealing import public_result_tag
-from quorate.errors import InvalidField, NoNetwork, PolicyRefused, QuorateError, StateUnresolved, UnknownContract
+from quorate.errors import InvalidField, PolicyRefused, QuorateError, StateUnresolved, UnknownContract
 from quorate.execute.contracts.outcomes import next_state
 from quorate.jobs.ledger_refusals import refusal_error
 from quorate.jobs.requester.state import JobState
@@ -33,8 +33,8 @@ from quorate.model.settlement import Settlement
 from quorate.model.submission import DeployOrder
 from quorate.model.transaction import Answer, AskContract, ContractHead, Deploy, DrawPanel, Panel, Settle
 from quorate.model.units import Digest
-from quorate.node.ledger_client import LedgerClient
-from quorate.node.loop_turn import Turn
+from quorate.node.ledger_client import LedgerClient, ledger_silent
+from quorate.node.loop_turn import Asker, Turn
 from quorate.node.node import Node
 from quorate.node.peer_requests import PeerRequests
 from quorate.node.plugins import ContractPlugin
@@ -51,7 +51,7 @@ HOLDER_ABSENCE_S = 5.0
 """A user waits at the API for a contract, and its last holders may be gone for ever."""
 
 
-class ContractHandler(ContractPlugin):
+class ContractHandler(ContractPlugin, Asker):
     """Only a requester's node has one. Get it with `node.part`."""
 
     def __init__(self, node: Node) -> None:
@@ -100,7 +100,7 @@ class ContractHandler(ContractPlugin):
     async def _ask(self, ask: AskContract) -> ContractHead:
         if head := await self._heads.ask(Outgoing(self._node.ports.chain.address, ask), ask.contract, ANSWER_S):
             return head
-        raise NoNetwork("the ledger does not answer", field="ledger", fix="quorate node status")
+        raise ledger_silent()
 
     def _on_head(self, message: Message, turn: Turn) -> None:
         """Ignored unless the ledger sent it."""
@@ -158,7 +158,7 @@ class ContractHandler(ContractPlugin):
         with self._answers.open(key, self._node.ports.chain.speaks) as request:
             if found := await request.answer(1000 * ANSWER_S):
                 return found[1]
-        raise NoNetwork("the ledger does not answer", field="ledger", fix="quorate node status")
+        raise ledger_silent()
 
     def _post_in(self, turn: Turn, key: bytes, transaction: Deploy | DrawPanel) -> None:
         turn.saves_side_rows = True  # what is held for the transaction is on disk before it is sent
@@ -178,9 +178,6 @@ class ContractHandler(ContractPlugin):
             hold_head(self._node.expiry_index, key, 0, contract.program, contract.state)
         self._node.expiry_index.hold(DEPLOYING + key, ())
         turn.saves_side_rows = True
-
-    def spoke(self, key: bytes, beside: Signed) -> None:
-        """Its transactions are posted alone."""
 
     def note_prices(self, answer: Answer) -> None:
         """Forgets the prices of panels if a member has changed its own."""

@@ -1,1 +1,1 @@
-"""What any node does for services that it does not run: it looks them up, calls and visits them."""
+"""The node's side of services: `host/` runs them, `proxy/` forwards requests to them, and `records` looks them up."""

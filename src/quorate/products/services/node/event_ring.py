@@ -26,7 +26,8 @@ class EventRing:
     number. So a slow one costs nothing, and is told when it has missed something."""
 
     def __init__(self, count: int = 0, bytes_max: int = MIB) -> None:
-        self.readers, self._bytes_max = 0, bytes_max
+        self.readers = 0
+        self._bytes_max = bytes_max
         self.first = self.count = count
         self._streams: dict[str, deque[tuple[int, bytes]]] = {}
         self._order: deque[str] = deque()

@@ -1,4 +1,4 @@
-"""What a node knows of services. It believes proven events, and the ledger's answers to its own questions."""
+"""A node's cache of service records. It believes proven events, and the ledger's answers to its own questions."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from quorate.model.evidence import Proven
 from quorate.model.service import AskServices, ServiceChanged, ServiceNews, ServiceRecord
 from quorate.model.service_receipt import RecordProof
 from quorate.model.units import DIGEST_BYTES, Digest, NodeId
+from quorate.node.ledger_client import ledger_silent
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.peer_requests import PeerRequests
@@ -37,7 +38,7 @@ class ServiceRecords:
         self._refreshing: set[bytes] = set()
         self._denied: set[Digest] = set()
         node.read(Proven, self._proven)
-        node.read(ServiceNews, self._told)
+        node.read(ServiceNews, self._on_news)
 
     def known(self, service: Digest) -> ServiceRecord | None:
         """The newest record that has come here, unless the ledger has forgotten the service since."""
@@ -59,7 +60,7 @@ class ServiceRecords:
         ask = AskServices(node.network, service, name, account, node.ports.entropy.draw(DIGEST_BYTES))
         if news := await self._requests.ask(Outgoing(node.ports.chain.address, ask), ask.nonce, TRIES * ASK_AGAIN_S):
             return tuple(self._known.get(record.service, record) for record in news.records)
-        raise NoNetwork("the ledger does not answer", field="ledger", fix="quorate node status")
+        raise ledger_silent()
 
     def refresh(self, service: Digest, source: bytes = b"") -> None:
         """Asks without waiting. Each `source` causes at most one question at a time, whatever services it names."""
@@ -78,7 +79,7 @@ class ServiceRecords:
         finally:
             self._refreshing.discard(source)
 
-    def _told(self, message: Message, turn: Turn) -> None:
+    def _on_news(self, message: Message, turn: Turn) -> None:
         if not self._node.ports.chain.speaks(message.sender):
             return
         news = decode(message.body, ServiceNews)

@@ -1,4 +1,4 @@
-"""Which messages may be in a slot. A member refuses a slot with any other message."""
+"""The admission of messages to a slot. A member refuses a slot with any other message."""
 
 from __future__ import annotations
 

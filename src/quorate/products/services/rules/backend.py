@@ -1,4 +1,4 @@
-"""What a gateway needs of whatever stands behind it: the network, or one program on this machine."""
+"""The interface of a gateway's backend: the network, or one program on this machine."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _MARK = re.compile(r"([0-9a-f]{16})\.([0-9]{1,15})")
 
 class Served(NamedTuple):
     """An answer for a visitor. `service` is the id of its service: the network names it whenever it knows the name,
-    and every front if a message has got a `number`. With `rest`, the body comes from there. An error in `rest` breaks
+    and every backend if a message has got a `number`. With `rest`, the body comes from there. An error in `rest` breaks
     the connection, so nobody takes a part for the whole."""
 
     reply: WebReply

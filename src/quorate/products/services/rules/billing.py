@@ -37,7 +37,8 @@ class BillWatch:
         self._loads: dict[NodeId, LoadSample] = {}
         self._samples: list[LoadSample] = []
         self._absent_ms = Counter[NodeId]()
-        self._looked_ms, self._watched_ms = now_ms, 0
+        self._ticked_ms = now_ms
+        self._watched_ms = 0
         self._due_ms: int | None = None
         self._has_newcomer = False
         self._fuels = deque[int](maxlen=FUEL_LOOKS)
@@ -51,7 +52,10 @@ class BillWatch:
             self._samples = []
             self._has_newcomer |= record.seats != before.seats or not set(record.members) <= set(before.members)
         if is_billed:
-            self._absent_ms, self._watched_ms, self._due_ms, self._has_newcomer = Counter(), 0, None, False
+            self._absent_ms = Counter()
+            self._watched_ms = 0
+            self._due_ms = None
+            self._has_newcomer = False
         # If the ledger has found no more copies, it is asked again only with the next bill that is due anyway.
         if is_billed or record.terms != before.terms:
             self._lacks_copies = is_billed and self._copies(now_ms) > len(record.copies)
@@ -61,11 +65,11 @@ class BillWatch:
         if member in self._heard and tally.count >= self.record.meter.count:
             self._heard[member], self._loads[member] = now_ms, LoadSample(now_ms, tally.load_per_mille)
 
-    def look(self, now_ms: int, fuel: int = 0) -> None:
+    def tick(self, now_ms: int, fuel: int = 0) -> None:
         """Call this every `LOOK_MS`, with the fuel of the agreed head."""
         if self.record.status != "ended":  # after the end, the seats that were a slot behind never catch up
             self._fuels.append(fuel)
-        passed, self._looked_ms = min(max(0, now_ms - self._looked_ms), TALLY_MS), now_ms
+        passed, self._ticked_ms = min(max(0, now_ms - self._ticked_ms), TALLY_MS), now_ms
         self._watched_ms += passed
         silent = self._silent(now_ms)
         there = self._heard.keys() - silent
@@ -119,7 +123,7 @@ class BillWatch:
     def _away(self, quarters: int) -> set[NodeId]:
         """The members that were silent for more than so much of the time."""
         if not self._watched_ms:
-            return self._silent(self._looked_ms)
+            return self._silent(self._ticked_ms)
         return {one for one in self.record.members if 4 * self._absent_ms[one] > quarters * self._watched_ms}
 
     def _silent(self, now_ms: int) -> set[NodeId]:

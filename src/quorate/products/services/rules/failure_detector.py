@@ -1,4 +1,5 @@
-"""When a member doubts its leader, and when it gives up the term. No clock here can make a service lose an answer."""
+"""The failure detector: when a member suspects its leader, and when it gives up the term. No clock here can make a
+service lose an answer."""
 
 from __future__ import annotations
 

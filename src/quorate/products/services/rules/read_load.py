@@ -1,4 +1,4 @@
-"""How busy a member is with the reads of one service."""
+"""The meter of a member's load from the reads of one service."""
 
 from __future__ import annotations
 

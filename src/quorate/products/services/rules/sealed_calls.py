@@ -65,7 +65,8 @@ async def entries_from(ask: AskMember, number: int, *, backwards: bool = False) 
 
 async def _whole(ask: AskMember, number: int, first: HistoryPart) -> bytes:
     """Each part but the last must be full, or a liar could give one byte at a time."""
-    body, part = bytearray(), first
+    body = bytearray()
+    part = first
     while part.entries and len(part.entries[0]) >= min(CALL_BYTES_MAX, first.first_bytes - len(body)):
         body += part.entries[0]
         if len(body) >= min(first.first_bytes, SlotEntry.size_max):

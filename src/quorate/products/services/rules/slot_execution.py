@@ -81,7 +81,8 @@ class ServiceProgram:
 
     async def apply(self, before: ServiceHead, slot: MessageSlot) -> SlotEntry:
         """The entry of a slot that follows `before`. Raises WorldError if this machine cannot run it now."""
-        head, outcomes = before, list[MessageOutcome]()
+        head = before
+        outcomes = list[MessageOutcome]()
         for messages in _runs_of(slot.messages):
             if messages[0].origin == "owner":
                 head, ends = await self._switched(head, messages[0], slot.time_ms)

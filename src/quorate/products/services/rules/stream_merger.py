@@ -1,4 +1,4 @@
-"""Makes one stream of what several members tell.
+"""Merges the event streams of several members into one.
 
 A proof would show that an event is true, but not that none is left out. So a gateway believes an event, and also a
 stretch without one, when more seats tell it than can lie. The leader has no part in this, so a takeover costs nothing.
@@ -43,7 +43,7 @@ class StreamMerger:
         return max(self.count, self.told[member].until if member in self.told else 0)
 
     def take(self, member: NodeId, shown: EventsShown) -> bool:
-        """Returns False if a letter before this one is missing."""
+        """Returns False if a message before this one is missing."""
         wanted = self.wanted_of(member)
         if shown.since > wanted and not shown.is_cut:
             return False

@@ -1,4 +1,5 @@
-"""What a member may sign. No clock decides anything here, so a slow machine can delay a service but not split it.
+"""The voting rules: what a member may sign. No clock decides anything here, so a slow machine can delay a service but
+not split it.
 
     entered ──held──▶ open ──advanced──▶ no slot open ──held──▶ open ...
                  in any of them: vowed, and no result is signed until the next term is entered

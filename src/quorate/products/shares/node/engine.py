@@ -91,26 +91,26 @@ class WithSessions:
     def _arrived(self, sender: NodeId, frame: bytes) -> None:
         """Nothing is kept for a session that has not begun here. Its peers speak again when they are greeted."""
         agreement = frame[:DIGEST_BYTES]
-        if talk := self._talks.get(agreement) or self._ended.get(agreement):
-            talk.arrived(sender, frame)
+        if session := self._talks.get(agreement) or self._ended.get(agreement):
+            session.arrived(sender, frame)
 
     async def _session(self, task: PartyTask) -> Execution:
         if task.id in self._runs:
             raise InvalidField("a party with this id is already running", field="id")
-        talk = self._talks[task.trio.agreement] = PartySession(
+        session = self._talks[task.trio.agreement] = PartySession(
             task, self._ports.transport, self._ports.entropy.draw(32)
         )
-        running = self._runs[task.id] = asyncio.create_task(self._take_part(task, talk))
+        running = self._runs[task.id] = asyncio.create_task(self._take_part(task, session))
         try:
-            while not running.done() and (talk.state.slot == "held" or talk.state.stage != "ended"):
-                talk.tick()
+            while not running.done() and (session.state.slot == "held" or session.state.stage != "ended"):
+                session.tick()
                 await asyncio.wait([running], timeout=TICK_MS / 1000)
             if running.cancelled():
                 return Execution(status=RunStatus.CANCELLED)
-            return _execution(task, talk, running.result() if running.done() else PartyEnded())
+            return _execution(task, session, running.result() if running.done() else PartyEnded())
         finally:
-            talk.unchecked = b""
-            talk.step(Worked("worker"))  # tells the peers, unless they know of another end
+            session.unchecked = b""
+            session.step(Worked("worker"))  # tells the peers, unless they know of another end
             if not running.done():
                 await self.cancel(task.id)
             self._forget(task)
@@ -120,65 +120,65 @@ class WithSessions:
         self._begun.discard(task.id)
         self._ended[task.trio.agreement] = self._talks.pop(task.trio.agreement)
 
-    async def _take_part(self, task: PartyTask, talk: PartySession) -> PartyEnded:
-        if not await talk.until(lambda: talk.state.slot):
+    async def _take_part(self, task: PartyTask, session: PartySession) -> PartyEnded:
+        if not await session.until(lambda: session.state.slot):
             return PartyEnded()
         async with self._slots, self._memory.for_party(task):
-            talk.step(SlotHeld())
-            is_working = await talk.until(lambda: talk.state.stage == "working")
+            session.step(SlotHeld())
+            is_working = await session.until(lambda: session.state.stage == "working")
             if task.sent_bytes and not is_working:
                 return PartyEnded()
             if not task.sent_bytes and is_working:
-                talk.begin_attempt()
+                session.begin_attempt()
             self._begun.add(task.id)
             try:
                 async with asyncio.timeout(task.limits.run_ms / 1000), self._workers.worker(task) as ask:
-                    return await (_attempts if task.sent_bytes else _without_rounds)(task, talk, ask)
+                    return await (_attempts if task.sent_bytes else _without_rounds)(task, session, ask)
             except TimeoutError:
-                talk.step(Worked("stalled", talk.awaited[0]) if talk.awaited else Worked("worker"))
+                session.step(Worked("stalled", session.awaited[0]) if session.awaited else Worked("worker"))
             except WorldError as fault:
                 log.error("party of %s failed: %s", task.id.hex()[:8], fault)
-                talk.step(Worked("worker"))
+                session.step(Worked("worker"))
             return PartyEnded()
 
 
-async def _attempts(task: PartyTask, talk: PartySession, ask: AskParty) -> PartyEnded:
+async def _attempts(task: PartyTask, session: PartySession, ask: AskParty) -> PartyEnded:
     """Only an interrupted attempt is followed by another. A failed check ends the session."""
     ended, now_s = PartyEnded(), asyncio.get_running_loop().time
-    while await talk.until(lambda: talk.state.stage == "working"):
+    while await session.until(lambda: session.state.stage == "working"):
         began_s = now_s()
-        said = await ask(RunParty(task.module, task.trio.place, task.stdin, talk.begin_attempt()))
+        said = await ask(RunParty(task.module, task.trio.place, task.stdin, session.begin_attempt()))
         was_dropped = False
         while isinstance(said, PartyRound):
-            talk.unchecked = said.unchecked or talk.unchecked
-            answers = await talk.exchange(said.messages)
+            session.unchecked = said.unchecked or session.unchecked
+            answers = await session.exchange(said.messages)
             said, was_dropped = await ask(PartyRound(answers)), not answers
         ended = said
         log.info("attempt of %s took %d ms", task.id.hex()[:8], 1000 * (now_s() - began_s))
         if not was_dropped:
-            talk.step(Worked("" if ended.opened else "check"))
+            session.step(Worked("" if ended.opened else "check"))
     return ended
 
 
-async def _without_rounds(task: PartyTask, talk: PartySession, ask: AskParty) -> PartyEnded:
+async def _without_rounds(task: PartyTask, session: PartySession, ask: AskParty) -> PartyEnded:
     """A peer can finish as soon as this party has said that it is ready. So the party makes its share even if its own
     session never began. Such a plan uses no masks."""
     ended = await ask(RunParty(task.module, task.trio.place, task.stdin, dict.fromkeys(task.trio.peers, bytes(32))))
     if not isinstance(ended, PartyEnded):
         raise WorldError("it began a round that the plan does not have", field="worker")
-    talk.unchecked = ended.result
-    talk.step(Worked("" if ended.opened else "check"))
-    return ended if talk.nonces else PartyEnded()
+    session.unchecked = ended.result
+    session.step(Worked("" if ended.opened else "check"))
+    return ended if session.nonces else PartyEnded()
 
 
-def _execution(task: PartyTask, talk: PartySession, ended: PartyEnded) -> Execution:
-    record = talk.record(bool(ended.opened))
+def _execution(task: PartyTask, session: PartySession, ended: PartyEnded) -> Execution:
+    record = session.record(bool(ended.opened))
     if record.fault:
         detail = SENTENCES[ended.aborted] if ended.aborted else f"place {record.peer}"
         log.info("session of %s failed: %s, %s", task.id.hex()[:8], record.fault, detail)
     return Execution(
         status=RunStatus.SUCCESS if ended.opened else RunStatus.SESSION_FAILED,
-        output=ended.result or talk.unchecked,
+        output=ended.result or session.unchecked,
         log=encode(record),
         opened=ended.opened,
         fuel_used=task.fuel if ended.opened else 0,

@@ -15,7 +15,8 @@ class OfferedMemory:
     """Counts each task at its limit. While no party wants memory, no guest waits here."""
 
     def __init__(self, slots: int, slot_bytes: int) -> None:
-        self._slots, self._bytes_max = slots, slots * slot_bytes
+        self._slots = slots
+        self._bytes_max = slots * slot_bytes
         self._guests: list[int] = []
         self._party_bytes = 0
         self._waiting: dict[bytes, asyncio.Event] = {}

@@ -35,7 +35,8 @@ class PartySession:
 
     def __init__(self, task: PartyTask, transport: Transport, seed: bytes) -> None:
         trio = self.trio = task.trio
-        self._transport, self._bytes_max = transport, task.sent_bytes
+        self._transport = transport
+        self._bytes_max = task.sent_bytes
         order = sorted((trio.place, *trio.peers), key=self._node)
         self.state = SessionState(
             plan=task.digest,

@@ -110,10 +110,9 @@ class PayeeChannels(ChannelSide):
         others = (one for one in self.machines.live.values() if one.opened.payer == own.opened.payer)
         owes_elsewhere = any(one is not own and is_in_default(one, now) for one in others)
         owes_elsewhere = owes_elsewhere or _owe_a_slice(self._ended_of(own.opened.payer))
-        return (
-            refusal_of_payee(own, spend_at_most(state.terms), now)
-            or "the payer owes in another channel" * owes_elsewhere
-        )
+        if refusal := refusal_of_payee(own, spend_at_most(state.terms), now):
+            return refusal
+        return "the payer owes in another channel" if owes_elsewhere else ""
 
     def withholds(self, key: bytes, closing: Message, turn: Turn) -> bool:
         """Whether a lease has to wait with its opening. Whoever has that can fetch the result."""

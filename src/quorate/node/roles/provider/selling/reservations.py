@@ -52,7 +52,10 @@ class Bookings:
         given: Callable[[Digest], Offer | None],
         free_for: Callable[[Hold], int],
     ) -> None:
-        self._node, self._channels, self._given, self._free_for = node, channels, given, free_for
+        self._node = node
+        self._channels = channels
+        self._given = given
+        self._free_for = free_for
         saved = {key: unpack(row, Booked) for key, row in node.ports.store.scan(ROWS)}
         self._bookings = {key: one for key, one in saved.items() if not one.has_lapsed}
         self._lapsed = {key: one for key, one in saved.items() if one.has_lapsed}

@@ -1,9 +1,8 @@
-"""Lets the jobs of a provider into its slots, and stops stoppable ones. `market/slots.py` has the rules."""
+"""The scheduler of a provider's slots, which preempts stoppable jobs. `market/slots.py` has the rules."""
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Callable, Mapping
 
 from msgspec.structs import replace
@@ -18,6 +17,7 @@ from quorate.model.preemption import NOTICE_MS, STOPPED_UNSAVED, StopCause, Stop
 from quorate.model.trap import RunStatus
 from quorate.model.units import Digest
 from quorate.node.node import Node
+from quorate.node.timers import set_within
 from quorate.verify.methods import method_of
 
 LOOK_S = 0.5
@@ -99,14 +99,14 @@ class SlotScheduler:
         self._deal()
         if not self._is_looking:
             self._is_looking = True
-            self._node.spawn(self._look())
+            self._node.spawn(self._poll())
         await self._waiting[job.key]
         refusal = self._waiting.pop(job.key).result()
         if refusal:
             raise NoSlot(refusal)
         return refusal is not None
 
-    async def _look(self) -> None:
+    async def _poll(self) -> None:
         """Reservations begin and end by the clock, and the operator may drain the node."""
         while self._waiting or self._notices:
             await asyncio.sleep(LOOK_S)
@@ -150,6 +150,5 @@ class SlotScheduler:
         saves.on_save = saved.set
         saves.give_notice()
         if self._arrays.is_running(key):
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(saved.wait(), NOTICE_MS / 1000)
+            await set_within(saved, NOTICE_MS)
         await self._arrays.cancel(key)

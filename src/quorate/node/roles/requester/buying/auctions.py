@@ -32,7 +32,8 @@ class Auctions:
     def show(self) -> None:
         if (asks := self._published()[:SHOWN_MAX]) == self._shown:
             return
-        self._shown, data = asks, b""
+        self._shown = asks
+        data = b""
         for body in map(encode, asks):
             part = len(body).to_bytes(2, "big") + body
             data += part if len(data) + len(part) <= REPLY_BYTES_MAX else b""

@@ -135,7 +135,9 @@ class MarketState:
             return False
         answer = decode(body, Standing)
         if answer.network == self._network and answer.height >= self.height:
-            self.height, self.has_heard, self._presumed = answer.height, True, {}
+            self.height = answer.height
+            self.has_heard = True
+            self._presumed = {}
             self._standing = {entry.offer: (entry.operator, entry.neighbourhood) for entry in answer.entries}
             self._promised_by = {entry.offer: entry.provider for entry in answer.entries}
             self._reputation = {entry.provider: entry.reputation for entry in answer.entries}

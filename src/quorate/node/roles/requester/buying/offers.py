@@ -1,7 +1,7 @@
 """Brings offers into the market of one requester's node.
 
 A provider answers a question on the mesh with a card that names its offer (`provider_search.py`). The node then follows
-that provider: it asks for the offer by letter, and names the provider when it asks the ledger which offers are valid.
+that provider: it asks for the offer directly, and names the provider when it asks the ledger which offers are valid.
 It saves a valid offer and adds it to its book. It forgets an offer that is not listed within a minute. In a small
 network it also follows the members that have not answered, so that it can say who is missing.
 
@@ -73,12 +73,12 @@ class Asked(NamedTuple):
 
 
 class Offers:
-    """Adds offers to the book of `trade`, for the requester's node `shell`."""
+    """Adds offers to the book of `trade`, for the requester's node `node`."""
 
-    def __init__(self, shell: Node, trade: MarketState) -> None:
-        self._shell = shell
+    def __init__(self, node: Node, trade: MarketState) -> None:
+        self._node = node
         self._trade = trade
-        self._again = shell.alarm("standing", self._ask)
+        self._again = node.alarm("standing", self._ask)
         self._unposted: FairShareCache[NodeId, Digest, Unposted] = FairShareCache(WAITING_MAX)
         self._named = FIFOCache[Digest, None](WAITING_MAX)
         self._asked: dict[tuple[NodeId, Digest], Asked] = {}
@@ -88,7 +88,7 @@ class Offers:
         self._followed: dict[NodeId, Digest | None] = {}
         """With the digest that each has last answered. Those who were found last are at the end."""
         self._unanswered_ms: Millis | None = None
-        self._used_ms = shell.now()
+        self._used_ms = node.now()
         self._is_due = False
 
     def __len__(self) -> int:
@@ -99,25 +99,25 @@ class Offers:
         """Asks the ledger for the valid offers in the next turn."""
         if not self._is_due:
             self._is_due = True
-            self._shell.put(lambda turn: self._ask(b"", turn))
+            self._node.put(lambda turn: self._ask(b"", turn))
 
     def _ask(self, key: bytes, turn: Turn) -> None:
-        shell, self._is_due = self._shell, False
-        if not shell.contacts.is_large:
-            members = (one for one in shell.members.all() if one.operator and not one.removed_ms)
+        node, self._is_due = self._node, False
+        if not node.contacts.is_large:
+            members = (one for one in node.members.all() if one.operator and not one.removed_ms)
             self._follow((one.account, None) for one in members if one.account not in self._followed)
-        turn.send(shell.ports.chain.address, self._trade.question(self._followed), after_save=False)
-        self._unanswered_ms = self._unanswered_ms or shell.now()
-        self._again.set(Millis(shell.now() + self._pause_ms()))
+        turn.send(node.ports.chain.address, self._trade.question(self._followed), after_save=False)
+        self._unanswered_ms = self._unanswered_ms or node.now()
+        self._again.set(Millis(node.now() + self._pause_ms()))
         if self.is_ledger_silent:
             self._presume(turn)
 
     @property
     def is_ledger_silent(self) -> bool:
-        return self._unanswered_ms is not None and self._shell.now() >= self._unanswered_ms + SILENT_MS
+        return self._unanswered_ms is not None and self._node.now() >= self._unanswered_ms + SILENT_MS
 
     def restore(self) -> None:
-        for _, row in self._shell.ports.store.scan("offer"):
+        for _, row in self._node.ports.store.scan("offer"):
             self._trade.restore_offer(signed := unpack(row, Signed))
             self._follow([(signed.signer, None)])
         self.ask_soon()
@@ -150,12 +150,12 @@ class Offers:
             if self.follows(reply.node):
                 self._trade.timed(reply.node, reply.answer_ms)
         if new := [(provider, key) for provider, key in cards if not self._trade.is_usable(key)]:
-            self._shell.put(lambda turn: self._fetch(new, turn))
+            self._node.put(lambda turn: self._fetch(new, turn))
 
     def _fetch(self, new: Sequence[tuple[NodeId, Digest]], turn: Turn) -> None:
         for provider, key in new:
             asked = self._asked.get((provider, key))
-            is_on_its_way = asked and self._shell.now() < asked.sent_ms + ASK_SOON_MS
+            is_on_its_way = asked and self._node.now() < asked.sent_ms + ASK_SOON_MS
             if not (self._trade.knows(key) or self._unposted.get(key) or is_on_its_way):
                 self._ask_provider(provider, key, turn)
         self.ask_soon()
@@ -166,19 +166,19 @@ class Offers:
 
     def used(self) -> None:
         """A job needs the offers."""
-        was_idle, self._used_ms = self._is_idle, self._shell.now()
+        was_idle, self._used_ms = self._is_idle, self._node.now()
         if was_idle:
             self.ask_soon()
 
     @property
     def _is_idle(self) -> bool:
-        return self._shell.contacts.is_large and self._shell.now() > self._used_ms + IDLE_MS
+        return self._node.contacts.is_large and self._node.now() > self._used_ms + IDLE_MS
 
     # Offers
 
     def kept(self, offer: Digest) -> Signed | None:
         """A saved offer. It was valid once, but may have expired long ago."""
-        row = self._shell.ports.store.load("offer", offer) or self._shell.ports.store.load(ANSWER_ROWS, offer)
+        row = self._node.ports.store.load("offer", offer) or self._node.ports.store.load(ANSWER_ROWS, offer)
         return unpack(row, Signed) if row else None
 
     def keep_for_job(self, roster: Roster | None) -> None:
@@ -190,19 +190,19 @@ class Offers:
                     self._keep(key, signed, NAMED_DAYS)
 
     def _keep(self, key: Digest, signed: Signed, days: int) -> None:
-        self._shell.expiry_index.use((("offer", key), *self._shell.kept.things((signed,))), days)
+        self._node.expiry_index.use((("offer", key), *self._node.kept.things((signed,))), days)
 
     def heard(self, message: Message, turn: Turn) -> None:
         """Handles an offer from a provider. Raises BadSeal if its seal key cannot be used."""
         offer, key = decode(message.body, Offer), body_digest("offer", message.body)
-        if offer.provider != message.sender or offer.network != self._shell.network or self._trade.knows(key):
+        if offer.provider != message.sender or offer.network != self._node.network or self._trade.knows(key):
             return
         check_seal_public(offer.seal_key)
         if self._unposted.get(key) is None:
             if not self._unposted:  # so that a job right after a join finds the newcomer
                 self.ask_soon()
-            stamp = self._shell.stamps.get(message.evidence.stamp)
-            self._unposted.put(message.sender, key, Unposted(message.evidence, offer, stamp, self._shell.now()))
+            stamp = self._node.stamps.get(message.evidence.stamp)
+            self._unposted.put(message.sender, key, Unposted(message.evidence, offer, stamp, self._node.now()))
         if self._trade.stands(key):
             self._save(key, turn)
 
@@ -210,7 +210,7 @@ class Offers:
         """Handles the ledger's list of valid offers."""
         if self._trade.standing(message.sender, message.body):
             self._unanswered_ms = None
-        now = self._shell.now()
+        now = self._node.now()
         for key, waiting in list(self._unposted.items()):
             if self._trade.stands(key):
                 self._save(key, turn)
@@ -225,24 +225,24 @@ class Offers:
     def _save(self, key: Digest, turn: Turn) -> None:
         if (waiting := self._unposted.get(key)) is None:
             return
-        self._shell.stamps.add(waiting.stamp)
-        self._shell.kept.keep((waiting.signed,))
+        self._node.stamps.add(waiting.stamp)
+        self._node.kept.keep((waiting.signed,))
         turn.save("offer", key, pack(waiting.signed))
         self._keep(key, waiting.signed, NAMED_DAYS if key in self._named else OFFER_DAYS)
         self._trade.learn(waiting.signed, waiting.offer)
         self._unposted.pop(key)
 
     def _ask_provider(self, provider: NodeId, key: Digest, turn: Turn) -> None:
-        turn.send(provider, AskOffer(network=self._shell.network, offer=key), after_save=False)
-        now, before = self._shell.now(), self._asked.get((provider, key))
+        turn.send(provider, AskOffer(network=self._node.network, offer=key), after_save=False)
+        now, before = self._node.now(), self._asked.get((provider, key))
         if before or len(self._asked) < 4 * KNOWN_MAX:
             pause_ms = before.pause_ms if before else ASK_PROVIDER_MS
             self._asked[provider, key] = Asked(now, now + pause_ms, min(2 * pause_ms, ASK_PROVIDER_MS_MAX))
 
     def _presume(self, turn: Turn) -> None:
-        now_ms = self._shell.ports.clock.now_ms()
+        now_ms = self._node.ports.clock.now_ms()
         for provider, key in self._followed.items():
-            member = self._shell.members.get(provider)
+            member = self._node.members.get(provider)
             if key is None or member is None or not member.operator or self._trade.has_offer(provider, now_ms):
                 continue
             waiting = self._unposted.get(key)
@@ -254,7 +254,7 @@ class Offers:
 
     def _pause_ms(self) -> int:
         """How soon to ask the ledger for the valid offers again."""
-        just = self._shell.now() - JUST_MS
+        just = self._node.now() - JUST_MS
         if any(waiting.came_ms > just for _, waiting in self._unposted.items()):
             return ASK_SOON_MS
         return IDLE_MS if self._is_idle and self._trade.standing_offers() else self._trade.ask_again_ms

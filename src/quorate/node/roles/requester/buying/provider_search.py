@@ -58,11 +58,14 @@ class _Search:
 class Finder:
     """`region` is what this node's operator has stated, or empty."""
 
-    def __init__(self, shell: Node, trade: MarketState, offers: Offers, region: str) -> None:
-        self._shell, self._trade, self._offers, self._region = shell, trade, offers, region
+    def __init__(self, node: Node, trade: MarketState, offers: Offers, region: str) -> None:
+        self._node = node
+        self._trade = trade
+        self._offers = offers
+        self._region = region
         self._searches = LRUCache[Wanted, _Search](SEARCHES_MAX)
         self._running: set[Wanted] = set()
-        self._next_look = shell.alarm("finder", self._look)
+        self._next_search = node.alarm("finder", self._search_again)
         self._call_ms = 0
         self._calls_ms: deque[Millis] = deque(maxlen=CALLS_A_SECOND_MAX)
         self._is_due = False
@@ -72,29 +75,29 @@ class Finder:
         self._call_ms = 0
         if not self._is_due:
             self._is_due = True
-            self._shell.put(partial(self._look, b""))
+            self._node.put(partial(self._search_again, b""))
 
     def greeted(self, message: Message, turn: Turn) -> None:
         """A provider that has just learned of this node did not answer its last question."""
         if not self._trade.has_offer(message.sender, Millis(0)) and "provider" in decode(message.body, Hello).role:
             self.look_soon()
 
-    def _look(self, key: bytes, turn: Turn) -> None:
-        now, self._is_due = self._shell.now(), False
-        self._next_look.set(Millis(now + LOOK_MS))
-        if self._shell.contacts.is_large:
+    def _search_again(self, key: bytes, turn: Turn) -> None:
+        now, self._is_due = self._node.now(), False
+        self._next_search.set(Millis(now + LOOK_MS))
+        if self._node.contacts.is_large:
             search = self._begin(Wanted(ANY), partial(self._trade.lacking, Wanted(ANY)))
             if self._trade.lacking(Wanted(ANY)):
-                self._next_look.set(Millis(max(search.again_ms, now + AGAIN_MS_MIN)))
+                self._next_search.set(Millis(max(search.again_ms, now + AGAIN_MS_MIN)))
         elif len(self._calls_ms) == CALLS_A_SECOND_MAX and now < self._calls_ms[0] + 1_000:
-            self._next_look.set(Millis(self._calls_ms[0] + 1_000))
+            self._next_search.set(Millis(self._calls_ms[0] + 1_000))
         elif now >= self._call_ms or self._offers.is_ledger_silent:
             self._call_ms = now + CALL_EVERY_MS
             self._calls_ms.append(now)
-            self._shell.spawn_contained(self._shell.node_id, self._call_everybody())
+            self._node.spawn_contained(self._node.node_id, self._call_everybody())
 
     async def _call_everybody(self) -> None:
-        await self._shell.board.ask(Ring().pattern(ANY), lambda reply: self._offers.found([reply]))
+        await self._node.board.ask(Ring().pattern(ANY), lambda reply: self._offers.found([reply]))
 
     # Needs
 
@@ -109,7 +112,7 @@ class Finder:
 
     async def survey(self, wanted: Wanted) -> None:
         """Looks for those who answer `wanted`, and waits."""
-        if not self._shell.contacts.is_large:
+        if not self._node.contacts.is_large:
             return
         self._offers.used()
         search = self._begin(wanted, partial(self._trade.lacking, wanted))
@@ -117,11 +120,11 @@ class Finder:
             await search.ended.wait()
 
     def _for_job(self, core: JobCore) -> _Search | None:
-        if not self._shell.contacts.is_large:
+        if not self._node.contacts.is_large:
             return None
         self._offers.used()
         if named := core.demands.operators:
-            machines = (one for one in self._shell.members.all() if one.operator in named and not one.removed_ms)
+            machines = (one for one in self._node.members.all() if one.operator in named and not one.removed_ms)
             self._offers.follow([one.account for one in machines][:TAKEN_MAX])
         wanted = discovery.wanted_by(core)
         lacking = partial(self._lacking, core)
@@ -129,12 +132,12 @@ class Finder:
         return search if wanted in self._running and (not search.has_ended or lacking() >= WANTED) else None
 
     def _lacking(self, core: JobCore) -> int:
-        return self._trade.seats_free(core, self._shell.ports.clock.now_ms())
+        return self._trade.seats_free(core, self._node.ports.clock.now_ms())
 
     # Searches
 
     def _begin(self, wanted: Wanted, lacking: Callable[[], int]) -> _Search:
-        search, now = self._searches.setdefault(wanted, _Search()), self._shell.now()
+        search, now = self._searches.setdefault(wanted, _Search()), self._node.now()
         if now < search.again_ms or wanted in self._running or len(self._running) >= RUNNING_MAX:
             return search
         search.renew_ms = search.renew_ms or now + RENEW_MS
@@ -143,7 +146,7 @@ class Finder:
             return search
         self._running.add(wanted)
         search.ended.clear()
-        self._shell.spawn_contained(self._shell.node_id, self._run(wanted, search, lacking))
+        self._node.spawn_contained(self._node.node_id, self._run(wanted, search, lacking))
         return search
 
     async def _run(self, wanted: Wanted, search: _Search, lacking: Callable[[], int]) -> None:
@@ -151,12 +154,12 @@ class Finder:
             await self._search(wanted, search, lacking)
             search.pause_ms = min(2 * search.pause_ms, AGAIN_MS_MAX) if lacking() else AGAIN_MS_MIN
             if lacking() < WANTED:
-                search.again_ms = self._shell.now() + search.pause_ms
+                search.again_ms = self._node.now() + search.pause_ms
             else:  # nobody can do it, and a question that nobody answers is cheap
-                search.again_ms = self._shell.now() + min(search.pause_ms, RECOUNT_MS)
+                search.again_ms = self._node.now() + min(search.pause_ms, RECOUNT_MS)
         finally:
             self._running.discard(wanted)
-            search.renew_ms, search.has_ended = self._shell.now() + RENEW_MS, True
+            search.renew_ms, search.has_ended = self._node.now() + RENEW_MS, True
             search.ended.set()
 
     async def _search(self, wanted: Wanted, search: _Search, lacking: Callable[[], int]) -> None:
@@ -167,7 +170,7 @@ class Finder:
         questions, taken, need = self._questions(wanted, search, lambda: len(last)), 0, lacking() or WANTED
         while need and taken < TAKEN_MAX:
             while 2 * len(waiting) < 3 * need and (pattern := next(questions, "")):
-                last = [one for one in await self._shell.board.ask(pattern) if discovery.is_promising(one.data, wanted)]
+                last = [one for one in await self._node.board.ask(pattern) if discovery.is_promising(one.data, wanted)]
                 fresh = [reply for reply in last if reply.node not in answered]
                 answered.update(reply.node for reply in fresh)
                 self._offers.found([reply for reply in fresh if self._offers.follows(reply.node)])
@@ -187,11 +190,11 @@ class Finder:
     def _questions(self, wanted: Wanted, search: _Search, answers: Callable[[], int]) -> Iterator[str]:
         if search.is_rare:
             return (ring.pattern(wanted.subject) for ring in discovery.rings(wanted, "", ""))
-        rings = discovery.rings(wanted, self._shell.board.neighbourhood, self._region)
-        return discovery.patterns(wanted.subject, rings, self._shell.ports.entropy.draw(1)[0], answers)
+        rings = discovery.rings(wanted, self._node.board.neighbourhood, self._region)
+        return discovery.patterns(wanted.subject, rings, self._node.ports.entropy.draw(1)[0], answers)
 
     async def _arrival(self, replies: list[DiscoveryReply]) -> None:
         """Waits for the offers and for the ledger's word on them. It gives up on those that do not come."""
-        until = self._shell.now() + ARRIVE_MS
-        while not all(map(self._offers.is_settled, replies)) and self._shell.now() < until:
+        until = self._node.now() + ARRIVE_MS
+        while not all(map(self._offers.is_settled, replies)) and self._node.now() < until:
             await asyncio.sleep(ARRIVE_LOOK_S)

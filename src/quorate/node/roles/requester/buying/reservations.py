@@ -65,7 +65,11 @@ class ReservationHandler:
     def __init__(
         self, node: Node, channels: ChannelSide, trade: MarketState, finder: Finder, offers: Offers, asks: Asks
     ) -> None:
-        self._node, self._channels, self._trade, self._finder, self._offers = node, channels, trade, finder, offers
+        self._node = node
+        self._channels = channels
+        self._trade = trade
+        self._finder = finder
+        self._offers = offers
         self._asks = asks
         self.live = {key: one for key, one in self._saved().items() if one.stage != "ended"}
         self._offered: dict[bytes, Reservation] = {}

@@ -12,13 +12,12 @@ from quorate.hosting.keys import SlotKey, has_signed
 from quorate.messaging.envelopes import Message
 from quorate.model.codec import Value, decode
 from quorate.model.effects import Post
-from quorate.model.evidence import Signed
 from quorate.model.service import ServiceRecord
 from quorate.model.service_bill import BillSigned, MemberTally, PostBill, ServiceBill
 from quorate.model.service_slot import SeatSignature, ServiceHead
 from quorate.model.transaction import Answer
 from quorate.model.units import HOUR_MS, Digest, Millis, NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop_turn import Asker, Turn
 from quorate.node.node import Node
 from quorate.products.services.node.host.hosted_service import HostedService
 from quorate.products.services.node.records import ServiceRecords
@@ -39,28 +38,31 @@ class _BillHandler:
     is_posting: bool = False
 
 
-class ServiceBills:
+class ServiceBills(Asker):
     """Nothing here is saved. A seat may sign several bills with one number, because the ledger pays only one."""
 
     def __init__(
         self, node: Node, key: SlotKey, services: Mapping[Digest, HostedService], load: Callable[[HostedService], int]
     ) -> None:
-        self._node, self._key, self._services, self._load = node, key, services, load
+        self._node = node
+        self._key = key
+        self._services = services
+        self._load = load
         self._handlers: dict[Digest, _BillHandler] = {}
         self._civil = node.ports.clock.now_ms
-        self._alarm = node.alarm("service bills", self._look)
+        self._alarm = node.alarm("service bills", self._tick)
         self._is_looking = False
         node.part(ServiceRecords).listeners.append(self._learned)
         node.read(MemberTally, self._tallied)
         node.read(BillSigned, self._signed)
 
-    def begin(self, kept: HostedService) -> None:
-        watch = BillWatch(self._node.node_id, kept.record, self._civil())
-        self._handlers[kept.record.service] = _BillHandler(watch, kept.head)
+    def begin(self, hosted: HostedService) -> None:
+        watch = BillWatch(self._node.node_id, hosted.record, self._civil())
+        self._handlers[hosted.record.service] = _BillHandler(watch, hosted.head)
         if not self._is_looking:
-            self._look_later()
+            self._tick_later()
 
-    def _look_later(self) -> None:
+    def _tick_later(self) -> None:
         self._is_looking = bool(self._handlers)
         self._alarm.set(Millis(self._node.now() + LOOK_MS) if self._handlers else None)
 
@@ -72,44 +74,44 @@ class ServiceBills:
         if record.status == "ended" and not handler.ended_ms:
             self._measure(handler)
             handler.ended_ms = now
-            self._node.attempt(record.service, partial(self._look_at, handler), turn)
+            self._node.attempt(record.service, partial(self._check, handler), turn)
 
-    def _look(self, key: bytes, turn: Turn) -> None:
+    def _tick(self, key: bytes, turn: Turn) -> None:
         for service, handler in list(self._handlers.items()):
             is_open = handler.watch.record.balance_micro and self._civil() < handler.ended_ms + 2 * HOUR_MS
             if is_open if handler.ended_ms else service in self._services:
-                self._node.attempt(service, partial(self._look_at, handler), turn)
+                self._node.attempt(service, partial(self._check, handler), turn)
             else:
                 del self._handlers[service]
-        self._look_later()
+        self._tick_later()
 
-    def _look_at(self, handler: _BillHandler, turn: Turn) -> None:
+    def _check(self, handler: _BillHandler, turn: Turn) -> None:
         watch, own, now = handler.watch, self._node.node_id, self._civil()
         record, head, stored_bytes = watch.record, handler.head, handler.stored_bytes
         if own not in record.members:
             return
-        kept = self._measure(handler)
-        tally = MemberTally(record.service, handler.head.count, self._load(kept) if kept else 0)
+        hosted = self._measure(handler)
+        tally = MemberTally(record.service, handler.head.count, self._load(hosted) if hosted else 0)
         watch.hear(own, tally, now)
         if tally.load_per_mille or abs(now - handler.told_ms) >= TALLY_MS:
             handler.told_ms = now
-            self._tell_seats(record, tally, turn)
-        watch.look(now, handler.head.fuel)
+            self._send_to_seats(record, tally, turn)
+        watch.tick(now, handler.head.fuel)
         if record.seat_of(own) and watch.is_own_turn(now) and not handler.is_posting:
             # The head of the last look is one that the other seats have reached too.
             handler.bill = watch.proposal(head, min(stored_bytes, handler.stored_bytes) or handler.stored_bytes, now)
             handler.signatures = {own: self._key.sign(handler.bill)}
-            self._tell_seats(record, BillSigned(handler.bill, handler.signatures[own], is_answer=False), turn)
+            self._send_to_seats(record, BillSigned(handler.bill, handler.signatures[own], is_answer=False), turn)
             self._post(handler, handler.bill, turn)
 
     def _measure(self, handler: _BillHandler) -> HostedService | None:
         """Members store the state and the history, which counts the files of every release."""
-        kept = None if handler.ended_ms else self._services.get(handler.watch.record.service)
-        if kept is not None:
-            handler.head, handler.stored_bytes = kept.head, kept.head.state_bytes + kept.head.history_bytes
-        return kept
+        hosted = None if handler.ended_ms else self._services.get(handler.watch.record.service)
+        if hosted is not None:
+            handler.head, handler.stored_bytes = hosted.head, hosted.head.state_bytes + hosted.head.history_bytes
+        return hosted
 
-    def _tell_seats(self, record: ServiceRecord, value: Value, turn: Turn) -> None:
+    def _send_to_seats(self, record: ServiceRecord, value: Value, turn: Turn) -> None:
         for seat in record.seats:
             if seat.member != self._node.node_id:
                 turn.send(seat.member, value, after_save=False)
@@ -152,6 +154,3 @@ class ServiceBills:
             handler.is_posting = False
             if answer.status != "ok":  # the event of another bill may have been lost
                 self._node.part(ServiceRecords).refresh(Digest(key))
-
-    def spoke(self, key: bytes, beside: Signed) -> None:
-        """Nothing is signed beside a bill."""

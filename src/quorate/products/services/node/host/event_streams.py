@@ -49,14 +49,14 @@ class MemberStreams:
         self._count = entry.head.count
         self._leases = {gateway: leases for gateway, leases in self._leases.items() if leases}
         for event in (event for outcome in entry.outcomes for event in outcome.events):
-            self._tell(event, now, turn)
+            self._send(event, now, turn)
             self._events.append(event)
             self._bytes += EVENT_BYTES + len(event.data)
         while self._bytes > KEPT_BYTES:
             oldest = self._events.popleft()
             self._first, self._bytes = oldest.number + 1, self._bytes - EVENT_BYTES - len(oldest.data)
 
-    def _tell(self, event: StreamEvent, now: int, turn: Turn) -> None:
+    def _send(self, event: StreamEvent, now: int, turn: Turn) -> None:
         for gateway, leases in self._leases.items():
             if (lease := leases.pop(event.stream, None)) and now < lease.until_ms:
                 leases[event.stream] = _Lease(until := event.number + 1, lease.until_ms)
@@ -67,6 +67,8 @@ class MemberStreams:
     def _reach(self, count: int) -> None:
         """A member that has taken the agreed state has not seen the events before it, and must not deny them."""
         if count != self._count:
-            self._first, self._count, self._bytes = count, count, 0
+            self._first = count
+            self._count = count
+            self._bytes = 0
             self._events.clear()
             self._leases.clear()

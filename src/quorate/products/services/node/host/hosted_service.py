@@ -1,5 +1,4 @@
-"""One service at one member. Every letter and every clock ends in `make_progress`, which does all that can be done
-now."""
+"""One hosted service. Every peer message and every clock ends in `make_progress`, which does all that can be done."""
 
 from __future__ import annotations
 
@@ -41,19 +40,19 @@ class HostContext(NamedTuple):
 class HostedService:
     """Whoever uses `program` sets `used_ms`."""
 
-    def __init__(self, tools: HostContext, record: ServiceRecord, key: ServiceKey) -> None:
-        node = self._node = tools.node
+    def __init__(self, context: HostContext, record: ServiceRecord, key: ServiceKey) -> None:
+        node = self._node = context.node
         self.key = key
         self.rows = ServiceRows(node.expiry_index.rows, record.service, key)
-        self.place = MemberPlace(node, tools.slot_key, record)
-        self.replica = ServiceReplica(node, self.rows, tools.runner(), lambda: self.record, self.make_progress)
+        self.place = MemberPlace(node, context.slot_key, record)
+        self.replica = ServiceReplica(node, self.rows, context.runner(), lambda: self.record, self.make_progress)
         self.intake = MessageIntake(self.place, self.replica)
         self.order = SlotOrder(self.place, self.replica, self.intake, self.rows, self.make_progress)
         self.view_change = ViewChange(self.place, self.order, self.intake, self.replica)
         self.used_ms: int | None = None
-        self._listeners = tools.listeners
+        self._listeners = context.listeners
         self._alarm: asyncio.TimerHandle | None = None
-        self._alarm_ms = self._looked_ms = 0
+        self._alarm_ms = self._ticked_ms = 0
         self._is_closed = False
 
     @property
@@ -101,9 +100,9 @@ class HostedService:
     def _keep_time(self, turn: Turn) -> None:
         now = self._node.now()
         self.intake.pass_on(turn)
-        if now - self._looked_ms >= BUSY_MS:
-            self._looked_ms = now
-            self._look(turn)
+        if now - self._ticked_ms >= BUSY_MS:
+            self._ticked_ms = now
+            self._tick(turn)
         self.view_change.make_progress(turn)
         if (tick_ms := self.order.tick_in_ms()) is not None and tick_ms > 0:
             self._wake_in(tick_ms)
@@ -115,10 +114,10 @@ class HostedService:
             for listener in self._listeners:
                 self._node.attempt(entry.head.service, lambda part: listener(self, entry, part), turn)  # noqa: B023
 
-    def _look(self, turn: Turn) -> None:
-        self.intake.look(turn)
-        self.order.look(turn)
-        self.view_change.look(turn)
+    def _tick(self, turn: Turn) -> None:
+        self.intake.tick(turn)
+        self.order.tick(turn)
+        self.view_change.tick(turn)
         if self.used_ms is not None and self._node.now() - self.used_ms > ASLEEP_MS and not self.replica.is_running:
             self.used_ms = None
             self._node.spawn_contained(self.record.service, self.program.runner.close())
@@ -128,15 +127,16 @@ class HostedService:
         if self._alarm is None or due_ms < self._alarm_ms:
             if self._alarm is not None:
                 self._alarm.cancel()
-            self._alarm, self._alarm_ms = asyncio.get_running_loop().call_later(delay_ms / 1000, self._ring), due_ms
+            self._alarm = asyncio.get_running_loop().call_later(delay_ms / 1000, self._ring)
+            self._alarm_ms = due_ms
 
     def _ring(self) -> None:
         self._alarm = None
         is_busy = self.order.is_awake or self.intake.waiting or self.replica.is_behind or self.view_change.is_under_way
-        if is_busy or self._node.now() - self._looked_ms >= IDLE_MS or self.order.is_tick_near(IDLE_MS):
+        if is_busy or self._node.now() - self._ticked_ms >= IDLE_MS or self.order.is_tick_near(IDLE_MS):
             self._node.put(self.make_progress)
         else:
-            self._wake_in(max(1, self._looked_ms + IDLE_MS - self._node.now()))
+            self._wake_in(max(1, self._ticked_ms + IDLE_MS - self._node.now()))
 
     async def close(self) -> None:
         self._is_closed = True

@@ -20,6 +20,7 @@ from quorate.model.service_replication import LetterSent, MessageServed, NamedLe
 from quorate.model.service_slot import SeatSignature, SlotEntry
 from quorate.model.units import DAY_MS, Digest, NodeId
 from quorate.node.loop_turn import Turn
+from quorate.node.timers import set_within
 from quorate.products.services.node.host.hosted_service import HostContext, HostedService
 from quorate.products.services.node.host.rows import UNSENT
 from quorate.products.services.node.records import ServiceRecords
@@ -45,59 +46,62 @@ class _Delivery:
 class ServiceLetters:
     """The letters of all services of one member."""
 
-    def __init__(self, tools: HostContext, services: dict[Digest, HostedService]) -> None:
-        self._node, self._key, self._services = tools.node, tools.slot_key, services
-        self._records = tools.node.part(ServiceRecords)
+    def __init__(self, context: HostContext, services: dict[Digest, HostedService]) -> None:
+        self._node = context.node
+        self._key = context.slot_key
+        self._services = services
+        self._records = context.node.part(ServiceRecords)
         self._under_way: dict[Digest, set[bytes]] = {}
         self._deliveries: dict[Digest, _Delivery] = {}
         self._names: dict[str, tuple[int, asyncio.Future[ServiceRecord | None]]] = {}
         self._collected: dict[Digest, OrderedDict[NamedLetter, dict[NodeId, bytes]]] = {}
-        tools.listeners.append(self._committed)
-        tools.node.read(LetterSent, self._arrived)
-        tools.node.read(MessageServed, self._answered)
+        context.listeners.append(self._committed)
+        context.node.read(LetterSent, self._arrived)
+        context.node.read(MessageServed, self._answered)
 
     # Sending
 
     async def watch(self) -> None:
         """Finds the letters that waited for room, a restart, or a history that came later."""
         while True:
-            for kept in list(self._services.values()):
-                for row in islice(kept.rows.saved_names(UNSENT), UNDER_WAY_MAX):
-                    self._begin(kept, row)
+            for hosted in list(self._services.values()):
+                for row in islice(hosted.rows.saved_names(UNSENT), UNDER_WAY_MAX):
+                    self._begin(hosted, row)
             self._names = {name: one for name, one in self._names.items() if self._node.now() - one[0] < NAME_MS}
             self._collected = {service: one for service, one in self._collected.items() if one}
             await asyncio.sleep(LOOK_S)
 
-    def _committed(self, kept: HostedService, entry: SlotEntry, turn: Turn) -> None:
-        for row in kept.history.letter_rows(entry):
-            self._begin(kept, row)
+    def _committed(self, hosted: HostedService, entry: SlotEntry, turn: Turn) -> None:
+        for row in hosted.history.letter_rows(entry):
+            self._begin(hosted, row)
 
-    def _begin(self, kept: HostedService, row: bytes) -> None:
-        rows = self._under_way.setdefault(kept.record.service, set())
-        if row not in rows and len(rows) < UNDER_WAY_MAX and kept.rows.has(UNSENT, row):
+    def _begin(self, hosted: HostedService, row: bytes) -> None:
+        rows = self._under_way.setdefault(hosted.record.service, set())
+        if row not in rows and len(rows) < UNDER_WAY_MAX and hosted.rows.has(UNSENT, row):
             rows.add(row)
-            self._node.spawn_contained(kept.record.service, self._send(kept, row))
+            self._node.spawn_contained(hosted.record.service, self._send(hosted, row))
 
-    async def _send(self, kept: HostedService, row: bytes) -> None:
+    async def _send(self, hosted: HostedService, row: bytes) -> None:
         try:
-            if found := kept.history.letter_of(row):
-                await self._deliver(kept, named_letter(kept.key, found[0]), found[1] + DAY_MS)
-            kept.rows.put(UNSENT, row, None)
+            if found := hosted.history.letter_of(row):
+                await self._deliver(hosted, named_letter(hosted.key, found[0]), found[1] + DAY_MS)
+            hosted.rows.put(UNSENT, row, None)
         finally:
-            self._under_way[kept.record.service].discard(row)
+            self._under_way[hosted.record.service].discard(row)
 
-    async def _deliver(self, kept: HostedService, named: NamedLetter, until_ms: int) -> None:
-        key, pause_s = message_id(letter_message(kept.record, named)), AGAIN_S_MIN
+    async def _deliver(self, hosted: HostedService, named: NamedLetter, until_ms: int) -> None:
+        key = message_id(letter_message(hosted.record, named))
+        pause_s = AGAIN_S_MIN
         delivery = self._deliveries[key] = _Delivery()
         try:
-            while kept.place.votes and not delivery.done.is_set() and self._node.ports.clock.now_ms() < until_ms:
+            while hosted.place.votes and not delivery.done.is_set() and self._node.ports.clock.now_ms() < until_ms:
                 with suppress(NoNetwork):
                     if (to := await self._service_named(named.letter.to)) is None:
                         return
-                    delivery.to, sent = to, LetterSent(to.service, named, self._key.sign(named))
-                    self._node.put(partial(kept.place.tell, [seat.member for seat in to.seats], sent))
-                with suppress(TimeoutError):
-                    await asyncio.wait_for(delivery.done.wait(), pause_s)
+                    delivery.to = to
+                    sent = LetterSent(to.service, named, self._key.sign(named))
+                    self._node.put(partial(hosted.place.tell, [seat.member for seat in to.seats], sent))
+                await set_within(delivery.done, 1000 * pause_s)
                 pause_s = min(2 * pause_s, AGAIN_S_MAX)
         finally:
             del self._deliveries[key]
@@ -127,19 +131,19 @@ class ServiceLetters:
 
     def _arrived(self, letter: Message, turn: Turn) -> None:
         sent = decode(letter.body, LetterSent)
-        kept, named = self._services.get(sent.to), sent.named
-        if kept is None or named.letter.to != kept.record.name:
+        hosted, named = self._services.get(sent.to), sent.named
+        if hosted is None or named.letter.to != hosted.record.name:
             return
         sender = self._records.known(named.letter.service)
         if sender is None or not has_signed(sender.seat_of(letter.sender), named, sent.signature):
             self._records.refresh(named.letter.service, letter.sender)
-        elif kept.history.has_message(message_id(message := letter_message(sender, named))):
-            kept.intake.sent(letter.sender, message, turn)
+        elif hosted.history.has_message(message_id(message := letter_message(sender, named))):
+            hosted.intake.sent(letter.sender, message, turn)
         else:
             signatures = self._collect(sender, named, SeatSignature(letter.sender, sent.signature))
             for one in signatures:
-                kept.intake.sent(one.member, letter_message(sender, named, signatures), turn)
-            kept.make_progress(turn)
+                hosted.intake.sent(one.member, letter_message(sender, named, signatures), turn)
+            hosted.make_progress(turn)
 
     def _collect(self, sender: ServiceRecord, named: NamedLetter, new: SeatSignature) -> list[SeatSignature]:
         """The signatures of a letter, once they are enough."""

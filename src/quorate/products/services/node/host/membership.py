@@ -13,7 +13,7 @@ from quorate.node.node import Node
 
 
 class MemberPlace:
-    """`heard` has the time of the last letter of each member about this service."""
+    """`heard` has the time of the last message of each member about this service."""
 
     def __init__(self, node: Node, key: SlotKey, record: ServiceRecord) -> None:
         self.node, self.key, self.record = node, key, record
@@ -36,6 +36,6 @@ class MemberPlace:
     def other_seats(self) -> list[NodeId]:
         return [seat.member for seat in self.record.seats if seat.member != self.own]
 
-    def tell(self, members: Iterable[NodeId], value: Value, turn: Turn, *, after_save: bool = False) -> None:
+    def send(self, members: Iterable[NodeId], value: Value, turn: Turn, *, after_save: bool = False) -> None:
         for member in members:
             turn.send(member, value, after_save=after_save)

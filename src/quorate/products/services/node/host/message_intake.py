@@ -32,7 +32,9 @@ class MessageIntake:
     def __init__(self, place: MemberPlace, replica: ServiceReplica) -> None:
         self.waiting = WaitingMessages()
         self.is_passed_over = False
-        self._place, self._replica, self._now = place, replica, place.node.now
+        self._place = place
+        self._replica = replica
+        self._now = place.node.now
         self._new: list[WaitingMessage] = []
         self._awaited: dict[Digest, asyncio.Future[MessageOutcome]] = {}
         self._halted: tuple[object, str] = None, ""
@@ -119,7 +121,7 @@ class MessageIntake:
         for waiting in self._new:
             waiting.since_ms = self._now()
 
-    def look(self, turn: Turn) -> None:
+    def tick(self, turn: Turn) -> None:
         """Entries also come with a snapshot, and not only through `served`."""
         now, is_halted = self._now(), bool(self.waiting) and bool(self.why_halted())
         for key, waiting in list(self.waiting.items()):
@@ -152,4 +154,4 @@ class MessageIntake:
         for index, outcome in enumerate(entry.outcomes):
             if receivers := gateways.get(outcome.answered.message):
                 proof = leaf_proof(entry.agreed, tree, index) if entry.agreed else None
-                self._place.tell(receivers, MessageServed(outcome.answered, outcome.reply, proof), turn)
+                self._place.send(receivers, MessageServed(outcome.answered, outcome.reply, proof), turn)

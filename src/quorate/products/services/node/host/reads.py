@@ -1,4 +1,4 @@
-"""What a member does for gateways beside messages: it runs reads, and hands out the pieces of sites.
+"""Reads at a member: it runs them for gateways, and hands out the pieces of sites.
 
 Any node of the network may ask. So every queue has a limit, and one node gets at most half of it.
 """
@@ -88,37 +88,37 @@ class MemberReading:
         self._on(AskSitePieces, self._pieces_asked)
         self._on(AskEvents, self._events_asked)
 
-    def load(self, kept: HostedService) -> int:
+    def load(self, hosted: HostedService) -> int:
         """From 0 to 1000 (see `ReadMeter`)."""
-        return self._of(kept).meter.load(self._node.now())
+        return self._of(hosted).meter.load(self._node.now())
 
-    async def notes(self, kept: HostedService, ask: AskReadNotes) -> ReadNotes:
-        reads = self._of(kept)
-        return ReadNotes(reads.count, self.load(kept), tuple(reads.notes.values()))
+    async def notes(self, hosted: HostedService, ask: AskReadNotes) -> ReadNotes:
+        reads = self._of(hosted)
+        return ReadNotes(reads.count, self.load(hosted), tuple(reads.notes.values()))
 
-    def committed(self, kept: HostedService, entry: SlotEntry, turn: Turn) -> None:
-        reads, now = self._of(kept), self._node.now()
+    def committed(self, hosted: HostedService, entry: SlotEntry, turn: Turn) -> None:
+        reads, now = self._of(hosted), self._node.now()
         reads.moved.set()
         reads.moved.clear()
         reads.streams.add(entry, now, turn)
         if any(message.origin == "owner" for message in entry.slot.messages):
-            self._note_site(kept)
+            self._note_site(hosted)
             for gateway, (nonce, until) in reads.watching.items():
                 if now < until:
-                    turn.send(gateway, self._outlook(kept, nonce), after_save=False)
+                    turn.send(gateway, self._outlook(hosted, nonce), after_save=False)
 
-    def _of(self, kept: HostedService) -> _Reads:
-        if kept not in self._reads:
-            self._reads[kept] = _Reads()
-        return self._reads[kept]
+    def _of(self, hosted: HostedService) -> _Reads:
+        if hosted not in self._reads:
+            self._reads[hosted] = _Reads()
+        return self._reads[hosted]
 
     def _on(self, kind: type[Asked], answer: Callable[[HostedService, NodeId, Asked], Value | None]) -> None:
         def read(message: Message, turn: Turn) -> None:
             ask = decode(message.body, kind)
-            kept, said = self._services.get(ask.service), None
+            hosted, said = self._services.get(ask.service), None
             # A former member gets no more messages, so its state grows old.
-            if kept and self._node.node_id in kept.record.members:
-                said = answer(kept, message.sender, ask)
+            if hosted and self._node.node_id in hosted.record.members:
+                said = answer(hosted, message.sender, ask)
             elif isinstance(ask, AskRead | AskSitePieces):
                 said = ReadPassed(ask.nonce, "unable")
             if said is not None:
@@ -126,39 +126,41 @@ class MemberReading:
 
         self._node.read(kind, read)
 
-    def _events_asked(self, kept: HostedService, gateway: NodeId, ask: AskEvents) -> Value | None:
-        return self._of(kept).streams.asked(gateway, ask, kept.head.count, self._node.now())
+    def _events_asked(self, hosted: HostedService, gateway: NodeId, ask: AskEvents) -> Value | None:
+        return self._of(hosted).streams.asked(gateway, ask, hosted.head.count, self._node.now())
 
     # Sites
 
-    def _outlook_asked(self, kept: HostedService, gateway: NodeId, ask: AskOutlook) -> Value:
-        self._of(kept).watching[gateway] = ask.nonce, self._node.now() + LEASE_MS
-        return self._outlook(kept, ask.nonce)
+    def _outlook_asked(self, hosted: HostedService, gateway: NodeId, ask: AskOutlook) -> Value:
+        self._of(hosted).watching[gateway] = ask.nonce, self._node.now() + LEASE_MS
+        return self._outlook(hosted, ask.nonce)
 
-    def _outlook(self, kept: HostedService, nonce: bytes) -> OutlookShown:
-        record, site = kept.record, _site_of(kept, kept.head)
-        version = kept.head.version
-        return OutlookShown(record.service, nonce, record.revision, version, site, kept.why_halted(), self.load(kept))
+    def _outlook(self, hosted: HostedService, nonce: bytes) -> OutlookShown:
+        record, site = hosted.record, _site_of(hosted, hosted.head)
+        version = hosted.head.version
+        return OutlookShown(
+            record.service, nonce, record.revision, version, site, hosted.why_halted(), self.load(hosted)
+        )
 
-    def _note_site(self, kept: HostedService) -> None:
+    def _note_site(self, hosted: HostedService) -> None:
         """Ends the time of former sites. The pieces of a site are listed when the first of them is asked for."""
-        reads, now, present = self._of(kept), self._node.now(), _site_of(kept, kept.head)
+        reads, now, present = self._of(hosted), self._node.now(), _site_of(hosted, hosted.head)
         reads.sites = {
             site: (pieces, None if site == present else until or now + FORMER_SITE_MS)
             for site, (pieces, until) in reads.sites.items()
             if until is None or now < until
         }
 
-    def _pieces_asked(self, kept: HostedService, gateway: NodeId, ask: AskSitePieces) -> Value:
-        if kept.why_halted():
+    def _pieces_asked(self, hosted: HostedService, gateway: NodeId, ask: AskSitePieces) -> Value:
+        if hosted.why_halted():
             return ReadPassed(ask.nonce, "halted")
-        self._note_site(kept)
-        sites, shelf, present = self._of(kept).sites, kept.program.pieces, _site_of(kept, kept.head)
+        self._note_site(hosted)
+        sites, chunks, present = self._of(hosted).sites, hosted.program.pieces, _site_of(hosted, hosted.head)
         if present is not None and present not in sites:
-            sites[present] = frozenset(reached(shelf, [Branch(present, FOLDER)], shelf.has)), None
+            sites[present] = frozenset(reached(chunks, [Branch(present, FOLDER)], chunks.has)), None
         found, size_bytes = list[bytes](), 0
         for digest in ask.digests:
-            piece = shelf.get(digest) if any(digest in pieces for pieces, _ in sites.values()) else None
+            piece = chunks.get(digest) if any(digest in pieces for pieces, _ in sites.values()) else None
             if piece is None or (size_bytes := size_bytes + len(piece)) > CALL_BYTES_MAX:
                 break
             found.append(piece)
@@ -166,25 +168,25 @@ class MemberReading:
 
     # Reads
 
-    def _read_asked(self, kept: HostedService, gateway: NodeId, ask: AskRead) -> Value | None:
-        reads = self._of(kept)
+    def _read_asked(self, hosted: HostedService, gateway: NodeId, ask: AskRead) -> Value | None:
+        reads = self._of(hosted)
         if (gateway, ask.nonce) in reads.under_way:
             return None
         if ask.request.method not in READING_METHODS or not is_visitors_request(ask.request):
             return ReadPassed(ask.nonce, "unable")
-        if kept.why_halted():
+        if hosted.why_halted():
             return ReadPassed(ask.nonce, "halted")
         if len(reads.under_way) + reads.by_gateway[gateway] >= READS_MAX:
             return ReadPassed(ask.nonce, "busy")
         reads.under_way.add((gateway, ask.nonce))
         reads.by_gateway[gateway] += 1
-        self._node.spawn_contained(gateway, self._answer(kept, gateway, ask))
+        self._node.spawn_contained(gateway, self._answer(hosted, gateway, ask))
         return None
 
-    async def _answer(self, kept: HostedService, gateway: NodeId, ask: AskRead) -> None:
-        reads = self._of(kept)
+    async def _answer(self, hosted: HostedService, gateway: NodeId, ask: AskRead) -> None:
+        reads = self._of(hosted)
         try:
-            found = await self._read_in_turn(kept, ask)
+            found = await self._read_in_turn(hosted, ask)
         except QuorateError as fault:
             reads.note(f"this member could not run a read: {fault}"[:400], 503, b"", self._node.ports.clock.now_ms())
             found = "unable"
@@ -194,55 +196,55 @@ class MemberReading:
         said = ReadPassed(ask.nonce, found) if isinstance(found, str) else found
         self._node.send(gateway, said)
 
-    async def _read_in_turn(self, kept: HostedService, ask: AskRead) -> ReadServed | PassReason:
-        reads, now = self._of(kept), self._node.now
+    async def _read_in_turn(self, hosted: HostedService, ask: AskRead) -> ReadServed | PassReason:
+        reads, now = self._of(hosted), self._node.now
         # Before message 0 there is no program. A restarted member knows that it is behind.
-        least = ask.again.at.count if ask.again else max(1, ask.least, kept.replica.target.count)
+        least = ask.again.at.count if ask.again else max(1, ask.least, hosted.replica.target.count)
         until = now() + BEHIND_MS
-        while kept.head.count < least and now() < until:
+        while hosted.head.count < least and now() < until:
             await set_within(reads.moved, LOOK_MS)
-        if kept.head.count < (least if ask.again else max(1, ask.least)):
+        if hosted.head.count < (least if ask.again else max(1, ask.least)):
             return "behind"
         with suppress(TimeoutError):
             async with asyncio.timeout(QUEUED_MS / 1000) as queued, reads.places:
                 queued.reschedule(None)
-                return await self._read(kept, ask)
+                return await self._read(hosted, ask)
         return "busy"
 
-    async def _read(self, kept: HostedService, ask: AskRead) -> ReadServed | PassReason:
-        node, reads, time_ms = self._node, self._of(kept), self._node.ports.clock.now_ms()
-        head = _head_of(kept, ask.again, time_ms) if ask.again else kept.head
+    async def _read(self, hosted: HostedService, ask: AskRead) -> ReadServed | PassReason:
+        node, reads, time_ms = self._node, self._of(hosted), self._node.ports.clock.now_ms()
+        head = _head_of(hosted, ask.again, time_ms) if ask.again else hosted.head
         if isinstance(head, str):
             return head
-        if _site_of(kept, head):
+        if _site_of(hosted, head):
             return "site"
-        moment, kept.used_ms = ask.again or ReadMoment(milestone_of(head), time_ms), node.now()
+        moment, hosted.used_ms = ask.again or ReadMoment(milestone_of(head), time_ms), node.now()
         reads.meter.change(1, node.now())
         try:
-            end = await kept.program.read(head, ask.request, moment.time_ms, ask.nonce)
+            end = await hosted.program.read(head, ask.request, moment.time_ms, ask.nonce)
         finally:
             reads.meter.change(-1, node.now())
         if not ask.again:
             _note_end(reads, ask.request, end, time_ms)
-        return ReadServed(ask.nonce, moment, end.reply, kept.place.key.sign(read_statement(ask, moment, end.reply)))
+        return ReadServed(ask.nonce, moment, end.reply, hosted.place.key.sign(read_statement(ask, moment, end.reply)))
 
 
-def _site_of(kept: HostedService, head: ServiceHead) -> Digest | None:
-    release = kept.program.release(head)
+def _site_of(hosted: HostedService, head: ServiceHead) -> Digest | None:
+    release = hosted.program.release(head)
     return release.files if release and release.kind == "site" else None
 
 
-def _head_of(kept: HostedService, moment: ReadMoment, now: int) -> ServiceHead | PassReason:
+def _head_of(hosted: HostedService, moment: ReadMoment, now: int) -> ServiceHead | PassReason:
     """`unknown` counts against the first reader. A true head that is no longer at hand must not."""
     at = moment.at
     if not now - AGAIN_MS <= moment.time_ms <= now + 2 * TIME_OFF_MS_MAX:
         return "unknown"
-    if at.count == kept.head.count:
-        return kept.head if at == milestone_of(kept.head) else "unknown"
-    after = kept.history.entry_from(at.count)
+    if at.count == hosted.head.count:
+        return hosted.head if at == milestone_of(hosted.head) else "unknown"
+    after = hosted.history.entry_from(at.count)
     if after is None or after.slot.before != at.head or after.slot.time_ms < now - AGAIN_MS:
         return "unknown"
-    return kept.replica.head_at(at.count) or "unable"
+    return hosted.replica.head_at(at.count) or "unable"
 
 
 def _note_end(reads: _Reads, request: WebRequest, end: AppEnd, now: Millis) -> None:

@@ -50,19 +50,22 @@ class ServiceReplica:
     def __init__(
         self, node: Node, rows: ServiceRows, runner: AppRunner, record: Callable[[], ServiceRecord], make_progress: Work
     ) -> None:
-        self._node, self._rows, self._record, self._go_on = node, rows, record, make_progress
-        self.shelf, self.history = ChunkStore(rows), ServiceHistory(rows)
-        self.program = ServiceProgram(rows.key, runner, self.shelf)
+        self._node = node
+        self._rows = rows
+        self._record = record
+        self._make_progress = make_progress
+        self.chunks, self.history = ChunkStore(rows), ServiceHistory(rows)
+        self.program = ServiceProgram(rows.key, runner, self.chunks)
         saved = rows.load(OWN, _SNAPSHOT)
         self.head = self._saved = decode(saved, ServiceHead) if saved else first_head(record().service)
         self.at = self.target = milestone_of(self.head)
         self.recent = deque([self.head], RECENT_HEADS)
         self.ran: SlotEntry | None = None
-        self.uploads = ServiceUploads(node, self.shelf)
+        self.uploads = ServiceUploads(node, self.chunks)
         self._malformed = deque[Digest](maxlen=MESSAGES_MAX)
         self.moved_ms = self._saved_ms = node.now()
         self._behind_ms: int | None = None
-        self._others = StateTransfer(node, rows.key, record, self.shelf, self.history)
+        self._others = StateTransfer(node, rows.key, record, self.chunks, self.history)
         self._backlog: OrderedDict[Digest, MessageSlot] = OrderedDict()
         self._backlog_bytes = 0
         self._proofs: OrderedDict[Digest, AgreedSlot] = OrderedDict()
@@ -110,7 +113,7 @@ class ServiceReplica:
         try:
             if order.release in self._malformed:
                 return False
-            if any(lacking(self.shelf, roots, RELEASE_BRANCHES_MAX)):
+            if any(lacking(self.chunks, roots, RELEASE_BRANCHES_MAX)):
                 self._begin("release", partial(self._others.pieces, roots, RELEASE_BRANCHES_MAX, self.uploads))
                 return False
         except MalformedBytes:
@@ -167,7 +170,10 @@ class ServiceReplica:
         return entry
 
     def _reach(self, head: ServiceHead) -> None:
-        self.head, self.at, self.ran, self._behind_ms = head, milestone_of(head), None, None
+        self.head = head
+        self.at = milestone_of(head)
+        self.ran = None
+        self._behind_ms = None
         self.recent.append(head)
         self.moved_ms = self._node.now()
 
@@ -200,7 +206,7 @@ class ServiceReplica:
         self._save(is_whole=True)
 
     def _save_if_due(self, turn: Turn) -> None:
-        is_due = self._node.now() - self._saved_ms >= SNAPSHOT_MS or self.shelf.loose_bytes >= SNAPSHOT_BYTES
+        is_due = self._node.now() - self._saved_ms >= SNAPSHOT_MS or self.chunks.loose_bytes >= SNAPSHOT_BYTES
         if (self.head is not self._saved or self.uploads.is_due) and is_due:
             self._save(is_whole=self.head.version != self._saved.version)
             turn.saves_side_rows = True
@@ -209,12 +215,12 @@ class ServiceReplica:
         heads = (*self.recent, *((self.ran.head,) if self.ran else ()))
         recent = [root for head in heads for root in roots_of(head)]
         releases = [Branch(one, RELEASE) for one in self.history.releases]
-        self.shelf.snapshot([*roots_of(self.head), *(releases if is_whole else ())], recent, is_whole=is_whole)
+        self.chunks.snapshot([*roots_of(self.head), *(releases if is_whole else ())], recent, is_whole=is_whole)
         self._rows.put(OWN, _SNAPSHOT, encode(self.head))
         self._saved, self._saved_ms = self.head, self._node.now()
-        has_grown = self.shelf.stored_bytes > max(SWEEP_BYTES_MIN, self.head.state_bytes)
+        has_grown = self.chunks.stored_bytes > max(SWEEP_BYTES_MIN, self.head.state_bytes)
         if (has_grown or self.uploads.is_due) and "history" not in self._tasks:
-            self.shelf.sweep([*recent, *releases], self.uploads.spared)
+            self.chunks.sweep([*recent, *releases], self.uploads.spared)
             self.uploads.is_due = False
 
     # Work beside the loop
@@ -234,7 +240,7 @@ class ServiceReplica:
             if name == "run" and self.is_behind:
                 await self._work("snapshot", self._take_snapshot)
         if self._tasks.pop(name, None):
-            self._node.put(self._go_on)
+            self._node.put(self._make_progress)
 
     async def close(self) -> None:
         tasks = list(self._tasks.values())

@@ -49,7 +49,11 @@ class SlotOrder:
     def __init__(
         self, place: MemberPlace, replica: ServiceReplica, intake: MessageIntake, rows: ServiceRows, make_progress: Work
     ) -> None:
-        self._place, self._replica, self._intake, self._rows, self._go_on = place, replica, intake, rows, make_progress
+        self._place = place
+        self._replica = replica
+        self._intake = intake
+        self._rows = rows
+        self._make_progress = make_progress
         self._now, self._civil = place.node.now, place.node.ports.clock.now_ms
         row = rows.load(OWN, _SAVED)
         if row is None and rows.has(OWN, _SAVED):
@@ -86,7 +90,9 @@ class SlotOrder:
         return (tick_ms := self.tick_in_ms()) is not None and tick_ms <= within_ms
 
     def enter(self, turn: Turn) -> None:
-        self.state, self._offered, self._rans = voting_rules.entered(self._place.record), None, {}
+        self.state = voting_rules.entered(self._place.record)
+        self._offered = None
+        self._rans = {}
         self._replica.learn(self.state.base)
         self._replica.ran = None  # if the members have differed, a second run may unite them
         self._awake_ms, self._said_ms = self._now(), 0
@@ -96,7 +102,7 @@ class SlotOrder:
         self.state = voting_rules.vowed(self.state)
         self._save(turn)
 
-    # Letters
+    # Messages of members
 
     def slot_opened(self, sender: NodeId, opened: SlotOpened, turn: Turn) -> None:
         record, lead = self._place.record, opened.signed.lead
@@ -192,7 +198,7 @@ class SlotOrder:
             opened = SlotOpened(SignedLead(lead, self._place.key.sign(lead)), slot, state.agreed)
             self._replica.offer(lead.slot, slot)
             self._hold(opened, turn)
-            self._place.tell(self._place.others, opened, turn, after_save=True)
+            self._place.send(self._place.others, opened, turn, after_save=True)
 
     def _next_slot(self) -> MessageSlot | None:
         replica, time_ms = self._replica, Millis(max(self._civil(), self._replica.head.time_ms))
@@ -249,7 +255,7 @@ class SlotOrder:
         if self.state.open == signed:
             self._durable = signed
             if not self._replica.is_running:
-                self._place.node.put(self._go_on)
+                self._place.node.put(self._make_progress)
 
     def _sign(self, turn: Turn) -> None:
         place, replica, signed = self._place, self._replica, self.state.open
@@ -259,7 +265,7 @@ class SlotOrder:
         if voting_rules.may_sign(self.state, head.slot) and self._own_result() is None:
             result = SlotResult(head.service, self.state.term, head.slot, milestone_of(head), head.leaves)
             ran = SlotRan(signed, result, place.key.sign(result))
-            place.tell(place.others, ran, turn)
+            place.send(place.others, ran, turn)
             self._said_ms = self._now()
             self._count(place.own, ran)
 
@@ -270,7 +276,7 @@ class SlotOrder:
 
     # Repeating
 
-    def look(self, turn: Turn) -> None:
+    def tick(self, turn: Turn) -> None:
         place, now = self._place, self._now()
         if now - self._beat_ms >= (
             BEAT_MS if place.leads and (self.is_awake or self._intake.waiting) else SLEEPING_BEAT_MS
@@ -279,14 +285,15 @@ class SlotOrder:
             self._beat(place.others, turn)
         if now - self._said_ms < AGAIN_MS or self.opened is None:
             return
-        self._said_ms, slot = now, self.opened.signed.lead.slot
+        self._said_ms = now
+        slot = self.opened.signed.lead.slot
         if self.state.open is None:
             if voting_rules.required_slot(self.state, place.record) == slot and not place.leads:
                 turn.send(place.record.leader, self.opened, after_save=False)
         elif self._durable == self.state.open:
             self._repeat_result(place.others, turn)
             if place.leads or self.state.has_vowed:
-                place.tell(self._without_result(slot), self.opened, turn)
+                place.send(self._without_result(slot), self.opened, turn)
 
     def _without_result(self, slot: Digest) -> list[NodeId]:
         have = {member for member, ran in self._rans.items() if ran.result.slot == slot}
@@ -294,9 +301,9 @@ class SlotOrder:
 
     def _repeat_result(self, members: list[NodeId], turn: Turn) -> None:
         if ran := self._own_result():
-            self._place.tell(members, ran, turn)
+            self._place.send(members, ran, turn)
         elif self.state.open is None:
             self._beat(members, turn)
 
     def _beat(self, members: list[NodeId], turn: Turn) -> None:
-        self._place.tell(members, SeatBeat(self._place.record.service, self.state.term, self.state.agreed), turn)
+        self._place.send(members, SeatBeat(self._place.record.service, self.state.term, self.state.agreed), turn)

@@ -27,12 +27,11 @@ from quorate.model.service_admin_calls import (
     PiecesLacking,
     SealedCall,
 )
-from quorate.model.service_receipt import AskAttested
+from quorate.model.service_receipt import AnswerAttested, AskAttested, MemberWord
 from quorate.model.units import NodeId
 from quorate.model.web import LINE_CHARACTERS_MAX, WebReply, sentence
 from quorate.node.loop_turn import in_turn
 from quorate.node.node import Node
-from quorate.products.services.node.host.answer_signatures import attested
 from quorate.products.services.node.host.hosted_service import HostedService
 from quorate.products.services.node.host.state_transfer import save_rows
 from quorate.products.services.rules.owner_signatures import is_owners_permit
@@ -65,57 +64,57 @@ class SealedQuestions:
     ) -> None:
         self._answers[type_tag(kind)] = kind, answer, for_members
 
-    def called(self, kept: HostedService, sender: NodeId, call: SealedCall) -> None:
+    def called(self, hosted: HostedService, sender: NodeId, call: SealedCall) -> None:
         """A call that is repeated while its answer is under way is answered once."""
         under_way = self._under_way
         if (sender, call.nonce) not in under_way and sum(caller == sender for caller, _ in under_way) < CALLS_MAX:
-            body = question_in(kept.key, call)
+            body = question_in(hosted.key, call)
             under_way.add((sender, call.nonce))
-            self._node.spawn_contained(sender, self._reply(kept, sender, call, body))
+            self._node.spawn_contained(sender, self._reply(hosted, sender, call, body))
 
-    async def _reply(self, kept: HostedService, sender: NodeId, call: SealedCall, body: bytes) -> None:
+    async def _reply(self, hosted: HostedService, sender: NodeId, call: SealedCall, body: bytes) -> None:
         try:
             kind, answer, for_members = self._answers.get(type_tag_in(body)) or _unknown()
-            if not (for_members and sender in kept.record.members):
-                self._require_permit(kept, sender, call)
-            said = await answer(kept, decode(body, kind))
+            if not (for_members and sender in hosted.record.members):
+                self._require_permit(hosted, sender, call)
+            said = await answer(hosted, decode(body, kind))
         except QuorateError as fault:
             said = CallDeclined(fault.message[:LINE_CHARACTERS_MAX])
         finally:
             self._under_way.discard((sender, call.nonce))
-        self._node.put(lambda turn: turn.send(sender, sealed_reply(kept.key, call, said), after_save=False))
+        self._node.put(lambda turn: turn.send(sender, sealed_reply(hosted.key, call, said), after_save=False))
 
-    def _require_permit(self, kept: HostedService, sender: NodeId, call: SealedCall) -> None:
+    def _require_permit(self, hosted: HostedService, sender: NodeId, call: SealedCall) -> None:
         """A former member still has the key, and so has whoever stole the owner's old device."""
         node, permit = self._node, call.permit
         is_valid = permit is not None and permit.node == sender and permit.expires_ms > node.ports.clock.now_ms()
-        if permit is None or not is_valid or not is_owners_permit(kept.record, node.network, permit):
+        if permit is None or not is_valid or not is_owners_permit(hosted.record, node.network, permit):
             raise NotAllowed("this node has no valid permit of the owner", field="permit")
 
-    async def _upload(self, kept: HostedService, given: PiecesGiven) -> PiecesLacking:
-        _require_running(kept)
-        kept.replica.uploads.store(given.pieces)
+    async def _upload(self, hosted: HostedService, given: PiecesGiven) -> PiecesLacking:
+        _require_running(hosted)
+        hosted.replica.uploads.store(given.pieces)
         await in_turn(self._node.put, save_rows)
         return PiecesLacking(())
 
-    async def _prepared(self, kept: HostedService, ask: AskPrepared) -> PiecesLacking | WebReply:
-        _require_running(kept)
-        shelf, runner = kept.replica.shelf, kept.program.runner
-        wanted = lacking(shelf, [Branch(ask.release, RELEASE)], RELEASE_BRANCHES_MAX)
+    async def _prepared(self, hosted: HostedService, ask: AskPrepared) -> PiecesLacking | WebReply:
+        _require_running(hosted)
+        chunks, runner = hosted.replica.chunks, hosted.program.runner
+        wanted = lacking(chunks, [Branch(ask.release, RELEASE)], RELEASE_BRANCHES_MAX)
         if missing := tuple(islice(wanted, CALL_PIECES_MAX)):
             return PiecesLacking(missing)
-        release, kept.used_ms = release_of(shelf, ask.release), self._node.now()
-        if release.kind != "site" and (fault := runner.lacks(release) or await runner.trial(release, shelf)):
+        release, hosted.used_ms = release_of(chunks, ask.release), self._node.now()
+        if release.kind != "site" and (fault := runner.lacks(release) or await runner.trial(release, chunks)):
             return sentence(422, NO_START + fault)
         return PiecesLacking(())
 
-    async def _ordered(self, kept: HostedService, ask: AskOrdered) -> MessageDone:
+    async def _ordered(self, hosted: HostedService, ask: AskOrdered) -> MessageDone:
         node, key = self._node, message_id(ask.message)
         for _ in range(ORDER_S):
-            if not kept.history.has_message(key) and (refusal := kept.intake.take(node.node_id, key, ask.message)):
+            if not hosted.history.has_message(key) and (refusal := hosted.intake.take(node.node_id, key, ask.message)):
                 raise NotServing(refusal.body.decode().strip(), field="service")
-            outcome = kept.intake.outcome(key)
-            node.put(kept.make_progress)
+            outcome = hosted.intake.outcome(key)
+            node.put(hosted.make_progress)
             await asyncio.wait([outcome], timeout=1)
             if outcome.done() and not outcome.cancelled():
                 return MessageDone(outcome.result().answered, outcome.result().reply)
@@ -126,23 +125,32 @@ def _unknown() -> Any:
     raise NotServing("this member does not know the question", field="question")
 
 
-def _require_running(kept: HostedService) -> None:
-    if reason := kept.why_halted():
+def _require_running(hosted: HostedService) -> None:
+    if reason := hosted.why_halted():
         raise NotServing(reason, field="service")
 
 
-async def _head(kept: HostedService, ask: AskHead) -> HeadShown:
-    return HeadShown(kept.head)
+async def _head(hosted: HostedService, ask: AskHead) -> HeadShown:
+    return HeadShown(hosted.head)
 
 
-async def _history(kept: HostedService, ask: AskHistory) -> Value:
-    return kept.history.part(ask)
+async def _history(hosted: HostedService, ask: AskHistory) -> Value:
+    return hosted.history.part(ask)
 
 
-async def _pieces(kept: HostedService, ask: AskPieces) -> PiecesGiven:
+async def _pieces(hosted: HostedService, ask: AskPieces) -> PiecesGiven:
     found, size_bytes = list[bytes](), 0
-    for piece in filter(None, map(kept.replica.shelf.get, ask.digests)):
+    for piece in filter(None, map(hosted.replica.chunks.get, ask.digests)):
         if (size_bytes := size_bytes + len(piece)) > CALL_BYTES_MAX:
             break
         found.append(piece)
     return PiecesGiven(tuple(found))
+
+
+async def attested(node: Node, hosted: HostedService, ask: AskAttested) -> AnswerAttested:
+    """Signs an answer from the history, which has only agreed entries, with the member's identity. Receipts need that,
+    because the keys of seats are not post-quantum."""
+    if (entry := hosted.history.entry_of(ask.number)) is None:
+        raise NotServing(f"this member does not have message {ask.number} yet", field="number")
+    answered, head = node.envelope_codec.sign([entry.outcomes[ask.number - entry.slot.number].answered, entry.head])
+    return AnswerAttested(MemberWord(answered, node.stamps.get(answered.stamp), node.identity.bundle), head)

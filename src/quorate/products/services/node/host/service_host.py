@@ -1,5 +1,5 @@
-"""The services of one provider: it joins those that the ledger names it for, gets their keys, hands each letter to its
-service, and removes what it no longer keeps."""
+"""The service host, a provider's plugin: it joins the services that the ledger names it for, gets their keys,
+dispatches messages to them, and removes those that it has left."""
 
 from __future__ import annotations
 
@@ -64,17 +64,19 @@ class ServiceHost(ProviderPlugin):
     """`services` are those whose key is here. The `listeners` get their entries (see `HostContext`)."""
 
     def __init__(self, node: Node, seal_key: SealKey, runner: Callable[[], AppRunner], prices: Sequence[int]) -> None:
-        self.node, self.slot_key = node, SlotKey(seal_key)
+        self.node = node
+        self.slot_key = SlotKey(seal_key)
         self.offer = HostingOffer(self.slot_key.public, *map(MicroCredits, prices))
         self.services: dict[Digest, HostedService] = {}
         self.questions = SealedQuestions(node)
-        self._tools = HostContext(node, self.slot_key, runner, [])
-        self.listeners = self._tools.listeners
+        self._context = HostContext(node, self.slot_key, runner, [])
+        self.listeners = self._context.listeners
         self.reading = MemberReading(node, self.services)
         self.listeners.append(self.reading.committed)
         self.questions.add(AskReadNotes, self.reading.notes)
-        self._letters = ServiceLetters(self._tools, self.services)
-        self._seal_key, self._records = seal_key, node.part(ServiceRecords)
+        self._letters = ServiceLetters(self._context, self.services)
+        self._seal_key = seal_key
+        self._records = node.part(ServiceRecords)
         self._keys: dict[Digest, GiveServiceKey] = {}
         self._unkeyed: dict[Digest, ServiceRecord] = {}
         self._joining: set[Digest] = set()
@@ -88,11 +90,11 @@ class ServiceHost(ProviderPlugin):
         node.read(AskServiceKey, self._key_asked)
         node.read(SealedCall, self._called)
         node.read(MessageSent, self._message_sent)
-        self._read(SlotOpened, lambda said: said.signed.lead, lambda kept: kept.order.slot_opened)
-        self._read(SlotRan, lambda said: said.result, lambda kept: kept.order.slot_ran)
-        self._read(SeatBeat, lambda said: said, lambda kept: kept.order.seat_beat)
-        self._read(LeaderDoubted, lambda said: said, lambda kept: kept.view_change.doubted)
-        self._read(VowGiven, lambda said: said.signed.vow, lambda kept: kept.view_change.vow_given)
+        self._read(SlotOpened, lambda said: said.signed.lead, lambda hosted: hosted.order.slot_opened)
+        self._read(SlotRan, lambda said: said.result, lambda hosted: hosted.order.slot_ran)
+        self._read(SeatBeat, lambda said: said, lambda hosted: hosted.order.seat_beat)
+        self._read(LeaderDoubted, lambda said: said, lambda hosted: hosted.view_change.doubted)
+        self._read(VowGiven, lambda said: said.signed.vow, lambda hosted: hosted.view_change.vow_given)
 
     def extend(self, offer: Offer) -> Offer:
         return msgspec.structs.replace(offer, hosting=self.offer)
@@ -102,14 +104,14 @@ class ServiceHost(ProviderPlugin):
         self._lost.restore(node, turn)
         for _, row in node.ports.store.scan(RECORD):
             seated = unpack(row, _Seated)
-            kept = self._keep(seated.record, seated.key, turn)
-            node.attempt(seated.record.service, partial(self._changed, kept, seated.record), turn)
+            hosted = self._keep(seated.record, seated.key, turn)
+            node.attempt(seated.record.service, partial(self._changed, hosted, seated.record), turn)
         node.spawn(self._watch())
         node.spawn(self._letters.watch())
 
     async def close(self) -> None:
-        for kept in list(self.services.values()):
-            await kept.close()
+        for hosted in list(self.services.values()):
+            await hosted.close()
 
     def _read(
         self,
@@ -117,43 +119,43 @@ class ServiceHost(ProviderPlugin):
         about: Callable[[V], Any],
         reader: Callable[[HostedService], Callable[[NodeId, V, Turn], None]],
     ) -> None:
-        """`about` finds the part of a member's letter that names service and term."""
+        """`about` finds the part of a member's message that names service and term."""
 
         def read(message: Message, turn: Turn) -> None:
             said = decode(message.body, kind)
-            kept, sender = self.services.get(about(said).service), message.sender
-            if kept is None or about(said).term > kept.record.term:
+            hosted, sender = self.services.get(about(said).service), message.sender
+            if hosted is None or about(said).term > hosted.record.term:
                 self._records.refresh(about(said).service, sender)
-            if kept is None or not (sender in kept.record.members or (kind is SlotOpened and kept.record.first)):
+            if hosted is None or not (sender in hosted.record.members or (kind is SlotOpened and hosted.record.first)):
                 return
-            if sender in kept.record.members:
-                kept.place.heard[sender] = self.node.now()
-            reader(kept)(sender, said, turn)
-            self._soon(kept)
+            if sender in hosted.record.members:
+                hosted.place.heard[sender] = self.node.now()
+            reader(hosted)(sender, said, turn)
+            self._soon(hosted)
 
         self.node.read(kind, read)
 
     def _message_sent(self, message: Message, turn: Turn) -> None:
         sent = decode(message.body, MessageSent)
-        if kept := self.services.get(sent.service):
-            kept.intake.sent(message.sender, sent.message, turn)
-            self._soon(kept)
+        if hosted := self.services.get(sent.service):
+            hosted.intake.sent(message.sender, sent.message, turn)
+            self._soon(hosted)
 
-    def _soon(self, kept: HostedService) -> None:
-        """After the other letters of this turn, so that their messages share a slot."""
-        self._stirred[kept.record.service] = kept
+    def _soon(self, hosted: HostedService) -> None:
+        """After the rest of this turn, so that all its messages for the service share a slot."""
+        self._stirred[hosted.record.service] = hosted
 
     def end_of_turn(self, turn: Turn) -> None:
         while self._stirred:
-            service, kept = self._stirred.popitem()
-            self.node.attempt(service, kept.make_progress, turn)
+            service, hosted = self._stirred.popitem()
+            self.node.attempt(service, hosted.make_progress, turn)
 
     def _called(self, message: Message, turn: Turn) -> None:
         call = decode(message.body, SealedCall)
-        if (kept := self.services.get(call.service)) is None:
+        if (hosted := self.services.get(call.service)) is None:
             turn.send(message.sender, SealedReply(call.service, call.nonce, b""), after_save=False)
         elif call.member == self.node.node_id:
-            self.questions.called(kept, message.sender, call)
+            self.questions.called(hosted, message.sender, call)
 
     # Joining
 
@@ -171,10 +173,10 @@ class ServiceHost(ProviderPlugin):
 
     def _learned(self, record: ServiceRecord, turn: Turn) -> None:
         service = record.service
-        if kept := self.services.get(service):
-            if record.revision > kept.record.revision:
+        if hosted := self.services.get(service):
+            if record.revision > hosted.record.revision:
                 turn.save(RECORD, service, pack(_Seated(record, self._keys[service])))
-                self._changed(kept, record, turn)
+                self._changed(hosted, record, turn)
         elif not self._is_in(record):
             self._unkeyed.pop(service, None)
         elif service in self._unkeyed:
@@ -183,12 +185,12 @@ class ServiceHost(ProviderPlugin):
             self._joining.add(service)
             self.node.spawn_contained(service, self._join(service))
 
-    def _changed(self, kept: HostedService, record: ServiceRecord, turn: Turn) -> None:
-        kept.order.is_forgetful = self._lost.has_term_of(record)
-        kept.changed(record, turn)
+    def _changed(self, hosted: HostedService, record: ServiceRecord, turn: Turn) -> None:
+        hosted.order.is_forgetful = self._lost.has_term_of(record)
+        hosted.changed(record, turn)
         if not self._is_in(record) and record.service not in self._leaving:
             self._leaving.add(record.service)
-            self.node.spawn_contained(record.service, self._leave(kept))
+            self.node.spawn_contained(record.service, self._leave(hosted))
 
     def _is_in(self, record: ServiceRecord) -> bool:
         return record.status != "ended" and self.node.node_id in record.members
@@ -214,12 +216,12 @@ class ServiceHost(ProviderPlugin):
 
     def _key_asked(self, message: Message, turn: Turn) -> None:
         service = decode(message.body, AskServiceKey).service
-        if (kept := self.services.get(service)) is None:
+        if (hosted := self.services.get(service)) is None:
             return
-        if (seat := kept.record.seat_or_copy_of(message.sender)) is None:
+        if (seat := hosted.record.seat_or_copy_of(message.sender)) is None:
             self._records.refresh(service, message.sender)
         else:
-            turn.send(message.sender, kept.key.given_to(service, seat), after_save=False)
+            turn.send(message.sender, hosted.key.given_to(service, seat), after_save=False)
 
     def _key_given(self, message: Message, turn: Turn) -> None:
         given = decode(message.body, GiveServiceKey)
@@ -231,20 +233,20 @@ class ServiceHost(ProviderPlugin):
             self._records.refresh(given.service, message.sender)
 
     def _keep(self, record: ServiceRecord, given: GiveServiceKey, turn: Turn) -> HostedService:
-        kept = HostedService(self._tools, record, ServiceKey.taken(given, record, self._seal_key))
-        self.services[record.service], self._keys[record.service] = kept, given
-        self._bills.begin(kept)
+        hosted = HostedService(self._context, record, ServiceKey.taken(given, record, self._seal_key))
+        self.services[record.service], self._keys[record.service] = hosted, given
+        self._bills.begin(hosted)
         if self._lost.has_term_of(record):
-            kept.order.vow(turn)
-        return kept
+            hosted.order.vow(turn)
+        return hosted
 
     # Leaving
 
-    async def _leave(self, kept: HostedService) -> None:
-        service = kept.record.service
-        await asyncio.sleep(0 if kept.record.status == "ended" else HANDING_OVER_S)
-        if not self._is_in(kept.record):
-            await kept.close()
+    async def _leave(self, hosted: HostedService) -> None:
+        service = hosted.record.service
+        await asyncio.sleep(0 if hosted.record.status == "ended" else HANDING_OVER_S)
+        if not self._is_in(hosted.record):
+            await hosted.close()
             while await in_turn(self.node.put, partial(self._erase, service)):
                 pass
             self._records.refresh(service)

@@ -51,10 +51,14 @@ class StateTransfer:
         node: Node,
         key: ServiceKey,
         record: Callable[[], ServiceRecord],
-        shelf: ChunkStore,
+        chunks: ChunkStore,
         history: ServiceHistory,
     ) -> None:
-        self._node, self._key, self._record, self._shelf, self._history = node, key, record, shelf, history
+        self._node = node
+        self._key = key
+        self._record = record
+        self._chunks = chunks
+        self._history = history
         self._asked = 0
 
     async def entries(self, start: Milestone, target: Milestone) -> list[SlotEntry]:
@@ -88,7 +92,7 @@ class StateTransfer:
         self, roots: Sequence[Branch], most: int = AMOUNT_MAX, unpaid: ServiceUploads | None = None
     ) -> None:
         """Pieces of what is not agreed count as `unpaid` uploads, and may raise their errors."""
-        while wanted := dict.fromkeys(islice(lacking(self._shelf, roots, most), PIECES_AHEAD_MAX)):
+        while wanted := dict.fromkeys(islice(lacking(self._chunks, roots, most), PIECES_AHEAD_MAX)):
             while wanted:
                 await self._from_anyone(partial(self._some_pieces, wanted, unpaid))
                 await self._saved()
@@ -98,7 +102,7 @@ class StateTransfer:
         for piece in (await self._ask(member, PiecesGiven, AskPieces(tuple(islice(wanted, CALL_PIECES_MAX))))).pieces:
             if piece and (digest := blob_digest(piece)) in wanted:
                 if unpaid is None:
-                    self._shelf.store(piece)
+                    self._chunks.store(piece)
                 else:
                     unpaid.store([piece])
                 del wanted[digest]

@@ -18,9 +18,9 @@ class ServiceUploads:
     """Those of the last two hours with uploads are `spared`. Older ones go unless a release needs them, and then a
     sweep `is_due`, which must not wait for a message."""
 
-    def __init__(self, node: Node, shelf: ChunkStore) -> None:
+    def __init__(self, node: Node, chunks: ChunkStore) -> None:
         self.is_due = False
-        self._node, self._shelf = node, shelf
+        self._node, self._chunks = node, chunks
         self._newer, self._older = set[Digest](), set[Digest]()
         self._hour, self._size_bytes = -1, 0
 
@@ -37,4 +37,4 @@ class ServiceUploads:
         self._size_bytes += sum(UPLOAD_OVERHEAD_BYTES + len(piece) for piece in pieces)
         if self._size_bytes > UPLOAD_BYTES_MAX:
             raise TooLarge(f"more than {UPLOAD_BYTES_MAX // MIB} MiB of files in an hour; try later", field="files")
-        self._newer.update(self._shelf.store(piece) for piece in pieces if piece)
+        self._newer.update(self._chunks.store(piece) for piece in pieces if piece)

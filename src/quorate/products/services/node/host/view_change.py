@@ -1,4 +1,4 @@
-"""The end of a term at one member: it doubts, it vows, and it brings the vows to the ledger.
+"""The view change at one member: it suspects the leader, vows, and posts the vows to end the term.
 `products/services/rules/failure_detector.py` says when."""
 
 from __future__ import annotations
@@ -8,13 +8,12 @@ import logging
 from quorate.hosting.takeover import is_sound_vow, next_start
 from quorate.model.codec import Value
 from quorate.model.effects import Post
-from quorate.model.evidence import Signed
 from quorate.model.service import NameLeader
 from quorate.model.service_replication import LeaderDoubted, VowGiven
 from quorate.model.service_slot import SeatSignature, SignedVow, Vow
 from quorate.model.transaction import Answer
 from quorate.model.units import HOUR_MS, NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop_turn import Asker, Turn
 from quorate.products.services.node.host.membership import MemberPlace
 from quorate.products.services.node.host.message_intake import MessageIntake
 from quorate.products.services.node.host.replica import ServiceReplica
@@ -37,14 +36,18 @@ REPLACE_AGAIN_MS = 600_000
 POST_AGAIN_MS = 2_000
 
 
-class ViewChange:
+class ViewChange(Asker):
     """A member `is_under_way` to the next term while anybody doubts or has vowed."""
 
     def __init__(self, place: MemberPlace, order: SlotOrder, intake: MessageIntake, replica: ServiceReplica) -> None:
-        self._place, self._order, self._intake, self._replica, self._now = place, order, intake, replica, place.node.now
+        self._place = place
+        self._order = order
+        self._intake = intake
+        self._replica = replica
+        self._now = place.node.now
         self._tried: dict[NodeId, int] = {}
         self._without: NodeId | None = None
-        self._looked_ms = self._now()
+        self._ticked_ms = self._now()
         self._is_posting = False
         self.enter()
 
@@ -72,11 +75,11 @@ class ViewChange:
         if signed.by.member == sender and signed != self._vows.get(sender) and is_sound_vow(self._place.record, signed):
             self._vows[sender] = signed
 
-    def look(self, turn: Turn) -> None:
+    def tick(self, turn: Turn) -> None:
         place, now = self._place, self._now()
-        if now - self._looked_ms > SILENCE_MS // 2 or not self._expects():
+        if now - self._ticked_ms > SILENCE_MS // 2 or not self._expects():
             self._since_ms = None  # a member that stood still itself could not hear its leader
-        self._looked_ms = now
+        self._ticked_ms = now
         self._wishes = {member: wish for member, wish in self._wishes.items() if now - wish[1] < DOUBT_MS}
         if not place.votes:
             return
@@ -88,7 +91,7 @@ class ViewChange:
         if place.own in self._wishes and now - self._said_ms >= BEAT_MS and not self._order.state.has_vowed:
             self._said_ms = now
             doubt = LeaderDoubted(place.record.service, place.record.term, self._wishes[place.own][0])
-            place.tell(place.other_seats, doubt, turn)
+            place.send(place.other_seats, doubt, turn)
 
     def _expects(self) -> bool:
         order = self._order
@@ -148,7 +151,7 @@ class ViewChange:
         elif self._now() - self._said_ms < 2 * BEAT_MS:
             return
         self._said_ms = self._now()
-        place.tell(place.other_seats, VowGiven(own), turn, after_save=True)
+        place.send(place.other_seats, VowGiven(own), turn, after_save=True)
 
     def _post(self, turn: Turn) -> None:
         node, record = self._place.node, self._place.record
@@ -164,6 +167,3 @@ class ViewChange:
         self._is_posting = False
         if any(one.vow.term == self._place.record.term for one in getattr(transaction, "vows", ())):
             self._place.node.part(ServiceRecords).refresh(self._place.record.service)
-
-    def spoke(self, key: bytes, beside: Signed) -> None:
-        """Nothing is signed beside these transactions."""

@@ -25,7 +25,7 @@ from quorate.products.services.node.proxy.writes import send_message
 from quorate.products.services.node.records import ServiceRecords
 from quorate.products.services.rules.backend import Served, count_in
 
-VISITED_MAX = 1_024
+UPSTREAMS_MAX = 1_024
 NAMES_PER_S = 20
 """So many names that it does not know a gateway looks up in a second."""
 REFRESH_MS, RECORD_OLD_MS = 500, 30_000
@@ -40,7 +40,8 @@ class NetworkBackend:
     """Get it with `node.part`. It raises nothing: every failure is a reply."""
 
     def __init__(self, node: Node) -> None:
-        self._node, self._records = node, node.part(ServiceRecords)
+        self._node = node
+        self._records = node.part(ServiceRecords)
         self._named: OrderedDict[str, Upstream] = OrderedDict()
         self._by_id: dict[Digest, Upstream] = {}
         self._asking: dict[str, asyncio.Event] = {}
@@ -50,51 +51,51 @@ class NetworkBackend:
         node.read(OutlookShown, self._shown)
 
     async def read(self, name: str, request: WebRequest, mark: str) -> Served:
-        return await self._at(name, lambda visited: self._read(visited, request, mark))
+        return await self._at(name, lambda upstream: self._read(upstream, request, mark))
 
     async def send(self, name: str, message: ServiceMessage) -> Served:
-        return await self._at(name, lambda visited: send_message(visited, message))
+        return await self._at(name, lambda upstream: send_message(upstream, message))
 
     async def listen(self, name: str, stream: str, after: int | None) -> Served:
-        return await self._at(name, lambda visited: self._feeds.listen(visited, stream, after))
+        return await self._at(name, lambda upstream: self._feeds.listen(upstream, stream, after))
 
     async def _at(self, name: str, visit: Callable[[Upstream], Awaitable[Served]]) -> Served:
-        if isinstance(visited := await self.visited(name), WebReply):
-            return Served(visited)
-        return (await visit(visited))._replace(service=visited.record.service)
+        if isinstance(upstream := await self.upstream(name), WebReply):
+            return Served(upstream)
+        return (await visit(upstream))._replace(service=upstream.record.service)
 
-    async def _read(self, visited: Upstream, request: WebRequest, mark: str) -> Served:
-        least, reasons = count_in(mark, visited.record.service), set[str]()
-        if visited.halted:
-            visited.doubt_version()  # the owner may just have paid
+    async def _read(self, upstream: Upstream, request: WebRequest, mark: str) -> Served:
+        least, reasons = count_in(mark, upstream.record.service), set[str]()
+        if upstream.halted:
+            upstream.doubt_version()  # the owner may just have paid
         for _ in range(2):
-            visited.look()
-            if reasons or visited.version is None or visited.version.site or visited.halted:
-                await visited.current()
-            if halted := visited.halted:
+            upstream.poll()
+            if reasons or upstream.version is None or upstream.version.site or upstream.halted:
+                await upstream.current()
+            if halted := upstream.halted:
                 return Served(sentence(503, halted))
-            if visited.version and visited.version.site:
-                return await self._from_site(visited, visited.version.site, request)
+            if upstream.version and upstream.version.site:
+                return await self._from_site(upstream, upstream.version.site, request)
             # Who sends no cookies also sees what was written through this gateway, as long as a member has it.
-            wished = max(least, visited.count)
-            if isinstance(got := await read_app(visited, request, wished), WebReply):
+            wished = max(least, upstream.count)
+            if isinstance(got := await read_app(upstream, request, wished), WebReply):
                 return Served(got)
             reasons = set(got)
             if reasons & {"site", "halted"}:
-                visited.doubt_version()
+                upstream.doubt_version()
             elif "behind" in reasons and wished > least:
-                visited.count = 0
+                upstream.count = 0
             else:
                 break
-        visited.refresh()
+        upstream.refresh()
         return Served(BEHIND if "behind" in reasons else BUSY if "busy" in reasons else NOBODY)
 
     async def claims(self, name: str, domain: str) -> bool:
         """Whether the owner of the service has named this domain on the ledger."""
-        visited = await self.visited(name)
-        return isinstance(visited, Upstream) and domain in visited.record.terms.domains
+        upstream = await self.upstream(name)
+        return isinstance(upstream, Upstream) and domain in upstream.record.terms.domains
 
-    async def visited(self, name: str) -> Upstream | WebReply:
+    async def upstream(self, name: str) -> Upstream | WebReply:
         """A known service needs no ledger. An unknown name is looked up at most once a second."""
         now = self._node.now()
         if name not in self._named:
@@ -107,23 +108,23 @@ class NetworkBackend:
                 self._look_up(name)
             if name in self._asking:
                 await self._asking[name].wait()
-        if (visited := self._named.get(name)) is None:
+        if (upstream := self._named.get(name)) is None:
             return self._looked_up.get(name, NO_LEDGER)
         self._named.move_to_end(name)
-        if now > visited.refreshed_ms + RECORD_OLD_MS:
-            self._refresh(visited)
-        return visited
+        if now > upstream.refreshed_ms + RECORD_OLD_MS:
+            self._refresh(upstream)
+        return upstream
 
-    async def _from_site(self, visited: Upstream, folder: Digest, request: WebRequest) -> Served:
+    async def _from_site(self, upstream: Upstream, folder: Digest, request: WebRequest) -> Served:
         try:
-            return await self._sites.served(visited, folder, request)
+            return await self._sites.served(upstream, folder, request)
         except QuorateError as fault:
             return Served(sentence(503, str(fault)))
 
-    def _refresh(self, visited: Upstream) -> None:
-        now, name = self._node.now(), visited.record.name
-        if now >= visited.refreshed_ms + REFRESH_MS and name not in self._asking:
-            visited.refreshed_ms = now
+    def _refresh(self, upstream: Upstream) -> None:
+        now, name = self._node.now(), upstream.record.name
+        if now >= upstream.refreshed_ms + REFRESH_MS and name not in self._asking:
+            upstream.refreshed_ms = now
             self._look_up(name)
 
     def _look_up(self, name: str) -> None:
@@ -145,17 +146,17 @@ class NetworkBackend:
             self._looked_up[name] = sentence(404, f"this network has no service with the name {name}")
         elif name not in self._named:
             self._named[name] = self._by_id[record.service] = Upstream(self._node, record, self._refresh)
-            if len(self._named) > VISITED_MAX:
+            if len(self._named) > UPSTREAMS_MAX:
                 self._forget(next(iter(self._named)))
 
     def _forget(self, name: str) -> None:
-        visited = self._named.pop(name)
-        visited.is_forgotten = True
-        del self._by_id[visited.record.service]
+        upstream = self._named.pop(name)
+        upstream.is_forgotten = True
+        del self._by_id[upstream.record.service]
 
     def _learned(self, record: ServiceRecord, turn: Turn) -> None:
-        if visited := self._by_id.get(record.service):
-            visited.record = record if record.revision >= visited.record.revision else visited.record
+        if upstream := self._by_id.get(record.service):
+            upstream.record = record if record.revision >= upstream.record.revision else upstream.record
             if record.status == "ended":
                 self._forget(record.name)
         elif record.status != "ended":
@@ -165,5 +166,5 @@ class NetworkBackend:
 
     def _shown(self, message: Message, turn: Turn) -> None:
         shown = decode(message.body, OutlookShown)
-        if visited := self._by_id.get(shown.service):
-            visited.shown(message.sender, shown)
+        if upstream := self._by_id.get(shown.service):
+            upstream.shown(message.sender, shown)

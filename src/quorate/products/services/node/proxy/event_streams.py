@@ -28,18 +28,20 @@ TOO_FEW = sentence(503, "too few members of this service answer: try again later
 
 
 class _Feed:
-    def __init__(self, visited: Upstream, stream: str) -> None:
-        self.visited, self.stream = visited, stream
-        self.ring, self.merger = EventRing(bytes_max=FEED_BYTES), StreamMerger(visited.record.liars_max)
+    def __init__(self, upstream: Upstream, stream: str) -> None:
+        self.upstream, self.stream = upstream, stream
+        self.ring, self.merger = EventRing(bytes_max=FEED_BYTES), StreamMerger(upstream.record.liars_max)
         self.begun = asyncio.Event()
-        self.read_ms: int = visited.node.now()
+        self.read_ms: int = upstream.node.now()
         self._asked_again: set[NodeId] = set()
 
     def ask(self, member: NodeId) -> None:
-        self.visited.tell([member], AskEvents(self.visited.record.service, self.stream, self.merger.wanted_of(member)))
+        self.upstream.send(
+            [member], AskEvents(self.upstream.record.service, self.stream, self.merger.wanted_of(member))
+        )
 
     def renew(self) -> None:
-        seats = self.visited.seats
+        seats = self.upstream.seats
         # A member that has lost its seat no longer counts among those of which only one can lie.
         self.merger.told = {member: told for member, told in self.merger.told.items() if member in seats}
         self._asked_again.clear()
@@ -48,7 +50,7 @@ class _Feed:
             self.ask(member)
 
     def shown(self, member: NodeId, shown: EventsShown) -> None:
-        record = self.visited.record
+        record = self.upstream.record
         if record.seat_of(member) is None:
             return
         if not self.merger.take(member, shown) and member not in self._asked_again:
@@ -66,7 +68,7 @@ class _Feed:
 
     def _hand_on(self) -> None:
         for event in self.merger.agreed():
-            self.ring.add(StreamEvent(self.visited.record.service, event.number, self.stream, event.data))
+            self.ring.add(StreamEvent(self.upstream.record.service, event.number, self.stream, event.data))
 
 
 class StreamFeeds:
@@ -75,12 +77,12 @@ class StreamFeeds:
         self._feeds: dict[tuple[Digest, str], _Feed] = {}
         node.read(EventsShown, self._shown)
 
-    async def listen(self, visited: Upstream, stream: str, after: int | None) -> Served:
-        service = visited.record.service
+    async def listen(self, upstream: Upstream, stream: str, after: int | None) -> Served:
+        service = upstream.record.service
         if (feed := self._feeds.get((service, stream))) is None:
             if len(self._feeds) >= FEEDS_MAX or sum(key[0] == service for key in self._feeds) >= SERVICE_FEEDS_MAX:
                 return Served(TOO_MANY)
-            feed = self._feeds[service, stream] = _Feed(visited, stream)
+            feed = self._feeds[service, stream] = _Feed(upstream, stream)
             self._node.spawn_contained(service, self._follow(feed))
         feed.read_ms = self._node.now()
         await set_within(feed.begun, BEGIN_MS)
@@ -89,17 +91,18 @@ class StreamFeeds:
         return feed.ring.follow(stream, max(reached, feed.merger.count) - 1 if after is None else after)
 
     async def _follow(self, feed: _Feed) -> None:
-        now, wait_ms = self._node.now, FIRST_MS
+        now = self._node.now
+        wait_ms = FIRST_MS
         try:
-            while now() < feed.read_ms + LEASE_MS and not feed.visited.is_forgotten:
+            while now() < feed.read_ms + LEASE_MS and not feed.upstream.is_forgotten:
                 feed.renew()
-                feed.visited.look()  # the outlooks say when the seats have changed
+                feed.upstream.poll()  # the outlooks say when the seats have changed
                 await asyncio.sleep(wait_ms / 1000)
                 wait_ms = RENEW_MS if feed.begun.is_set() else FIRST_MS
                 if feed.ring.readers:
                     feed.read_ms = now()
         finally:
-            del self._feeds[feed.visited.record.service, feed.stream]
+            del self._feeds[feed.upstream.record.service, feed.stream]
             feed.ring.close()
 
     def _shown(self, message: Message, turn: Turn) -> None:

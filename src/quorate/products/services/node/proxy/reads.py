@@ -20,63 +20,63 @@ READ_MS = 20_000
 CHECK_ONE_IN = 20
 
 
-async def read_app(visited: Upstream, request: WebRequest, least: int) -> WebReply | set[PassReason]:
+async def read_app(upstream: Upstream, request: WebRequest, least: int) -> WebReply | set[PassReason]:
     """The reply, or why the members have passed."""
-    node, ask = visited.node, AskRead(visited.record.service, visited.nonce(), request, least, None)
+    node, ask = upstream.node, AskRead(upstream.record.service, upstream.nonce(), request, least, None)
     began, reasons, found = node.now(), Counter[PassReason](), list[tuple[NodeId, ReadServed]]()
-    queued = {member: visited.gauges[member].asked for member in visited.record.members}
+    queued = {member: upstream.gauges[member].asked for member in upstream.record.members}
 
     def takes(member: NodeId, answer: Value) -> bool:
         if isinstance(answer, ReadPassed):
-            reasons[answer.reason] += visited.record.seat_of(member) is not None
-            return max(reasons["site"], reasons["halted"]) > visited.record.liars_max
+            reasons[answer.reason] += upstream.record.seat_of(member) is not None
+            return max(reasons["site"], reasons["halted"]) > upstream.record.liars_max
         if (
             isinstance(answer, ReadServed)
             and answer.moment.at.count >= least
-            and _is_signed(visited, member, ask, answer)
+            and _is_signed(upstream, member, ask, answer)
         ):
             found.append((member, answer))
         return bool(found)
 
-    await visited.in_turn(visited.record.members, ask.nonce, ask, takes, READ_MS)
+    await upstream.in_turn(upstream.record.members, ask.nonce, ask, takes, READ_MS)
     if not found:
         return set(reasons)
     member, served = found[0]
-    visited.gauges.worked(member, node.now() - began, queued.get(member, 0))
+    upstream.gauges.worked(member, node.now() - began, queued.get(member, 0))
     # A draw of its own, because the member has seen the nonce.
-    if int.from_bytes(visited.nonce()) % CHECK_ONE_IN == 0:
-        node.spawn_contained(member, _check(visited, replace(ask, again=served.moment), member, served))
+    if int.from_bytes(upstream.nonce()) % CHECK_ONE_IN == 0:
+        node.spawn_contained(member, _check(upstream, replace(ask, again=served.moment), member, served))
     return served.reply
 
 
-def _is_signed(visited: Upstream, member: NodeId, ask: AskRead, served: ReadServed) -> bool:
-    seat = visited.record.seat_or_copy_of(member)
+def _is_signed(upstream: Upstream, member: NodeId, ask: AskRead, served: ReadServed) -> bool:
+    seat = upstream.record.seat_or_copy_of(member)
     return has_signed(seat, read_statement(ask, served.moment, served.reply), served.signature)
 
 
-async def _check(visited: Upstream, ask: AskRead, reader: NodeId, served: ReadServed) -> None:
+async def _check(upstream: Upstream, ask: AskRead, reader: NodeId, served: ReadServed) -> None:
     """Asks seats until more of them say one thing than can lie. Who has signed something else is a liar."""
-    record, given, unknown = visited.record, {reader: served}, list[NodeId]()
+    record, given, unknown = upstream.record, {reader: served}, list[NodeId]()
 
     def true_reply() -> WebReply | None:
         votes = Counter(one.reply for member, one in given.items() if record.seat_of(member))
         return next((reply for reply, count in votes.items() if count > record.liars_max), None)
 
     def takes(member: NodeId, answer: Value) -> bool:
-        if isinstance(answer, ReadServed) and answer.moment == ask.again and _is_signed(visited, member, ask, answer):
+        if isinstance(answer, ReadServed) and answer.moment == ask.again and _is_signed(upstream, member, ask, answer):
             given[member] = answer
         elif isinstance(answer, ReadPassed) and answer.reason in ("unknown", "behind"):
             unknown.append(member)
         return true_reply() is not None
 
-    await visited.in_turn([seat for seat in visited.seats if seat != reader], ask.nonce, ask, takes, READ_MS)
-    now, truth = visited.node.now(), true_reply()
+    await upstream.in_turn([seat for seat in upstream.seats if seat != reader], ask.nonce, ask, takes, READ_MS)
+    now, truth = upstream.node.now(), true_reply()
     if truth is None and len(unknown) >= record.needed:
         # It may have invented the moment, or may only be far behind.
-        visited.gauges[reader].slow_until = now + DOUBTED_FOR_MS
+        upstream.gauges[reader].slow_until = now + DOUBTED_FOR_MS
     for member, one in given.items():
         if truth is not None and one.reply != truth:
-            visited.gauges[member].barred_until = now + LIAR_FOR_MS
+            upstream.gauges[member].barred_until = now + LIAR_FOR_MS
             signed = f"{encode(read_statement(ask, one.moment, one.reply)).hex()} {one.signature.hex()}"
             text = f"has lied in a read of {record.name}, and gets no reads for a day. It signed: {signed}"
-            visited.node.fault_log.tell(logging.WARNING, member.hex()[:8], text, kind="false read")
+            upstream.node.fault_log.tell(logging.WARNING, member.hex()[:8], text, kind="false read")

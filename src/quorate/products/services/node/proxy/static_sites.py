@@ -45,7 +45,7 @@ class SiteCache:
         self._pieces = LRUCache[tuple[Digest, Digest], bytes](CACHE_BYTES, lambda piece: PIECE_BYTES + len(piece))
         self._coming: dict[tuple[Digest, Digest], asyncio.Event] = {}
 
-    async def served(self, visited: Upstream, folder: Digest, request: WebRequest) -> Served:
+    async def served(self, upstream: Upstream, folder: Digest, request: WebRequest) -> Served:
         """Raises NotServing, or MalformedBytes if the owner's folder is none."""
         at_hand = _AtHand({})
         while True:
@@ -53,10 +53,10 @@ class SiteCache:
                 page = page_of(at_hand, folder, request)
                 break
             except UnknownBlob:
-                at_hand[at_hand.missed] = await self._piece(visited, [at_hand.missed])
+                at_hand[at_hand.missed] = await self._piece(upstream, [at_hand.missed])
         if page.file is None:
             return Served(page.reply)
-        parts = self._read(visited, [page.file], page.start, page.end)
+        parts = self._read(upstream, [page.file], page.start, page.end)
         first = await anext(parts)  # while the status can still say that it failed
 
         async def body() -> AsyncGenerator[bytes, None]:
@@ -68,7 +68,7 @@ class SiteCache:
         return Served(page.reply, rest=body())
 
     async def _read(
-        self, visited: Upstream, branches: Sequence[Branch], start: int, end: int
+        self, upstream: Upstream, branches: Sequence[Branch], start: int, end: int
     ) -> AsyncGenerator[bytes, None]:
         wanted, at = [], 0
         for branch in branches:
@@ -77,17 +77,17 @@ class SiteCache:
             at += branch.size_bytes
         for place, (branch, at) in enumerate(wanted):
             ahead = [one.piece for one, _ in wanted[place : place + SITE_PIECES_MAX]]
-            at_hand = _AtHand({branch.piece: await self._piece(visited, ahead)})
+            at_hand = _AtHand({branch.piece: await self._piece(upstream, ahead)})
             if branch.kind == DATA:
                 yield next(read_file(at_hand, branch, start - at, end - at))
                 continue
-            async with aclosing(self._read(visited, children(at_hand, branch), start - at, end - at)) as parts:
+            async with aclosing(self._read(upstream, children(at_hand, branch), start - at, end - at)) as parts:
                 async for part in parts:
                     yield part
 
-    async def _piece(self, visited: Upstream, digests: Sequence[Digest]) -> bytes:
+    async def _piece(self, upstream: Upstream, digests: Sequence[Digest]) -> bytes:
         """The first of these. The others come along into the cache. Many visitors of one file cause one question."""
-        service = visited.record.service
+        service = upstream.record.service
         key = service, digests[0]
         if key not in self._pieces and key in self._coming:
             await self._coming[key].wait()
@@ -96,15 +96,15 @@ class SiteCache:
             keys = [one for one in keys if one not in self._coming]
             self._coming |= dict.fromkeys(keys, done := asyncio.Event())
             # Beside this request, because others may wait for it when this visitor is gone.
-            visited.node.spawn_contained(service, self._fetch(visited, keys, done))
+            upstream.node.spawn_contained(service, self._fetch(upstream, keys, done))
             await done.wait()
         if key not in self._pieces:
             raise NotServing("no member of this site has given the file: try again later")
         return self._pieces[key]
 
-    async def _fetch(self, visited: Upstream, keys: list[tuple[Digest, Digest]], done: asyncio.Event) -> None:
-        service = visited.record.service
-        ask = AskSitePieces(service, visited.nonce(), tuple(digest for _, digest in keys))
+    async def _fetch(self, upstream: Upstream, keys: list[tuple[Digest, Digest]], done: asyncio.Event) -> None:
+        service = upstream.record.service
+        ask = AskSitePieces(service, upstream.nonce(), tuple(digest for _, digest in keys))
 
         def takes(member: NodeId, answer: Value) -> bool:
             for piece in answer.pieces if isinstance(answer, SitePiecesGiven) else ():
@@ -113,7 +113,7 @@ class SiteCache:
             return all(key in self._pieces for key in keys)
 
         try:
-            await visited.in_turn(visited.record.members, ask.nonce, ask, takes, FETCH_MS)
+            await upstream.in_turn(upstream.record.members, ask.nonce, ask, takes, FETCH_MS)
         finally:
             for key in keys:
                 del self._coming[key]

@@ -31,7 +31,7 @@ from quorate.products.services.rules.member_selection import (
 
 LOOK_MS = 1_000
 """While visitors come, the gateway asks all members for their outlook so often."""
-LOOKS_KEPT = 4
+POLLS_KEPT = 4
 CURRENT_MS = 2_500
 ASK_AGAIN_MS = 1_000
 LAST_WAIT_MS = 1_500
@@ -63,8 +63,8 @@ class Upstream:
         self.is_forgotten = False
         self.message_ms: float | None = None
         self.version: SiteVersion | None = None
-        self._looks = FIFOCache[bytes, tuple[int, set[NodeId]]](LOOKS_KEPT)
-        self._looked_ms = self._confirmed_ms = -CURRENT_MS
+        self._polls = FIFOCache[bytes, tuple[int, set[NodeId]]](POLLS_KEPT)
+        self._polled_ms = self._confirmed_ms = -CURRENT_MS
         self._shown = asyncio.Event()
 
     @property
@@ -82,7 +82,7 @@ class Upstream:
         """Collects the answers of the members. `key` is the nonce of a question, or the id of a message."""
         return self.node.part(_member_requests).open(key, lambda sender: sender in self.record.members)
 
-    def tell(self, members: Iterable[NodeId], value: Value) -> None:
+    def send(self, members: Iterable[NodeId], value: Value) -> None:
         def send(turn: Turn) -> None:
             for member in members:
                 turn.send(member, value, after_save=False)
@@ -92,23 +92,24 @@ class Upstream:
     def is_away(self, member: NodeId) -> bool:
         return member != self.node.node_id and bool(self.node.presence.absence(member))
 
-    def look(self, *, at_once: bool = False) -> None:
+    def poll(self, *, at_once: bool = False) -> None:
         now = self.node.now()
-        if at_once or now >= self._looked_ms + LOOK_MS:
-            self._looked_ms, ask = now, AskOutlook(self.record.service, self.nonce())
-            self._looks[ask.nonce] = now, set()
-            self.tell(self.record.members, ask)
+        if at_once or now >= self._polled_ms + LOOK_MS:
+            self._polled_ms = now
+            ask = AskOutlook(self.record.service, self.nonce())
+            self._polls[ask.nonce] = now, set()
+            self.send(self.record.members, ask)
 
     def doubt_version(self) -> None:
         """Lets `current` wait for new outlooks."""
         if self.node.now() < self._confirmed_ms + CURRENT_MS:
             self._confirmed_ms = -CURRENT_MS
-            self.look(at_once=True)
+            self.poll(at_once=True)
 
     async def current(self) -> None:
         """Waits a moment for enough outlooks, unless it has recent ones."""
-        self.look()
-        until = self._looked_ms + LOOK_MS
+        self.poll()
+        until = self._polled_ms + LOOK_MS
         while (now := self.node.now()) >= self._confirmed_ms + CURRENT_MS and now < until:
             self._shown.clear()
             await set_within(self._shown, until - now)
@@ -116,9 +117,9 @@ class Upstream:
             self.refresh()
 
     def shown(self, member: NodeId, shown: OutlookShown) -> None:
-        if member not in self.record.members or shown.nonce not in self._looks:
+        if member not in self.record.members or shown.nonce not in self._polls:
             return
-        now, gauge, (asked_ms, answered) = self.node.now(), self.gauges[member], self._looks[shown.nonce]
+        now, gauge, (asked_ms, answered) = self.node.now(), self.gauges[member], self._polls[shown.nonce]
         if member not in answered:
             answered.add(member)
             gauge.trip_ms = smoothed(gauge.trip_ms, now - asked_ms)
@@ -155,9 +156,9 @@ class Upstream:
                     gauge.asked += 1
                     counted.callback(self._unask, member)
                     wait_ms = patience_ms((gauge.trip_ms or 0) + gauge.asked * self.gauges.work_ms)
-                    self.tell([member], question)
+                    self.send([member], question)
                 else:
-                    self.tell(silent.copy(), question)
+                    self.send(silent.copy(), question)
                 if (got := await self._from(request, silent, min(until, now() + wait_ms))) is None:
                     self.refresh()
                     continue

@@ -1,4 +1,4 @@
-"""Brings a visitor's message to the members, and decides which answer to believe."""
+"""Writes through a gateway: sends a visitor's message to the members, and decides which answer to believe."""
 
 from __future__ import annotations
 
@@ -27,31 +27,31 @@ NOT_AGREED = sentence(
 _is_agreed = lru_cache(maxsize=64)(is_agreed)  # the messages of one slot share their signatures
 
 
-async def send_message(visited: Upstream, message: ServiceMessage) -> Served:
-    now, sent = visited.node.now, MessageSent(visited.record.service, message)
-    began, leader = now(), visited.record.leader
-    wait_ms, said = patience_ms(visited.message_ms or 0), dict[NodeId, Value]()
-    is_for_all = visited.is_away(leader) or began < visited.gauges[leader].slow_until
-    with visited.request(message_id(message)) as request:
+async def send_message(upstream: Upstream, message: ServiceMessage) -> Served:
+    now, sent = upstream.node.now, MessageSent(upstream.record.service, message)
+    began, leader = now(), upstream.record.leader
+    wait_ms, said = patience_ms(upstream.message_ms or 0), dict[NodeId, Value]()
+    is_for_all = upstream.is_away(leader) or began < upstream.gauges[leader].slow_until
+    with upstream.request(message_id(message)) as request:
         while now() < began + MESSAGE_MS:
-            visited.tell(visited.seats if is_for_all else [leader], sent)
+            upstream.send(upstream.seats if is_for_all else [leader], sent)
             until = min(now() + wait_ms, began + MESSAGE_MS)
             while now() < until and (got := await request.answer(until - now())):
-                if served := _believed(visited.record, said, *got):
-                    return _noted(visited, served, now() - began)
+                if served := _believed(upstream.record, said, *got):
+                    return _noted(upstream, served, now() - began)
                 if not is_for_all:
                     break
             if leader not in said and not is_for_all:
-                visited.gauges[leader].slow_until = now() + SLOW_FOR_MS
-            visited.refresh()
+                upstream.gauges[leader].slow_until = now() + SLOW_FOR_MS
+            upstream.refresh()
             wait_ms, is_for_all = min(SILENCE_MS_MAX, 2 * wait_ms) if is_for_all else wait_ms, True
     return Served(NOT_AGREED)
 
 
-def _noted(visited: Upstream, served: Served, took_ms: int) -> Served:
+def _noted(upstream: Upstream, served: Served, took_ms: int) -> Served:
     if served.number is not None:
-        visited.count = max(visited.count, served.number + 1)
-        visited.message_ms = smoothed(visited.message_ms or 0, min(took_ms, SILENCE_MS_MAX))
+        upstream.count = max(upstream.count, served.number + 1)
+        upstream.message_ms = smoothed(upstream.message_ms or 0, min(took_ms, SILENCE_MS_MAX))
     return served
 
 

@@ -32,7 +32,7 @@ class Ways:
         answers: Answers,
         standing: Callable[[], Offer],
     ) -> None:
-        self.favours = FriendSales(node, leases, standing)
+        self.friend_sales = FriendSales(node, leases, standing)
         self.bookings = Bookings(node, channels, answers.given, lambda hold: self._holds.free_for(hold))
         answers.rules |= {"stoppable": self._stoppable, "reserved": self._reserved, "friend": self._friend}
 
@@ -42,7 +42,7 @@ class Ways:
 
     def refusal(self, state: LeaseState) -> str:
         """Why a checked assignment is not taken, or an empty text."""
-        return self.bookings.refusal(state) or self.favours.take(state)
+        return self.bookings.refusal(state) or self.friend_sales.take(state)
 
     def _stoppable(self, ask: Ask, seller: Seller, turn: Turn) -> Offer | str:
         return stoppable(seller.offer) if self._holds.takes_stoppable() else "it has no machine to spare"
@@ -55,4 +55,4 @@ class Ways:
         offer = seller.offer
         most_micro = price_at_most(in_tiers(offer.prices, offer, ask.wanted.privacy), ask.wanted.fuel)
         calls = any(f"function:{one.name}" in ask.wanted.capabilities for one in offer.functions)
-        return self.favours.refusal(ask.node, 0 if calls else most_micro) or for_nothing(offer)
+        return self.friend_sales.refusal(ask.node, 0 if calls else most_micro) or for_nothing(offer)

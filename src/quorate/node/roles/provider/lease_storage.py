@@ -1,0 +1,74 @@
+"""The storage of a provider's leases. It keeps everything for two days after the end, and the settlement for a year.
+
+A provider that has forgotten its claim must never run the job again, because a second commitment would cost its bond.
+The archived record prevents that. After its year, the agreement has long expired, and its assignment is refused.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterator, Mapping
+
+from msgspec.structs import replace
+
+from quorate.crypto.sealed_backups import open_sealed_backup
+from quorate.crypto.wrapping import SealKey
+from quorate.execute.kinds import blobs_of
+from quorate.jobs.events import Abandoned
+from quorate.jobs.member import lease
+from quorate.jobs.member.lease import LeaseEvent, LeaseState
+from quorate.model.claim import Opening
+from quorate.model.codec import decode
+from quorate.model.departure import Obligations
+from quorate.model.effects import Effect
+from quorate.model.transaction import ForceReveal
+from quorate.model.units import Digest
+from quorate.node.rows import pack
+from quorate.node.state_machines import MachineKind, Needs, RetentionRule
+from quorate.ports import Row
+from quorate.verify.claims import needs_proof
+
+
+def _needs(state: LeaseState) -> Needs:
+    if state.refusal:
+        return Needs()  # its brief may be anything
+    brief = state.context
+    made = (state.body.result_digest, state.body.log_digest) if state.body else ()
+    proof = (Digest(state.body.evidence),) if state.body and needs_proof(state.body, state.terms) else ()
+    later = filter(None, (state.commit, state.close, state.delivery_ack))
+    statements = (state.assignment, brief.job, brief.agreement, *brief.escrow.checkpoints, *later)
+    given = (digest for _, digest in blobs_of(state.job))
+    return Needs((*given, *made, *proof), statements)
+
+
+def _archived(state: LeaseState) -> bytes:
+    return state.settlement.event if state.settlement else b""
+
+
+LEASE: MachineKind[LeaseState, LeaseEvent, Effect] = MachineKind(
+    noun="lease",
+    form=LeaseState,
+    step=lease.step,
+    deadline=lease.deadline,
+    must_save=lease.must_save,
+    is_over=lambda state: state.stage == "done",
+    tick=lease.LeaseTick,
+    restarted=lease.Restarted(),
+    retention_rule=RetentionRule(days=2, needs=_needs, remains=_archived),
+    abandoned=Abandoned(),
+)
+
+
+def uncounted_rows(live: Mapping[bytes, LeaseState]) -> list[Row]:
+    """Runs that a clean stop of the node ends do not count as crashes of their jobs."""
+    running = ((key, state) for key, state in live.items() if state.stage in ("running", "proving"))
+    return [Row(LEASE.noun, key, pack(replace(state, runs=state.runs - 1))) for key, state in running]
+
+
+def lost_reveals(found: Obligations, live: Container[bytes], key: SealKey, now_ms: int) -> Iterator[ForceReveal]:
+    """The reveals that save the bonds of commitments whose leases are not among the `live` ones. A member that has
+    lost its store finds its openings on the ledger, where it has sealed them for itself."""
+    for due in found.due:
+        is_time = now_ms > due.commit_by_ms  # an earlier vote could be copied
+        if due.sealed_opening and is_time and due.agreement not in live:
+            opening = decode(open_sealed_backup(key, due.sealed_opening, due.agreement), Opening)
+            yield ForceReveal(opening.network, due.agreement, opening.round, opening, result=b"")
