@@ -24,9 +24,9 @@ from _ray import local_ray
 import quorate
 
 ROUNDS = sized(3)
-JOBS = sized(1_500, 10)
+JOBS = sized(1_000, 10)
 DBOS_JOBS = sized(200, 5)
-ARRAYS = sized(20)
+ARRAYS = sized(10)
 ELEMENTS = sized(500, 10)
 
 

@@ -24,9 +24,9 @@ from _ray import local_ray
 import quorate
 
 REPLICAS = 4
-SMALL_CALLS = sized(100, 3)
-SHORT_CALLS = sized(100, 3)
-LONG_CALLS = sized(4, 2)
+SMALL_CALLS = sized(30, 3)
+SHORT_CALLS = sized(30, 3)
+LONG_CALLS = sized(3, 2)
 METHOD = (
     "A sum of squares in the runtime `python-small`, where each call starts from a clean state. The length of a call "
     "is that in plain Python. Each large `map` runs once, after a warm-up."

@@ -23,7 +23,7 @@ from _network import Network, network
 
 PROVIDERS = 3
 PAIRS = sized(3)
-MATRIX_ROWS = sized(1_500, 100)
+MATRIX_ROWS = sized(1_000, 100)
 SALES = """import pandas as pd
 from sklearn.ensemble import RandomForestClassifier
 from sklearn.linear_model import LogisticRegression

@@ -26,8 +26,8 @@ SCRIPT = """import csv
 with open("sales.csv") as file:
     print(sum(int(row["cents"]) for row in csv.DictReader(file)))
 """
-RUNS = sized(9)
-COLD_RUNS = sized(13)
+RUNS = sized(7)
+COLD_RUNS = sized(11)
 WARM_UPS = sized(3)
 CROWD = sized(100_000, 10)
 METHOD = (

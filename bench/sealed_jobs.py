@@ -21,7 +21,7 @@ from _network import Network
 from _release import COMMIT, RELEASE, Installation, side_by_side
 
 CLIENT = ROOT / "bench" / "_sealed_client.py"
-ROUNDS = sized(7)
+ROUNDS = sized(5)
 BATCH = sized(100, 5)
 ALONE = sized(10)
 METHOD = (
