@@ -288,7 +288,10 @@ def list_functions(*, output: OutputOptions = PLAIN) -> int:
         return 0
     for function in FUNCTIONS:
         render.say(f"{function['purpose']}\n  {function['example']}")
-    render.note(f"{WHO}\nThe files are in examples/shares. docs/shares.md shows how to write a function of your own.")
+    render.note(
+        f"{WHO}\nThe files are in examples/shares. "
+        "docs/guides/privacy/shares.md shows how to write a function of your own."
+    )
     return 0
 
 

@@ -29,7 +29,9 @@ def function_in(path: Path, entry: str) -> tuple[str, SharesProgram]:
     """The name and the function. Call it inside `as_script`."""
     if path.suffix != ".py":
         said = f"{path.name} is no Python script, and only a plan can run on shares"
-        raise InvalidField(said, field="privacy", fix="write a function with @qs.program: see docs/shares.md")
+        raise InvalidField(
+            said, field="privacy", fix="write a function with @qs.program: see docs/guides/privacy/shares.md"
+        )
     statements = ast.parse(content_of(path, "program", SCRIPT_BYTES_MAX), str(path)).body
     module = sys.modules[MODULE] = types.ModuleType(MODULE)
     module.__file__ = str(path)
