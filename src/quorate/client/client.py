@@ -25,7 +25,23 @@ from typing import TYPE_CHECKING, Self
 from msgspec.structs import replace
 
 from quorate.api import endpoints
-from quorate.api.endpoints import JobName, digest_named, disputes, evm, friends, require_job_id
+from quorate.api.endpoints import (
+    JobName,
+    admission,
+    digest_named,
+    disputes,
+    evm,
+    friends,
+    monitoring,
+    operations,
+    prices,
+    require_job_id,
+)
+from quorate.api.endpoints.drain import drain as drain_endpoint
+from quorate.api.endpoints.drain import leave as leave_endpoint
+from quorate.api.endpoints.drain import resume as resume_endpoint
+from quorate.api.endpoints.market import MarketQuery
+from quorate.api.endpoints.market import market as market_endpoint
 from quorate.client.address import api_client_for
 from quorate.client.api_client import ApiClient
 from quorate.client.balances import affordable, may_shrink
@@ -303,7 +319,7 @@ class Client(ProductNamespaces):
 
     async def timeline(self, job: str) -> Timeline:
         """The steps of a job with their times, who ran it, how they voted, and what they were paid."""
-        return await self.api.ask(endpoints.timeline, _named(job))
+        return await self.api.ask(monitoring.timeline, _named(job))
 
     def name_of(self, job: str) -> str:
         """The name of the job's program. Only the client that submitted the job knows it."""
@@ -323,7 +339,7 @@ class Client(ProductNamespaces):
         view = None
         while view is None or not view.settled:
             try:
-                changes = self.api.changes(endpoints.events, endpoints.JobEventPlace(_named(job).job))
+                changes = self.api.changes(monitoring.events, monitoring.JobEventPlace(_named(job).job))
                 async for view in (change.job async for change in changes if change.job):
                     yield await self._explained(view)
             except NoNetwork:
@@ -358,7 +374,7 @@ class Client(ProductNamespaces):
         jobs: tuple[JobView, ...] = ()
         while True:
             part = await self.api.ask(
-                endpoints.listing, endpoints.Newest(limit - len(jobs), state, text, since_ms, cursor)
+                monitoring.listing, monitoring.Newest(limit - len(jobs), state, text, since_ms, cursor)
             )
             jobs, cursor = jobs + part.jobs, part.next
             if not cursor or len(jobs) >= limit:
@@ -372,7 +388,9 @@ class Client(ProductNamespaces):
         """Yields the newest view of each job that changes after this cursor, or from now on. The first change, and one
         in 15 s, has no job. Raises NoNetwork when the node goes: call it again with the last cursor."""
         while True:  # a stream ends with its session
-            async with contextlib.aclosing(self.api.changes(endpoints.changes, endpoints.EventPlace(after))) as stream:
+            async with contextlib.aclosing(
+                self.api.changes(monitoring.changes, monitoring.EventPlace(after))
+            ) as stream:
                 async for change in stream:
                     after = change.cursor
                     yield change
@@ -708,7 +726,7 @@ class Client(ProductNamespaces):
         return await self.api.ask(endpoints.ledger_state, None)
 
     async def providers(self) -> ProviderList:
-        return await self.api.ask(endpoints.providers, None)
+        return await self.api.ask(monitoring.providers, None)
 
     async def market(
         self,
@@ -722,13 +740,11 @@ class Client(ProductNamespaces):
     ) -> MarketView:
         """Who offers what, the median prices, and the open auctions. `privacy` and `region` may have several names,
         with commas between."""
-        return await self.api.ask(
-            endpoints.market, endpoints.MarketQuery(kind, function, privacy, region, by, pays_micro)
-        )
+        return await self.api.ask(market_endpoint, MarketQuery(kind, function, privacy, region, by, pays_micro))
 
     async def members(self) -> tuple[MemberView, ...]:
         """The members, with those that were removed."""
-        views = await self.api.ask(endpoints.members, None)
+        views = await self.api.ask(admission.members, None)
         return tuple(views)
 
     async def invite(
@@ -741,18 +757,18 @@ class Client(ProductNamespaces):
         minutes: int = USUAL_MINUTES,
     ) -> NewInvitation:
         """Makes an invitation; `InvitationOrder` explains the defaults. Only the founder's node can do this."""
-        return await self.api.ask(endpoints.invite, InvitationOrder(operator, neighbourhood, role, machines, minutes))
+        return await self.api.ask(admission.invite, InvitationOrder(operator, neighbourhood, role, machines, minutes))
 
     async def invitations(self) -> tuple[InvitationView, ...]:
-        views = await self.api.ask(endpoints.invitations, None)
+        views = await self.api.ask(admission.invitations, None)
         return tuple(views)
 
     async def revoke_invitation(self, invitation: str) -> InvitationView:
-        return await self.api.ask(endpoints.revoke_invitation, endpoints.invitation_named(invitation))
+        return await self.api.ask(admission.revoke_invitation, admission.invitation_named(invitation))
 
     async def remove_member(self, node: str, *, keep_invitation: bool = False) -> RemovalView:
         """Removes the member with this name or id for ever, and revokes its invitation. Raises NotAMember."""
-        return await self.api.ask(endpoints.remove_member, RemovalOrder(node, keep_invitation))
+        return await self.api.ask(admission.remove_member, RemovalOrder(node, keep_invitation))
 
     # Your node --------------------------------------------------------------------------------------------------------
 
@@ -763,18 +779,18 @@ class Client(ProductNamespaces):
     async def is_ready(self) -> bool:
         """Whether your node takes work."""
         try:
-            await self.api.ask(endpoints.readiness, None)
+            await self.api.ask(operations.readiness, None)
         except NotServing:
             return False
         return True
 
     async def counts(self, per: Period = "minute", last: int = 60) -> Counts:
         """Your settled jobs in each of the `last` minutes or hours."""
-        return await self.api.ask(endpoints.counts, endpoints.LastPeriods(per, last))
+        return await self.api.ask(monitoring.counts, monitoring.LastPeriods(per, last))
 
     async def metrics(self) -> str:
         """The metrics of your node, as Prometheus reads them."""
-        return await self.api.ask(endpoints.metrics, None)
+        return await self.api.ask(operations.metrics, None)
 
     async def price(
         self,
@@ -790,36 +806,36 @@ class Client(ProductNamespaces):
         `proves` says whether it sells proofs at all."""
         order = PriceOrder(floor_micro, standing_micro, auto, proof_micro, proves)
         if order == PriceOrder():
-            return await self.api.ask(endpoints.own_price, None)
-        return await self.api.ask(endpoints.set_price, order)
+            return await self.api.ask(prices.own_price, None)
+        return await self.api.ask(prices.set_price, order)
 
     async def drain(self) -> ServiceView:
         """Lets the node take no new jobs until `resume`. Jobs under way go on."""
-        return await self.api.ask(endpoints.drain, None)
+        return await self.api.ask(drain_endpoint, None)
 
     async def resume(self) -> ServiceView:
         """Lets a drained node take jobs again."""
-        return await self.api.ask(endpoints.resume, None)
+        return await self.api.ask(resume_endpoint, None)
 
     async def leave(self) -> DepartureView:
         """Lets the node leave the network; its process keeps running. Raises JobsUnderWay."""
-        return await self.api.ask(endpoints.leave, None)
+        return await self.api.ask(leave_endpoint, None)
 
     async def back_up(self) -> BackupView:
         """Lets the node write a backup on its own machine."""
-        return await self.api.ask(endpoints.back_up, None, HOUR_MS)
+        return await self.api.ask(operations.back_up, None, HOUR_MS)
 
     async def backups(self) -> tuple[BackupView, ...]:
-        views = await self.api.ask(endpoints.backups, None)
+        views = await self.api.ask(operations.backups, None)
         return tuple(views)
 
     async def check_backup(self, name: str) -> BackupView:
         """Raises BadBackup unless the backup passes the checks that a restore makes of its file."""
-        return await self.api.ask(endpoints.check_backup, endpoints.BackupName(name), HOUR_MS)
+        return await self.api.ask(operations.check_backup, operations.BackupName(name), HOUR_MS)
 
     async def restore(self, name: str) -> BackupView:
         """Sets the drained node back to this backup; it restarts. Returns a new backup of the state before."""
-        return await self.api.ask(endpoints.restore, endpoints.BackupName(name), HOUR_MS)
+        return await self.api.ask(operations.restore, operations.BackupName(name), HOUR_MS)
 
 
 def _left_ms(until: float | None) -> int:
