@@ -103,12 +103,13 @@ class EvidenceVerifier:
         self._verifier.check_signed(signed, self.stamps.get(signed.stamp))
         self.stamps.proved(signed.stamp)
 
-    def check_proven(self, proven: Proven, lineage: ValidatorHistory) -> Checkpoint:
+    def check_proven(self, proven: Proven, validator_history: ValidatorHistory) -> Checkpoint:
         """Returns the checkpoint that proves the event. Raises BadSignature unless the event is in a log that the
-        ledger of `lineage` has signed. Events of one block share a checkpoint, so valid ones are remembered."""
+        ledger of `validator_history` has signed. Events of one block share a checkpoint, so valid ones are
+        remembered."""
         checkpoint = self._checkpoints.get(proven.checkpoints)
         if checkpoint is None:
-            checkpoint = agreed_checkpoint(proven.checkpoints, lineage, self.verify)
+            checkpoint = agreed_checkpoint(proven.checkpoints, validator_history, self.verify)
             self._checkpoints[proven.checkpoints] = checkpoint
         known = _known(checkpoint.root, checkpoint.size)
         verify_known(known, event_leaf(proven.event), proven.index, checkpoint.size, proven.path)

@@ -19,10 +19,15 @@ _Nodes = frozenset[NodeId]
 
 class Contacts:
     def __init__(
-        self, own: NodeId, transport: Transport, members: Membership, lineage: ValidatorHistory, authority: NodeId
+        self,
+        own: NodeId,
+        transport: Transport,
+        members: Membership,
+        validator_history: ValidatorHistory,
+        authority: NodeId,
     ) -> None:
         self._own, self._transport, self._members = own, transport, members
-        self._validator_history, self._authority = lineage, authority
+        self._validator_history, self._authority = validator_history, authority
         self._peers: _Nodes = frozenset()
         self._made_of: tuple[_Nodes, _Nodes, bool] = (frozenset(), frozenset(), False)
 

@@ -57,9 +57,9 @@ class Membership:
     `upgrades` has the height at which each protocol came into force. Raises OtherVersion if this release is too old."""
 
     def __init__(
-        self, genesis: Genesis, store: Store, envelope_codec: EnvelopeCodec, lineage: ValidatorHistory
+        self, genesis: Genesis, store: Store, envelope_codec: EnvelopeCodec, validator_history: ValidatorHistory
     ) -> None:
-        self._validator_history = lineage
+        self._validator_history = validator_history
         self._validators: frozenset[NodeId] = frozenset()
         self._envelope_codec = envelope_codec
         self._own = envelope_codec.identity.node_id

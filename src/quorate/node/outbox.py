@@ -25,7 +25,7 @@ class Outbox(NamedTuple):
     envelope_codec: EnvelopeCodec
     transport: Transport
     chain: Chain
-    lineage: ValidatorHistory
+    validator_history: ValidatorHistory
     fault_log: FaultLog
     arrived: Handler
     pacing: Pacing

@@ -44,7 +44,7 @@ class HearingNode(Protocol):
 
     genesis: Genesis
     node_id: NodeId
-    lineage: ValidatorHistory
+    validator_history: ValidatorHistory
     envelope_codec: EnvelopeCodec
     members: Membership
     roles: list[Role]

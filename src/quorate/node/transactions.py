@@ -47,7 +47,7 @@ class Transactions:
 
     def __init__(
         self,
-        lineage: ValidatorHistory,
+        validator_history: ValidatorHistory,
         chain: Chain,
         envelope_codec: EnvelopeCodec,
         evidence: EvidenceStore,
@@ -55,7 +55,7 @@ class Transactions:
         again: Alarm,
     ) -> None:
         self.pending: dict[Digest, Pending] = {}
-        self._validator_history = lineage
+        self._validator_history = validator_history
         self._chain = chain
         self._envelope_codec = envelope_codec
         self._evidence = evidence

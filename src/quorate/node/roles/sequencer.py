@@ -71,7 +71,7 @@ class Sequencer(LedgerReplica):
 
     def end_of_turn(self, turn: Turn) -> None:
         was_held = self.clock_guard.leap_ms
-        if (now_ms := self.clock_guard.look(turn)) is None:
+        if (now_ms := self.clock_guard.poll(turn)) is None:
             self._put_off(turn)
         else:
             self._make_blocks(now_ms, turn)

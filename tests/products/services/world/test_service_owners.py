@@ -320,7 +320,7 @@ def test_a_recovered_device_has_the_service_and_the_lost_one_no_longer() -> None
         stolen = lost.client.services._members(await lost.client.services.record("book"))
         new = await recovered(world, "new", lost, await shared(world, lost, 2))
         assert (await new.client.services.serve(TWO, "book")).head.version == 2
-        stolen._tools = stolen._tools._replace(courier=new.door)  # even at a door that lets it in
+        stolen._tools = stolen._tools._replace(api=new.door)  # even at a node that lets it in
         with pytest.raises(errors.NotServing, match="no valid permit"):
             await stolen.head()
 

@@ -70,7 +70,7 @@ class ClockGuard:
         self.leap_ms = 0
         self.trouble = ""
 
-    def look(self, turn: Turn) -> Millis | None:
+    def poll(self, turn: Turn) -> Millis | None:
         """The time for a block, or None after a leap. Call it in every turn."""
         now_ms = self._clock.now_ms()
         passed_ms = self._clock.monotonic_ms() - self._believed_at_ms

@@ -25,13 +25,13 @@ from quorate.privacy.tiers import tier_of
 
 
 def refusal_of(
-    state: LeaseState, offer: Offer, lineage: ValidatorHistory, envelope_codec: EnvelopeCodec, now_ms: Millis
+    state: LeaseState, offer: Offer, validator_history: ValidatorHistory, envelope_codec: EnvelopeCodec, now_ms: Millis
 ) -> str:
     """The first check that the assignment fails, in a few words. Empty if it passes all checks."""
     try:
         unfunded = (
             _signatures(state, envelope_codec)
-            or _escrow(state, offer, lineage, envelope_codec)
+            or _escrow(state, offer, validator_history, envelope_codec)
             or _channel(state, now_ms)
         )
         return unfunded or _job(state, offer, now_ms)
@@ -64,9 +64,9 @@ def _signatures(state: LeaseState, envelope_codec: EnvelopeCodec) -> str:
     return ""
 
 
-def _escrow(state: LeaseState, offer: Offer, lineage: ValidatorHistory, envelope_codec: EnvelopeCodec) -> str:
+def _escrow(state: LeaseState, offer: Offer, validator_history: ValidatorHistory, envelope_codec: EnvelopeCodec) -> str:
     brief, terms = state.context, state.terms
-    envelope_codec.check_proven(brief.escrow, lineage)
+    envelope_codec.check_proven(brief.escrow, validator_history)
     event = None if terms.channel else decode(brief.escrow.event, EscrowOpened)
     if event and event.agreement != state.agreement_id:
         return "escrow of another agreement"

@@ -34,8 +34,8 @@ class CredentialPublisher:
             self._stored = digests, offer_ms
         return self._stored[0]
 
-    async def watch(self, promise: OfferPublisher) -> None:
+    async def watch(self, publisher: OfferPublisher) -> None:
         while True:
             await asyncio.sleep(LOOK_S)
-            if (digests := await self.digests(promise.offer.issued_ms)) != promise.offer.credentials:
-                self._node.put(partial(promise.offer_credentials, digests))
+            if (digests := await self.digests(publisher.offer.issued_ms)) != publisher.offer.credentials:
+                self._node.put(partial(publisher.offer_credentials, digests))

@@ -55,16 +55,16 @@ def _wanted(only: MarketFilter) -> Wanted:
 
 
 def _row(requester: Requester, listing: Listing, wanted: Wanted) -> MarketOffer:
-    offer, trade, sold = listing.offer, requester.trade, dict(wares(listing.offer))
+    offer, market, sold = listing.offer, requester.trade, dict(wares(listing.offer))
     member, prices = requester.node.members.get(offer.provider), sold.get(wanted.subject, offer.prices)
     return MarketOffer(
         node=offer.provider.hex(),
         name=member.name if member else "",
         operator=listing.operator,
         stated_region=offer.region,
-        answer_ms=trade.answer_ms.get(offer.provider),
-        reputation=trade.about(offer.provider)[1] or 0,
-        confirmed=trade.stands(listing.digest),
+        answer_ms=market.answer_ms.get(offer.provider),
+        reputation=market.about(offer.provider)[1] or 0,
+        confirmed=market.stands(listing.digest),
         base_micro=prices.base_micro,
         per_mega_fuel_micro=prices.per_mega_fuel_micro,
         per_minute_micro=prices.per_minute_micro,

@@ -21,10 +21,10 @@ from quorate.policy.rules import decide_each
 
 class PolicyEnforcement:
     def __init__(
-        self, node: Node, trade: MarketState, presentations: Presentations, jobs: Callable[[], Iterable[JobState]]
+        self, node: Node, market: MarketState, presentations: Presentations, jobs: Callable[[], Iterable[JobState]]
     ) -> None:
         self._node = node
-        self._trade = trade
+        self._market = market
         self._presentations = presentations
         self._jobs = jobs
 
@@ -48,7 +48,7 @@ class PolicyEnforcement:
         if not book:
             return None
         now_ms, under_way = self._node.ports.clock.now_ms(), self._under_way()
-        offers = self._facts_of(self._trade.reachable(now_ms))
+        offers = self._facts_of(self._market.reachable(now_ms))
 
         def judge(core: JobCore, job: bytes) -> tuple[str, ...]:
             question = JobQuestion(job_facts(core), under_way[core.labels.region], offers)
@@ -69,7 +69,7 @@ class PolicyEnforcement:
 
     def facts(self, wanted: FactsWanted, *, is_for_owner: bool) -> PolicyFacts:
         named = [NodeId(bytes.fromhex(one)) for one in wanted.providers]
-        listings = self._trade.newest_of(named) if named else self._trade.reachable(self._node.ports.clock.now_ms())
+        listings = self._market.newest_of(named) if named else self._market.reachable(self._node.ports.clock.now_ms())
         offers = (
             ShownOffer(one.signed.body, one.operator, tuple(self._presentations.of(one.offer))) for one in listings
         )

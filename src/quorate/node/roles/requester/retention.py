@@ -21,8 +21,10 @@ from quorate.node.state_machines import Needs, RetentionRule
 RESULT_DAYS = 30
 
 
-def job_retention(trade: MarketState) -> RetentionRule[JobState]:
-    return RetentionRule(days=RESULT_DAYS, needs=_needs, remains=_archived, remains_need=partial(_receipt_needs, trade))
+def job_retention(market: MarketState) -> RetentionRule[JobState]:
+    return RetentionRule(
+        days=RESULT_DAYS, needs=_needs, remains=_archived, remains_need=partial(_receipt_needs, market)
+    )
 
 
 def delivered(state: JobState) -> tuple[Digest, ...]:
@@ -48,12 +50,12 @@ def _needs(state: JobState) -> Needs:
     return Needs((*given, *named, *outputs_of(state), *map(Digest, filter(None, unchecked))), state.cancel_acks)
 
 
-def _receipt_needs(trade: MarketState, state: JobState) -> Needs:
+def _receipt_needs(market: MarketState, state: JobState) -> Needs:
     offers = [Digest(entry.offer) for entry in state.roster.entries] if state.roster else []
     statements = quoted_by(state)
     for offer in offers:
         with contextlib.suppress(NoNetwork):  # the ledger names the offers of a call, and one may not have come yet
-            statements.append(trade.signed_offer(offer))
+            statements.append(market.signed_offer(offer))
     outcomes = [arrival.result_digest for arrival in state.arrivals] if state.value.core.effective_call else []
     plans = [state.value.core.program.digest, *_proof(state)] if state.value.parts or state.proved else []
     return Needs(outcomes + plans, statements, [(ANSWER_ROWS if state.ask else "offer", offer) for offer in offers])

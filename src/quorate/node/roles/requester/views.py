@@ -36,7 +36,7 @@ from quorate.verify.methods import method_of
 NO_DRAWS = Draws(draws=(), handovers=(), rosters=(), offers=(), bundles=(), stamps=())
 
 
-def draws(states: Sequence[JobState], node: Node, trade: MarketState) -> Draws:
+def draws(states: Sequence[JobState], node: Node, market: MarketState) -> Draws:
     """The draws of jobs that wait for wrapped keys, with their evidence. Each roster, offer, key bundle and stamp is
     included once."""
     envelope_codec, drawn, rosters = node.envelope_codec, [], {}
@@ -47,7 +47,7 @@ def draws(states: Sequence[JobState], node: Node, trade: MarketState) -> Draws:
         drawn.append(Draw(job=state.job_id, agreement=state.agreement_signed, escrow=state.escrow))
         rosters[state.terms.roster] = state.roster
     named = dict.fromkeys(entry.offer for roster in rosters.values() for entry in roster.entries)
-    offers = tuple(trade.signed_offer(Digest(offer)) for offer in named)
+    offers = tuple(market.signed_offer(Digest(offer)) for offer in named)
     checkpoints = (signed for draw in drawn for signed in draw.escrow.checkpoints)
     evidence = (*(draw.agreement for draw in drawn), *checkpoints, *offers)
     return Draws(
@@ -112,7 +112,7 @@ def error_of(state: JobState) -> QuorateError:
 
 
 def receipt(
-    state: JobState, node: Node, trade: MarketState, shown: bytes, keys: tuple[KeyBundle, KeysProof | None]
+    state: JobState, node: Node, market: MarketState, shown: bytes, keys: tuple[KeyBundle, KeysProof | None]
 ) -> Receipt:
     """The receipt of the job: all signed statements, the keys and stamps to verify them, and the bytes `shown`.
     `keys` have signed the job, and come with their proof if they are not the first ones of its requester."""
@@ -126,7 +126,7 @@ def receipt(
     if state.detail == ABANDONED:
         raise ResultGone("its evidence was lost when this node was restored", field="job", fix="run the job again")
     own = tuple(envelope_codec.sign(own_statements(state)))
-    offers = tuple(trade.signed_offer(entry.offer) for entry in state.roster.entries)
+    offers = tuple(market.signed_offer(entry.offer) for entry in state.roster.entries)
     quoted = (*quoted_by(state), *own, *offers)
     bundle, proof = keys
     others = {item.signer for item in (*quoted, *(proof.replaced.checkpoints if proof else ()))} - {state.job.signer}
@@ -188,7 +188,7 @@ def quoted_by(state: JobState) -> list[Signed]:
     return found
 
 
-def overview(node: Node, trade: MarketState, jobs_open: int) -> NetworkView:
+def overview(node: Node, market: MarketState, jobs_open: int) -> NetworkView:
     """The network as this node sees it."""
     return NetworkView(
         network=node.network.hex(),
@@ -196,9 +196,9 @@ def overview(node: Node, trade: MarketState, jobs_open: int) -> NetworkView:
         node=node.node_id.hex(),
         sequencer=node.ports.chain.address.hex(),
         peers=len(node.peers() - {node.node_id}),
-        standing_offers=trade.standing_offers(),
+        standing_offers=market.standing_offers(),
         jobs_open=jobs_open,
-        ledger_height=trade.height,
+        ledger_height=market.height,
         lacks=node.disk.lack,
         clocks_off_ms={peer.hex(): skew for peer, skew in sorted(node.skewed.items())},
     )

@@ -158,13 +158,9 @@ class LedgerApplication:
         return offered
 
     def _accused(self, decided: Proposal, tossed: Tossed) -> tuple[NodeId, ...]:
-        validator_set = self._replica.state.council
-        accused = {
-            *filter(None, map(validator_set.account_at, decided.offenders)),
-            *tossed.cheats,
-            *self._point.accused,
-        }
-        return tuple(sorted(accused.difference(validator_set.banned)))
+        current = self._replica.state.council
+        accused = {*filter(None, map(current.account_at, decided.offenders)), *tossed.cheats, *self._point.accused}
+        return tuple(sorted(accused.difference(current.banned)))
 
     def _submissions(self, entries: Sequence[bytes]) -> Submissions:
         submissions = Submissions([], {}, defaultdict(set))

@@ -91,7 +91,7 @@ class Validator(LedgerReplica):
     def restore(self, turn: Turn) -> None:
         super().restore(turn)
         self._next_pulse.set(self.node.now())
-        self.clock_guard.look(turn)
+        self.clock_guard.poll(turn)
         self.node.spawn(self._run_engine())
 
     async def _run_engine(self) -> None:
@@ -125,7 +125,7 @@ class Validator(LedgerReplica):
             turn.send(submitter, answer_to(tx, Status.BAD_SIGNATURE, "a stamp is missing"), after_save=False)
 
     def end_of_turn(self, turn: Turn) -> None:
-        self.clock_guard.look(turn)
+        self.clock_guard.poll(turn)
         waiting, self._waiting = self._waiting, defaultdict(list)
         for (submitter, _), batch in waiting.items():
             self.node.attempt(submitter, partial(self._broadcast, submitter, batch), turn)

@@ -41,8 +41,8 @@ class Auctions:
 
     async def open(self, wanted: Wanted, price_micro: int) -> tuple[OpenAuction, ...]:
         """Those that close first. The regions of `wanted` are those of the buyers."""
-        board = self._node.board
-        answers = await asyncio.gather(*(board.ask(ring.pattern(AUCTION)) for ring in rings(wanted, "", "")))
+        discovery = self._node.board
+        answers = await asyncio.gather(*(discovery.ask(ring.pattern(AUCTION)) for ring in rings(wanted, "", "")))
         asks = [ask for replies in answers for reply in replies[:LISTED_MAX] for ask in self._asks_in(reply)]
         asks += self._published() if not wanted.regions or self._region in wanted.regions else ()
         now_ms = self._node.ports.clock.now_ms()

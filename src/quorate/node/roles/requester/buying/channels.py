@@ -49,12 +49,12 @@ class PayerChannels(ChannelSide):
     def __init__(
         self,
         node: Node,
-        trade: MarketState,
+        market: MarketState,
         jobs: Callable[[], Machines[JobState, JobEvent, Effect]],
         follow: Callable[[Iterable[NodeId]], None],
     ) -> None:
         super().__init__(node, "payer")
-        self._trade = trade
+        self._market = market
         self._jobs = jobs
         self._follow = follow
         self._unsigned: dict[bytes, bool] = {}
@@ -139,27 +139,27 @@ class PayerChannels(ChannelSide):
 
         def rank(pair: tuple[ChannelState, Listing]) -> tuple[int, float, bytes]:
             key, listing = pair[0].opened.channel, pair[1]
-            score = (self._trade.experience(listing.operator, kind) + EXPERIENCE_STEP // 2) // EXPERIENCE_STEP
+            score = (self._market.experience(listing.operator, kind) + EXPERIENCE_STEP // 2) // EXPERIENCE_STEP
             return -score, len(self.jobs.get(key, ())) / max(1, listing.offer.slots), key
 
         rested = (one for one in usable if now >= self._resting.get(one.opened.channel, 0) or self.halt())
         listed = ((one, listing) for one in rested if (listing := self._listing(one.opened.payee)))
-        return sorted((pair for pair in listed if self._trade.experience(pair[1].operator, kind) >= GATE), key=rank)
+        return sorted((pair for pair in listed if self._market.experience(pair[1].operator, kind) >= GATE), key=rank)
 
     def _listing(self, payee: NodeId) -> Listing | None:
         """The payee's newest offer. While the ledger is away, nobody can say that it was withdrawn."""
         self._follow((payee,))
-        offer, member = self._trade.about(payee)[0], self.node.members.get(payee)
+        offer, member = self._market.about(payee)[0], self.node.members.get(payee)
         if offer is None or member is None or member.removed_ms or self.node.presence.is_withdrawing(payee):
             return None
         key = remembered_digest(offer)
-        if not self._trade.is_usable(key) and not self.halt():
+        if not self._market.is_usable(key) and not self.halt():
             return None
-        return Listing(key, offer, self._trade.signed_offer(key), member.operator, member.neighbourhood)
+        return Listing(key, offer, self._market.signed_offer(key), member.operator, member.neighbourhood)
 
     def _terms_with(self, state: JobState, listing: Listing) -> Match | None:
         node, payee = self.node, listing.offer.provider
-        published, keys = self._trade.about(payee)[1], node.envelope_codec.directory.get(payee)
+        published, keys = self._market.about(payee)[1], node.envelope_codec.directory.get(payee)
         reputation = {payee: node.genesis.reputation_gate if published is None else published}
         scores = Scores(reputation, {}, {payee: keys.suite} if keys else {}, node.presence.absence)
         now_ms = node.ports.clock.now_ms()
@@ -167,7 +167,7 @@ class PayerChannels(ChannelSide):
             state.value, state.job_id, node.genesis, node.network, node.node_id, state.audit_seed, now_ms
         )
         # A channel does not prove the operator to the client, which would then refuse the key.
-        if self._trade.refused(state.value.core, [listing._replace(operator="")]):
+        if self._market.refused(state.value.core, [listing._replace(operator="")]):
             return None
         found = match(asked, [listing], scores)
         return found if isinstance(found, Match) else None

@@ -73,11 +73,11 @@ class Asked(NamedTuple):
 
 
 class Offers:
-    """Adds offers to the book of `trade`, for the requester's node `node`."""
+    """Adds offers to the book of `market`, for the requester's node `node`."""
 
-    def __init__(self, node: Node, trade: MarketState) -> None:
+    def __init__(self, node: Node, market: MarketState) -> None:
         self._node = node
-        self._trade = trade
+        self._market = market
         self._again = node.alarm("standing", self._ask)
         self._unposted: FairShareCache[NodeId, Digest, Unposted] = FairShareCache(WAITING_MAX)
         self._named = FIFOCache[Digest, None](WAITING_MAX)
@@ -106,7 +106,7 @@ class Offers:
         if not node.contacts.is_large:
             members = (one for one in node.members.all() if one.operator and not one.removed_ms)
             self._follow((one.account, None) for one in members if one.account not in self._followed)
-        turn.send(node.ports.chain.address, self._trade.question(self._followed), after_save=False)
+        turn.send(node.ports.chain.address, self._market.question(self._followed), after_save=False)
         self._unanswered_ms = self._unanswered_ms or node.now()
         self._again.set(Millis(node.now() + self._pause_ms()))
         if self.is_ledger_silent:
@@ -118,7 +118,7 @@ class Offers:
 
     def restore(self) -> None:
         for _, row in self._node.ports.store.scan("offer"):
-            self._trade.restore_offer(signed := unpack(row, Signed))
+            self._market.restore_offer(signed := unpack(row, Signed))
             self._follow([(signed.signer, None)])
         self.ask_soon()
 
@@ -139,7 +139,7 @@ class Offers:
             self._followed[provider] = key
         for provider in list(self._followed)[:-KNOWN_MAX]:
             del self._followed[provider]
-            self._trade.answer_ms.pop(provider, None)
+            self._market.answer_ms.pop(provider, None)
             self._presumed_ms.pop(provider, None)
 
     def found(self, replies: Sequence[DiscoveryReply]) -> None:
@@ -148,21 +148,21 @@ class Offers:
         self._follow(cards)
         for reply in replies:
             if self.follows(reply.node):
-                self._trade.timed(reply.node, reply.answer_ms)
-        if new := [(provider, key) for provider, key in cards if not self._trade.is_usable(key)]:
+                self._market.timed(reply.node, reply.answer_ms)
+        if new := [(provider, key) for provider, key in cards if not self._market.is_usable(key)]:
             self._node.put(lambda turn: self._fetch(new, turn))
 
     def _fetch(self, new: Sequence[tuple[NodeId, Digest]], turn: Turn) -> None:
         for provider, key in new:
             asked = self._asked.get((provider, key))
             is_on_its_way = asked and self._node.now() < asked.sent_ms + ASK_SOON_MS
-            if not (self._trade.knows(key) or self._unposted.get(key) or is_on_its_way):
+            if not (self._market.knows(key) or self._unposted.get(key) or is_on_its_way):
                 self._ask_provider(provider, key, turn)
         self.ask_soon()
 
     def is_settled(self, reply: DiscoveryReply) -> bool:
         """Whether the offer of this answer can be matched."""
-        return self._trade.is_usable(offer_on(reply.data))
+        return self._market.is_usable(offer_on(reply.data))
 
     def used(self) -> None:
         """A job needs the offers."""
@@ -195,7 +195,7 @@ class Offers:
     def heard(self, message: Message, turn: Turn) -> None:
         """Handles an offer from a provider. Raises BadSeal if its seal key cannot be used."""
         offer, key = decode(message.body, Offer), body_digest("offer", message.body)
-        if offer.provider != message.sender or offer.network != self._node.network or self._trade.knows(key):
+        if offer.provider != message.sender or offer.network != self._node.network or self._market.knows(key):
             return
         check_seal_public(offer.seal_key)
         if self._unposted.get(key) is None:
@@ -203,20 +203,20 @@ class Offers:
                 self.ask_soon()
             stamp = self._node.stamps.get(message.evidence.stamp)
             self._unposted.put(message.sender, key, Unposted(message.evidence, offer, stamp, self._node.now()))
-        if self._trade.stands(key):
+        if self._market.stands(key):
             self._save(key, turn)
 
     def standing(self, message: Message, turn: Turn) -> None:
         """Handles the ledger's list of valid offers."""
-        if self._trade.standing(message.sender, message.body):
+        if self._market.standing(message.sender, message.body):
             self._unanswered_ms = None
         now = self._node.now()
         for key, waiting in list(self._unposted.items()):
-            if self._trade.stands(key):
+            if self._market.stands(key):
                 self._save(key, turn)
             elif now > waiting.came_ms + STANDS_WITHIN_MS:
                 self._unposted.pop(key)
-        unknown = dict.fromkeys((provider, key) for key, provider in self._trade.unknown())
+        unknown = dict.fromkeys((provider, key) for key, provider in self._market.unknown())
         self._asked = {pair: asked for pair, asked in self._asked.items() if pair in unknown or asked.again_ms > now}
         for provider, key in unknown:
             if (provider, key) not in self._asked or self._asked[provider, key].again_ms <= now:
@@ -229,7 +229,7 @@ class Offers:
         self._node.kept.keep((waiting.signed,))
         turn.save("offer", key, pack(waiting.signed))
         self._keep(key, waiting.signed, NAMED_DAYS if key in self._named else OFFER_DAYS)
-        self._trade.learn(waiting.signed, waiting.offer)
+        self._market.learn(waiting.signed, waiting.offer)
         self._unposted.pop(key)
 
     def _ask_provider(self, provider: NodeId, key: Digest, turn: Turn) -> None:
@@ -243,18 +243,18 @@ class Offers:
         now_ms = self._node.ports.clock.now_ms()
         for provider, key in self._followed.items():
             member = self._node.members.get(provider)
-            if key is None or member is None or not member.operator or self._trade.has_offer(provider, now_ms):
+            if key is None or member is None or not member.operator or self._market.has_offer(provider, now_ms):
                 continue
             waiting = self._unposted.get(key)
             may_save = now_ms >= self._presumed_ms.get(provider, 0) + PRESUMED_LASTS_MS
             if may_save and waiting and waiting.offer.expires_ms > now_ms + PRESUMED_LASTS_MS:
                 self._presumed_ms[provider] = now_ms
                 self._save(key, turn)
-            self._trade.presume(provider, key, member.operator, member.neighbourhood)
+            self._market.presume(provider, key, member.operator, member.neighbourhood)
 
     def _pause_ms(self) -> int:
         """How soon to ask the ledger for the valid offers again."""
         just = self._node.now() - JUST_MS
         if any(waiting.came_ms > just for _, waiting in self._unposted.items()):
             return ASK_SOON_MS
-        return IDLE_MS if self._is_idle and self._trade.standing_offers() else self._trade.ask_again_ms
+        return IDLE_MS if self._is_idle and self._market.standing_offers() else self._market.ask_again_ms

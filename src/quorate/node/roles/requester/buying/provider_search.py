@@ -58,9 +58,9 @@ class _Search:
 class Finder:
     """`region` is what this node's operator has stated, or empty."""
 
-    def __init__(self, node: Node, trade: MarketState, offers: Offers, region: str) -> None:
+    def __init__(self, node: Node, market: MarketState, offers: Offers, region: str) -> None:
         self._node = node
-        self._trade = trade
+        self._market = market
         self._offers = offers
         self._region = region
         self._searches = LRUCache[Wanted, _Search](SEARCHES_MAX)
@@ -79,15 +79,15 @@ class Finder:
 
     def greeted(self, message: Message, turn: Turn) -> None:
         """A provider that has just learned of this node did not answer its last question."""
-        if not self._trade.has_offer(message.sender, Millis(0)) and "provider" in decode(message.body, Hello).role:
+        if not self._market.has_offer(message.sender, Millis(0)) and "provider" in decode(message.body, Hello).role:
             self.look_soon()
 
     def _search_again(self, key: bytes, turn: Turn) -> None:
         now, self._is_due = self._node.now(), False
         self._next_search.set(Millis(now + LOOK_MS))
         if self._node.contacts.is_large:
-            search = self._begin(Wanted(ANY), partial(self._trade.lacking, Wanted(ANY)))
-            if self._trade.lacking(Wanted(ANY)):
+            search = self._begin(Wanted(ANY), partial(self._market.lacking, Wanted(ANY)))
+            if self._market.lacking(Wanted(ANY)):
                 self._next_search.set(Millis(max(search.again_ms, now + AGAIN_MS_MIN)))
         elif len(self._calls_ms) == CALLS_A_SECOND_MAX and now < self._calls_ms[0] + 1_000:
             self._next_search.set(Millis(self._calls_ms[0] + 1_000))
@@ -115,7 +115,7 @@ class Finder:
         if not self._node.contacts.is_large:
             return
         self._offers.used()
-        search = self._begin(wanted, partial(self._trade.lacking, wanted))
+        search = self._begin(wanted, partial(self._market.lacking, wanted))
         if wanted in self._running:
             await search.ended.wait()
 
@@ -132,7 +132,7 @@ class Finder:
         return search if wanted in self._running and (not search.has_ended or lacking() >= WANTED) else None
 
     def _lacking(self, core: JobCore) -> int:
-        return self._trade.seats_free(core, self._node.ports.clock.now_ms())
+        return self._market.seats_free(core, self._node.ports.clock.now_ms())
 
     # Searches
 

@@ -63,11 +63,11 @@ class ReservationHandler:
     """`live` has those that have not ended."""
 
     def __init__(
-        self, node: Node, channels: ChannelSide, trade: MarketState, finder: Finder, offers: Offers, asks: Asks
+        self, node: Node, channels: ChannelSide, market: MarketState, finder: Finder, offers: Offers, asks: Asks
     ) -> None:
         self._node = node
         self._channels = channels
-        self._trade = trade
+        self._market = market
         self._finder = finder
         self._offers = offers
         self._asks = asks
@@ -109,7 +109,7 @@ class ReservationHandler:
         ask = Ask(*parties, "reserved", hold, wanted, 1, 1, MicroCredits(0), *dates, nonce)
         sought = discovery.Wanted(discovery.ANY, (), wish.capabilities)
         await self._finder.survey(sought)
-        replies = await self._asks.answers_to(ask, self._trade.offering(sought, now_ms))
+        replies = await self._asks.answers_to(ask, self._market.offering(sought, now_ms))
         offers = {body_digest("offer", r.offer.body): decode(r.offer.body, Offer) for r in replies if r.offer}
         fitting = [key for key, one in offers.items() if one.prices.per_minute_micro]
         if not fitting:

@@ -100,7 +100,7 @@ class ServiceLetters:
                         return
                     delivery.to = to
                     sent = LetterSent(to.service, named, self._key.sign(named))
-                    self._node.put(partial(hosted.place.tell, [seat.member for seat in to.seats], sent))
+                    self._node.put(partial(hosted.place.send, [seat.member for seat in to.seats], sent))
                 await set_within(delivery.done, 1000 * pause_s)
                 pause_s = min(2 * pause_s, AGAIN_S_MAX)
         finally:
