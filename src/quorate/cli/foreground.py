@@ -74,11 +74,9 @@ def ask(endpoint: Endpoint[Q, T], request: Q, wait_ms: int = 0, process: str = "
 
 def with_client(work: Callable[[Client], Awaitable[int]]) -> int:
     """Runs `work` with a client of the network under QUORATE_HOME."""
-
     from quorate.client.client import aconnect
 
     async def inside() -> int:
-
         async with await aconnect() as client:
             return await work(client)
 

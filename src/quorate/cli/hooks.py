@@ -7,9 +7,8 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 if TYPE_CHECKING:
     from quorate.cli.global_options import OutputOptions
-    from quorate.cli.job_options import JobOptions
-    from quorate.cli.results import ResultOptions
-    from quorate.cli.verify import VerifyRequest
+    from quorate.cli.job_options import JobOptions, ResultOptions
+    from quorate.cli.verify_request import VerifyRequest
     from quorate.client.client import Client
     from quorate.client.draft import Draft
 

@@ -35,6 +35,11 @@ PROOF_HELP = (
     f"{DEFAULT_FOR_ONE} with --replication 1, or {DEFAULT_IF_RESULTS_DIFFER} for a model."
 )
 OPERATORS_HELP = "Only these operators may get the job, such as acme,north,uni. quorate network members lists them."
+OUT_HELP = (
+    "The folder for the files that the program made or changed; they replace older ones there. Without it they go to "
+    "the current folder, where nothing is replaced."
+)
+EXIT_CODE_HELP = "If the program ends with an exit code of its own, end with that one instead of 51."
 FOR_SHARES = ("secret", "places", "range", "categories", "decimal")
 FOR_BUYING = ("buy", "price", "bid_seconds", "batch", "from_", "until", "machines", "resume")
 FOR_SPLIT = ("cut", "epsilon", "samples")
@@ -244,6 +249,15 @@ class JobOptions(TableOptions):
     and operators see it."""
     private: Annotated[bool, Parameter(group=OLDER)] = False
     """Seal the job, as happens anyway without --public."""
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class ResultOptions:
+    """The options that say how a result is handed out."""
+
+    out: Annotated[Path | None, Parameter(help=OUT_HELP)] = None
+    exit_code: Annotated[bool, Parameter(help=EXIT_CODE_HELP)] = False
 
 
 def per_mille(share: str) -> int:

@@ -11,6 +11,7 @@ import json
 import os
 import re
 import sys
+import textwrap
 from collections.abc import Iterable, Sequence
 from typing import IO, TYPE_CHECKING, Any
 
@@ -79,8 +80,6 @@ def only_coloured(text: str) -> str:
 
 def note_field(name: str, text: str) -> None:
     """A note with a word in front. A terminal gets it wrapped between words."""
-    import textwrap
-
     line = f"{name:<{NOTE_NAMES}} {printable(text)}"
     if sys.stderr.isatty():
         margin = " " * (NOTE_NAMES + 1)
@@ -194,8 +193,6 @@ def _least_width(titles: Sequence[str], rows: Sequence[Sequence[object]]) -> int
 
 def _say_records(titles: Sequence[str], rows: Sequence[Sequence[object]], stream: IO[str]) -> None:
     """Each row as a block of lines, a title and its value on each."""
-    import textwrap
-
     from rich.text import Text
 
     names, out = max(map(len, titles)) + 1, console(stream)
@@ -227,8 +224,6 @@ def say_field(name: str, text: str, names: int = 9) -> None:
 
 def say_filled(text: str, first: str = "", others: str = "") -> None:
     """Sentences, wrapped to the terminal. `first` is the start of the first line, `others` of the following lines."""
-    import textwrap
-
     width = min(_width(sys.stdout), FILLED_MAX)
     say(textwrap.fill(text, max(len(others) + 20, width), initial_indent=first, subsequent_indent=others))
 

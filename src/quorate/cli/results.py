@@ -14,26 +14,13 @@ from quorate.cli.files_out import require_place, write_whole
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import ENDED, FOUND, WORLD, epilogue
 from quorate.cli.job_ids import JobArgument, OfPrivacy, job_named, with_sender
+from quorate.cli.job_options import ResultOptions
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
     from quorate.model.views import JobView
 
-OUT_HELP = (
-    "The folder for the files that the program made or changed; they replace older ones there. Without it they go to "
-    "the current folder, where nothing is replaced."
-)
 SKIP_HELP = "Hand the result out even if the script looked in vain for files that you have."
-EXIT_CODE_HELP = "If the program ends with an exit code of its own, end with that one instead of 51."
-
-
-@Parameter(name="*")
-@dataclass(frozen=True, kw_only=True)
-class ResultOptions:
-    """The options that say how a result is handed out."""
-
-    out: Annotated[Path | None, Parameter(help=OUT_HELP)] = None
-    exit_code: Annotated[bool, Parameter(help=EXIT_CODE_HELP)] = False
 
 
 @Parameter(name="*")

@@ -16,20 +16,21 @@ from quorate.cli.foreground import with_client
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import ASKED, ENDED, FILES, PAID, WORLD, epilogue
 from quorate.cli.hooks import Work
-from quorate.cli.job_options import CLOCKS, WHAT, JobOptions, per_mille
+from quorate.cli.job_options import CLOCKS, WHAT, JobOptions, ResultOptions, per_mille
 from quorate.cli.live_log import LiveLog
 from quorate.cli.progress import ProgressDisplay, ending, follow, transient_display
 from quorate.cli.quote import fitted_soon, print_quote_of, unused_channel
-from quorate.cli.results import AS_USUAL, ResultOptions
+from quorate.cli.result_output import Destination, destination, write_result
+from quorate.cli.results import AS_USUAL
+from quorate.cli.summary import announce
 from quorate.client.formatting.run_endings import blame_hold
+from quorate.client.reruns import PRICE_WAIT_S, RunAllowance
 from quorate.market.amounts import in_credits
 from quorate.node.home import has_no_user, home_path
 
 if TYPE_CHECKING:
-    from quorate.cli.result_output import Destination
     from quorate.client.client import Client
     from quorate.client.draft import Draft
-    from quorate.client.reruns import RunAllowance
     from quorate.model.views import JobView
 
 SETTLING_S = 2.0
@@ -103,10 +104,8 @@ def run(
 ) -> int:
     """Run a program here or on other machines, print its output, and save the files that it made."""
     from quorate.cli.job_draft import tier_asked, with_options
-    from quorate.cli.result_output import destination
     from quorate.client.drafting.run import builder_of
     from quorate.client.drafting.unsent_files import RunAgain
-    from quorate.client.reruns import RunAllowance
 
     if runner := products.job_runner(tier_asked(options)):
         return runner.run(options, words, result_options, here, key, output)
@@ -157,9 +156,7 @@ def _reporting_cost(reruns: RunAllowance, *, is_free: bool) -> Iterator[None]:
 def _run_as_job(
     draft: Draft, options: JobOptions, where: Destination, key: str, output: OutputOptions, reruns: RunAllowance
 ) -> int:
-    from quorate.cli.result_output import write_result
     from quorate.client.drafting.unsent_files import RunAgain
-    from quorate.client.reruns import PRICE_WAIT_S
 
     async def handed(client: Client, view: JobView, log: LiveLog | None = None) -> int:
         try:
@@ -255,7 +252,6 @@ def submit(
 
 async def submitted(client: Client, draft: Draft, key: str, output: OutputOptions) -> tuple[str, Draft]:
     """The id of the job, and the draft as it was fitted to the network."""
-    from quorate.cli.summary import announce
 
     if draft.buy and draft.buy.way == "reserved":
         from quorate.cli.market.preemptible import on_reserved

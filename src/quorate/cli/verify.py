@@ -5,9 +5,7 @@ from __future__ import annotations
 import sys
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
 from datetime import UTC, datetime
-from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -21,7 +19,8 @@ from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.cli.proofs.verify import NO_DEMANDS, ProofDemands, check_proof, print_proof_check
 from quorate.cli.verify_enclave import NO_EVIDENCE, EvidenceOptions, is_report, print_check
-from quorate.client.proofs.files import PROOF_FILE_BYTES_MAX, PROOF_SUFFIX, is_proof, proof_beside
+from quorate.cli.verify_request import VerifyRequest, is_proof_file, read_receipt, read_some, refuse_options
+from quorate.client.proofs.files import PROOF_FILE_BYTES_MAX, is_proof, proof_beside
 from quorate.model.units import Millis, digest_named
 
 if TYPE_CHECKING:
@@ -102,31 +101,6 @@ def verify(
     asked = VerifyRequest(file, network_id, log_key, archive_key, demands, evidence, output)
     kinds = (*((kind.applies, kind.verify) for kind in products.file_kinds()), *FILE_KINDS)
     return next(check for applies, check in kinds if applies(asked))(asked)
-
-
-@dataclass(frozen=True)
-class VerifyRequest:
-    """A file, and all options of the command."""
-
-    file: Path
-    network_id: str
-    log_key: str
-    archive_key: str
-    demands: ProofDemands
-    evidence: EvidenceOptions
-    output: OutputOptions
-
-    @cached_property
-    def data(self) -> bytes:
-        """The file may be a pipe, so it is read once."""
-        is_large = _is_proof_file(self.file, self.demands)
-        return read_some(self.file, PROOF_FILE_BYTES_MAX + 1) if is_large else _read(self.file)
-
-    def refuse_demands(self) -> None:
-        fix = f"leave it out, or check the proof of the job: quorate verify {proof_beside(self.file)}"
-        refuse_options(
-            [name for name in self.demands.given() if name != "verifier"], "is for a proof, not for a receipt", fix
-        )
 
 
 def _is_answer(asked: VerifyRequest) -> bool:
@@ -215,13 +189,6 @@ def _first_network(asked: VerifyRequest) -> tuple[Digest, str] | None:
     return (network, home_path()) if network else None
 
 
-def _is_proof_file(path: Path, demands: ProofDemands) -> bool:
-    """Who asks about a proof must never hear that some other kind of file is valid."""
-    if path.suffix == PROOF_SUFFIX or (demands != NO_DEMANDS and path.suffix != ".json"):
-        return True
-    return path.is_file() and is_proof(read_some(path, 32))
-
-
 def _verify_proof(asked: VerifyRequest) -> int:
     refuse_options(["network-id"] if asked.network_id else [], "a proof belongs to no network")
     given = [name for name, it in vars(asked.evidence).items() if it and name != "nonce"]
@@ -231,13 +198,8 @@ def _verify_proof(asked: VerifyRequest) -> int:
     return CODES[check.outcome]
 
 
-def refuse_options(options: list[str], why: str, fix: str = "leave it out") -> None:
-    if options:
-        raise errors.ContradictoryOptions(why, field=options[0], fix=fix)
-
-
 FILE_KINDS: tuple[tuple[Callable[[VerifyRequest], bool], Callable[[VerifyRequest], int]], ...] = (
-    (lambda asked: is_proof(asked.data) or _is_proof_file(asked.file, asked.demands), _verify_proof),
+    (lambda asked: is_proof(asked.data) or is_proof_file(asked.file, asked.demands), _verify_proof),
     (lambda asked: is_report(asked.data, asked.evidence), _verify_report),
     (_is_answer, _verify_answer),
     (_is_note, _verify_note),
@@ -278,7 +240,7 @@ def pinned_network(given: str) -> tuple[Digest | None, str]:
 def check_file(path: Path, network: Digest | None) -> ReceiptCheck:
     """The report on the receipt in a file. A file that is not a receipt gives an invalid report. Raises
     UnreadableFile."""
-    return check_data(_read(path), network)
+    return check_data(read_receipt(path), network)
 
 
 def check_data(
@@ -306,27 +268,6 @@ def _with_proof(
     compare = f"quorate verify {path} --program YOUR_COPY --job {report.job}"
     note = f"the requester chose the program, and any program can have a function of this name; compare it: {compare}"
     return msgspec.structs.replace(report, notes=(*report.notes, note)) if report.seal else report
-
-
-def read_some(path: Path, most: int) -> bytes:
-    try:
-        with path.open("rb") as file:
-            return file.read(most)
-    except OSError as fault:
-        field, writer = ("proof", "proof make") if path.suffix == PROOF_SUFFIX else ("receipt", "receipt JOB")
-        said = f"{path}: {fault.strerror}"
-        raise errors.UnreadableFile(said, field=field, fix=f"quorate {writer} writes one") from None
-
-
-def _read(path: Path) -> bytes:
-    from quorate.receipt.verify import JSON_BYTES_MAX
-
-    data = read_some(path, JSON_BYTES_MAX + 1)
-    if len(data) > JSON_BYTES_MAX:
-        raise errors.TooLarge(
-            f"{path} is too large", field="receipt", limit=f"{JSON_BYTES_MAX} bytes", fix="name a receipt"
-        )
-    return data
 
 
 def print_report(report: ReceiptCheck, source: str) -> None:

@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING
 
 from quorate import errors
 from quorate.cli import render
-from quorate.cli.verify import CODES, VerifyRequest, pinned_network, read_some, refuse_options, say_outcome, say_trust
+from quorate.cli.verify import CODES, pinned_network, say_outcome, say_trust
 from quorate.cli.verify_enclave import NO_EVIDENCE
+from quorate.cli.verify_request import VerifyRequest, read_some, refuse_options
 from quorate.client.proofs.files import PROOF_SUFFIX
 
 if TYPE_CHECKING:

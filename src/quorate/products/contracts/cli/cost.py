@@ -16,7 +16,7 @@ from quorate.cli.help_pages import epilogue
 from quorate.errors import InvalidField
 from quorate.language.host import Call, CallEnd
 from quorate.products.contracts.cli.inputs import NO_ONE, context_of, load_or_compile, local_arguments, read_state
-from quorate.products.contracts.cli.prices import Tariff, prices_of
+from quorate.products.contracts.cli.prices import Tariff, prices_of, tariffs_of_network
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -118,7 +118,6 @@ def _tariffs_of_network(contract: VerifiedContract) -> list[Tariff]:
     from quorate.cli.foreground import with_client
     from quorate.language.binary import encode
     from quorate.language.declaration import contract_of
-    from quorate.products.contracts.cli.network_prices import tariffs_of_network
 
     found: list[Tariff] = []
 

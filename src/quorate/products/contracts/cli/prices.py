@@ -4,12 +4,17 @@ fuel."""
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
+from quorate.cli.render import short
 from quorate.market.pricing import price
 from quorate.model import offer
+from quorate.model.contract import Contract
 from quorate.model.offer import Prices
 from quorate.privacy.claims import FUEL_BUCKET_MIN, bucket
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
 
 
 class Tariff(NamedTuple):
@@ -32,3 +37,11 @@ def prices_of(cycles: int | None, limit: int, tariffs: Sequence[Tariff]) -> list
 
 def _price(prices: Prices, cycles: int, limit: int) -> int:
     return min(price(prices, bucket(cycles, FUEL_BUCKET_MIN)), price(prices, limit))
+
+
+async def tariffs_of_network(client: Client, contract: Contract) -> list[Tariff]:
+    """The tariffs of the providers that could run a call of `contract` now."""
+    from quorate.client.drafting.defaults import TRUST
+
+    quote = await client.deployment_quote(contract, TRUST)
+    return [tariff(short(line.provider), line.base_micro, line.per_mega_fuel_micro) for line in quote.calls.offers]

@@ -11,9 +11,8 @@ from typing import Any
 from quorate import shares  # noqa: F401 - names the missing extra before another module imports numpy
 from quorate.cli import job_draft
 from quorate.cli.global_options import OutputOptions
-from quorate.cli.job_options import FOR_SHARES, JobOptions, per_mille
+from quorate.cli.job_options import FOR_SHARES, JobOptions, ResultOptions, per_mille
 from quorate.cli.result_output import require_no_files
-from quorate.cli.results import ResultOptions
 from quorate.cli.run_here import refuse_network_options
 from quorate.cli.usage_errors import WrongUsage
 from quorate.errors import ContradictoryOptions, WrongArguments
