@@ -243,7 +243,9 @@ def explain(job: JobArgument = None, *, privacy: OfPrivacy = None, output: Outpu
     return with_sender(job, work)
 
 
-app.command(list_jobs, name="list", help_epilogue=epilogue("quorate list --limit 20", errors.InvalidField, *WORLD))
+_listing = App(name="list", help_epilogue=epilogue("quorate list --limit 20", errors.InvalidField, *WORLD))
+_listing.default(list_jobs)
+app.command(_listing)
 app.command(run, help_epilogue=RUN_PAGE)
 app.command(submit, help_epilogue=SUBMIT_PAGE)
 app.command(quote, help_epilogue=QUOTE_PAGE)
