@@ -66,7 +66,7 @@ class Access:
         """Each newcomer who may submit will get `credits_micro`."""
         return await self._ask(access.add_tenant, in_range(TenantOrder(name, quotas or Quotas(), credits_micro)))
 
-    async def set_tenant(self, name: str, credits_micro: int | None = None, **quotas: int | None) -> TenantView:
+    async def set_tenant(self, /, name: str, credits_micro: int | None = None, **quotas: int | None) -> TenantView:
         """Changes the named fields of `Quotas`, and keeps the others."""
         now = await self.tenant(name)
         order = TenantOrder(

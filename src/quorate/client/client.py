@@ -34,14 +34,8 @@ from quorate.api.endpoints import (
     friends,
     monitoring,
     operations,
-    prices,
     require_job_id,
 )
-from quorate.api.endpoints.drain import drain as drain_endpoint
-from quorate.api.endpoints.drain import leave as leave_endpoint
-from quorate.api.endpoints.drain import resume as resume_endpoint
-from quorate.api.endpoints.market import MarketQuery
-from quorate.api.endpoints.market import market as market_endpoint
 from quorate.client.address import api_client_for
 from quorate.client.api_client import ApiClient
 from quorate.client.balances import affordable, may_shrink
@@ -89,16 +83,13 @@ from quorate.model.codec import decode
 from quorate.model.contract import Contract
 from quorate.model.dataset import DataSet
 from quorate.model.demands import Proof
-from quorate.model.departure import DepartureView, ServiceView
 from quorate.model.dispute import Case
 from quorate.model.evm import EvmReceipt
 from quorate.model.friends import FriendOrder, FriendView, Repayment
-from quorate.model.market_views import MarketOrder, MarketView
 from quorate.model.money import AccountView, Move
 from quorate.model.monitoring_views import BackupView, Counts, JobChange, Period, ProviderList, Timeline
 from quorate.model.outcome import Outcome, Receipt
 from quorate.model.output import Output
-from quorate.model.price_views import PriceOrder, PriceView
 from quorate.model.scores import NEWEST, ScoreFeed
 from quorate.model.submission import Await
 from quorate.model.tensors import TENSORS
@@ -131,6 +122,9 @@ if TYPE_CHECKING:
     from quorate.client.models.results import ModelResult
     from quorate.client.policies import OwnPolicies
     from quorate.client.reservations import Reservations
+    from quorate.model.departure import DepartureView, ServiceView
+    from quorate.model.market_views import MarketOrder, MarketView
+    from quorate.model.price_views import PriceView
 
 WAIT_MS = 10_000
 COLLUDERS_PER_MILLE = 200
@@ -740,7 +734,9 @@ class Client(ProductNamespaces):
     ) -> MarketView:
         """Who offers what, the median prices, and the open auctions. `privacy` and `region` may have several names,
         with commas between."""
-        return await self.api.ask(market_endpoint, MarketQuery(kind, function, privacy, region, by, pays_micro))
+        from quorate.api.endpoints.market import MarketQuery, market
+
+        return await self.api.ask(market, MarketQuery(kind, function, privacy, region, by, pays_micro))
 
     async def members(self) -> tuple[MemberView, ...]:
         """The members, with those that were removed."""
@@ -804,22 +800,31 @@ class Client(ProductNamespaces):
         """The price of the node's provider for a million of fuel, after the changes that are given. With `auto` it
         follows the load, and never falls under the floor. `proof_micro` is the price of the smallest proof, and
         `proves` says whether it sells proofs at all."""
+        from quorate.api.endpoints.prices import own_price, set_price
+        from quorate.model.price_views import PriceOrder
+
         order = PriceOrder(floor_micro, standing_micro, auto, proof_micro, proves)
         if order == PriceOrder():
-            return await self.api.ask(prices.own_price, None)
-        return await self.api.ask(prices.set_price, order)
+            return await self.api.ask(own_price, None)
+        return await self.api.ask(set_price, order)
 
     async def drain(self) -> ServiceView:
         """Lets the node take no new jobs until `resume`. Jobs under way go on."""
-        return await self.api.ask(drain_endpoint, None)
+        from quorate.api.endpoints.drain import drain
+
+        return await self.api.ask(drain, None)
 
     async def resume(self) -> ServiceView:
         """Lets a drained node take jobs again."""
-        return await self.api.ask(resume_endpoint, None)
+        from quorate.api.endpoints.drain import resume
+
+        return await self.api.ask(resume, None)
 
     async def leave(self) -> DepartureView:
         """Lets the node leave the network; its process keeps running. Raises JobsUnderWay."""
-        return await self.api.ask(leave_endpoint, None)
+        from quorate.api.endpoints.drain import leave
+
+        return await self.api.ask(leave, None)
 
     async def back_up(self) -> BackupView:
         """Lets the node write a backup on its own machine."""

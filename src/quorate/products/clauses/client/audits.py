@@ -36,7 +36,7 @@ class Audits:
     async def log(self) -> LogView:
         return await self._ask(logs.log_state, None)
 
-    async def search(self, **filters: str | int) -> FoundEntries:
+    async def search(self, /, **filters: str | int) -> FoundEntries:
         """The filters are the fields of `EntryFilter`, such as `clause="flood"` and `since_ms`."""
         if unknown := filters.keys() - set(known := endpoints.EntryFilter.__struct_fields__):
             raise InvalidField(f"{min(unknown)!a} is no filter", field="filters", limit=", ".join(known))
