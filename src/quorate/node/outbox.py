@@ -71,7 +71,7 @@ class Outbox(NamedTuple):
             await self.arrived(own, envelope)  # between two roles of this node
         elif peer == self.chain.address:
             await self.chain.send(envelope)
-            if own in self.lineage.newest.accounts:
+            if own in self.validator_history.newest.accounts:
                 await self.arrived(own, envelope)
         else:
             await self.transport.send(peer, envelope)

@@ -44,7 +44,7 @@ class HearingNode(Protocol):
 
     genesis: Genesis
     node_id: NodeId
-    validator_history: ValidatorHistory
+    lineage: ValidatorHistory
     envelope_codec: EnvelopeCodec
     members: Membership
     roles: list[Role]
