@@ -38,7 +38,7 @@ class Channel:
     def __init__(self, end: socket.socket, frame_bytes_max: int = frames.FRAME_BYTES_MAX) -> None:
         end.setblocking(False)
         self.socket = end
-        self._received = frames.FrameBuffer(frame_bytes_max)
+        self._received = frames.FrameReader(size_max=frame_bytes_max)
         self._unsent: deque[memoryview] = deque()
         self._readable = asyncio.Event()
         self._loop: asyncio.AbstractEventLoop | None = None

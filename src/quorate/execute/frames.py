@@ -204,10 +204,11 @@ def decoder_of(kind: Any) -> msgspec.msgpack.Decoder[Any]:
     return msgspec.msgpack.Decoder(kind)
 
 
-class FrameBuffer:
+class FrameReader:
     """Turns received bytes into frames. Raises MalformedBytes for a frame that is too large or malformed."""
 
-    def __init__(self, size_max: int) -> None:
+    def __init__(self, kind: Any = Any, size_max: int = FRAME_BYTES_MAX) -> None:
+        self._decoder = decoder_of(kind)
         self._size_max = size_max
         self._buffer = bytearray()
         self._end = 0
@@ -234,14 +235,6 @@ class FrameBuffer:
         finally:
             body.release()
             del self._buffer[: self._end]
-
-
-class FrameReader(FrameBuffer):
-    """A buffer whose frames all have the type `kind`."""
-
-    def __init__(self, kind: Any, size_max: int = FRAME_BYTES_MAX) -> None:
-        super().__init__(size_max)
-        self._decoder = decoder_of(kind)
 
     def feed(self, data: bytes) -> Iterator[Frame]:
         """Yields the frames that `data` completes."""

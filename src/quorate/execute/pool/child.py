@@ -10,23 +10,18 @@ from __future__ import annotations
 
 import asyncio
 import os
-import tempfile
 from collections import OrderedDict, deque
 from collections.abc import Callable, Mapping
 
-from quorate.errors import MalformedBytes, QuorateError, WorldError
+from quorate.errors import MalformedBytes, QuorateError
 from quorate.execute import frames, linux_calls
 from quorate.execute.child_process import ChildProcess
 from quorate.execute.engine import Execution, Glimpse, Task
 from quorate.execute.pool.halts import ticks_of
-from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.shared_buffer import SharedBuffer, new_shared_buffer
 from quorate.execute.wasm.artefacts import PreparedFiles
 from quorate.model.dataset import block_count
 from quorate.model.trap import RunStatus
-from quorate.model.units import MIB
-
-COMPILE_DATA_BYTES = 512 * MIB
 
 
 class Booking:
@@ -66,11 +61,11 @@ class WorkerStep:
 
 
 class Child:
-    """A worker process and its unfinished steps."""
+    """A worker process and its unfinished steps. `start` gets the descriptor of the shared buffer."""
 
     def __init__(
         self,
-        settings: PoolSettings,
+        start: Callable[[int], ChildProcess],
         prepared: Mapping[bytes, PreparedFiles],
         on_frame: Callable[[Child, frames.Frame], None],
         on_gone: Callable[[Child], None],
@@ -98,7 +93,7 @@ class Child:
         self._inbox = frames.FrameReader(frames.FromWorker)
         with new_shared_buffer() as shared_buffer:
             self._shared_buffer = SharedBuffer(shared_buffer)
-            self.channel = _start(settings, prepared, shared_buffer)
+            self.channel = start(shared_buffer)
         self.pid = self.channel.process.pid
         self.exit_status = 0
         self._pidfd = linux_calls.pidfd_open(self.pid)
@@ -169,16 +164,3 @@ class Child:
             self.timer.cancel()
         self.gone.set()
         self._on_gone(self)
-
-
-def _start(settings: PoolSettings, prepared: Mapping[bytes, PreparedFiles], shared_buffer: int) -> ChildProcess:
-    files = {digest: one.descriptors for digest, one in prepared.items()}
-    inherited = [shared_buffer, *(number for named in files.values() for number in named.values())]
-    try:
-        with tempfile.TemporaryDirectory(prefix="quorate-worker-") as folder:
-            child = ChildProcess(settings.command, dict(settings.environment), folder=folder, inherited=inherited)
-    except OSError as fault:
-        raise WorldError(f"a worker process cannot be started: {fault}", field="worker") from None
-    data_bytes = settings.memory_bytes_max + COMPILE_DATA_BYTES
-    child.send(frames.Setup(os.getpid(), data_bytes, settings.niceness, settings.contract_engine, files, shared_buffer))
-    return child

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from cachetools import FIFOCache
 
@@ -11,11 +11,9 @@ from quorate.execute import jail
 from quorate.execute.child_process import ENVIRONMENT_DEFAULT, PYTHON
 from quorate.execute.cpu_share import Governor
 from quorate.execute.engine import FULL, MACHINE, Batch, Task
+from quorate.execute.pool.child import Booking, Child
 from quorate.model.trap import RunStatus
 from quorate.model.units import KIB, MIB
-
-if TYPE_CHECKING:
-    from quorate.execute.pool.child import Booking, Child
 
 MODULES_PER_WORKER = 32
 MODULE_BYTES_PER_WORKER = 64 * MIB

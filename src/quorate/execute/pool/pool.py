@@ -18,7 +18,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 import signal
+import tempfile
 from collections import deque
 from collections.abc import Iterable
 from functools import partial
@@ -26,6 +28,7 @@ from itertools import islice
 
 from quorate.errors import AboveCap, InvalidField, UnsupportedMachine, WorldError
 from quorate.execute import frames, jail
+from quorate.execute.child_process import ChildProcess
 from quorate.execute.engine import Execution, Glimpse, Module, Task
 from quorate.execute.pool import answers
 from quorate.execute.pool.child import Booking, Child, WorkerStep
@@ -36,11 +39,13 @@ from quorate.execute.pool.placement import PoolSettings, Speeds, pick, shortfall
 from quorate.execute.pool.prepare import Installed, Preparations
 from quorate.execute.pool.slots import slots_default
 from quorate.execute.pool.timeouts import WorkerClocks
-from quorate.execute.wasm.artefacts import ArtefactStore
+from quorate.execute.wasm.artefacts import ArtefactStore, PreparedFiles
 from quorate.model.trap import RunStatus
+from quorate.model.units import MIB
 
 log = logging.getLogger("quorate.node")
 
+COMPILE_DATA_BYTES = 512 * MIB
 SLOW_AFTER_S = 0.02
 START_FAILURES_MAX = 3
 
@@ -313,7 +318,8 @@ class WorkerPool:
     # ---- what workers say, and their end
 
     def _spawn(self, booking: Booking | None = None) -> Child:
-        child = Child(self._settings, booking.prepared if booking is not None else {}, self._on_frame, self._lost)
+        prepared = booking.prepared if booking is not None else {}
+        child = Child(partial(_start_worker, self._settings, prepared), prepared, self._on_frame, self._lost)
         self._children.append(child)
         self._settings.govern(child.pid)
         self._clocks.start(child)
@@ -446,6 +452,19 @@ class WorkerPool:
     def _next(self) -> int:
         self._number += 1
         return self._number
+
+
+def _start_worker(settings: PoolSettings, prepared: dict[bytes, PreparedFiles], shared_buffer: int) -> ChildProcess:
+    files = {digest: one.descriptors for digest, one in prepared.items()}
+    inherited = [shared_buffer, *(number for named in files.values() for number in named.values())]
+    try:
+        with tempfile.TemporaryDirectory(prefix="quorate-worker-") as folder:
+            child = ChildProcess(settings.command, dict(settings.environment), folder=folder, inherited=inherited)
+    except OSError as fault:
+        raise WorldError(f"a worker process cannot be started: {fault}", field="worker") from None
+    data_bytes = settings.memory_bytes_max + COMPILE_DATA_BYTES
+    child.send(frames.Setup(os.getpid(), data_bytes, settings.niceness, settings.contract_engine, files, shared_buffer))
+    return child
 
 
 def _false(step: WorkerStep, frame: frames.Frame) -> bool:

@@ -21,23 +21,15 @@ from quorate.execute.child_process import PYTHON, Channel, ForkServer
 from quorate.execute.cpu_share import WHOLE_CORE
 from quorate.execute.engine import Execution, Glimpse
 from quorate.execute.pool import answers
-from quorate.execute.sandbox import cgroups
+from quorate.execute.sandbox import cgroups, messages
 from quorate.execute.sandbox.command import JailCommand
-from quorate.execute.sandbox.messages import (
-    CommandEnded,
-    FromSupervisor,
-    JailNews,
-    RunCommand,
-    SupervisorBroke,
-    ToSupervisor,
-)
 from quorate.model.trap import RunStatus
 
 COMMAND = (*PYTHON, "-X", "utf8", "-m", "quorate.execute.jail_supervisor")
 LEAVING_S = 5.0
 
 Expected = TypeVar("Expected", bound=frames.Frame)
-NewsHandler = Callable[[JailNews], None]
+NewsHandler = Callable[[messages.JailNews], None]
 
 
 class JailSupervisors:
@@ -85,22 +77,22 @@ class JailSupervisors:
         """The wall clock is kept here, because it must also hold if the supervisor hangs."""
         was_held = False
 
-        def on_news(news: JailNews) -> None:
+        def on_news(news: messages.JailNews) -> None:
             nonlocal was_held
             was_held = news.was_held
             watch(news.glimpse)
 
-        order = RunCommand(command, shutil.which("bwrap") or "bwrap", self._cpu_per_mille)
+        order = messages.RunCommand(command, shutil.which("bwrap") or "bwrap", self._cpu_per_mille)
         try:
             async with asyncio.timeout(command.limits.run_ms / 1000):
-                return (await self.ask(base, order, CommandEnded, on_news, group)).execution
+                return (await self.ask(base, order, messages.CommandEnded, on_news, group)).execution
         except TimeoutError:
             return Execution(status=RunStatus.CPU_SHARE if was_held else RunStatus.WALL_CLOCK)
 
     async def ask(
         self,
         base: Path,
-        order: ToSupervisor,
+        order: messages.ToSupervisor,
         form: type[Expected],
         on_news: NewsHandler = lambda news: None,
         group: Path | None = None,
@@ -109,7 +101,7 @@ class JailSupervisors:
         with contextlib.closing(self._fork(base, group)) as channel:
             try:
                 channel.send(order)  # a supervisor that cannot work says why, without reading it
-                while isinstance(answer := await channel.receive(FromSupervisor), JailNews):
+                while isinstance(answer := await channel.receive(messages.FromSupervisor), messages.JailNews):
                     on_news(answer)
             except ConnectionError:
                 answer = None
@@ -119,7 +111,7 @@ class JailSupervisors:
             return answer
         if isinstance(answer, frames.RefusedTask):
             raise answers.refusal(answer)
-        raise WorldError(answer.reason if isinstance(answer, SupervisorBroke) else "the supervisor gave no answer")
+        raise WorldError(answer.reason if isinstance(answer, messages.SupervisorBroke) else "no supervisor answered")
 
     def close(self) -> None:
         """Supervisors that are at work go on."""
