@@ -77,8 +77,9 @@ class Preparations:
     async def files_of(self, module: Module, key: Digest) -> PreparedFiles:
         """`key` is the `cache_key`. Raises a UserError if the module can never run, CompileFailed, and OSError if the
         disk fails."""
-        self._ready[key] = self._ready.pop(key, None) or (module.digest, await self._shared(module, key))
-        return self._ready[key][1]
+        ready = self._ready.pop(key) if key in self._ready else (module.digest, await self._shared(module, key))
+        self._ready[key] = ready  # as the newest
+        return ready[1]
 
     def discard(self, digests: Container[bytes]) -> None:
         """Drops machine code that a worker could not map, for example because it was made for another processor."""

@@ -77,7 +77,7 @@ class AppStore:
         return ""
 
     def app(self, release: Release) -> PreparedApp:
-        app = self._apps[release] = self._apps.pop(release, None) or PreparedApp()
+        app = self._apps[release] = self._apps.pop(release) if release in self._apps else PreparedApp()
         while len(self._apps) > 2 and self._image_bytes() > IMAGE_BYTES_KEPT:
             self._apps.popitem()
         return app
