@@ -45,14 +45,13 @@ def _run(given: list[str]) -> int:
     from cyclopts import CycloptsError
 
     from quorate.cli import confirmation
-    from quorate.cli.plain_run import plain_run
     from quorate.cli.script_arguments import divided
     from quorate.cli.usage_errors import WrongUsage, usage_line
 
     confirmation.typed[:] = given
     try:
         words = divided(given) or ["--help"]
-        return call() if (call := plain_run(words)) else _dispatch(words, given)
+        return _dispatch(words, given)
     except CycloptsError as error:
         return _end(USAGE, "Usage", f"error: {usage_line(error)}", given)
     except WrongUsage as error:

@@ -23,14 +23,7 @@ def load_rbcl() -> ModuleType:
     if HOLDER not in sys.modules and sys.platform == "linux":
         with contextlib.suppress(OSError, ValueError, AttributeError):
             sys.modules[HOLDER] = _holder_in_memory()
-    # rbcl imports doctest only to test itself as a script, and that takes longer than the rest of this function.
-    stand_in = ModuleType("doctest")
-    sys.modules.setdefault("doctest", stand_in)
-    try:
-        binding = import_module("rbcl")
-    finally:
-        if sys.modules.get("doctest") is stand_in:
-            del sys.modules["doctest"]
+    binding = import_module("rbcl")
     # What is loaded stays loaded without its name (not on Windows, where a file in use cannot go).
     if litter := getattr(sys.modules[HOLDER], "lib_path", None):
         with contextlib.suppress(OSError):

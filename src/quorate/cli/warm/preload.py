@@ -20,7 +20,6 @@ LATE_IMPORTS = (
     "cryptography.hazmat.backends.openssl.backend",
     "cryptography.hazmat.primitives.kdf.hkdf",
     "quorate.cli.job_draft",
-    "quorate.cli.plain_run",
     "quorate.cli.script_arguments",
     "quorate.client.channels",
     "quorate.client.client",
