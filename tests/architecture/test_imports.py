@@ -31,12 +31,16 @@ FAULTS = [  # the module, the import planted in it, and the contract that it bre
     ("adapters/storage/planted.py", "import quorate.ledger", "Adapters know ports, model and crypto"),
     ("adapters/storage/memory.py", "import quorate.adapters.storage.sqlite", "Adapters do not know one another"),
     ("adapters/storage/memory.py", "import quorate.adapters.transport.zenoh", "Adapters do not know one another"),
-    ("node/planted.py", "import quorate.adapters.clock", "Concrete adapters are named in node.wiring"),
-    ("client/planted.py", "import quorate.files.keys", "Concrete adapters are named in node.wiring"),
+    ("node/planted.py", "import quorate.adapters.clock", "Concrete adapters are named in wiring"),
+    ("ledger/planted.py", "import quorate.files.keys", "Time, randomness and the world are arguments"),
+    ("client/planted.py", "import quorate.products.services.client", "Imports go down only"),
+    ("products/services/node/planted.py", "import quorate.products.services.cli", "Each product has the same rooms"),
+    ("products/services/node/planted.py", "import quorate.client.draft", "The node's side of a product"),
+    ("products/shares/cli/planted.py", "import quorate.products.clauses.rules", "Products do not know one another"),
 ]
 ALLOWED = [
-    ("adapters/chain/planted.py", "import quorate.ledger", "Adapters know ports, model and crypto"),
-    ("node/wiring.py", "import quorate.adapters.clock", "Concrete adapters are named in node.wiring"),
+    ("node/products.py", "import quorate.products.clauses.node", "Imports go down only"),
+    ("node/wiring.py", "import quorate.adapters.clock", "Concrete adapters are named in wiring"),
     ("node/planted.py", "import time", "Time, randomness and the world are arguments"),
 ]
 
