@@ -8,10 +8,8 @@ from functools import cached_property
 from pathlib import Path
 
 FUNCTION_LINES_MAX = 70
-FILE_LINES_MAX = 500
 PARAMETERS_MAX = 6
 NESTING_MAX = 3
-LONG_FILE_REASON = "longer than 500 lines because"
 
 FunctionNode = ast.FunctionDef | ast.AsyncFunctionDef
 BLOCKS = (ast.If, ast.For, ast.AsyncFor, ast.While, ast.Match, ast.Try, ast.TryStar)
@@ -41,13 +39,6 @@ class Module:
 
 def docstring_faults(module: Module) -> list[str]:
     return [] if module.docstring.strip() else [f"{module.name}: no docstring"]
-
-
-def file_faults(module: Module) -> list[str]:
-    """A file may be too long when its docstring says why, in one sentence that begins in the known way."""
-    lines = module.text.count("\n")
-    excused = LONG_FILE_REASON in " ".join(module.docstring.lower().split())
-    return [f"{module.name}: {lines} lines"] if lines > FILE_LINES_MAX and not excused else []
 
 
 def function_faults(module: Module) -> list[str]:

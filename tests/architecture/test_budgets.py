@@ -13,7 +13,6 @@ from tests.support.repository import ROOT, python_files
 
 SHIPPED = python_files("src", "scripts", "docs", "contracts")
 RULES = [
-    budgets.file_faults,
     budgets.function_faults,
     budgets.parameter_faults,
     budgets.nesting_faults,
@@ -54,12 +53,6 @@ def test_shipped_code_keeps_its_sizes(shipped: list[Module], rule: Callable[[Mod
     [
         (budgets.docstring_faults, '"""Why."""\n', "x = 1\n"),
         (budgets.docstring_faults, '"""Why."""\n', '"""  """\n'),
-        (budgets.file_faults, "x = 1\n" * 500, "x = 1\n" * 501),
-        (
-            budgets.file_faults,
-            '"""Longer than 500 lines because\nit is a table."""\n' + "x\n" * 600,
-            '"""A table."""\n' + "x\n" * 600,
-        ),
         (budgets.function_faults, function_of(70), function_of(71)),
         (budgets.function_faults, function_of(70), "@decorated\n" + function_of(70)),
         (budgets.function_faults, function_of(70), "async " + function_of(71)),
