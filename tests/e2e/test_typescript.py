@@ -158,7 +158,8 @@ def test_a_function_is_called_by_its_name(network: Network, tenant: Given) -> No
 
 
 @pytest.mark.parametrize("story", ["channel", "auction"])
-def test_a_sealed_job_is_bought_by(story: str, owner: Given) -> None:
+def test_a_sealed_job_is_bought_by(story: str, owner: Given, client: quorate.Quorate) -> None:
+    client.wait_all([view.job for view in client.list()])  # a late refund would change the balance during the story
     in_node("stories", story, owner)
 
 

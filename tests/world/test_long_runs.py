@@ -6,6 +6,7 @@ import asyncio
 from typing import Any
 
 import pytest
+from tests.support.long_mode import seeds
 from tests.world.genesis import LIMITS
 from tests.world.guests import PROGRAM, output
 from tests.world.weather import Weather
@@ -49,7 +50,8 @@ def test_a_run_of_ten_minutes_is_not_taken_for_silence(replicas: int) -> None:
     play(story, weather=LOSSY)
 
 
-def test_whoever_dies_during_a_run_goes_on_with_it() -> None:
+@pytest.mark.parametrize("seed", seeds(8))
+def test_whoever_dies_during_a_run_goes_on_with_it(seed: int) -> None:
     """A provider begins again, and is waited for; the requester's node and the ledger find everything as it was."""
     given = b"long %d" % RUN_S
 
@@ -62,12 +64,15 @@ def test_whoever_dies_during_a_run_goes_on_with_it() -> None:
             await world.computers[name].kill()
             await asyncio.sleep(1)
             await world.computers[name].start()
+        await asyncio.sleep(60)
+        # A round with enough commitments asks its last member only once more. So two lost messages cost that member
+        # its place, by design and whether or not anybody has died.
+        world.wire.change(Weather())
         assert await world.result(job) == output(given)
         assert asyncio.get_running_loop().time() - began < 2 * RUN_S
         assert not [line for line in notes(world, job) if "lost its place" in line]
 
-    # With seed 1, the last member's commitment is lost, and then the question for it. That costs the member its place.
-    assert play(story, seed=2, weather=LOSSY, providers=4).ends() == {"completed": 1}
+    assert play(story, seed=seed, weather=LOSSY, providers=4).ends() == {"completed": 1}
 
 
 def test_one_that_nobody_can_replace_is_waited_for() -> None:
