@@ -318,7 +318,7 @@ def test_offers_that_never_stand_are_forgotten() -> None:
         await asyncio.sleep(65)
         assert len(requester.offers) == 0
         assert len(list(node.ports.store.scan("offer"))) == known
-        assert requester.trade.standing_offers() == known
+        assert requester.market.standing_offers() == known
         await serves(world)
 
     play(story, strangers=1)
@@ -335,10 +335,10 @@ def test_an_offer_whose_letter_was_lost_is_asked_for() -> None:
         world.wire.change(Weather(drop_per_mille=1_000))
         await computer.start()
         await asyncio.sleep(1)
-        assert computer.role.trade.standing_offers() == 0
+        assert computer.role.market.standing_offers() == 0
         world.wire.change(FAIR)
         await asyncio.sleep(5)
-        assert computer.role.trade.standing_offers() == len(world.town.providers)
+        assert computer.role.market.standing_offers() == len(world.town.providers)
 
     play(story)
 

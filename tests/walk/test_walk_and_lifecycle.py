@@ -69,7 +69,7 @@ def lived(plan: Plan) -> tuple[World, JobState, Surroundings]:
 
     async def story(world: World) -> None:
         (node,) = world.nodes
-        listings = node.role.trade._live(node.node.now())
+        listings = node.role.market._live(node.node.now())
         jobs.append(JobId(bytes.fromhex(await world.submit(world.draft(plan.given, plan.proof)))))
         await world.customers[0].wait_settled(jobs[0].hex())
         found.append(surroundings(world, node.desk.state(jobs[0]), listings)._replace(blob=plan.given))

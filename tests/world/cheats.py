@@ -46,9 +46,9 @@ class Cheat(Requester):
         return {kind: partial(self._read, reader) for kind, reader in super().message_handlers().items()}
 
     def _read(self, reader: MessageHandler, letter: Message, turn: Turn) -> None:
-        if letter.noun == "delivery":
+        if letter.type_tag == "delivery":
             self.read.setdefault(decode(letter.body, Delivery).agreement, set()).add(letter.sender)
-        if letter.noun not in self.ignored:
+        if letter.type_tag not in self.ignored:
             reader(letter, turn)
 
     def machine(self) -> MachineKind[JobState, JobEvent, Effect]:

@@ -47,7 +47,7 @@ def test_a_member_whose_link_was_down_is_back_at_once(restarts: bool) -> None:
         assert not absent(world)
         assert (await panel(world, contract)).members == before
         async with asyncio.timeout(120):
-            while world.nodes[0].role.trade.standing_offers() < len(world.town.providers):
+            while world.nodes[0].role.market.standing_offers() < len(world.town.providers):
                 await asyncio.sleep(1)
 
     play(story, providers=7)

@@ -25,8 +25,10 @@ def test_a_member_refuses_what_its_offer_does_not_cover() -> None:
         lease, member = await new_lease(world), world.computers["p00"]
 
         def refusal(**changes: Any) -> str:
-            offer = replace(member.role.promise.offer, **changes)
-            return refusal_of(lease, offer, member.node.lineage, member.node.envelope_codec, member.clock.now_ms())
+            offer = replace(member.role.publisher.offer, **changes)
+            return refusal_of(
+                lease, offer, member.node.validator_history, member.node.envelope_codec, member.clock.now_ms()
+            )
 
         assert refusal() == ""
         assert "offers 1 fuel" in refusal(fuel_max=1)
@@ -40,11 +42,13 @@ def test_a_member_refuses_what_its_offer_does_not_cover() -> None:
 def test_a_member_refuses_a_brief_whose_parts_do_not_belong_together() -> None:
     async def story(world: World) -> None:
         other, lease, member = (await new_lease(world)).context, await new_lease(world), world.computers["p00"]
-        brief, offer = lease.context, member.role.promise.offer
+        brief, offer = lease.context, member.role.publisher.offer
 
         def refusal(**changes: Any) -> str:
             state = replace(lease, brief=encode(replace(brief, **changes)))
-            return refusal_of(state, offer, member.node.lineage, member.node.envelope_codec, member.clock.now_ms())
+            return refusal_of(
+                state, offer, member.node.validator_history, member.node.envelope_codec, member.clock.now_ms()
+            )
 
         assert refusal() == ""
         assert refusal(job=other.job) == "agreement for another job"

@@ -250,7 +250,7 @@ def test_a_cancelled_job_pays_the_attempt_fee() -> None:
         view = await world.customers[0].cancel(job)
         assert (view.state, view.paid_micro) == (
             "cancelled",
-            world.computers["p00"].role.promise.offer.prices.attempt_micro,
+            world.computers["p00"].role.publisher.offer.prices.attempt_micro,
         )
         assert check(await world.customers[0].receipt(job), network=world.town.network).outcome == "valid"
         await close_and_compare(world, channel, before)
@@ -260,7 +260,7 @@ def test_a_cancelled_job_pays_the_attempt_fee() -> None:
 
 async def at_6000_a_job(world: World) -> None:
     """A slice is two jobs then."""
-    promise = world.computers["p00"].role.promise
+    promise = world.computers["p00"].role.publisher
     promise.offer = msgspec.structs.replace(promise.offer, prices=prices_of(base=6_000, attempt=20, minute=6_000))
     world.computers["p00"].node.put(promise.renew)
     await asyncio.sleep(3)

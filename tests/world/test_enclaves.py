@@ -123,7 +123,7 @@ def test_a_job_runs_in_enclaves_and_only_their_keys_open_it(proof: str, members:
 
 def test_an_enclave_is_offered_without_a_premium_and_costs_other_jobs_nothing() -> None:
     async def story(world: World) -> None:
-        offer = world.computers["p00"].role.promise.offer
+        offer = world.computers["p00"].role.publisher.offer
         assert SIM_ENCLAVE in offer.capabilities
         assert (offer.enclave.family, offer.enclave.measurement) == (SIM_ENCLAVE, own_code())
         assert offer.tiers == (TierPrice("enclave", 1000), TierPrice("padded", 1000))
@@ -226,7 +226,7 @@ def test_the_reader_of_a_receipt_verifies_the_evidence_again() -> None:
 
 def test_providers_without_an_enclave_get_no_such_job() -> None:
     async def story(world: World) -> None:
-        assert world.computers["p00"].role.promise.offer.enclave is None
+        assert world.computers["p00"].role.publisher.offer.enclave is None
         with pytest.raises(errors.CohortTooLarge, match="no provider offers sim-enclave"):
             await world.customers[0].submit(enclave_draft(b"abc"))
 
@@ -373,10 +373,10 @@ def test_a_node_whose_code_changes_is_drained_and_its_result_refused(given: byte
             code.write("print(opened)\n")
         await asyncio.sleep(12)
         provider = world.computers[name]
-        assert provider.node.service.state == "drained"
+        assert provider.node.drain.state == "drained"
         assert await lost_places(world, job, given) == ["refused: the code of its enclave has changed"]
         assert provider.node_id not in {paid.account for paid in state_of(world, job).settled.payments}
-        assert world.nodes[0].role.trade.standing_offers() == 1
+        assert world.nodes[0].role.market.standing_offers() == 1
 
     in_enclaves(story, providers=2, packages=packages)
 

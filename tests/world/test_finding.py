@@ -254,7 +254,7 @@ def test_in_a_large_network_a_new_function_is_found_and_the_ledger_may_draw_stra
         seller = next(
             world.computers[name] for name in world.town.providers if not follows(world.computers[name].node_id)
         )
-        seller.node.put(partial(seller.role.promise.offer_functions, (sold("rare"),)))
+        seller.node.put(partial(seller.role.publisher.offer_functions, (sold("rare"),)))
         await asyncio.sleep(1)
         assert (await bought(world, call("rare").proof("trust"))).state == "completed"
         (found,) = (await user.market(function="rare")).offers

@@ -139,7 +139,7 @@ def test_a_provider_without_room_does_not_renew_its_offer() -> None:
         disk._lacking = lambda: "12 MiB left, 64 MiB must stay free"
         await asyncio.sleep(3)
         assert not ledger.state.accounts[provider.node_id].offers
-        provider.role.promise.renewal.set(provider.node.now())  # half of the offer's term is over
+        provider.role.publisher.renewal.set(provider.node.now())  # half of the offer's term is over
         await asyncio.sleep(3)
         assert not ledger.state.accounts[provider.node_id].offers
         disk._lacking = enough

@@ -41,7 +41,7 @@ def sold(name: str, prices: Prices = BY_MINUTE, *, exact: bool = True, build: by
 async def sell(world: World, *each: tuple[FunctionOffer, ...]) -> None:
     for name, functions in zip(world.town.providers, each, strict=True):
         computer = world.computers[name]
-        computer.node.put(partial(computer.role.promise.offer_functions, functions))
+        computer.node.put(partial(computer.role.publisher.offer_functions, functions))
     await asyncio.sleep(15)
 
 

@@ -155,7 +155,7 @@ def test_unchecked_shares_of_a_false_product_are_never_used(monkeypatch: pytest.
         assert await paid_for(world, job, "attempt") == 3
         state = state_of(world, job)
         bodies = {slot.member: slot.opening.body for slot in state.current.slots}
-        await world.nodes[0].node.fetcher.bring([one.result_digest for one in bodies.values()], tuple(bodies), ())
+        await world.nodes[0].node.fetcher.fetch([one.result_digest for one in bodies.values()], tuple(bodies), ())
         copies = tuple(Delivered(member, one.result_digest, one.log_digest) for member, one in bodies.items())
         forged = replace(good, delivered=copies), await client._submitter.keys.of(state.job_id), client.api.get
         with pytest.raises(SessionFailed):

@@ -67,7 +67,7 @@ def test_a_provider_that_is_drawn_while_it_begins_to_leave_stays_for_the_job(tmp
         job = await world.submit(world.draft(b"abc"))
         await until(lambda: world.money.open)
         world.wire.slip(*late[0])  # it says that nothing is open
-        await until(lambda: not computer.node.service.takes_work)
+        await until(lambda: not computer.node.drain.takes_work)
         world.wire.meddlers.remove(hold_back)
         with pytest.raises(JobsUnderWay, match="is drained and has 1 job"):
             await leaving
@@ -89,7 +89,7 @@ def test_the_owner_fetches_the_stake_after_its_delay_and_then_the_membership_end
         await asyncio.sleep((left.due_ms - computer.clock.now_ms()) / 1000 + 1)
         for each in world.computers.values():
             await each.start()
-        assert computer.node.service.state == "left"
+        assert computer.node.drain.state == "left"
         await leaver.send(STAKE_MICRO, "p01")
         assert not (await leaver.leave()).member
         assert world.money.state.accounts[computer.node_id].removed
@@ -173,7 +173,7 @@ def test_a_node_that_leaves_right_after_its_restore_has_recovered(tmp_path: Path
         await owner(world, "p00", tmp_path).leave()
         await computer.stop()
         await computer.start()
-        assert computer.node.service.state == "left"
+        assert computer.node.drain.state == "left"
         await asyncio.sleep(3)
         assert "fix: quorate network invite" in (await world.customers[0].quote(world.draft(b"abc"))).detail
 

@@ -28,7 +28,7 @@ POOL, FRIENDS = 12, 4
 
 async def offer(world: World, place: int, **changes: Any) -> None:
     """The provider has a new offer."""
-    promise = world.computers[f"p{place:02}"].role.promise
+    promise = world.computers[f"p{place:02}"].role.publisher
     promise.offer = msgspec.structs.replace(promise.offer, **changes)
     promise.renewal.set(world.computers[f"p{place:02}"].node.now())
 
@@ -36,7 +36,7 @@ async def offer(world: World, place: int, **changes: Any) -> None:
 async def known(world: World) -> None:
     """Waits until the customers' node knows the new offers."""
     await asyncio.sleep(30)
-    assert world.nodes[0].role.trade.standing_offers() >= len(world.town.providers)
+    assert world.nodes[0].role.market.standing_offers() >= len(world.town.providers)
 
 
 def test_a_third_does_not_decide_every_job_while_the_others_upgrade() -> None:

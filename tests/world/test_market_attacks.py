@@ -30,7 +30,7 @@ from quorate.node.roles.requester.job_handler import JobHandler
 
 
 def offer_of(world: World, name: str) -> Offer:
-    offer: Offer = world.computers[name].role.promise.offer
+    offer: Offer = world.computers[name].role.publisher.offer
     return offer
 
 
@@ -39,8 +39,8 @@ def tell(world: World, name: str, value: Value) -> None:
 
 
 def show_card(world: World, name: str, offer: Offer) -> None:
-    world.computers[name].node.board.show("offer", [ANY], card_of(offer))
-    world.nodes[0].role.finder.look_soon()
+    world.computers[name].node.discovery.show("offer", [ANY], card_of(offer))
+    world.nodes[0].role.finder.search_soon()
 
 
 def test_a_node_that_offers_to_run_the_job_of_a_tenant_gets_no_key(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -95,12 +95,12 @@ def test_a_card_that_names_the_offer_of_a_rival_does_not_hide_it() -> None:
         world.wire.meddlers.append(lambda source, target, data: None if is_lost and letters(data, "offer") else data)
         await rival.role.prices.change(PriceOrder(floor_micro=9))
         await asyncio.sleep(1)
-        rival.node.board.show("offer", [])  # as if its answers always came a moment later
+        rival.node.discovery.show("offer", [])  # as if its answers always came a moment later
         for second in range(12):
             is_lost *= second < 2
             show_card(world, "p00", offer_of(world, "p01"))
             await asyncio.sleep(0.5)
-        assert role.trade.about(rival.node_id)[0] == offer_of(world, "p01")
+        assert role.market.about(rival.node_id)[0] == offer_of(world, "p01")
 
     play(story, providers=2)
 
@@ -111,7 +111,7 @@ def test_while_the_ledger_is_away_a_member_neither_renames_a_rival_nor_fills_the
         await world.computers["sequencer"].kill()
         await asyncio.sleep(5)
         liar, own = world.computers["p00"].node_id, offer_of(world, "p00")
-        node.role.trade._standing.pop(next(key for key, one in node.role.trade._promised_by.items() if one == liar))
+        node.role.market._standing.pop(next(key for key, one in node.role.market._promised_by.items() if one == liar))
         show_card(world, "p00", offer_of(world, "p01"))
         await asyncio.sleep(2)
         assert [(one.name, one.operator) for one in (await world.customers[0].market()).offers] == [

@@ -64,7 +64,7 @@ def test_a_removed_member_gets_its_stake_through_another_door(tmp_path: Path) ->
 
 def test_a_provider_without_a_stake_offers_as_soon_as_it_has_one(tmp_path: Path) -> None:
     async def story(world: World) -> None:
-        provider, trade = owner(world, "p00", tmp_path), world.nodes[0].role.trade
+        provider, trade = owner(world, "p00", tmp_path), world.nodes[0].role.market
         with pytest.raises(errors.StakeLocked, match="node drain"):
             await provider.take_stake(STAKE_MICRO)
         await world.post("p00", WithdrawOffer(network=world.town.network, issued_ms=world.nodes[0].clock.now_ms()))

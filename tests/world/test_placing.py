@@ -137,7 +137,7 @@ def test_a_small_node_delegates_the_same_call() -> None:
 
 def test_jobs_are_bought_while_no_slot_is_free_soon() -> None:
     async def story(world: World) -> None:
-        client, slots = owner(world), world.nodes[0].node.roles[1].promise.offer.slots  # type: ignore[attr-defined]
+        client, slots = owner(world), world.nodes[0].node.roles[1].publisher.offer.slots  # type: ignore[attr-defined]
         long = await client.submit_many([reverse(b"long 20 s").build()] * max(slots, SLOTS))
         await asyncio.sleep(10)
         assert await proof_of(client, reverse(b"abc")) == "rerun"

@@ -75,7 +75,7 @@ async def certified(world: World, regions: dict[str, str]) -> tuple[CredentialSt
         ministry.present(ids[name], ["region"])
         (shown,) = (one.encode() for one in ministry.folder.shown(did_of(provider.node.node_id)))
         await provider.node.ports.blobs.put_many([shown])
-        provider.node.put(partial(provider.promise.offer_credentials, (blob_digest(shown),)))
+        provider.node.put(partial(provider.publisher.offer_credentials, (blob_digest(shown),)))
     await asyncio.sleep(15)
     return ministry, ids
 

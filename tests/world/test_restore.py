@@ -54,12 +54,12 @@ def test_restored_from_a_backup_with_50_jobs_under_way(names: str, seed: int) ->
         await asyncio.sleep(dice.uniform(0, 1))
         await unlucky[0].kill()  # a recovery goes on after a crash
         await unlucky[0].start()
-        assert unlucky[0].node.service.state == "recovering"
+        assert unlucky[0].node.drain.state == "recovering"
         if "node0" in names:
             with pytest.raises(NotServing, match="restored"):
                 await world.customers[0].submit(world.draft(b"too early"))
         async with asyncio.timeout(400):
-            await until(lambda: all(computer.node.service.takes_work for computer in unlucky), 0.5)
+            await until(lambda: all(computer.node.drain.takes_work for computer in unlucky), 0.5)
         assert not any(unlucky[0].node_id in world.money.state.escrows[key].terms.members for key in world.money.open)
         last = await world.submit(world.draft(b"abc", "quorum 6 of 6"))
         assert await world.result(last) == b"cba"
@@ -88,7 +88,7 @@ def test_an_assignment_from_the_lost_past_is_refused_for_ever(has_backup: bool) 
         earned, old = world.money.state.accounts[member.node_id].balance_micro, tuple(sent)
         await restore(world, member, rows)
         await asyncio.sleep(5)
-        assert member.node.service.takes_work
+        assert member.node.drain.takes_work
         refusals = world.statements.counts["ack"]
         for envelope in old:
             world.wire.slip(node, member.node_id, envelope)
@@ -150,7 +150,7 @@ def test_validators_end_the_jobs_of_restored_nodes_too() -> None:
         await until(lambda: state_of(world, job).begun)
         for computer, rows in backups.items():
             await restore(world, computer, rows)
-        await until(lambda: all(computer.node.service.takes_work for computer in backups), 0.5)
+        await until(lambda: all(computer.node.drain.takes_work for computer in backups), 0.5)
         assert await world.result(await world.submit(world.draft(b"xyz"))) == b"zyx"
 
     world = play(story, weather=RUNS, providers=3, validators=4)

@@ -244,7 +244,7 @@ class SlowIndex:
     def __init__(self, seconds: int, refusal: str = "") -> None:
         self.seconds, self.refusal = seconds, refusal
 
-    async def bring(self, *wish: Any) -> AsyncExitStack:
+    async def fetch(self, *wish: Any) -> AsyncExitStack:
         await asyncio.sleep(self.seconds)
         if self.refusal:
             raise WheelsUnavailable(self.refusal)

@@ -38,7 +38,7 @@ Change = Callable[[Agreement, Roster], tuple[Agreement, Roster]]
 
 def cheats(world: World, change: Change) -> None:
     """The node matches as if the job named nobody, and then changes the terms."""
-    trade = world.nodes[0].role.trade
+    trade = world.nodes[0].role.market
     match = trade.match
 
     def changed(state: Any, *given: Any) -> Matched:

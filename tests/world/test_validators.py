@@ -60,7 +60,7 @@ def flaws(world: World, receipt: Receipt) -> str:
 async def seated(world: World, *names: str) -> None:
     """Waits until engines and nodes have exactly these validators."""
     await until(lambda: set(world.town.engines.voters()) == {seat_keys(name).vote for name in names})
-    await until(lambda: {seat.operator for seat in world.nodes[0].node.lineage.newest.seats} == set(names))
+    await until(lambda: {seat.operator for seat in world.nodes[0].node.validator_history.newest.seats} == set(names))
 
 
 async def restart_empty(world: World, name: str) -> None:
@@ -87,7 +87,7 @@ def test_the_founder_begins_alone_and_is_not_needed_once_there_are_four() -> Non
         assert len(receipt.escrow.checkpoints) == 2
         assert "handovers up to era" in flaws(world, replace(receipt, handovers=receipt.handovers[:-1]))
         late = await world.join("node1")
-        await until(lambda: late.role.trade.standing_offers() == 3)
+        await until(lambda: late.role.market.standing_offers() == 3)
         await world.remove("v0")
         await seated(world, "v1", "v2", "v3")
         for name in ("v3", "node1"):

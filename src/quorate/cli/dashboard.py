@@ -60,10 +60,10 @@ async def _as_user(port: int, output: OutputOptions) -> int:
 async def _serve(client: Client, port: int, output: OutputOptions) -> int:
     from quorate.api.uvicorn_server import answer_on
     from quorate.dashboard.app import dashboard_of
-    from quorate.dashboard.sign_in import CODE_S, Doorkeeper
+    from quorate.dashboard.sign_in import CODE_S, BrowserSession
     from quorate.node.deployment.tcp_listener import listen_tcp
 
-    keeper = Doorkeeper()
+    keeper = BrowserSession()
 
     def say_address() -> None:
         url = f"http://127.0.0.1:{listener.getsockname()[1]}/#{keeper.new_code()}"

@@ -56,7 +56,7 @@ from quorate.client.response_checks import error_without_result, node_behind, re
 from quorate.client.results import Result, read_array, read_array_log, read_log, read_output
 from quorate.client.sealing import Parties
 from quorate.client.spot_checks import SpotChecks
-from quorate.client.submitter import ProposerTools, Submitter
+from quorate.client.submitter import ClientParts, Submitter
 from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.crypto.digests import body_digest
 from quorate.errors import (
@@ -180,7 +180,7 @@ class Client(ProductNamespaces):
         self.placer = self._submitter.placer
         self.lanes = NetworkLanes(self._submitter, keyring, self.genesis.caps.limits)
         self._spot = SpotChecks(self, draw_verifier.identity, api, self.placer, self._job_keys)
-        self.proposer = ProposerTools(draw_verifier, keyring, api, self._submitter, self._draw)
+        self.proposer = ClientParts(draw_verifier, keyring, api, self._submitter, self._draw)
 
     async def __aenter__(self) -> Self:
         return self

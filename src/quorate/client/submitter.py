@@ -468,7 +468,7 @@ class Submitter:
             await self._api.ask(endpoints.cancel, JobName(job.hex()))
 
 
-class ProposerTools(NamedTuple):
+class ClientParts(NamedTuple):
     """The parts of a client, for code that signs or submits by itself: a proposer, an agent or a witness."""
 
     draw_verifier: DrawVerifier

@@ -19,7 +19,7 @@ from quorate.errors import BadCredential
 BUNDLE_BYTES_MAX = 160 * 1024
 
 
-class Dossier(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class EvidenceBundle(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """`document` is empty for a did:key."""
 
     presentation: str
@@ -27,24 +27,24 @@ class Dossier(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     document: str
 
 
-def dossier_of(presentation: str, trust: TrustFiles, at_ms: int) -> bytes:
+def evidence_bundle_of(presentation: str, trust: TrustFiles, at_ms: int) -> bytes:
     """For a presentation that holds."""
     fields = read_credential(presentation).fields
     document = document_bytes(trust.documents[fields.iss]).decode() if fields.iss in trust.documents else ""
-    return msgspec.json.encode(Dossier(presentation, trust.lists_for(fields, at_ms)[-1][0].token, document))
+    return msgspec.json.encode(EvidenceBundle(presentation, trust.lists_for(fields, at_ms)[-1][0].token, document))
 
 
-def read_dossier(data: bytes) -> Dossier:
+def read_evidence_bundle(data: bytes) -> EvidenceBundle:
     if len(data) > BUNDLE_BYTES_MAX:
         raise BadCredential(f"{len(data):,} bytes", field="dossier", limit=f"{BUNDLE_BYTES_MAX:,} bytes")
     try:
-        return msgspec.json.decode(data, type=Dossier)
+        return msgspec.json.decode(data, type=EvidenceBundle)
     except (msgspec.DecodeError, UnicodeDecodeError) as fault:
         raise BadCredential(f"cannot be read: {str(fault)[:120]}", field="dossier") from None
 
 
 def proved_by(data: bytes, issuers: Collection[str], at_ms: int) -> ProvedClaims:
     """What the evidence bundle proves at that time."""
-    bundle = read_dossier(data)
+    bundle = read_evidence_bundle(data)
     documents = documents_of([bundle.document.encode()] if bundle.document else [])
     return proved(bundle.presentation, TrustFiles(documents, (read_list(bundle.status_list),)), issuers, at_ms)

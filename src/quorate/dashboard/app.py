@@ -23,10 +23,10 @@ from quorate.api.same_origin import SameOrigin
 from quorate.client.client import Client
 from quorate.crypto.digests import blob_digest
 from quorate.dashboard.jinja_pages import html_of
-from quorate.dashboard.page import Asking, Download, Elsewhere, Headline, Page, PageAnswer, PageMaker
+from quorate.dashboard.page import Download, Elsewhere, Headline, Page, PageAnswer, PageMaker, PageRequest
 from quorate.dashboard.pages import access, job, jobs, ledger, market, network, submit, verify
 from quorate.dashboard.products import SECTIONS
-from quorate.dashboard.sign_in import Doorkeeper
+from quorate.dashboard.sign_in import BrowserSession
 from quorate.errors import InvalidField, NoNetwork, NotSignedIn, QuorateError, TooLarge, UnknownJob
 from quorate.model.job import INPUT_BYTES_MAX
 
@@ -96,7 +96,7 @@ for section in SECTIONS:
     TROUBLES.update(section.troubles)
 
 
-def dashboard_of(client: Client, session: Doorkeeper) -> ASGIApp:
+def dashboard_of(client: Client, session: BrowserSession) -> ASGIApp:
     dashboard = _Dashboard(client, session)
     routes = [Route("/enter", dashboard.enter, methods=["POST"])]
     routes += [Route(f"/static/{name}", partial(_static, name)) for name in STATIC]
@@ -106,7 +106,7 @@ def dashboard_of(client: Client, session: Doorkeeper) -> ASGIApp:
 
 
 class _Dashboard:
-    def __init__(self, client: Client, session: Doorkeeper) -> None:
+    def __init__(self, client: Client, session: BrowserSession) -> None:
         self._client = client
         self._session = session
         self._opened: FIFOCache[str, Any] = FIFOCache(JOBS_KEPT)
@@ -126,7 +126,7 @@ class _Dashboard:
         try:
             given = await _form(request) if is_form else request.query_params.multi_items()
             fields = ImmutableMultiDict[str, str | UploadFile]([*given, *request.path_params.items()])
-            return _response(request, await handler(Asking(self._client, fields, self._opened)))
+            return _response(request, await handler(PageRequest(self._client, fields, self._opened)))
         finally:
             await request.close()
 

@@ -63,7 +63,7 @@ PageAnswer = Page | Download | Elsewhere
 
 
 @dataclass(frozen=True)
-class Asking:
+class PageRequest:
     """One request. `fields` are those of the query or the form, and of the path. `opened` has what is costly to find
     out about settled jobs; it outlasts the request."""
 
@@ -88,7 +88,7 @@ class Asking:
         return [value for value in self.fields.getlist(name) if isinstance(value, UploadFile) and value.filename]
 
 
-PageMaker = Callable[[Asking], Awaitable[PageAnswer]]
+PageMaker = Callable[[PageRequest], Awaitable[PageAnswer]]
 
 
 class Section(NamedTuple):
@@ -110,10 +110,10 @@ def done(sentence: str, more: str = "", secret: str = "") -> Page:
     return Page("outcome", Headline("good", sentence, more), {"secret": secret})
 
 
-async def if_allowed(asking: Awaitable[T]) -> T | None:
+async def if_allowed(request: Awaitable[T]) -> T | None:
     """None if the role of the user or of the node lacks this endpoint. The page then leaves that part out."""
     try:
-        return await asking
+        return await request
     except (NotAllowed, PolicyRefused):
         return None
 

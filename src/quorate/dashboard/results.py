@@ -19,7 +19,7 @@ from quorate.client.models.formatting import shown_outputs
 from quorate.client.models.results import ModelResult
 from quorate.client.results import Result
 from quorate.client.run_record import RunRecord
-from quorate.dashboard.page import Asking
+from quorate.dashboard.page import PageRequest
 from quorate.errors import BadCommitment, JobError, MissingExtra, PeerError, UnknownBlob, UserError, WrongResult
 from quorate.model.claim import Vote
 from quorate.model.codec import decode
@@ -67,24 +67,24 @@ class OpenedJob:
     receipt_fault: str = ""
 
 
-async def opened(asking: Asking, job: JobView) -> OpenedJob:
-    found: OpenedJob | None = asking.opened.get(job.job)
+async def opened(request: PageRequest, job: JobView) -> OpenedJob:
+    found: OpenedJob | None = request.opened.get(job.job)
     if found:
         return found
     found = OpenedJob()
     try:
         if job.has_result:
-            await _open_result(asking.client, job, found)
+            await _open_result(request.client, job, found)
     except FAULTS as fault:
         found.result_fault = str(fault)
         found.is_wrong = isinstance(fault, WrongResult)
     try:
         if job.settled and job.rounds_max:
-            found.report = await checked(asking.client, job.job, found.vote)
+            found.report = await checked(request.client, job.job, found.vote)
     except FAULTS as fault:
         found.receipt_fault = str(fault)
     if job.settled and not found.result_fault and not found.receipt_fault:
-        asking.opened[job.job] = found
+        request.opened[job.job] = found
     return found
 
 

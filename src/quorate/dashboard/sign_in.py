@@ -17,7 +17,7 @@ CODE_S = 60
 AGAIN = "press Enter where quorate dashboard runs, or start it again, and open the address that it prints"
 
 
-class Doorkeeper:
+class BrowserSession:
     """Its secrets are in memory only, so they end with the process."""
 
     def __init__(self, now_s: Callable[[], float] = time.monotonic) -> None:

@@ -31,7 +31,7 @@ class Takeover(NamedTuple):
     heirs: tuple[NodeId, ...]
 
 
-def is_sound_vow(record: ServiceRecord, signed: SignedVow) -> bool:
+def is_valid_vow(record: ServiceRecord, signed: SignedVow) -> bool:
     """Whether a present seat has signed it for the present term, and all that it shows has happened in this term."""
     vow, by = signed.vow, signed.by
     if (vow.service, vow.term) != (record.service, record.term):

@@ -16,7 +16,7 @@ import msgspec
 from quorate.crypto.digests import digest
 from quorate.hosting.chain import first_head, milestone_of
 from quorate.hosting.money import can_work, with_idleness
-from quorate.hosting.takeover import is_sound_vow, next_start
+from quorate.hosting.takeover import is_valid_vow, next_start
 from quorate.ledger.accounts import refuse_out_of_term
 from quorate.ledger.movements import movement, noted
 from quorate.ledger.quotas import MOVES, TERMS, used
@@ -125,7 +125,7 @@ def name_leader(state: State, call: Incoming[NameLeader]) -> Done:
     row = live_row(state, call.value.service)
     record = row.record
     refuse_if(any(one.vow.term != record.term for one in vows), Status.TERM_OVER, f"it is term {record.term}")
-    refuse_if(not all(is_sound_vow(record, one) for one in vows), Status.BAD_SIGNATURE, "vows")
+    refuse_if(not all(is_valid_vow(record, one) for one in vows), Status.BAD_SIGNATURE, "vows")
     takeover = next_start(record, vows)
     if takeover is None:
         raise Refusal(Status.UNDECIDED, f"{record.needed} vows must count")

@@ -45,7 +45,7 @@ class BatchSignatures:
         self._verified.put(sender or stamp.signer, key, stamp)
         return key
 
-    def bring(self, stamps: Iterable[Stamp], sender: NodeId) -> None:
+    def add_unverified(self, stamps: Iterable[Stamp], sender: NodeId) -> None:
         """Adds stamps that arrived with messages. They are not verified yet."""
         for stamp in stamps:
             self._unverified[value_digest(stamp)] = sender, stamp

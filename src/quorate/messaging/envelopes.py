@@ -43,7 +43,7 @@ class Message(NamedTuple):
     transaction may have a signer other than its sender."""
 
     sender: NodeId
-    noun: str
+    type_tag: str
     body: bytes
     signed: Signed | None = None
 
@@ -171,7 +171,7 @@ class EnvelopeCodec(EvidenceVerifier):
         """Opens an envelope. The connection has proved who `sender` is. If this raises MalformedBytes or BadSignature,
         use nothing of the envelope."""
         envelope = decode(message, Envelope)
-        self.stamps.bring(envelope.stamps, sender)
+        self.stamps.add_unverified(envelope.stamps, sender)
         messages = [self._said(sender, plain) for plain in envelope.plain if plain.noun != _KEYS]
         for keys in [plain for plain in envelope.plain if plain.noun == _KEYS][: len(envelope.stamps)]:
             self.directory.add(decode(keys.body, KeyBundle))

@@ -57,7 +57,7 @@ class Directory(Mapping[NodeId, KeyBundle]):
             raise WrongKey(f"these keys of {account.hex()[:16]} were replaced", field="key", fix=fix)
         return account or node_id(bundle)
 
-    def bring(self, bundle: KeyBundle) -> None:
+    def add_from_client(self, bundle: KeyBundle) -> None:
         """Like `add`, for the keys that a client shows at the API. Raises WrongKey if they were replaced."""
         if not self.is_pinned(self.account_of(bundle)):
             self.add(bundle)

@@ -59,7 +59,7 @@ class Fetcher:
         self.places_of_sources, self.places_of_others = DownloadPlaces(PLACES), DownloadPlaces(PLACES)
         self.under_way: dict[Digest, tuple[_Download, asyncio.Future[bool]]] = {}
 
-    async def bring(
+    async def fetch(
         self,
         digests: Sequence[Digest],
         sources: Sequence[NodeId],
@@ -80,7 +80,7 @@ class Fetcher:
     async def fetch_into(
         self, store: Downloads, digest: Digest, size_max: int, sources: Sequence[NodeId], others: Sequence[NodeId]
     ) -> bool:
-        """As `bring`, for one file that is no blob. `store` takes it and checks its digest."""
+        """As `fetch`, for one file that is no blob. `store` takes it and checks its digest."""
         download = _Download(self, store, digest, list(others))
         download.join(sources, _Waiter(lambda: True, None, size_max), ABSENCE_S_MAX if sources else 0.0)
         try:

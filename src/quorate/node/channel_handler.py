@@ -104,7 +104,7 @@ class ChannelHandler:
         """Finds the channels that were opened while this node was away, or that it has lost with its store."""
         try:
             with contextlib.suppress(errors.NoNetwork):
-                found = await self._node.service.obligations()
+                found = await self._node.drain.obligations()
                 for side in self._sides:
                     self._node.put(partial(side.wind_up, found))
         finally:

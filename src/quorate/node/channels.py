@@ -74,7 +74,7 @@ class ChannelSide(Asker):
             elif isinstance(effect, DrawNow):
                 voucher = effect.voucher
                 signed = node.envelope_codec.sign([voucher])[0] if isinstance(voucher, Voucher) else voucher
-                node.kept.keep(filter(None, (signed,)))
+                node.evidence.keep(filter(None, (signed,)))
                 node.transactions.post(
                     self, key, Post(DrawChannel(node.network, Digest(key), signed, effect.then)), turn
                 )
@@ -97,10 +97,10 @@ class ChannelSide(Asker):
         if node.node_id != (event.opened.node if self.side == "payer" else event.opened.payee):
             return
         if (known := self.machines.live.get(key)) and known.stage == "opening":
-            node.kept.keep(event.proof.checkpoints)
+            node.evidence.keep(event.proof.checkpoints)
             self.machines.step(key, event, turn)
         elif not self.machines.knows(key) and len(self.machines.live) < LIVE_MAX:
-            node.kept.keep(event.proof.checkpoints)
+            node.evidence.keep(event.proof.checkpoints)
             self.machines.begin(
                 key, channel.found(self.side, event, node.genesis.channel_window_ms, node.now()), (), turn
             )

@@ -25,7 +25,7 @@ class DrainHandler:
 
     def __init__(self, node: Node, ledger: LedgerClient, channels: ChannelHandler) -> None:
         self._node = node
-        self._service = node.service
+        self._service = node.drain
         self._ledger_client = ledger
         self._channels = channels
         self._alone = asyncio.Lock()

@@ -37,13 +37,13 @@ class FaultLog:
         whose = source.hex()[:8]
         if isinstance(fault, QuorateError):
             self.refused += 1
-            self.tell(logging.WARNING, whose, f"{type(fault).__name__}: {fault}", kind=type(fault).__name__)
+            self.write(logging.WARNING, whose, f"{type(fault).__name__}: {fault}", kind=type(fault).__name__)
         else:
             self.faults += 1
             place = _place(fault)
-            self.tell(logging.ERROR, whose, f"a bug in this program, please report it: {place}", kind=place)
+            self.write(logging.ERROR, whose, f"a bug in this program, please report it: {place}", kind=place)
 
-    def tell(self, level: int, whose: str, text: str, *, kind: str) -> None:
+    def write(self, level: int, whose: str, text: str, *, kind: str) -> None:
         """Writes one log line, unless there was one of the same `kind` about the same `whose` in the last minute."""
         now, key = self._now(), (whose, kind)
         last = self.told.get(key)

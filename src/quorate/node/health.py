@@ -24,7 +24,7 @@ def condition_of(node: Node) -> NodeView:
         operator=own.operator if own else "",
         roles=tuple(role.name for role in node.roles),
         removed=node.members.is_removed,
-        service=node.service.state,
+        service=node.drain.state,
         waits_for=_awaited(node) or next((part.waits_for for part in parts if part.waits_for), ""),
         peers=len(node.peers() - {node.node_id}),
         jobs_open=sum(part.jobs_open for part in parts),
@@ -93,7 +93,7 @@ def ledger_of(node: Node) -> LedgerView:
         return LedgerView(
             "sequencer", 0, (), 0, "One sequencer orders this ledger, and everybody trusts it.", halted, 0
         )
-    newest, reached = node.lineage.newest, node.peers() | {node.node_id}
+    newest, reached = node.validator_history.newest, node.peers() | {node.node_id}
     admitted = {one.account: one for one in node.members.all() if one.role == "validator"}
     seats = {key: (one.operator, 0) for key, one in admitted.items() if not one.removed_ms}
     seats |= {seat.account: (seat.operator, seat.power) for seat in newest.seats}

@@ -124,7 +124,7 @@ class KeyHandler:
         if not node.members.replaced or type_tag_in(decode(message.body, Proven).event) != type_tag(KeysReplaced):
             return
         if proven := node.transactions.proven(message):
-            handovers = tuple(node.lineage.handovers[: last_era((proven,))])
+            handovers = tuple(node.validator_history.handovers[: last_era((proven,))])
             proof = KeysProof(proven, handovers, node.stamps.of(proven.checkpoints))
             self._proof_requests.answered(node.ports.chain.address, proven.event, proof)
 

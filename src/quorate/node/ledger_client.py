@@ -119,8 +119,8 @@ class LedgerClient:
         return kind(said, field=field, limit=limit, fix=more_credits(has.name or account.hex()))
 
     def verify(self, order: MoneyOrder) -> None:
-        self._node.envelope_codec.directory.bring(order.bundle)
-        self._node.stamps.bring((order.stamp,), self._node.node_id)
+        self._node.envelope_codec.directory.add_from_client(order.bundle)
+        self._node.stamps.add_unverified((order.stamp,), self._node.node_id)
         self._node.envelope_codec.verify(order.transaction)
 
     async def submit(self, transaction: Value, key: bytes, signed: Signed | None = None) -> Answer | None:

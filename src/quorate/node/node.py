@@ -105,24 +105,26 @@ class Node:
         self.skewed: dict[NodeId, int] = {}
         self.clocks = PeerClocks(ports.clock)
         pinned = [*genesis.ledger, *(account.bundle for account in genesis.accounts), identity.bundle]
-        self.kept = EvidenceStore(self.expiry_index, pinned)
-        self.stamps = self.kept.stamps
-        self.envelope_codec = EnvelopeCodec(identity, network, self.kept.directory, self.stamps, ports.entropy.draw)
-        self.lineage = ValidatorHistory(genesis)
-        self.members = Membership(genesis, ports.store, self.envelope_codec, self.lineage)
+        self.evidence = EvidenceStore(self.expiry_index, pinned)
+        self.stamps = self.evidence.stamps
+        self.envelope_codec = EnvelopeCodec(identity, network, self.evidence.directory, self.stamps, ports.entropy.draw)
+        self.validator_history = ValidatorHistory(genesis)
+        self.members = Membership(genesis, ports.store, self.envelope_codec, self.validator_history)
         self._members_told = self.members.ids
-        self.contacts = Contacts(self.node_id, ports.transport, self.members, self.lineage, genesis.joining.authority)
-        self.board = Discovery(self.node_id, ports.transport, self.members, self.now)
+        self.contacts = Contacts(
+            self.node_id, ports.transport, self.members, self.validator_history, genesis.joining.authority
+        )
+        self.discovery = Discovery(self.node_id, ports.transport, self.members, self.now)
         self.fault_log = FaultLog(self.now)
         self._ticks: dict[str, Callable[[bytes, Turn], None]] = {}
-        self.service = DrainState(self, ports.store, self.ports.chain, ports.entropy)
-        self._restores: list[Work] = [self.service.begin]
+        self.drain = DrainState(self, ports.store, self.ports.chain, ports.entropy)
+        self._restores: list[Work] = [self.drain.begin]
         self.quorum_reads = QuorumReads(self, ports.chain, ports.store)
         self.transactions = Transactions(
-            self.lineage,
+            self.validator_history,
             ports.chain,
             self.envelope_codec,
-            self.kept,
+            self.evidence,
             self.now,
             self.alarm("transactions", self._resend),
         )
@@ -132,7 +134,7 @@ class Node:
         self._readers: dict[str, list[MessageHandler]] = {
             type_tag(Hello): [self._greeted],
             type_tag(Goodbye): [self._parted],
-            type_tag(Obligations): [self.service.answered],
+            type_tag(Obligations): [self.drain.answered],
             type_tag(Answer): [self.transactions.answered],
             type_tag(MemberNews): [self.members.heard],
             type_tag(Proven): [self._proven],
@@ -141,7 +143,13 @@ class Node:
         self.telemetry = Telemetry({"quorate_inbox_items": lambda: len(self._inbox)})
         self.pacing = Pacing(self.now)
         self._outbox = Outbox(
-            self.envelope_codec, ports.transport, ports.chain, self.lineage, self.fault_log, self._arrived, self.pacing
+            self.envelope_codec,
+            ports.transport,
+            ports.chain,
+            self.validator_history,
+            self.fault_log,
+            self._arrived,
+            self.pacing,
         )
         self._idle_saves = asyncio.Semaphore(SAVES_IN_FLIGHT_MAX)
         self._signing = asyncio.Lock()
@@ -187,7 +195,7 @@ class Node:
     def require_room(self, *, ledger: bool = True) -> None:
         """Raises NotAMember, DiskFull, NotServing or LedgerHalted while this node or the ledger takes no new work."""
         self.members.require_own("join again with a new invitation, under another QUORATE_HOME")
-        self.service.require_serving()
+        self.drain.require_serving()
         self.disk.require_room()
         if ledger:
             self.quorum_reads.require_quorum()
@@ -457,7 +465,7 @@ class Node:
                 role.met(peer, turn)
 
     def hello(self) -> Hello:
-        service = "drained" if self.disk.lack and self.service.takes_work else self.service.state
+        service = "drained" if self.disk.lack and self.drain.takes_work else self.drain.state
         return Hello(self.identity.bundle, self.role_names, self.ports.clock.now_ms(), service)
 
     @property
@@ -490,13 +498,13 @@ class Node:
                 role.inline_blob(inline_blob)
         for received in opened.messages:
             yield
-            if counter := self.quorum_reads.readers.get(received.noun):
+            if counter := self.quorum_reads.readers.get(received.type_tag):
                 self.attempt(sender, partial(counter, received), turn)
             else:
                 self.dispatch(received, turn)
 
     def dispatch(self, message: Message, turn: Turn) -> None:
-        for reader in self._readers.get(message.noun, ()):
+        for reader in self._readers.get(message.type_tag, ()):
             self.attempt(message.sender, partial(reader, message), turn)
 
     def _greeted(self, message: Message, turn: Turn) -> None:

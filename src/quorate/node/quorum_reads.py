@@ -44,7 +44,7 @@ class HearingNode(Protocol):
 
     genesis: Genesis
     node_id: NodeId
-    lineage: ValidatorHistory
+    validator_history: ValidatorHistory
     envelope_codec: EnvelopeCodec
     members: Membership
     roles: list[Role]
@@ -76,7 +76,7 @@ class QuorumReads:
         self.readers: dict[str, MessageHandler] = {}
         self._node = node
         self._chain = chain
-        self._validator_history = node.lineage
+        self._validator_history = node.validator_history
         self._polls: FairShareCache[NodeId, Digest, _Poll] = FairShareCache(POLLS_MAX)
         self._stalled: set[NodeId] = set()
         self._began_ms = node.now()
@@ -114,7 +114,7 @@ class QuorumReads:
         return poll
 
     def _answered(self, message: Message, turn: Turn) -> None:
-        poll = self._count(message.sender, message.noun.encode(), message.body)
+        poll = self._count(message.sender, message.type_tag.encode(), message.body)
         if not poll.is_passed and self._validator_history.newest.vouched_by(poll.senders):
             poll.is_passed = True
             self._node.dispatch(message._replace(sender=self._chain.address), turn)
@@ -135,7 +135,7 @@ class QuorumReads:
             checkpoints = tuple(poll.checkpoints.pop(signer) for signer in sorted(poll.checkpoints))
             poll.is_passed = True
             body = encode(msgspec.structs.replace(proven, checkpoints=checkpoints))
-            self._node.dispatch(Message(self._chain.address, message.noun, body), turn)
+            self._node.dispatch(Message(self._chain.address, message.type_tag, body), turn)
 
     def _told_members(self, message: Message, turn: Turn) -> None:
         """Validators tell of a change at different heights, so only the events are compared."""

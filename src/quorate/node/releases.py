@@ -113,7 +113,7 @@ class Releases:
 
     async def _post(self, protocol: int, polled: list[_Polled]) -> None:
         node = self._node
-        validators: tuple[NodeId, ...] = node.lineage.newest.accounts if node.genesis.validators else ()
+        validators: tuple[NodeId, ...] = node.validator_history.newest.accounts if node.genesis.validators else ()
         reports = tuple(one.signed for one in polled if one.signed and one.member.account in validators)
         transaction = Upgrade(
             node.network, protocol, reports, tuple(one.member.account for one in polled if not one.signed)

@@ -180,7 +180,7 @@ class Machines(Generic[State, Event, Effect]):
     def restore(self, turn: Turn) -> None:
         """Lets every saved machine that has not ended continue, or gives it up if it comes from a backup."""
         event = self.machine.restarted
-        if self._node.service.is_recovering and self.machine.abandoned is not None:
+        if self._node.drain.is_recovering and self.machine.abandoned is not None:
             event = self.machine.abandoned
         for key, row in self._node.ports.store.scan(self.machine.noun):
             self._became(key, unpack(row, self.machine.form), turn, is_saved=False)
@@ -194,7 +194,7 @@ class Machines(Generic[State, Event, Effect]):
         return self._things(retention_rule.needs(state)), self._things(retention_rule.remains_need(state))
 
     def _things(self, needs: Needs) -> list[Thing]:
-        return [*blob_things(needs.blobs), *self._node.kept.things(needs.statements), *needs.rows]
+        return [*blob_things(needs.blobs), *self._node.evidence.things(needs.statements), *needs.rows]
 
     def _live_needs(self) -> Iterator[Thing]:
         return (thing for state in self.live.values() for things in self._needs(state) for thing in things)

@@ -254,7 +254,7 @@ def _validator(config: NodeConfig, node: Node) -> Role:
     from quorate.node.roles.validator.role import Validator
 
     genesis, link = node.genesis, EngineLink(node)
-    powers = {seat.account: seat.power for seat in node.lineage.of(0).seats}
+    powers = {seat.account: seat.power for seat in node.validator_history.of(0).seats}
     founders = zip(genesis.validators, genesis.ledger, strict=False)
     settings = EngineSettings(
         folder=config.folder,

@@ -15,7 +15,7 @@ import pytest
 
 from quorate.client.credentials.store import CredentialStore
 from quorate.credentials import dids, issue
-from quorate.credentials.evidence_bundle import dossier_of, proved_by
+from quorate.credentials.evidence_bundle import evidence_bundle_of, proved_by
 from quorate.credentials.openvc import IssuerKey
 from quorate.credentials.verify import claims_of, holding
 from quorate.crypto.did import did_key
@@ -133,7 +133,7 @@ def test_what_is_altered_or_of_another_issuer_is_refused(two: Machines) -> None:
 def test_it_is_checked_as_of_a_time(two: Machines) -> None:
     short, long = (two.issuer.issue("node", NODE, CLAIMS, days) for days in (2, 400))
     issuers, before_ms = [short.issuer], two.a_day_later()
-    dossier = dossier_of(long.text, two.issuer.folder.trust(), before_ms)
+    dossier = evidence_bundle_of(long.text, two.issuer.folder.trust(), before_ms)
     revoked_ms = two.a_day_later()
     two.issuer.revoke(long.id)
     for made in (short, long):
@@ -220,7 +220,9 @@ def test_a_rotated_key_keeps_its_past_and_a_revoked_key_loses_it(two: Machines) 
     with pytest.raises(RevokedCredential, match="key-1"):
         two.reader.check(old.text, [WEB])
     assert two.reader.check(old.text, [WEB], before_ms).id == old.id
-    assert proved_by(dossier_of(new.text, two.reader.folder.trust(), two.now_ms), [WEB], two.now_ms).id == new.id
+    assert (
+        proved_by(evidence_bundle_of(new.text, two.reader.folder.trust(), two.now_ms), [WEB], two.now_ms).id == new.id
+    )
 
 
 def test_a_did_web_and_a_did_key_sign_texts_for_an_identity(two: Machines) -> None:

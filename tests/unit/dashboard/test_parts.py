@@ -11,7 +11,7 @@ from quorate.dashboard.jinja_pages import html_of
 from quorate.dashboard.page import Headline, Page
 from quorate.dashboard.pages.submit import price_headline
 from quorate.dashboard.results import TEXT_BYTES_MAX, end_of, excerpt
-from quorate.dashboard.sign_in import Doorkeeper
+from quorate.dashboard.sign_in import BrowserSession
 from quorate.errors import NotSignedIn
 from quorate.model.monitoring_views import ProviderView
 from quorate.model.views import LedgerView, ValidatorView
@@ -19,7 +19,7 @@ from quorate.model.views import LedgerView, ValidatorView
 
 def test_a_code_lasts_a_minute_and_until_the_next_one() -> None:
     now = [0.0]
-    keeper = Doorkeeper(lambda: now[0])
+    keeper = BrowserSession(lambda: now[0])
     replaced, code = keeper.new_code(), keeper.new_code()
     now[0] = 60
     for wrong in (replaced, "", "\ud800"):

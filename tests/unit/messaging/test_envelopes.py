@@ -49,8 +49,8 @@ def altered(message: bytes, **changes: Any) -> bytes:
 
 def test_evidence_comes_with_its_proof_and_the_rest_without() -> None:
     plain, signed = envelope_codec(BEN, ANN).open(ANN.node_id, envelope(ANN, ACK, STARTED)).messages
-    assert (plain.noun, plain.body, plain.signed) == ("started", encode(STARTED), None)
-    assert (signed.noun, signed.body, signed.sender) == ("ack", encode(ACK), ANN.node_id)
+    assert (plain.type_tag, plain.body, plain.signed) == ("started", encode(STARTED), None)
+    assert (signed.type_tag, signed.body, signed.sender) == ("ack", encode(ACK), ANN.node_id)
     postbox_of_another = envelope_codec(EVE, ANN)
     postbox_of_another.stamps.add(decode(envelope(ANN, ACK), Envelope).stamp)  # type: ignore[arg-type]
     with pytest.raises(BadSignature, match="stamp"):

@@ -83,7 +83,7 @@ def download(*holders: Holder, begun: bytes = b"", size_max: int | None = None, 
             has_come = await packages.download(fetcher, hashlib.sha256(BLOB).digest(), len(BLOB), file, (), peers)
             assert has_come == (file.getvalue() == BLOB)
             return End(has_come, asyncio.get_running_loop().time())
-        missing = await fetcher.bring([digest], peers[:1], peers, allowed=Allowance(size_max=size_max))
+        missing = await fetcher.fetch([digest], peers[:1], peers, allowed=Allowance(size_max=size_max))
         assert await shelf.has(digest) == (not missing)
         return End(await shelf.get(digest) == holders[0].blob, asyncio.get_running_loop().time())
 

@@ -54,9 +54,9 @@ async def test_a_stranger_s_keys_survive_the_restart() -> None:
     with pytest.raises(BadSignature):
         before.envelope_codec.verify(signed)
     before.envelope_codec.directory.add(stranger.bundle)
-    before.stamps.bring([stamp], stranger.node_id)
+    before.stamps.add_unverified([stamp], stranger.node_id)
     before.envelope_codec.verify(signed)
-    before.kept.keep((signed,))
+    before.evidence.keep((signed,))
     await saved(before)
     after = started(town, store)
     after.envelope_codec.verify(signed)

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import cast, get_args
 
 from quorate.client.formatting.units import age, plural
-from quorate.dashboard.page import Asking, Care, Headline, Page, done
+from quorate.dashboard.page import Care, Headline, Page, PageRequest, done
 from quorate.model.access_views import TOKEN_DAYS, Quotas, QuotaUse, RoleName, TokenView
 from quorate.model.grant import did_of
 from quorate.model.units import DAY_MS
@@ -16,8 +16,8 @@ LOG_LINES, LOG_SHOWN = 200, 12
 SOON_MS = 3 * DAY_MS
 
 
-async def show(asking: Asking) -> Page:
-    access = asking.client.access
+async def show(request: PageRequest) -> Page:
+    access = request.client.access
     caller = await access.caller()
     manages = "tenant:manage" in caller.scopes
     tenants, tokens = (await access.tenants(), await access.tokens()) if manages else ((), ())
@@ -30,8 +30,8 @@ async def show(asking: Asking) -> Page:
         "manages": manages,
         "tenants": tenants,
         "tokens": tokens,
-        "grants": await asking.client.grants.list(),
-        "me": did_of(asking.client.parties.requester),
+        "grants": await request.client.grants.list(),
+        "me": did_of(request.client.parties.requester),
         "log": [line for line in lines if (line.caller, line.via) != (caller.name, caller.via)][:LOG_SHOWN],
         "roles": get_args(RoleName),
         "token_days": TOKEN_DAYS,
@@ -68,40 +68,42 @@ def _ending(tokens: Sequence[TokenView]) -> Iterator[Care]:
             yield Care("warn", token.name, f"This token ends in {age(left_ms)}. Make a new one.", "#tokens")
 
 
-async def add_tenant(asking: Asking) -> Page:
-    jobs = asking.number("jobs-open")
-    quotas = Quotas(Quotas().jobs_open if jobs is None else jobs, asking.number("spend-day"))
-    added = await asking.client.access.add_tenant(asking.text("name"), quotas)
+async def add_tenant(request: PageRequest) -> Page:
+    jobs = request.number("jobs-open")
+    quotas = Quotas(Quotas().jobs_open if jobs is None else jobs, request.number("spend-day"))
+    added = await request.client.access.add_tenant(request.text("name"), quotas)
     return done(f"Tenant {added.name} is added", "Now invite its people.")
 
 
-async def resume_tenant(asking: Asking) -> Page:
-    resumed = await asking.client.access.resume_tenant(asking.text("tenant"))
+async def resume_tenant(request: PageRequest) -> Page:
+    resumed = await request.client.access.resume_tenant(request.text("tenant"))
     return done(f"The people of {resumed.name} can sign in again")
 
 
-async def invite(asking: Asking) -> Page:
-    made = await asking.client.access.invite(asking.text("tenant"), cast(RoleName, asking.text("role")))
+async def invite(request: PageRequest) -> Page:
+    made = await request.client.access.invite(request.text("tenant"), cast(RoleName, request.text("role")))
     more = "It works once, for whoever has it. That person types:"
     return done(f"The invitation to {made.tenant} is made", more, f"quorate tenant join {made.invitation}")
 
 
-async def remove_person(asking: Asking) -> Page:
-    await asking.client.access.remove_person(asking.text("tenant"), asking.text("account"))
+async def remove_person(request: PageRequest) -> Page:
+    await request.client.access.remove_person(request.text("tenant"), request.text("account"))
     return done("The key has lost its role")
 
 
-async def new_token(asking: Asking) -> Page:
-    days = TOKEN_DAYS if (given := asking.number("days")) is None else given
-    made = await asking.client.access.new_token(asking.text("name"), asking.texts("scope"), days, asking.text("sees"))
+async def new_token(request: PageRequest) -> Page:
+    days = TOKEN_DAYS if (given := request.number("days")) is None else given
+    made = await request.client.access.new_token(
+        request.text("name"), request.texts("scope"), days, request.text("sees")
+    )
     return done(f"Token {made.name} is made", "Copy it now: the node does not keep it.", made.token)
 
 
-async def revoke_token(asking: Asking) -> Page:
-    await asking.client.access.revoke_token(asking.text("token"))
+async def revoke_token(request: PageRequest) -> Page:
+    await request.client.access.revoke_token(request.text("token"))
     return done("The token is revoked")
 
 
-async def end_grant(asking: Asking) -> Page:
-    await asking.client.grants.remove(asking.text("grant"))
+async def end_grant(request: PageRequest) -> Page:
+    await request.client.grants.remove(request.text("grant"))
     return done("The grant has ended", "What was read stays read.")

@@ -9,7 +9,7 @@ from quorate.client.drafting.excluded_files import some
 from quorate.client.formatting.units import short
 from quorate.client.proofs.files import PROOF_SUFFIX
 from quorate.dashboard import job_labels, results
-from quorate.dashboard.page import Asking, Download, Headline, Page, done, sentence
+from quorate.dashboard.page import Download, Headline, Page, PageRequest, done, sentence
 from quorate.errors import (
     DisputeTooLate,
     InvalidField,
@@ -31,11 +31,11 @@ JURY_TERMS_S = 2.0
 """The page does not wait longer for a ledger that is away."""
 
 
-async def show(asking: Asking) -> Page:
-    client = asking.client
-    timeline = await client.timeline(asking.text("job"))
+async def show(request: PageRequest) -> Page:
+    client = request.client
+    timeline = await client.timeline(request.text("job"))
     job, live = timeline.job, None
-    found = await results.opened(asking, job)
+    found = await results.opened(request, job)
     if job.round and not job.ended:
         with contextlib.suppress(*results.FAULTS):  # the job of a colleague is sealed for this user too
             live = await client.live(job.job)
@@ -58,7 +58,7 @@ async def show(asking: Asking) -> Page:
         ),
         "checks": len(STEPS) + method_named(job.proof).is_proved,
         "proving": bool(live and any(member.stage == "proving" for member in live.members)),
-        "no_jury": await _why_no_jury(asking, job) if timeline.escrow_micro else None,
+        "no_jury": await _why_no_jury(request, job) if timeline.escrow_micro else None,
         "is_here": not method_named(job.proof).is_bought,
     }
     headline = _doubt(job, found) or job_labels.headline(job, client.genesis.caps.limits)
@@ -67,12 +67,12 @@ async def show(asking: Asking) -> Page:
     return Page("job", headline, facts, subject=name, again_s=5 if job.settled else 1)
 
 
-async def _why_no_jury(asking: Asking, job: JobView) -> str | None:
+async def _why_no_jury(request: PageRequest, job: JobView) -> str | None:
     """Empty if the ledger would take a dispute now, else its reason. None if there is nothing to say."""
     if not (job.is_public and job.settled and job.has_result) or job.refuted_by or method_named(job.proof).is_proved:
         return None
     try:
-        await asyncio.wait_for(asking.client.jury_terms(job.job), JURY_TERMS_S)
+        await asyncio.wait_for(request.client.jury_terms(job.job), JURY_TERMS_S)
     except (NotDisputable, NeverSettled, DisputeTooLate, JuryTooSmall) as fault:
         return fault.message
     except (QuorateError, TimeoutError):
@@ -104,10 +104,10 @@ def _doubt(job: JobView, found: results.OpenedJob) -> Headline | None:
     return None
 
 
-async def save_result(asking: Asking) -> Download:
-    job = await asking.client.status(asking.text("job"))
-    result = await asking.client.result(job.job)
-    if not (path := "".join(asking.texts("file"))):
+async def save_result(request: PageRequest) -> Download:
+    job = await request.client.status(request.text("job"))
+    result = await request.client.result(job.job)
+    if not (path := "".join(request.texts("file"))):
         return Download(f"result-{short(job.job)}", await asyncio.to_thread(results.output_of, job, result))
     content = results.files_of(result).get(path)
     if content is None:
@@ -115,30 +115,30 @@ async def save_result(asking: Asking) -> Download:
     return Download(path.rpartition("/")[2], content)
 
 
-async def save_log(asking: Asking) -> Download:
-    job = asking.text("job")
-    return Download(f"log-{short(job)}.txt", await asking.client.logs(job))
+async def save_log(request: PageRequest) -> Download:
+    job = request.text("job")
+    return Download(f"log-{short(job)}.txt", await request.client.logs(job))
 
 
-async def save_receipt(asking: Asking) -> Download:
-    job = asking.text("job")
-    return Download(f"receipt-{short(job)}.json", to_json(await asking.client.receipt(job)))
+async def save_receipt(request: PageRequest) -> Download:
+    job = request.text("job")
+    return Download(f"receipt-{short(job)}.json", to_json(await request.client.receipt(job)))
 
 
-async def save_proof(asking: Asking) -> Download:
+async def save_proof(request: PageRequest) -> Download:
     """Its name is that of the receipt, so that `quorate verify` finds it."""
-    job = asking.text("job")
-    return Download(f"receipt-{short(job)}{PROOF_SUFFIX}", await asking.client.proof(job))
+    job = request.text("job")
+    return Download(f"receipt-{short(job)}{PROOF_SUFFIX}", await request.client.proof(job))
 
 
-async def dispute(asking: Asking) -> Page:
-    jury = await asking.client.dispute(asking.text("job"))
+async def dispute(request: PageRequest) -> Page:
+    jury = await request.client.dispute(request.text("job"))
     return done(f"A jury judges the result, as job {short(jury)}")
 
 
-async def give_key(asking: Asking) -> Page:
+async def give_key(request: PageRequest) -> Page:
     with contextlib.suppress(WorldError):  # whoever waits for a job first gives its key
-        await asking.client.wait_settled(asking.text("job"), timeout_s=0)
-    if (await asking.client.status(asking.text("job"))).needs_wraps:
+        await request.client.wait_settled(request.text("job"), timeout_s=0)
+    if (await request.client.status(request.text("job"))).needs_wraps:
         raise MissingKey("this device cannot give it", field="key", fix="use the vault that sent the job, or cancel it")
     return done("The job waits for no key any more")

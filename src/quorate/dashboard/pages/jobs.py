@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 from quorate.client.client import Client
 from quorate.client.formatting.units import plural
 from quorate.dashboard import job_labels
-from quorate.dashboard.page import Asking, Care, Headline, Page, done
+from quorate.dashboard.page import Care, Headline, Page, PageRequest, done
 from quorate.errors import InvalidField
 from quorate.model.monitoring_views import Counts
 from quorate.model.units import DAY_MS, HOUR_MS
@@ -21,9 +21,9 @@ STATES = {"": "any", "open": "running", "completed": "completed", WENT_WRONG: "w
 AGES_MS = {"hour": HOUR_MS, "day": DAY_MS, "week": 7 * DAY_MS}
 
 
-async def show(asking: Asking) -> Page:
-    client, wanted = asking.client, {name: asking.text(name) for name in ("state", "age", "text")}
-    since_ms, cursor = _since_ms(wanted["age"]), asking.text("cursor")
+async def show(request: PageRequest) -> Page:
+    client, wanted = request.client, {name: request.text(name) for name in ("state", "age", "text")}
+    since_ms, cursor = _since_ms(wanted["age"]), request.text("cursor")
     found = await client.page(limit=ROWS, state=wanted["state"], text=wanted["text"], since_ms=since_ms, cursor=cursor)
     counts = await client.counts(per="minute", last=60)
     facts = {
@@ -66,12 +66,12 @@ async def care(client: Client, counts: Counts) -> list[Care]:
     return [job_labels.care(client, job) for job in (*filter(job_labels.waits_for_key, waiting), *wrong)]
 
 
-async def cancel(asking: Asking) -> Page:
+async def cancel(request: PageRequest) -> Page:
     """One unknown id cancels nothing."""
-    chosen = [await asking.client.status(job) for job in dict.fromkeys(asking.texts("job"))]
+    chosen = [await request.client.status(job) for job in dict.fromkeys(request.texts("job"))]
     if not chosen:
         raise InvalidField("none is chosen", field="job", fix="tick the jobs to cancel")
-    views = await asyncio.gather(*(asking.client.cancel(view.job) for view in chosen))
+    views = await asyncio.gather(*(request.client.cancel(view.job) for view in chosen))
     cancelled = sum(view.state == "cancelled" for view in views)
     others = ", ".join(sorted({view.doing for view in views if view.state != "cancelled"}))
     return done(f"{plural(cancelled, 'job')} cancelled", others and f"The others: {others}.")

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from quorate.client.formatting.units import money, short
 from quorate.dashboard import job_labels
-from quorate.dashboard.page import Asking, Care, Headline, Page, sentence
+from quorate.dashboard.page import Care, Headline, Page, PageRequest, sentence
 from quorate.errors import WorldError
 
 PAYMENTS = 10
 
 
-async def show(asking: Asking) -> Page:
-    client, account = asking.client, None
+async def show(request: PageRequest) -> Page:
+    client, account = request.client, None
     ledger, network = await client.ledger_state(), await client.network()
     counts = await client.counts(per="hour", last=24)
     headline = Headline("bad", "The ledger stands still", sentence(ledger.halted))

@@ -6,7 +6,7 @@ from statistics import median_low
 
 from quorate.client.formatting.rates import rates
 from quorate.client.formatting.units import age, money, plural, short
-from quorate.dashboard.page import Asking, Care, Headline, Page
+from quorate.dashboard.page import Care, Headline, Page, PageRequest
 from quorate.market.pricing import price
 from quorate.model.monitoring_views import ProviderList, ProviderView
 from quorate.model.offer import prices_of
@@ -17,13 +17,13 @@ FUELS = {"Run of 1 billion": 10**9, "Run of 100 billion": 10**11}
 NOBODY = Headline("bad", "No provider is ready", "No job can run. On a provider's machine: quorate node status.")
 
 
-async def providers(asking: Asking) -> Page:
-    listed = await asking.client.providers()
+async def providers(request: PageRequest) -> Page:
+    listed = await request.client.providers()
     return Page("providers", readiness(listed), {"providers": listed.providers}, care(listed))
 
 
-async def prices(asking: Asking) -> Page:
-    listed, counts = await asking.client.providers(), await asking.client.counts(per="hour", last=24)
+async def prices(request: PageRequest) -> Page:
+    listed, counts = await request.client.providers(), await request.client.counts(per="hour", last=24)
     ready, median = offers(listed), median_price(listed)
     more = f"That is the median of {plural(len(ready), 'offer')}. Instructions cost extra, and each provider is paid."
     headline = Headline("good", f"A run has a base price of {money(median)}", more) if ready else NOBODY
@@ -36,7 +36,7 @@ async def prices(asking: Asking) -> Page:
     }
     sold = [(function, one, rates(function.prices)) for one in ready for function in one.functions]
     facts = {"offers": ready, "median": median, "runs": runs, "fuels": FUELS, "counts": counts}
-    facts |= {"sold": sorted(sold, key=lambda row: row[0].name), "market": await asking.client.market()}
+    facts |= {"sold": sorted(sold, key=lambda row: row[0].name), "market": await request.client.market()}
     return Page("prices", headline, facts)
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from quorate.client.formatting.friends import friend_line
 from quorate.client.formatting.units import duration, file_size, plural, short
 from quorate.dashboard import job_labels
-from quorate.dashboard.page import Asking, Care, Headline, Page, done, if_allowed, sentence
+from quorate.dashboard.page import Care, Headline, Page, PageRequest, done, if_allowed, sentence
 from quorate.dashboard.pages import jobs, market
 from quorate.model.monitoring_views import PeriodCount, ProviderList
 from quorate.model.views import LedgerView, NetworkView, NodeView
@@ -16,8 +16,8 @@ MINUTES = 60
 RUNNING_MAX = 5
 
 
-async def show(asking: Asking) -> Page:
-    client = asking.client
+async def show(request: PageRequest) -> Page:
+    client = request.client
     node, ledger = await client.node_state(), await client.ledger_state()
     caller = await if_allowed(client.access.caller())  # a node without tenants has only its owner
     may_operate = caller is None or "node:operate" in caller.scopes
@@ -85,29 +85,29 @@ def _clocks(network: NetworkView) -> Iterator[Care]:
         yield Care("warn", short(peer), said, "/providers")
 
 
-async def drain(asking: Asking) -> Page:
-    view = await asking.client.drain()
+async def drain(request: PageRequest) -> Page:
+    view = await request.client.drain()
     return done("The node takes no new jobs", f"{plural(view.jobs_open, 'job')} still under way.")
 
 
-async def resume(asking: Asking) -> Page:
-    return done(f"The node is {(await asking.client.resume()).service}")
+async def resume(request: PageRequest) -> Page:
+    return done(f"The node is {(await request.client.resume()).service}")
 
 
-async def back_up(asking: Asking) -> Page:
-    made = await asking.client.back_up()
+async def back_up(request: PageRequest) -> Page:
+    made = await request.client.back_up()
     lacks = f" It lacks {' and '.join(made.kept_apart)}: keep a copy apart." if made.kept_apart else ""
     more = f"{made.path} on the node's machine has its keys and is not encrypted: keep it secret.{lacks}"
     return done(f"The backup is written, {file_size(made.size_bytes)}", more)
 
 
-async def check_backup(asking: Asking) -> Page:
-    found = await asking.client.check_backup(asking.text("name"))
+async def check_backup(request: PageRequest) -> Page:
+    found = await request.client.check_backup(request.text("name"))
     how = f"On another machine, after this node has stopped: quorate node restore {found.path}"
     return done("The backup is whole", how)
 
 
-async def restore(asking: Asking) -> Page:
-    before = await asking.client.restore(asking.text("name"))
+async def restore(request: PageRequest) -> Page:
+    before = await request.client.restore(request.text("name"))
     more = f"Its tokens and grants end, and its tenants are paused. {before.path} has the state before."
     return done("The node starts again from the backup", more)

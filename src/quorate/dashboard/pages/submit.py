@@ -21,7 +21,7 @@ from quorate.client.drafting.run import SUFFIXES, RunRequest, builder_of, refuse
 from quorate.client.drafting.sources import is_contract
 from quorate.client.formatting.units import money
 from quorate.client.proofs.values import named_texts
-from quorate.dashboard.page import Asking, Elsewhere, Headline, Page
+from quorate.dashboard.page import Elsewhere, Headline, Page, PageRequest
 from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, QuorateError, UnaffordableJob, UserError
 from quorate.model.buying import NOW
 from quorate.model.demands import ProofMethod
@@ -41,7 +41,7 @@ LIMITS = {
 """The field of the form and its unit for each limit."""
 
 
-async def show(asking: Asking) -> Page:
+async def show(request: PageRequest) -> Page:
     return _page(NOTHING_YET)
 
 
@@ -50,12 +50,12 @@ def _page(headline: Headline, **quoted: object) -> Page:
     return Page("submit", headline, facts, again_s=0)
 
 
-async def quote(asking: Asking) -> Page:
-    if not asking.files("program"):
+async def quote(request: PageRequest) -> Page:
+    if not request.files("program"):
         return _page(NOTHING_YET)
     notes: list[str] = []
     try:
-        draft, found = await _fitted(asking, notes)
+        draft, found = await _fitted(request, notes)
     except UserError as fault:
         return _page(Headline("bad", "This job cannot be sent", str(fault)))
     headline = price_headline(draft, _most(found))
@@ -69,50 +69,50 @@ def price_headline(draft: Draft, most_micro: int) -> Headline:
     return Headline("good", f"This costs at most {money(most_micro)}", f"Input and result: {readers}.")
 
 
-async def send(asking: Asking) -> Elsewhere:
+async def send(request: PageRequest) -> Elsewhere:
     """Each quote has a key of its own, so a second click starts no second job."""
-    agreed, key = asking.number("agreed"), asking.text("key")
+    agreed, key = request.number("agreed"), request.text("key")
     if agreed is None or not key:
         raise InvalidField("you have not seen one", field="quote", fix="wait for the price, then send the job")
-    draft, found = await _fitted(asking, [])
+    draft, found = await _fitted(request, [])
     if _most(found) > agreed:
         said = f"it has risen to {money(_most(found))}"
         raise UnaffordableJob(said, field="price", limit=money(agreed), fix="ask for the price again")
     bounded = replace(draft, budget_micro=MicroCredits(max(1, found.escrow_micro - found.bond_micro)))
-    return Elsewhere(f"/jobs/{await asking.client.submit(bounded, key)}")
+    return Elsewhere(f"/jobs/{await request.client.submit(bounded, key)}")
 
 
 def _most(found: Quote) -> int:
     return found.most_micro + found.attempts_micro
 
 
-async def _fitted(asking: Asking, notes: list[str]) -> Fitted:
-    fitted = await asking.client.fit(await asyncio.to_thread(_draft, asking, notes))
+async def _fitted(request: PageRequest, notes: list[str]) -> Fitted:
+    fitted = await request.client.fit(await asyncio.to_thread(_draft, request, notes))
     if fitted.quote.error:
         said = "; ".join((fitted.quote.detail, *fitted.quote.removed[:3]))
         raise PolicyRefused(said, field="providers", fix="lower a limit, or choose fewer providers")
     return fitted
 
 
-def _draft(asking: Asking, notes: list[str]) -> Draft:
+def _draft(page_request: PageRequest, notes: list[str]) -> Draft:
     """Compilers and the reader of scripts need files. They get them in a folder that only this user can open."""
     with tempfile.TemporaryDirectory(prefix="quorate-") as folder:
         try:
             request = replace(
-                _request(asking, Path(folder)), note=lambda line: notes.append(line.replace(f"{folder}/", ""))
+                _request(page_request, Path(folder)), note=lambda line: notes.append(line.replace(f"{folder}/", ""))
             )
-            builder = _builder(request, is_proved=method_named(asking.text("proof")).is_proved)
+            builder = _builder(request, is_proved=method_named(page_request.text("proof")).is_proved)
         except QuorateError as fault:
             fault.message, fault.field = (text.replace(f"{folder}/", "") for text in (fault.message, fault.field))
             raise
-    if (tier := tier_called(asking.text("privacy"))).step_ms:
+    if (tier := tier_called(page_request.text("privacy"))).step_ms:
         builder.privacy(*tier.privacy)
-    _give_proof(builder, asking)
-    builder.privacy(*tier_called(asking.text("privacy")).privacy)
-    if allowed := asking.text("allow"):
+    _give_proof(builder, page_request)
+    builder.privacy(*tier_called(page_request.text("privacy")).privacy)
+    if allowed := page_request.text("allow"):
         builder.allow(allowed)
-    builder.buy(asking.text("buy") or NOW)
-    if name := asking.text("name"):
+    builder.buy(page_request.text("buy") or NOW)
+    if name := page_request.text("name"):
         builder.name(name)
     return replace(builder.build(), name=Path(request.program).name)
 
@@ -133,32 +133,32 @@ def _builder(request: RunRequest, *, is_proved: bool) -> Builder:
     return builder.everyday(request.limits)
 
 
-def _request(asking: Asking, folder: Path) -> RunRequest:
-    tier = tier_called(asking.text("privacy"))
+def _request(request: PageRequest, folder: Path) -> RunRequest:
+    tier = tier_called(request.text("privacy"))
     if tier.is_joint:
         said = "a script for shares runs on this machine with your rights, so no page starts it"
         raise PolicyRefused(said, field="privacy", fix="quorate run SCRIPT --file TABLE --privacy shares")
     if tier.is_split:
         fix = f"quorate run MODEL.onnx --input FILE --privacy {tier.name}"
         raise PolicyRefused("this page cannot cut and test a model", field="privacy", fix=fix)
-    if len(programs := asking.files("program")) != 1:
+    if len(programs := request.files("program")) != 1:
         raise InvalidField(f"{len(programs)} are chosen", field="program", limit="1", fix="choose one file")
     try:
-        arguments = shlex.split(asking.text("arguments"))
+        arguments = shlex.split(request.text("arguments"))
     except ValueError as fault:
         raise InvalidField(str(fault), field="arguments", fix="write them as in a shell") from None
     limits = {
-        limit: count * unit for limit, (name, unit) in LIMITS.items() if (count := asking.number(name)) is not None
+        limit: count * unit for limit, (name, unit) in LIMITS.items() if (count := request.number(name)) is not None
     }
     return RunRequest(
         program=_saved(programs[0], folder),
         arguments=arguments,
-        files=[f"{file.filename}={_saved(file, folder)}" for file in asking.files("file")],
-        inputs=[b"".join(file.file.read() for file in asking.files("input"))],
+        files=[f"{file.filename}={_saved(file, folder)}" for file in request.files("file")],
+        inputs=[b"".join(file.file.read() for file in request.files("input"))],
         public=not tier.wraps_keys,
         limits=AskedLimits(**limits),
         is_uploaded=True,
-        needed="skip" if asking.text("skip-missing") else "ask",
+        needed="skip" if request.text("skip-missing") else "ask",
     )
 
 
@@ -174,10 +174,10 @@ def _saved(upload: UploadFile, folder: Path) -> Path:
     return folder / name
 
 
-def _give_proof(builder: Builder, asking: Asking) -> None:
-    if not asking.text("proof") and asking.number("replication") is None:
+def _give_proof(builder: Builder, request: PageRequest) -> None:
+    if not request.text("proof") and request.number("replication") is None:
         return  # the builder knows whether providers can vote on this program
-    method, replicas = asking.text("proof") or QUORUM.method, asking.number("replication")
+    method, replicas = request.text("proof") or QUORUM.method, request.number("replication")
     if (method, replicas) == (QUORUM.method, None):
         builder.proof(QUORUM.method)  # `Client.fit` chooses how many
         return

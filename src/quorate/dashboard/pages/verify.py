@@ -7,7 +7,7 @@ import asyncio
 from quorate.api.endpoints import digest_named
 from quorate.client.enclave_reports import FILE_BYTES_MAX, EvidenceQuestion
 from quorate.client.proofs.files import PROOF_FILE_BYTES_MAX, is_proof
-from quorate.dashboard.page import Asking, Headline, Page, sentence
+from quorate.dashboard.page import Headline, Page, PageRequest, sentence
 from quorate.dashboard.results import checked
 from quorate.errors import InvalidField
 from quorate.receipt.verify import JSON_BYTES_MAX, STEPS, ProofAtHand, ReceiptCheck, check_json
@@ -15,32 +15,32 @@ from quorate.receipt.verify import JSON_BYTES_MAX, STEPS, ProofAtHand, ReceiptCh
 NOTHING_YET = Headline("plain", "No receipt is checked yet", "Choose a file. This device checks it, and asks no node.")
 
 
-async def show(asking: Asking) -> Page:
-    client, job = asking.client, asking.text("job")
-    return _page(asking, await checked(client, (await client.status(job)).job) if job else None)
+async def show(request: PageRequest) -> Page:
+    client, job = request.client, request.text("job")
+    return _page(request, await checked(client, (await client.status(job)).job) if job else None)
 
 
-async def check_file(asking: Asking) -> Page:
-    if not (files := asking.files("receipt")):
+async def check_file(request: PageRequest) -> Page:
+    if not (files := request.files("receipt")):
         raise InvalidField("no file is chosen", field="receipt", fix="quorate receipt JOB writes one")
-    named = asking.text("network").lower()
-    network = digest_named(named, "network") if named else asking.client.parties.network
+    named = request.text("network").lower()
+    network = digest_named(named, "network") if named else request.client.parties.network
     if is_proof(data := await files[0].read(JSON_BYTES_MAX + 1)):
         raise InvalidField("this file is a proof", field="receipt", fix="quorate verify FILE --program PROGRAM")
-    proofs = [await file.read(PROOF_FILE_BYTES_MAX + 1) for file in asking.files("proof")[:1]]
-    return _page(asking, await asyncio.to_thread(check_json, data, network=network, proof=ProofAtHand(*proofs)))
+    proofs = [await file.read(PROOF_FILE_BYTES_MAX + 1) for file in request.files("proof")[:1]]
+    return _page(request, await asyncio.to_thread(check_json, data, network=network, proof=ProofAtHand(*proofs)))
 
 
-async def check_report(asking: Asking) -> Page:
+async def check_report(request: PageRequest) -> Page:
     report, certificates, collateral, anchors = [
-        [await file.read(FILE_BYTES_MAX + 1) for file in asking.files(name)]
+        [await file.read(FILE_BYTES_MAX + 1) for file in request.files(name)]
         for name in ("report", "certificates", "collateral", "anchor")
     ]
     if len(report) != 1 or len(collateral) > 1:
         raise InvalidField("choose one report, and at most one file of collateral", field="report")
-    lists = (asking.text(name).split() for name in ("measurement", "firmware", "allow"))
+    lists = (request.text(name).split() for name in ("measurement", "firmware", "allow"))
     question = EvidenceQuestion(
-        certificates, b"".join(collateral), anchors, asking.text("at"), asking.text("nonce"), *lists
+        certificates, b"".join(collateral), anchors, request.text("at"), request.text("nonce"), *lists
     )
     check = await asyncio.to_thread(question.check, report[0])
     said = check.line.partition(": ")[2]
@@ -49,12 +49,12 @@ async def check_report(asking: Asking) -> Page:
         "valid_simulated": Headline("warn", "Valid, but SIMULATED", sentence(said)),
         "invalid": Headline("bad", f"Refused: {check.error}", sentence(said)),
     }[check.outcome]
-    return Page("verify", headline, {**_page(asking, None).facts, "evidence": check}, again_s=0)
+    return Page("verify", headline, {**_page(request, None).facts, "evidence": check}, again_s=0)
 
 
-def _page(asking: Asking, report: ReceiptCheck | None) -> Page:
+def _page(request: PageRequest, report: ReceiptCheck | None) -> Page:
     steps = [name for name, _ in STEPS] + [step.name for step in (report.steps[len(STEPS) :] if report else ())]
-    facts = {"report": report, "steps": steps, "network": asking.client.parties.network.hex()}
+    facts = {"report": report, "steps": steps, "network": request.client.parties.network.hex()}
     return Page("verify", _headline(report) if report else NOTHING_YET, {**facts, "evidence": None}, again_s=0)
 
 

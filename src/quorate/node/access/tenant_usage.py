@@ -113,7 +113,7 @@ class TenantUsage:
         if job.core.disputes:
             return job.core.budget_micro
         panel = self._requester.contracts.panel_prices(job.core.call.contract) if job.core.call else None
-        terms = self._requester.trade.terms_for(
+        terms = self._requester.market.terms_for(
             job, self._requester.jobs.live.values(), self._clock.now_ms(), panel or ()
         )
         return spend_at_most(terms) if terms else job.core.budget_micro

@@ -51,7 +51,7 @@ class BackupStore:
         return await asyncio.to_thread(self._alone, partial(self._restore, path, stop_soon))
 
     def _require_idle(self) -> None:
-        service, jobs = self._node.service, sum(role.under_way() for role in self._node.roles)
+        service, jobs = self._node.drain, sum(role.under_way() for role in self._node.roles)
         if service.wish == "serving" or jobs:
             said = f"this node is {service.state} and has {jobs} {'job' if jobs == 1 else 'jobs'} under way"
             raise JobsUnderWay(said, field="node", limit="drained, without jobs", fix="quorate node drain --wait")

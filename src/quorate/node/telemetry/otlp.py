@@ -43,7 +43,7 @@ class Collector:
             spans, telemetry.spans = telemetry.spans, []
             if spans and (fault := await asyncio.to_thread(self._post, spans, source)):
                 telemetry.count("quorate_spans_lost_total", by=len(spans))
-                fault_log.tell(logging.WARNING, "traces", f"the collector took no spans: {fault}", kind="collector")
+                fault_log.write(logging.WARNING, "traces", f"the collector took no spans: {fault}", kind="collector")
 
     def _post(self, spans: Sequence[Span], source: Mapping[str, str]) -> str:
         """Returns why the collector has not taken them, or an empty text."""

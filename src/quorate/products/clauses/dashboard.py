@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from quorate.client.formatting.units import money, plural
-from quorate.dashboard.page import Asking, Care, Download, Headline, Page, Section, Tone, if_allowed, sentence
+from quorate.dashboard.page import Care, Download, Headline, Page, PageRequest, Section, Tone, if_allowed, sentence
 from quorate.errors import NoNetwork, UnknownCase
 from quorate.model.case_views import AgentView, CaseLine, CaseView
 
@@ -34,8 +34,8 @@ _STANDINGS = {
 }
 
 
-async def listing(asking: Asking) -> Page:
-    clauses, chosen = asking.client.clauses, asking.text("clause")
+async def listing(request: PageRequest) -> Page:
+    clauses, chosen = request.client.clauses, request.text("clause")
     try:
         agent = await if_allowed(clauses.agent())
     except NoNetwork as lack:
@@ -65,9 +65,9 @@ def _owed(view: CaseView) -> Care:
     return Care("warn", f"case {view.short}", said, f"/clauses/cases/{view.case}")
 
 
-async def show_case(asking: Asking) -> Page:
-    view = await asking.client.clauses.case(asking.text("case"))
-    entries = await asking.client.audit.search(case=view.case, limit=ENTRIES_MAX)
+async def show_case(request: PageRequest) -> Page:
+    view = await request.client.clauses.case(request.text("case"))
+    entries = await request.client.audit.search(case=view.case, limit=ENTRIES_MAX)
     standing = f"has paid {money(view.paid_micro)}" if view.state == "paid" else _STANDINGS[view.state]
     more = f"Event {view.event_id} from {view.source}, under {view.clause}. {sentence(view.reason)}"
     rows = [(line, *mark_of(line, view.attempt)) for line in view.lines]
@@ -86,9 +86,9 @@ def mark_of(line: CaseLine, attempt: int) -> tuple[Tone, str]:
     return ("warn" if line.kind in ("late", "objection") else "plain"), line.kind
 
 
-async def save_export(asking: Asking) -> Download:
-    view = await asking.client.clauses.case(asking.text("case"))
-    return Download(f"case-{view.short}.zip", await asking.client.clauses.export(view.case))
+async def save_export(request: PageRequest) -> Download:
+    view = await request.client.clauses.case(request.text("case"))
+    return Download(f"case-{view.short}.zip", await request.client.clauses.export(view.case))
 
 
 CLAUSES_SECTION = Section(

@@ -5,14 +5,14 @@ from __future__ import annotations
 from pathlib import Path
 
 from quorate.client.formatting.units import money, plural, short
-from quorate.dashboard.page import Asking, Headline, Page, Section
+from quorate.dashboard.page import Headline, Page, PageRequest, Section
 from quorate.verify.methods import method_of
 
 
-async def show(asking: Asking) -> Page:
-    client = asking.client
+async def show(request: PageRequest) -> Page:
+    client = request.client
     await client.node_state()  # so that this page too says when the node is gone
-    deployed, chosen = client.contracts(), asking.text("contract").lower()
+    deployed, chosen = client.contracts(), request.text("contract").lower()
     if not chosen:
         said = f"This device has deployed {plural(len(deployed), 'contract') if deployed else 'no contract'}"
         more = "Open one to see its state." if deployed else "quorate contract deploy FILE puts one on the ledger."

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.client.formatting.units import money, plural
-from quorate.dashboard.page import Asking, Care, Headline, Page, Section, Tone, done, if_allowed, sentence
+from quorate.dashboard.page import Care, Headline, Page, PageRequest, Section, Tone, done, if_allowed, sentence
 from quorate.dashboard.results import end_of
 from quorate.errors import InvalidField, MissingKey, NotAllowed, NotServing, PeerError
 from quorate.hosting.money import DAY_USED, KEPT_DAYS, NO_MONEY, ends_ms, spent_today
@@ -65,8 +65,8 @@ def _words(found: ServiceStanding) -> tuple[Tone, str, str]:
     return "warn", "not answering", f"{reached}; it needs {found.record.needed}"
 
 
-async def listing(asking: Asking) -> Page:
-    services = asking.client.services
+async def listing(request: PageRequest) -> Page:
+    services = request.client.services
     standings = await if_allowed(services.standings()) or ()
     gateway = await services.gateway() if standings else None
     rows = [row_of(found, gateway) for found in standings]
@@ -90,10 +90,10 @@ def _overview(rows: list[ListedService], needy: int) -> Headline:
     return Headline("good" if running else "plain", said, more)
 
 
-async def show(asking: Asking) -> Page:
-    services, name = asking.client.services, asking.text("service")
+async def show(request: PageRequest) -> Page:
+    services, name = request.client.services, request.text("service")
     record = await services.record(name)
-    is_own = record.owner == asking.client.parties.requester
+    is_own = record.owner == request.client.parties.requester
     found, (serving, lines, lack) = await asyncio.gather(services.standing(record), _from_members(services, name))
     row = row_of(found, await services.gateway() if is_own else None)
     log = [(line, end_of(line.log.encode()).text) for line in reversed(lines) if not line.is_quiet_tick]
@@ -126,28 +126,28 @@ def _headline(row: ListedService, serving: Serving | None, lack: str) -> Headlin
     return Headline("good", f"{record.name} is running", more if seats > 1 else "Nobody checks its only member.")
 
 
-async def pay(asking: Asking) -> Page:
-    days, limit = asking.number("days"), asking.number("spend-day")
+async def pay(request: PageRequest) -> Page:
+    days, limit = request.number("days"), request.number("spend-day")
     if not days and limit is None:
         raise InvalidField("missing", field="days", fix="give a number of days, or another limit for a day")
-    record = await asking.client.services.pay(asking.text("service"), days or 0, limit)
+    record = await request.client.services.pay(request.text("service"), days or 0, limit)
     more = f"A day costs at most {money(record.terms.spend_day_micro)}."
     return done(f"{record.name} has {money(record.balance_micro)}", more)
 
 
-async def stop(asking: Asking) -> Page:
-    record = await asking.client.services.stop(asking.text("service"))
+async def stop(request: PageRequest) -> Page:
+    record = await request.client.services.stop(request.text("service"))
     return done(f"{record.name} is stopped", f"It keeps its name and its state for {KEPT_DAYS} days.")
 
 
-async def start(asking: Asking) -> Page:
-    services = asking.client.services
-    row = row_of(await services.standing(await services.start(asking.text("service"))), None)
+async def start(request: PageRequest) -> Page:
+    services = request.client.services
+    row = row_of(await services.standing(await services.start(request.text("service"))), None)
     return done(f"{row.record.name} is {row.state}", sentence(row.why))
 
 
-async def roll_back(asking: Asking) -> Page:
-    head = (await asking.client.services.rollback(name := asking.text("service"))).head
+async def roll_back(request: PageRequest) -> Page:
+    head = (await request.client.services.rollback(name := request.text("service"))).head
     return done(f"{name} runs its former program again", f"That is version {head.version:,}. The state is as it was.")
 
 

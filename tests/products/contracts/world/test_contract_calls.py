@@ -131,7 +131,7 @@ def test_a_call_without_enough_members_fails_and_the_next_has_others() -> None:
 
 async def _asks(world: World, member: str, base_micro: int) -> None:
     """The member has new prices."""
-    promise = world.computers[member].role.promise
+    promise = world.computers[member].role.publisher
     promise.offer = msgspec.structs.replace(promise.offer, prices=made(Prices, base_micro=base_micro))
     promise.renewal.set(world.computers[member].node.now())
 

@@ -114,7 +114,7 @@ def test_a_leader_whose_store_knows_nothing_of_its_seat_signs_only_from_the_next
         assert (await service.send(b"second"))[1].body == b"2 second"
         assert service.record.term == 2
         assert not world.money.slashed
-        while member.node.service.is_recovering:
+        while member.node.drain.is_recovering:
             await asyncio.sleep(0.5)
         await asyncio.sleep(0.1)
         await member.kill()  # and an ordinary restart costs none either

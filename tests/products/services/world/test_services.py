@@ -329,7 +329,7 @@ def test_a_leader_that_drains_hands_over() -> None:
     async def story(world: World) -> None:
         service = await opened(world)
         leaving, sending = service.leader, asyncio.ensure_future(visitors(service, 2, 10, pause_s=0.2))
-        await leaving.node.service.change("drained")
+        await leaving.node.drain.change("drained")
         assert await sending == list(range(1, 21))
         assert leaving.node_id not in service.record.members
         assert await service.check() == 20

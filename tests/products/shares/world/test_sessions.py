@@ -238,7 +238,7 @@ def test_a_provider_whose_party_cannot_run_withdraws_the_tier() -> None:
         watching = asyncio.create_task(role._watch_runtimes())
         await asyncio.sleep(5)
         watching.cancel()
-        assert [tier.name for tier in role.promise.offer.tiers] == ["padded"]
+        assert [tier.name for tier in role.publisher.offer.tiers] == ["padded"]
         with pytest.raises(CohortTooLarge):
             await world.submit(small_job())
 

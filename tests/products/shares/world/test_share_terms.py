@@ -246,7 +246,7 @@ def test_a_member_gets_its_own_part_and_the_node_keeps_all_for_a_month() -> None
         parts, members = state_of(world, job).value.inputs, (await client.shares.evidence(job)).members
         for name in world.town.providers:
             computer = world.computers[name]
-            held = [part for part in parts if computer.role.held.at_hand(part)]
+            held = [part for part in parts if computer.role.held.has(part)]
             assert held == [parts[members.index(computer.node_id)]]
         await later(29)
         assert set(parts) <= blobs(world.nodes[0])

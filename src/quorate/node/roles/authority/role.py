@@ -220,7 +220,7 @@ class AuthorityRole(Role):
             self._refused.drop(account, turn)
 
     def restore(self, turn: Turn) -> None:
-        if self.node.service.is_recovering:
+        if self.node.drain.is_recovering:
             self._forget_open_admissions(turn)
         for owed in (self._joining.rows, self._removing.rows):
             for account, transaction in owed.items():

@@ -313,7 +313,7 @@ class LedgerReplica(Role, ABC):
             return
         if reply.answer.status != "ok":
             text = f"{tx.signed.noun} refused: {reply.answer.status} {reply.answer.detail}"
-            self.node.fault_log.tell(logging.INFO, tx.signer.hex()[:8], text, kind=reply.answer.status)
+            self.node.fault_log.write(logging.INFO, tx.signer.hex()[:8], text, kind=reply.answer.status)
         self._send_reply(reply, submitters, turn)
 
     def _send_reply(self, reply: Reply, submitters: set[NodeId], turn: Turn) -> None:

@@ -21,7 +21,7 @@ class BlobCache:
         self._held = LRUCache[bytes, bytes](HELD_MAX)
         self._seen = FIFOCache[bytes, None](SEEN_MAX)
 
-    def at_hand(self, digest: Digest) -> bool:
+    def has(self, digest: Digest) -> bool:
         """Whether a run can surely have this blob without waiting for a peer. `get_or_fetch` mends it if that is no
         longer true."""
         return digest in self._held or digest in self._seen or self._node.ports.blobs.small(digest) is not None
@@ -49,6 +49,6 @@ class BlobCache:
         `source`."""
         data = await self.get(digest)
         if data is None:
-            await self._node.fetcher.bring((digest,), (source,), self._node.peers())
+            await self._node.fetcher.fetch((digest,), (source,), self._node.peers())
             data = await self.get(digest)
         return data

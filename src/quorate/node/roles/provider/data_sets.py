@@ -64,7 +64,7 @@ class MemberData:
         self._places = DownloadPlaces(PLACES)
         self._fetching: WeakValueDictionary[tuple[Digest, NodeId], asyncio.Lock] = WeakValueDictionary()
 
-    async def bring(self, wanted: WantedSet, damaged: int | None = None) -> None:
+    async def fetch(self, wanted: WantedSet, damaged: int | None = None) -> None:
         """Fetches the chunks that are missing or `damaged`. Jobs over one set take turns, so each chunk comes once."""
         data = wanted.use.digest
         try:
@@ -86,7 +86,7 @@ class MemberData:
         try:
             return await asyncio.to_thread(self._opened, wanted, block)
         except BadSeal:
-            await self.bring(wanted, number)
+            await self.fetch(wanted, number)
         try:
             return await asyncio.to_thread(self._opened, wanted, block)
         except BadSeal:

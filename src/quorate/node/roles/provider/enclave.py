@@ -77,7 +77,7 @@ class EnclaveHost:
         try:
             found = await self.launcher.answer(node.node_id, replace(asked, until_ms=Millis(until_ms)))
         except (WorldError, OSError) as fault:
-            node.fault_log.tell(logging.WARNING, "enclave", f"no evidence: {fault!r}", kind="evidence")
+            node.fault_log.write(logging.WARNING, "enclave", f"no evidence: {fault!r}", kind="evidence")
         else:
             node.put(partial(_send, sender, found))
 
@@ -109,8 +109,8 @@ class EnclaveHost:
     def _drain(self) -> None:
         fix = "check the installation, start the node again, then quorate node resume"
         log.error("the code of the enclave has changed, so this node is drained; fix: %s", fix)
-        if self._node.service.wish == "serving":
-            self._node.spawn(self._node.service.change("drained"))
+        if self._node.drain.wish == "serving":
+            self._node.spawn(self._node.drain.change("drained"))
 
 
 def _send(peer: NodeId, found: MemberEvidence, turn: Turn) -> None:

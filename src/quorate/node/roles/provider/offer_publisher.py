@@ -56,7 +56,7 @@ class OfferPublisher(Asker):
         self.runtimes = runtimes
         measured = self._as_offered(measured)
         self._saved, made = (
-            b"" if node.service.is_recovering else node.ports.store.load("own_offer", key) or b""
+            b"" if node.drain.is_recovering else node.ports.store.load("own_offer", key) or b""
             for key in (b"offer", b"made")
         )
         self._made = [made[start : start + DIGEST_BYTES] for start in range(0, len(made), DIGEST_BYTES)]
@@ -64,7 +64,7 @@ class OfferPublisher(Asker):
         self.status = ""
         """The ledger's last answer to the offer. Empty before the first one, and after a withdrawal."""
         self._askers: dict[NodeId, None] = {}
-        if node.service.takes_work:  # before the mesh opens, so that whoever sees this node can also find it
+        if node.drain.takes_work:  # before the mesh opens, so that whoever sees this node can also find it
             self.publish()
         self.renewal = node.alarm("offer", lambda key, turn: self.renew(turn))
         self._alarm = node.alarm("offer age", self._renew_if_old)
@@ -85,7 +85,7 @@ class OfferPublisher(Asker):
     def begin(self, turn: Turn) -> None:
         """Posts the offer. Withdraws the offer of an earlier start that this machine can no longer keep."""
         self._alarm.set(Millis(self._node.now() + LOOK_MS))
-        if not self._node.service.takes_work:
+        if not self._node.drain.takes_work:
             turn.save("own_offer", b"offer", None)
             turn.save("own_offer", b"made", b"".join(self._made))
             return
@@ -96,7 +96,7 @@ class OfferPublisher(Asker):
 
     def awaited(self) -> str:
         """What keeps the offer from standing, if it should stand."""
-        if self.status == "ok" or not self._node.service.takes_work:
+        if self.status == "ok" or not self._node.drain.takes_work:
             return ""
         refused = f" (refused: {refusal_line(self.status)})" if self.status else ""
         return NO_STAKE if self.status == "stake_too_low" else f"the ledger to take its offer{refused}"
@@ -110,7 +110,7 @@ class OfferPublisher(Asker):
 
     @property
     def _is_off(self) -> bool:
-        return bool(self._node.disk.lack) or not self._node.service.takes_work
+        return bool(self._node.disk.lack) or not self._node.drain.takes_work
 
     def withdraw(self, issued_ms: Millis, turn: Turn) -> None:
         self.status = ""
@@ -193,7 +193,7 @@ class OfferPublisher(Asker):
     def publish(self) -> None:
         """Answers questions on the mesh with the card of the offer."""
         subjects = () if self._is_off else subjects_of(self.offer)
-        self._node.board.show("offer", subjects, card_of(self.offer), self.offer.region)
+        self._node.discovery.show("offer", subjects, card_of(self.offer), self.offer.region)
 
     def asked(self, message: Message, turn: Turn) -> None:
         """Shows the offer to a node that lacks it."""

@@ -105,7 +105,7 @@ class Provider(Role):
         self._credentials = CredentialPublisher(node, resources.credentials) if resources.credentials else None
         self.enclave = EnclaveHost(node, resources.enclave) if resources.enclave else None
         self._plugins = [plugin for make in resources.plugins if (plugin := make(node))]
-        self.promise: OfferPublisher
+        self.publisher: OfferPublisher
         self.runs: Runs
         self.held = BlobCache(node)
         self.earning = PayeeChannels(node, lambda: self.leases, self._closed, lambda state: self.pulses.paid(state))
@@ -114,11 +114,11 @@ class Provider(Role):
         self._stale_leases = StaleLeases(node, self.leases.live, self._post)
         self.proving = ProofQueue(node, self.held, resources.prover, self.leases.step)
         node.telemetry.read["quorate_leases_open"] = lambda: by_stage(LeaseStage, self.leases.live.values())
-        node.telemetry.read["quorate_workers"] = lambda: self.promise.offer.slots
-        self.prices = OwnPrices(node, self._busy, lambda prices, turn: self.promise.offer_prices(prices, turn))
-        self.answers = Answers(node, self._seller, lambda offer: self.promise.has_made(offer))
+        node.telemetry.read["quorate_workers"] = lambda: self.publisher.offer.slots
+        self.prices = OwnPrices(node, self._busy, lambda prices, turn: self.publisher.offer_prices(prices, turn))
+        self.answers = Answers(node, self._seller, lambda offer: self.publisher.has_made(offer))
         self.briefs = Briefs()
-        self.ways = Ways(node, self.leases.live, self.earning, self.answers, lambda: self.promise.offer)
+        self.ways = Ways(node, self.leases.live, self.earning, self.answers, lambda: self.publisher.offer)
         self.pulses = JobHeartbeats(
             node, self.leases.live, lambda key: self.runs.glimpse(key), lambda key: self.runs.is_fetching(key)
         )
@@ -142,29 +142,29 @@ class Provider(Role):
             measured = msgspec.structs.replace(measured, functions=await self._sold.survey())
         if self._credentials is not None:
             measured = msgspec.structs.replace(measured, credentials=await self._credentials.digests())
-        self.promise = OfferPublisher(
+        self.publisher = OfferPublisher(
             self.node, self.prices.open(measured, self.proving.known_prices()), self._installed(measured)
         )
-        arrays = Arrays(self.engine, self.promise.offer.slots)
+        arrays = Arrays(self.engine, self.publisher.offer.slots)
         wheels = MemberWheels(self.node, self._resources.native) if self._resources.native else None
         self.runs = Runs(self.node, self.held, arrays, self._seal_key, self._notify, self.enclave, wheels)
         self.ways.open(self.runs.holds)
 
     def restore(self, turn: Turn) -> None:
-        self.promise.begin(turn)
+        self.publisher.begin(turn)
         for plugin in self._plugins:
             plugin.restore(turn)
-        if not self.promise.offer.prices.prove_micro:
+        if not self.publisher.offer.prices.prove_micro:
             self.node.spawn(self.proving.test(self.prices.add_proofs))
         if self.enclave is not None:
             self.node.spawn(self.enclave.serve())
         if (runtimes := self._resources.runtimes) is not None:
             self.node.spawn(self._watch_runtimes())
-            self.node.spawn(prepare_again(runtimes, self.promise.offer.memory_bytes_max))
+            self.node.spawn(prepare_again(runtimes, self.publisher.offer.memory_bytes_max))
         if self._credentials is not None:
-            self.node.spawn(self._credentials.watch(self.promise))
+            self.node.spawn(self._credentials.watch(self.publisher))
         if self._sold is not None:
-            self.node.spawn(self._sold.watch(lambda sold: self.node.put(partial(self.promise.offer_functions, sold))))
+            self.node.spawn(self._sold.watch(lambda sold: self.node.put(partial(self.publisher.offer_functions, sold))))
 
     def _installed(self, offer: Offer) -> tuple[str, ...]:
         added = tuple(capability for plugin in self._plugins for capability in plugin.capabilities())
@@ -176,8 +176,8 @@ class Provider(Role):
         """The operator adds and removes runtimes while the provider runs. A party's worker may turn out unfit."""
         while True:
             await asyncio.sleep(RUNTIMES_LOOK_S)
-            if (installed := self._installed(self.promise.offer)) != self.promise.runtimes:
-                self.node.put(partial(self.promise.offer_runtimes, installed))
+            if (installed := self._installed(self.publisher.offer)) != self.publisher.runtimes:
+                self.node.put(partial(self.publisher.offer_runtimes, installed))
 
     async def close(self) -> None:
         """Stops the guests."""
@@ -195,26 +195,26 @@ class Provider(Role):
             plugin.end_of_turn(turn)
 
     def staked(self, turn: Turn) -> None:
-        self.promise.renew(turn)
+        self.publisher.renew(turn)
 
     def room_changed(self, turn: Turn) -> None:
-        self.promise.reconsider(turn)
+        self.publisher.reconsider(turn)
 
     def retractions(self) -> Sequence[Value]:
-        return (self.promise.retraction(),)
+        return (self.publisher.retraction(),)
 
     def condition(self) -> RoleCondition:
-        offered = self.promise.offer.capabilities if self.promise.status == "ok" else ()
-        return RoleCondition(self.promise.awaited(), len(self.leases.live), offered)
+        offered = self.publisher.offer.capabilities if self.publisher.status == "ok" else ()
+        return RoleCondition(self.publisher.awaited(), len(self.leases.live), offered)
 
     def service_changed(self, turn: Turn) -> None:
-        self.promise.reconsider(turn)
+        self.publisher.reconsider(turn)
 
     def wind_up(self, found: Obligations, turn: Turn) -> None:
         """Withdraws offers that still stand. Opens commitments whose leases are gone, to save their bonds."""
         self.earning.wind_up(found, turn)
         if found.offered_ms:
-            self.promise.withdraw(Millis(found.offered_ms), turn)
+            self.publisher.withdraw(Millis(found.offered_ms), turn)
         for reveal in lost_reveals(found, self.leases.live, self._seal_key, self.node.ports.clock.now_ms()):
             self._post(reveal.agreement, Post(reveal), turn)
 
@@ -224,7 +224,7 @@ class Provider(Role):
             self._stale_leases.ask_soon()
 
     def members_changed(self, turn: Turn) -> None:
-        self.promise.publish()  # a newcomer learns its neighbourhood with its admission
+        self.publisher.publish()  # a newcomer learns its neighbourhood with its admission
 
     def may_download(self, peer: NodeId, digest: Digest) -> bool:
         """A refusal would keep nothing secret: any member can name the digest in a job, and have it printed here."""
@@ -236,10 +236,10 @@ class Provider(Role):
     def _busy(self) -> int:
         """The share of the slots that is in use, in thousandths."""
         at_work = sum(map(lease.is_at_work, self.leases.live.values()))
-        return min(1000, 1000 * at_work // max(1, self.promise.offer.slots))
+        return min(1000, 1000 * at_work // max(1, self.publisher.offer.slots))
 
     def _seller(self) -> Seller | None:
-        return self.prices.seller(self.promise.offer) if self.promise.status == "ok" else None
+        return self.prices.seller(self.publisher.offer) if self.publisher.status == "ok" else None
 
     def _data_in_use(self) -> list[DataUse]:
         return [use for state in self.leases.live.values() if lease.is_at_work(state) for use in state.job.core.data]
@@ -248,7 +248,7 @@ class Provider(Role):
 
     def message_handlers(self) -> Mapping[type[Value], MessageHandler]:
         return {
-            AskOffer: lambda message, turn: self.promise.asked(message, turn),
+            AskOffer: lambda message, turn: self.publisher.asked(message, turn),
             AskLog: self.pulses.asked,
             **({EnclaveChallenge: self.enclave.challenged} if self.enclave else {}),
             **self.answers.message_handlers(),
@@ -285,7 +285,7 @@ class Provider(Role):
         brief = self.briefs.take(message.sender, value.agreement)
         if brief is None:
             return
-        self.node.stamps.bring(brief.stamps, message.sender)
+        self.node.stamps.add_unverified(brief.stamps, message.sender)
         self.leases.begin(value.agreement, *lease.begin(message.evidence, brief.body, self.node.now()), turn)
         after = self.leases.get(value.agreement)
         if after is not None and after.refusal:
@@ -299,7 +299,7 @@ class Provider(Role):
         self._received(order.agreement, message, order, turn)
 
     def _heard(self, message: Message, turn: Turn) -> None:
-        value: Any = decode(message.body, VALUES[message.noun])
+        value: Any = decode(message.body, VALUES[message.type_tag])
         self._received(value.agreement, message, value, turn)
 
     def _closed(self, message: Message, turn: Turn) -> None:
@@ -310,7 +310,7 @@ class Provider(Role):
         self.leases.step(key, lease.Received(message.sender, value, message.signed), turn)
         state = self.leases.live.get(key)
         if state is not None and message.signed is not None and message.signed in (state.close, state.delivery_ack):
-            self.node.kept.keep((message.signed,))
+            self.node.evidence.keep((message.signed,))
 
     # Effects
 
@@ -351,7 +351,7 @@ class Provider(Role):
         def keep(turn: Turn) -> None:
             state = self.leases.live.get(key)
             if state is not None and state.commit is None:
-                self.node.kept.keep((signed,))
+                self.node.evidence.keep((signed,))
                 self.leases.step(key, lease.OwnCommit(signed), turn)
 
         self.node.put(keep)
@@ -404,21 +404,23 @@ class Provider(Role):
         state, node = self.leases.live[key], self.node
         now_ms = node.ports.clock.now_ms()
         refusal = "disk full" if node.disk.lack else ""
-        refusal = refusal or refusal_of(state, self.promise.offer, node.lineage, node.envelope_codec, now_ms)
-        if not refusal and not (self.promise.is_in(state.context.roster) or self.answers.is_in(state.context.roster)):
+        refusal = refusal or refusal_of(
+            state, self.publisher.offer, node.validator_history, node.envelope_codec, now_ms
+        )
+        if not refusal and not (self.publisher.is_in(state.context.roster) or self.answers.is_in(state.context.roster)):
             refusal = "its offer is from before a restore, or of a lost store"
         refusal = refusal or policy_refusal(state, node)
         refusal = refusal or self.earning.refusal(state, turn) or self.ways.refusal(state)
         if refusal:
-            node.fault_log.tell(logging.INFO, state.node.hex()[:8], f"assignment refused: {refusal}", kind=refusal)
+            node.fault_log.write(logging.INFO, state.node.hex()[:8], f"assignment refused: {refusal}", kind=refusal)
         else:
             context = state.context
-            node.kept.keep((state.assignment, context.job, context.agreement, *context.escrow.checkpoints))
+            node.evidence.keep((state.assignment, context.job, context.agreement, *context.escrow.checkpoints))
             self.pulses.wake()
         self.leases.step(key, lease.Checked(refusal), turn)
 
     def _fetch(self, key: bytes, effect: Fetch, turn: Turn) -> None:
-        lacking = tuple(digest for digest in effect.digests if not self.held.at_hand(digest))
+        lacking = tuple(digest for digest in effect.digests if not self.held.has(digest))
         if lacking:
             self.leases.step(key, lease.Lingering(), turn)
             turn.after.append(lambda: self._download(key, lacking, effect.sources))
@@ -429,7 +431,7 @@ class Provider(Role):
         live = self.leases.live
         cap = bandwidth_of(live[key].job.core.resources.bandwidth_bytes_per_s if key in live else 0)
         peers, allowed = self.node.peers(), Allowance(cap)
-        missing = await self.node.fetcher.bring(digests, sources, peers, lambda: key in live, allowed=allowed)
+        missing = await self.node.fetcher.fetch(digests, sources, peers, lambda: key in live, allowed=allowed)
         self._notify(key, lease.Fetched(missing))
 
     def _notify(self, key: bytes, event: LeaseEvent) -> None:
@@ -495,7 +497,7 @@ class Provider(Role):
             settlement = decode(event, Settlement)
             state = self.leases.get(settlement.agreement)
             if state is not None and state.stage != "done":
-                self.node.kept.keep(proven.checkpoints)
+                self.node.evidence.keep(proven.checkpoints)
                 if settlement.accepted:
                     self.pulses.paid(state)
                 self.leases.step(settlement.agreement, lease.Settled(settlement, proven), turn)

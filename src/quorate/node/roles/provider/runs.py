@@ -119,7 +119,7 @@ class Runs:
                 guest = guest._replace(trio=Trio(state.agreement_id, state.members, state.number, opened.seeds))
             if kind.has_wheels and self.wheels:
                 self._notify(key, lease.Lingering())
-                held.push_async_exit(await self.wheels.bring(key, state.node, modules, is_wanted))
+                held.push_async_exit(await self.wheels.fetch(key, state.node, modules, is_wanted))
             if job.core.data or guest.workspace.data:
                 guest = await self._with_data(key, state, guest, is_wanted)
         except (DataUnavailable, WheelsUnavailable) as fault:
@@ -191,7 +191,7 @@ class Runs:
         self._awaiting_data.add(key)
         try:
             for wanted in sets:
-                await self._data.bring(wanted)
+                await self._data.fetch(wanted)
         finally:
             self._awaiting_data.discard(key)
         return guest._replace(blocks=partial(self._data.block, sets))

@@ -50,7 +50,7 @@ class MemberWheels:
         self._turns: WeakValueDictionary[tuple[Digest, NodeId], asyncio.Lock] = WeakValueDictionary()
         node.package_sources.append(self._lend)
 
-    async def bring(
+    async def fetch(
         self, key: bytes, source: NodeId, modules: Sequence[Module], is_wanted: Callable[[], bool]
     ) -> AsyncExitStack:
         """The wheels stay until the stack is closed. Returns early once the lease is not wanted."""

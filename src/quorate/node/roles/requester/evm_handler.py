@@ -96,7 +96,7 @@ class EvmHandler:
             del self._open[ask.nonce]
         signatures = [EvmSignature(key, gathering.answers[key].signature) for key in gathering.alike(given)]
         stdout = decode(exhibit.result, Output).stdout if exhibit else b""
-        return evm_receipt_of(self._node.lineage, job, given.statement, stdout, signatures)
+        return evm_receipt_of(self._node.validator_history, job, given.statement, stdout, signatures)
 
     async def _agreed(self, gathering: _Gathering) -> EvmSignatureGiven:
         """Waits a round for all signers, because an older contract may know only some of them. A refusal of only some
@@ -106,7 +106,7 @@ class EvmHandler:
             await set_within(gathering.all_agree, 1000 * ROUND_S)
             is_final = gathering.all_agree.is_set() or number > 0
             gathering.all_agree.clear()
-            signers = self._node.lineage.newest
+            signers = self._node.validator_history.newest
             if given := gathering.signed(signers):
                 return given
             if is_final and (word := gathering.refusal(signers)):
@@ -115,12 +115,12 @@ class EvmHandler:
         raise errors.NoNetwork("too few of its signers answer", field="ledger", limit=limit, fix="quorate node status")
 
     def _ask(self, gathering: _Gathering, turn: Turn) -> None:
-        for signer in self._node.lineage.newest.accounts:
+        for signer in self._node.validator_history.newest.accounts:
             if signer not in gathering.answers or gathering.answers[signer].refusal:
                 turn.send(signer, gathering.ask, after_save=False)
 
     def _given(self, message: Message, turn: Turn) -> None:
-        given, signers = decode(message.body, EvmSignatureGiven), self._node.lineage.newest
+        given, signers = decode(message.body, EvmSignatureGiven), self._node.validator_history.newest
         gathering = self._open.get(given.nonce)
         if gathering is None or message.sender not in signers.accounts:
             return

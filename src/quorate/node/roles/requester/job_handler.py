@@ -95,7 +95,7 @@ class JobHandler:
             self._require_true_clock()
             self._node.require_room(ledger=False)
         for bundle in submission.bundles:
-            self._node.envelope_codec.directory.bring(bundle)
+            self._node.envelope_codec.directory.add_from_client(bundle)
         jobs = await self._all_admitted(submission)
         self._requester.paying.require_ledger(self._new(submission.orders))
         self.data.require_whole(use for job in jobs for use in job.core.data)
@@ -114,7 +114,7 @@ class JobHandler:
             if (stamp := stamps.get(Digest(order.job.stamp))) and self._node.stamps.find(
                 Digest(order.job.stamp)
             ) is None:
-                self._node.stamps.bring((stamp,), self.node_id)
+                self._node.stamps.add_unverified((stamp,), self.node_id)
             return self._admitted(order)
 
         for start in range(0, len(submission.orders), CHECKED_AT_ONCE):
@@ -122,8 +122,8 @@ class JobHandler:
                 await asyncio.sleep(0)
             part = submission.orders[start : start + CHECKED_AT_ONCE]
             jobs += await self._node.pacing.each(map(admitted, part))
-        self._node.stamps.bring(submission.stamps, self.node_id)
-        self._node.kept.keep(order.job for order in submission.orders)
+        self._node.stamps.add_unverified(submission.stamps, self.node_id)
+        self._node.evidence.keep(order.job for order in submission.orders)
         return jobs
 
     def _new(self, orders: Iterable[Order]) -> Iterable[JobCore]:
@@ -184,7 +184,7 @@ class JobHandler:
             require_here(core, self.own_machine(caller))
 
     def _begin_all(self, orders: Sequence[Order], turn: Turn) -> Generator[None, None, list[JobId]]:
-        self._node.service.require_serving()  # it may have been drained while the orders were checked
+        self._node.drain.require_serving()  # it may have been drained while the orders were checked
         judge, said = self.policy_enforcement.batch(), dict[bytes, tuple[str, ...]]()
         for order in orders:  # check all orders first, so that a conflict or a refusal starts no job
             if not self._already(order) and judge and order.job.body not in said:
@@ -246,7 +246,7 @@ class JobHandler:
         if len(early) == len(ask.jobs):
             await self._requester.waiting.until(_past_draw, early, least=1, timeout_ms=ask.wait_ms)
         found = [live[job] for job in ask.jobs if job in live and live[job].stage == "wraps"]
-        return views.draws(found, self._node, self._requester.trade)
+        return views.draws(found, self._node, self._requester.market)
 
     async def evidence(self, order: EvidenceOrder) -> GatheredEvidence:
         return await self._requester.challenges.gather(order)
@@ -344,7 +344,7 @@ class JobHandler:
         if state.proved:
             shown = await self.blobs.get(core.program.digest) or b""
         keys = await self._node.part(KeyHandler).signers_keys(state.job)
-        return views.receipt(state, self._node, self._requester.trade, shown, keys)
+        return views.receipt(state, self._node, self._requester.market, shown, keys)
 
     async def _plan(self, core: JobCore) -> bytes:
         """The program, if its members compute together. Node and readers of the receipt check such a program."""
@@ -368,11 +368,11 @@ class JobHandler:
         call = request.core.call
         panel = self._requester.contracts.panel_prices(call.contract) if call else None
         now_ms = self._node.ports.clock.now_ms()
-        found = self._requester.trade.quote(request, self._jobs.live.values(), now_ms, panel or ())
+        found = self._requester.market.quote(request, self._jobs.live.values(), now_ms, panel or ())
         return replace(found, ways=way_lines(request.core, found, self._requester.asks.won_per_mille))
 
     def overview(self) -> NetworkView:
-        found = views.overview(self._node, self._requester.trade, len(self._jobs.live))
+        found = views.overview(self._node, self._requester.market, len(self._jobs.live))
         return replace(found, runs_jobs=self._requester.here.has_workers)
 
 

@@ -120,7 +120,7 @@ class Juries:
         for pause_s in EXHIBIT_PAUSES_S if missing else ():
             node.send(case.holders[0], AskExhibits(node.network, job))
             await asyncio.sleep(pause_s)
-            missing = await node.fetcher.bring(missing, holders, node.peers(), absence_s=HOLDER_ABSENCE_S)
+            missing = await node.fetcher.fetch(missing, holders, node.peers(), absence_s=HOLDER_ABSENCE_S)
             if not missing:
                 return
         if missing:

@@ -108,7 +108,7 @@ class OwnWorkers:
 
     def _offer(self) -> Offer | None:
         if self._provider:
-            return self._provider.promise.offer
+            return self._provider.publisher.offer
         if self._own is None or self._resources is None:
             return None
         offer = self._own[0]

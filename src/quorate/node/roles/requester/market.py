@@ -37,7 +37,7 @@ async def market(requester: Requester, only: MarketFilter, by: MarketOrder) -> M
     auctions, _ = await asyncio.gather(
         requester.auctions.open(wanted, only.pays_micro), requester.finder.survey(wanted)
     )
-    listings = requester.trade.offering(wanted, node.ports.clock.now_ms())
+    listings = requester.market.offering(wanted, node.ports.clock.now_ms())
     rows = sorted((_row(requester, one, wanted) for one in listings), key=lambda one: (one.name, one.node))
     return MarketView(
         offers=tuple(sorted(rows, key=_ORDERS[by])),  # type: ignore[arg-type]
@@ -55,7 +55,7 @@ def _wanted(only: MarketFilter) -> Wanted:
 
 
 def _row(requester: Requester, listing: Listing, wanted: Wanted) -> MarketOffer:
-    offer, market, sold = listing.offer, requester.trade, dict(wares(listing.offer))
+    offer, market, sold = listing.offer, requester.market, dict(wares(listing.offer))
     member, prices = requester.node.members.get(offer.provider), sold.get(wanted.subject, offer.prices)
     return MarketOffer(
         node=offer.provider.hex(),
@@ -80,7 +80,7 @@ def ranking(requester: Requester, state: JobState) -> tuple[RankedNode, ...]:
     for entry in state.roster.entries if state.roster else ():
         offer = None
         with contextlib.suppress(NoNetwork):  # the ledger names the offers of a call, and one may not have come
-            offer = priced(state.value.core, decode(requester.trade.signed_offer(entry.offer).body, Offer))
+            offer = priced(state.value.core, decode(requester.market.signed_offer(entry.offer).body, Offer))
         rows.append(
             RankedNode(
                 node=entry.provider.hex(),
@@ -89,7 +89,7 @@ def ranking(requester: Requester, state: JobState) -> tuple[RankedNode, ...]:
                 drawn=drawn.get(entry.provider, 0),
                 most_micro=job_price_at_most(offer.prices, state.value) if offer else None,
                 stated_region=offer.region if offer else "",
-                answer_ms=requester.trade.answer_ms.get(entry.provider),
+                answer_ms=requester.market.answer_ms.get(entry.provider),
             )
         )
     return tuple(sorted(rows, key=lambda row: (-row.weight, not row.drawn, row.drawn)))

@@ -150,7 +150,7 @@ class MonitoringHandler:
     def _reserve(self, entry: RosterEntry) -> PlaceView:
         member, offer = self._node.members.get(entry.provider), None
         with contextlib.suppress(NoNetwork):  # the ledger names the offers of a call, and one may not have come yet
-            offer = decode(self._requester.trade.signed_offer(entry.offer).body, Offer)
+            offer = decode(self._requester.market.signed_offer(entry.offer).body, Offer)
         return PlaceView(
             node=entry.provider.hex(),
             name=member.name if member else "",
@@ -181,12 +181,12 @@ class MonitoringHandler:
             self._provider(one.account, one.name, one.operator, busy[one.account])
             for one in self._node.members.all()
             if not self._node.contacts.is_large or self._requester.offers.follows(one.account)
-            if not one.removed_ms and (one.role == "provider" or self._requester.trade.about(one.account)[0])
+            if not one.removed_ms and (one.role == "provider" or self._requester.market.about(one.account)[0])
         )
         return ProviderList(self._now_ms(), tuple(sorted(found, key=lambda view: (view.name, view.node))))
 
     def _provider(self, node: NodeId, name: str, operator: str, busy: int) -> ProviderView:
-        presence, (offer, reputation) = self._node.presence, self._requester.trade.about(node)
+        presence, (offer, reputation) = self._node.presence, self._requester.market.about(node)
         absence, service = presence.absence(node), presence.service_of(node)
         has_offer = offer is not None and reputation is not None and not presence.is_withdrawing(node)
         is_away = node in presence.departed or (service != "serving" and not has_offer)

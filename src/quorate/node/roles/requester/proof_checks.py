@@ -78,6 +78,6 @@ class ProofChecks:
         digest, blobs = Digest(wish.opening.body.evidence), self._node.ports.blobs
         wanted = partial(self._is_open, state.job_id)
         allowed = Allowance(size_max=JOB_PROOF_BYTES_MAX)
-        await self._node.fetcher.bring((digest,), (wish.opening.member,), wanted=wanted, allowed=allowed)
+        await self._node.fetcher.fetch((digest,), (wish.opening.member,), wanted=wanted, allowed=allowed)
         is_too_large = await blobs.read_range(digest, JOB_PROOF_BYTES_MAX, 1)  # it may have been here before
         return None if is_too_large else await blobs.get(digest)

@@ -104,7 +104,7 @@ class Requester(Role):
         self.device_class = device_class
         self.home = home
         """Where its operator's rules for enclaves are."""
-        self.trade = MarketState(
+        self.market = MarketState(
             node.genesis,
             node.network,
             node.node_id,
@@ -112,18 +112,18 @@ class Requester(Role):
             lambda offer: self.offers.kept(offer),
             node.envelope_codec.directory,
         )
-        self.trade.absence = node.presence.absence
-        self.trade.is_withdrawing = node.presence.is_withdrawing
+        self.market.absence = node.presence.absence
+        self.market.is_withdrawing = node.presence.is_withdrawing
         self.experience = OwnExperience(node)
-        self.trade.experience = self.experience.score
+        self.market.experience = self.experience.score
         self.presentations = Presentations(node, TrustStore(home) if home else None)
-        self.trade.on_offer = self.presentations.fetch
+        self.market.on_offer = self.presentations.fetch
         self.policy_enforcement = PolicyEnforcement(
-            node, self.trade, self.presentations, lambda: self.jobs.live.values()
+            node, self.market, self.presentations, lambda: self.jobs.live.values()
         )
-        self.trade.refused = self.policy_enforcement.refused
-        self.offers = Offers(node, self.trade)
-        self.finder = Finder(node, self.trade, self.offers, region)
+        self.market.refused = self.policy_enforcement.refused
+        self.offers = Offers(node, self.market)
+        self.finder = Finder(node, self.market, self.offers, region)
         self.auctions = Auctions(node, lambda: self.asks.published(), region)
         self.contracts = contracts
         self.waiting = Waiting()
@@ -132,14 +132,14 @@ class Requester(Role):
         self.is_of_tenant: Callable[[bytes], bool] = lambda job: False
         self._proving: set[tuple[JobId, NodeId]] = set()
         self._inline_blobs = InlineBlobs(node.ports.blobs)
-        self.paying = PayerChannels(node, self.trade, lambda: self.jobs, self.offers.follow)
+        self.paying = PayerChannels(node, self.market, lambda: self.jobs, self.offers.follow)
         self.asks = Asks(node, self._match_again)  # before the jobs, so that it is restored before them
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
         self._shortfalls = Shortfalls(node, self.jobs.live, self.jobs.step)
         self.here = OwnWorkers(node, self.jobs, device_class, own_workers)
         self.verifying = ProofChecks(node, self.jobs.step, self.jobs.live.__contains__)
         self.marks = SpotMarks(node, self.experience)
-        self.reservations = ReservationHandler(node, self.paying, self.trade, self.finder, self.offers, self.asks)
+        self.reservations = ReservationHandler(node, self.paying, self.market, self.finder, self.offers, self.asks)
         self.paying.is_taken = self.reservations.uses
         self._friends = node.part(Friends)
         self._friends.on_tab = self.offers.follow
@@ -162,7 +162,7 @@ class Requester(Role):
             is_over=lambda state: state.stage == "done",
             tick=lambda: Tick(self.node.heard, self.node.presence.departed),
             restarted=Restarted(),
-            retention_rule=job_retention(self.trade),
+            retention_rule=job_retention(self.market),
             listings=listing,
             abandoned=Abandoned(),
         )
@@ -177,7 +177,7 @@ class Requester(Role):
         self.offers.restore()
         self.juries.restore()
         self.experience.restore()
-        self.finder.look_soon()
+        self.finder.search_soon()
 
     def members_changed(self, turn: Turn) -> None:
         self.offers.ask_soon()
@@ -192,9 +192,9 @@ class Requester(Role):
     def met(self, peer: NodeId, turn: Turn) -> None:
         self.paying.met(peer, turn)
         # A validator that has not noticed a restart of this node does not greet it.
-        if peer == self.node.ports.chain.address or peer in self.node.lineage.newest.accounts:
+        if peer == self.node.ports.chain.address or peer in self.node.validator_history.newest.accounts:
             self.offers.ask_soon()
-        self.finder.look_soon()
+        self.finder.search_soon()
         for job_id in list(self.jobs.live):
             self.node.attempt(job_id, partial(self.jobs.step, job_id, Returned(peer)), turn)
 
@@ -205,10 +205,10 @@ class Requester(Role):
 
     def condition(self) -> RoleCondition:
         return RoleCondition(
-            waits_for="" if self.trade.has_heard else "the ledger's list of offers",
+            waits_for="" if self.market.has_heard else "the ledger's list of offers",
             jobs_open=len(self.jobs.live),
-            offers=self.trade.standing_offers(),
-            offers_missing=len(list(self.trade.unknown())),
+            offers=self.market.standing_offers(),
+            offers_missing=len(list(self.market.unknown())),
         )
 
     def under_way(self) -> int:
@@ -217,7 +217,7 @@ class Requester(Role):
     def wind_up(self, found: Obligations, turn: Turn) -> None:
         """Cancels the jobs that began after the backup. Their members can still have the ledger pay them."""
         self.paying.wind_up(found, turn)
-        for due in found.due if self.node.service.is_recovering else ():
+        for due in found.due if self.node.drain.is_recovering else ():
             if due.may_cancel and due.agreement not in self.by_agreement:
                 cancel = Cancel(network=self.node.network, agreement=due.agreement, evidence=())
                 self.node.transactions.post(self, due.agreement, Post(cancel), turn)
@@ -239,14 +239,14 @@ class Requester(Role):
 
     def _heard(self, message: Message, turn: Turn) -> None:
         """Passes on what a member of one of its jobs says."""
-        value: Any = decode(message.body, VALUES[message.noun])
+        value: Any = decode(message.body, VALUES[message.type_tag])
         job_id = self.by_agreement.get(value.agreement)
         if job_id is None:
             return
         self.jobs.step(job_id, Received(message.sender, value, message.signed), turn)
         state = self.jobs.get(job_id)
         if state is not None and message.signed is not None and quotes(state, message.signed):
-            self.node.kept.keep((message.signed,))
+            self.node.evidence.keep((message.signed,))
         departed = self.node.presence.departed
         if state and state.stage == "opening" and any(slot.member in departed for slot in state.current.live):
             self.jobs.tick(job_id, turn)  # this may have been the last opening that can come
@@ -346,7 +346,7 @@ class Requester(Role):
         if self.finder.is_looking(state.value.core):
             return
         if state.value.core.buy:
-            wish, listings, scores = self.trade.market_for(
+            wish, listings, scores = self.market.market_for(
                 state, self.jobs.live.values(), self.node.ports.clock.now_ms()
             )
             asked = sellers(state.value.core, listings, self.reservations, self._friends.own_debts)
@@ -361,13 +361,13 @@ class Requester(Role):
             ask = AskContract(network=self.node.network, contract=call.contract, accounts=())
             turn.send(self.node.ports.chain.address, ask, after_save=False)
             return
-        event = self.trade.match(state, self.jobs.live.values(), self.node.ports.clock.now_ms(), panel or ())
+        event = self.market.match(state, self.jobs.live.values(), self.node.ports.clock.now_ms(), panel or ())
         self.jobs.step(job_id, event, turn)
 
     async def _download(self, job_id: JobId, wish: Fetch) -> None:
         wanted = tuple(digest for digest in wish.digests if digest != EMPTY_BLOB)
         allowed = Allowance(cap_of_results(self.jobs.live.get(job_id)))
-        missing = await self.node.fetcher.bring(wanted, wish.sources, allowed=allowed)
+        missing = await self.node.fetcher.fetch(wanted, wish.sources, allowed=allowed)
         self._stored(job_id, tuple(digest for digest in wish.digests if digest not in missing))
 
     async def _download_for_tenant(self, job_id: JobId, wish: Fetch, kept: set[Digest]) -> None:
@@ -376,7 +376,7 @@ class Requester(Role):
         wanted = [digest for digest in wish.digests if digest not in kept]
         known = [digest for digest in wanted if digest in fetcher.under_way or await fetcher.store.has(digest)]
         cap = cap_of_results(self.jobs.live.get(job_id))
-        if await fetcher.bring(wanted, wish.sources, allowed=Allowance(cap)) or (job_id, member) in self._proving:
+        if await fetcher.fetch(wanted, wish.sources, allowed=Allowance(cap)) or (job_id, member) in self._proving:
             return
         self._proving.add((job_id, member))  # a member repeats its delivery while it waits
         try:
@@ -416,7 +416,7 @@ class Requester(Role):
             settlement = decode(event, Settlement)
             job_id = self.by_agreement.get(settlement.agreement)
             if job_id is not None:
-                self.node.kept.keep(proven.checkpoints)
+                self.node.evidence.keep(proven.checkpoints)
                 self.contracts.settled(self.jobs.live[job_id].value, settlement)
                 self.jobs.step(job_id, Settled(settlement, proven), turn)
 
@@ -427,7 +427,7 @@ class Requester(Role):
             return
         # After a restart, the agreement is signed again. Its body is the same, so it stays the same agreement.
         signed = turn.drop(self._agreements, job_id) or self.node.envelope_codec.sign([state.terms])[0]
-        self.node.kept.keep((*proven.checkpoints, signed))
+        self.node.evidence.keep((*proven.checkpoints, signed))
         self.offers.follow(entry.provider for entry in (event.panel.roster.entries if event.panel else ()))
         self.offers.keep_for_job(event.panel.roster if event.panel else state.roster)
         self.jobs.step(job_id, Opened(event, proven, signed), turn)

@@ -52,7 +52,7 @@ def draws(states: Sequence[JobState], node: Node, market: MarketState) -> Draws:
     evidence = (*(draw.agreement for draw in drawn), *checkpoints, *offers)
     return Draws(
         draws=tuple(drawn),
-        handovers=tuple(node.lineage.handovers),
+        handovers=tuple(node.validator_history.handovers),
         rosters=tuple(rosters.values()),
         offers=offers,
         bundles=tuple(envelope_codec.directory[signer] for signer in dict.fromkeys(item.signer for item in evidence)),
@@ -138,7 +138,7 @@ def receipt(
         keys=KeptKeys(
             (bundle, *(envelope_codec.directory[signer] for signer in sorted(others))),
             (*envelope_codec.stamps.of(quoted), *(proof.stamps if proof else ())),
-            node.lineage.handovers,
+            node.validator_history.handovers,
             proof.replaced if proof else None,
         ),
         shown=shown,

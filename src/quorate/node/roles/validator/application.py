@@ -168,7 +168,7 @@ class LedgerApplication:
             try:
                 entry = self._reader.take(self._replica.state, data)
             except Exception as fault:
-                self._node.fault_log.tell(logging.INFO, "proposer", _reason(fault), kind="bad entry")
+                self._node.fault_log.write(logging.INFO, "proposer", _reason(fault), kind="bad entry")
                 continue
             submissions.stamps.update(entry.stamps)
             for tx in entry.transactions:
@@ -197,7 +197,7 @@ class LedgerApplication:
             except OtherVersion:
                 raise  # this release is too old for the block, and must not decide it
             except Exception as fault:
-                self._node.fault_log.tell(logging.ERROR, tx.signer.hex()[:8], _reason(fault), kind="unforeseen")
+                self._node.fault_log.write(logging.ERROR, tx.signer.hex()[:8], _reason(fault), kind="unforeseen")
                 self._replica.refuse_unforeseen(tx, submissions, turn)
         return harmless
 

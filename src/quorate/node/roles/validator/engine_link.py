@@ -32,10 +32,10 @@ class EngineLink:
         """A removed validator counts until it has handed over, because the others may need its votes for that."""
         node = self._node
         members = (one.account for one in node.members.all() if one.role == VALIDATOR and not one.removed_ms)
-        return frozenset((*members, *node.lineage.newest.accounts)) - {node.node_id}
+        return frozenset((*members, *node.validator_history.newest.accounts)) - {node.node_id}
 
     def vouch(self, who: frozenset[NodeId]) -> bool:
-        return self._node.lineage.newest.vouched_by(who)
+        return self._node.validator_history.newest.vouched_by(who)
 
     async def ask(self, colleague: NodeId, question: bytes) -> bytes:
         if colleague not in self._node.peers():

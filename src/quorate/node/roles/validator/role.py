@@ -72,7 +72,7 @@ class Validator(LedgerReplica):
         self.consensus = consensus
         self.clock_guard = ClockGuard(node, lambda: self.state.time_ms, kernel)
         # The time of a block is the median of over two thirds of the votes. A third of them cannot choose it.
-        seats = {seat.account: seat.power for seat in node.lineage.newest.seats}
+        seats = {seat.account: seat.power for seat in node.validator_history.newest.seats}
         self.clock_guard.holds = 3 * seats.get(node.node_id, 0) > sum(seats.values())
         self.application = LedgerApplication(self, draw_seed, self._committed)
         self.refusal = ""
@@ -115,7 +115,7 @@ class Validator(LedgerReplica):
             return
         if submitter != self.node.node_id and self._budget.is_spent(submitter):
             text = "too many of its transactions were refused or repeated, so the next ones must wait"
-            self.node.fault_log.tell(logging.WARNING, submitter.hex()[:8], text, kind="waste")
+            self.node.fault_log.write(logging.WARNING, submitter.hex()[:8], text, kind="waste")
             return  # without an answer, the submitter repeats it
         if all(self.node.stamps.find(signed.stamp) for signed in quoted(tx.value)):
             self._waiting[submitter, tx.signed.stamp].append(tx)
@@ -208,7 +208,7 @@ class Validator(LedgerReplica):
         self._next_pulse.set(Millis(self.node.now() + PULSE_MS))
 
     def _own_pulse(self) -> ValidatorPulse:
-        now, newest = self.node.now(), self.node.lineage.newest
+        now, newest = self.node.now(), self.node.validator_history.newest
         if newest.carried_by(self.node.peers() | {self.node.node_id}):
             self._company_ms = now
         return ValidatorPulse(newest.era, stalled=now > min(self._company_ms + ALONE_MS, self._block_ms + NO_BLOCK_MS))
@@ -225,7 +225,7 @@ class Validator(LedgerReplica):
             return f"the ledger: {self.clock_guard.trouble}"
         if not self.has_caught_up:
             return "the newest blocks" if self.application.height else "a snapshot or the first block"
-        if self.node.node_id not in self.node.lineage.newest.accounts:
+        if self.node.node_id not in self.node.validator_history.newest.accounts:
             return "a seat" + (f" (refused: {self.refusal})" if self.refusal else "")
         return ""
 

@@ -160,7 +160,7 @@ class NoteHandler:
         # Most events are of jobs. Their proofs need no second check here.
         proven = node.transactions.proven(message) if any(name.encode() in message.body for name in _EVENTS) else None
         if proven and type_tag_in(proven.event) in _EVENTS:
-            handovers = tuple(node.lineage.handovers[: last_era([proven])])
+            handovers = tuple(node.validator_history.handovers[: last_era([proven])])
             self._proofs[proven.event] = RecordProof(proven, handovers, node.stamps.of(proven.checkpoints))
 
     async def _post(self, order: MoneyOrder, price_micro: int = 0) -> None:

@@ -82,7 +82,7 @@ class Issuer:
             known = [self._proofs.get(one.key) for one in news]
             proofs = [proof for proof, one in zip(known, news, strict=True) if proof and proof[0] >= one.sold]
             if len(proofs) == len(news):
-                events, handovers = tuple(proof[1] for proof in proofs), tuple(self._node.lineage.handovers)
+                events, handovers = tuple(proof[1] for proof in proofs), tuple(self._node.validator_history.handovers)
                 stamps = tuple(dict.fromkeys(stamp for proof in proofs for stamp in proof[2]))
                 return TicketSales(self._node.node_id, self.holders.terms.puzzle_bits, events, handovers, stamps)
             await asyncio.sleep(PROOF_WAIT_S)

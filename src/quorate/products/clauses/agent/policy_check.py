@@ -14,7 +14,7 @@ import msgspec
 
 from quorate.client.draft import Draft
 from quorate.client.policies import ProvenQuestion
-from quorate.credentials.evidence_bundle import dossier_of
+from quorate.credentials.evidence_bundle import evidence_bundle_of
 from quorate.model.policy_views import PolicyChange, PolicyComparison, PolicyVerdict, TriedPlace, TriedPolicy
 from quorate.node.trust_store import TrustStore
 from quorate.policy.facts import JobQuestion, job_facts
@@ -55,7 +55,7 @@ class Judge(PolicyHistory):
         asked = await self._asked(case, run, draft, book) if draft else None
         found = judged(book, asked.question, at_ms) if asked else JobRuling(NO_POLICY)
         dossiers = self._demanded(case, run, at_ms)
-        dossiers += [dossier_of(one, asked.trust, at_ms) for one in asked.presentations] if asked else []
+        dossiers += [evidence_bundle_of(one, asked.trust, at_ms) for one in asked.presentations] if asked else []
         entry = StepJudged(
             **heading,
             allowed=found.start.allowed or found.is_full,
@@ -79,7 +79,7 @@ class Judge(PolicyHistory):
             return []
         trust = self._trust_store.trust()
         return [
-            dossier_of(one, trust, at_ms)
+            evidence_bundle_of(one, trust, at_ms)
             for one in presentations_for(clause, step, self._trust_store.held(), trust, at_ms)
         ]
 

@@ -69,7 +69,7 @@ class AnchorHandler:
         if proven is None or type_tag_in(proven.event) != type_tag(Anchored):
             return
         node, event = self._node, decode(proven.event, Anchored)
-        handovers = tuple(node.lineage.handovers[: last_era((proven,))])
+        handovers = tuple(node.validator_history.handovers[: last_era((proven,))])
         for ask, proofs in self._proofs.items():
             if (ask.account, ask.log) == (event.account, event.log):
                 proofs[proven.event] = AnchorProof(proven, handovers, node.envelope_codec.stamps.of(proven.checkpoints))

@@ -80,7 +80,7 @@ class ContractHandler(ContractPlugin, Asker):
         others = (*head.holders, head.deployment.deployer, *sorted(self._node.peers()))
         sources = tuple(dict.fromkeys(peer for peer in others if peer != self._node.node_id))
         for field, digest in (("program", contract.program), ("state", head.state)):
-            if await self._node.fetcher.bring((digest,), sources, absence_s=HOLDER_ABSENCE_S):
+            if await self._node.fetcher.fetch((digest,), sources, absence_s=HOLDER_ABSENCE_S):
                 raise StateUnresolved(
                     f"no node that answers has the {field} of contract {ask.contract.hex()[:16]}",
                     field=field,
@@ -121,10 +121,10 @@ class ContractHandler(ContractPlugin, Asker):
         node = self._node
         node.require_room()
         for bundle in order.bundles:
-            node.envelope_codec.directory.bring(bundle)
-        node.stamps.bring(order.stamps, node.node_id)
+            node.envelope_codec.directory.add_from_client(bundle)
+        node.stamps.add_unverified(order.stamps, node.node_id)
         node.envelope_codec.verify(order.deployment)
-        node.kept.keep((order.deployment,))
+        node.evidence.keep((order.deployment,))
         contract = decode(order.deployment.body, Deployment).contract
         for field, data, digest in (
             ("program", order.program, contract.program),

@@ -69,4 +69,4 @@ async def visit_service(handler: ServiceHandler, caller: Caller, request: Servic
     # The client imports this file, and needs nothing of a gateway.
     from quorate.products.services.api.gateway.api_requests import reply_to
 
-    return await reply_to(handler.front, request)
+    return await reply_to(handler.backend, request)

@@ -97,7 +97,7 @@ class ServiceHandler:
             raise errors.UnknownContract(said, field="service", fix="quorate service list")
 
     @property
-    def front(self) -> NetworkBackend:
+    def backend(self) -> NetworkBackend:
         return self._node.part(NetworkBackend)
 
 

@@ -93,7 +93,7 @@ class ServiceRecords:
         if proven and type_tag_in(proven.event) == type_tag(ServiceChanged):
             record, node = decode(proven.event, ServiceChanged).record, self._node
             if self.proof_of(record) is None:
-                handovers = tuple(node.lineage.handovers[: last_era([proven])])
+                handovers = tuple(node.validator_history.handovers[: last_era([proven])])
                 proof = RecordProof(proven, handovers, node.stamps.of(proven.checkpoints))
                 self._proofs[record.service] = record.revision, proof
             self._learn(record, turn)

@@ -140,7 +140,7 @@ class PayeeChannels(ChannelSide):
         self.machines.step(key, VoucherCame(voucher, message.evidence), turn)
         own = self.machines.live.get(key)
         if own is not None and own.voucher is message.signed:
-            self.node.kept.keep((message.evidence,))
+            self.node.evidence.keep((message.evidence,))
         state = self._leases().live.get(voucher.agreement)
         if state is not None and (state.node, state.terms.channel) == (message.sender, key):
             if state.stage == "delivered":

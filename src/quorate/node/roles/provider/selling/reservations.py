@@ -153,7 +153,7 @@ class Bookings:
         booking = self._bookings.get(wish.offer)
         if booking and (booking.node, booking.channel) != (message.sender, wish.channel):
             refusal = "the offer is taken"
-        elif not self._node.service.takes_work:
+        elif not self._node.drain.takes_work:
             refusal = "it is out of service"
         paid_micro = MicroCredits(self._paid_micro(booking) if booking and not refusal else 0)
         turn.send(message.sender, MachinesKept(wish.offer, refusal, paid_micro), after_save=True)

@@ -49,9 +49,7 @@ class SlotScheduler:
         """Whether one more stoppable job would start, now or after other stoppable ones."""
         others = [job for job in self._jobs.values() if not job.is_stoppable]
         jobs, now_ms = [*others, SlotUser(b"", True, b"", 1, 0)], self._node.ports.clock.now_ms()
-        return (
-            b"" in moves(self._arrays.slots, self.kept(), jobs, now_ms, drains=not self._node.service.takes_work).start
-        )
+        return b"" in moves(self._arrays.slots, self.kept(), jobs, now_ms, drains=not self._node.drain.takes_work).start
 
     async def run(self, task: Task, state: LeaseState) -> Execution:
         """Like `Engine.run`. A stopped run ends with its last save. Raises NoSlot."""
@@ -118,7 +116,7 @@ class SlotScheduler:
             return  # only firm jobs run, and the pool orders them
         node = self._node
         jobs, now_ms = list(self._jobs.values()), node.ports.clock.now_ms()
-        found = moves(self._arrays.slots, self.kept(), jobs, now_ms, drains=not node.service.takes_work)
+        found = moves(self._arrays.slots, self.kept(), jobs, now_ms, drains=not node.drain.takes_work)
         for key, slots in found.start.items():
             self._begin(self._jobs[key], slots)
             self._answer(key, "")

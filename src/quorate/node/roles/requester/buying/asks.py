@@ -180,7 +180,7 @@ class Asks:
         offers = [of_provider[entry.provider] for entry in found.roster.entries]
         for entry, signed in zip(found.roster.entries, offers, strict=True):
             turn.save(ANSWER_ROWS, entry.offer, pack(signed))
-            self._node.expiry_index.use([(ANSWER_ROWS, entry.offer), *self._node.kept.things((signed,))], KEPT_DAYS)
+            self._node.expiry_index.use([(ANSWER_ROWS, entry.offer), *self._node.evidence.things((signed,))], KEPT_DAYS)
         ask, asked = state.ask, len(state.bidders)
         seat = f", one of {ask.jobs} jobs" if ask.jobs > 1 else ""
         told = (
@@ -203,7 +203,7 @@ class Asks:
         self.machines.step(reply.ask, Spoken(message.sender, reply), turn)
         state = self.machines.live.get(reply.ask)
         if reply.offer and state and any(one.offer is reply.offer for one in state.bidders):
-            self._node.kept.keep((reply.offer,))
+            self._node.evidence.keep((reply.offer,))
 
     def _carry_out(self, key: bytes, effects: tuple[Send, ...], turn: Turn) -> None:
         for effect in effects:

@@ -37,11 +37,11 @@ class Auctions:
         for body in map(encode, asks):
             part = len(body).to_bytes(2, "big") + body
             data += part if len(data) + len(part) <= REPLY_BYTES_MAX else b""
-        self._node.board.show(AUCTION, [AUCTION] if asks else [], data, self._region)
+        self._node.discovery.show(AUCTION, [AUCTION] if asks else [], data, self._region)
 
     async def open(self, wanted: Wanted, price_micro: int) -> tuple[OpenAuction, ...]:
         """Those that close first. The regions of `wanted` are those of the buyers."""
-        discovery = self._node.board
+        discovery = self._node.discovery
         answers = await asyncio.gather(*(discovery.ask(ring.pattern(AUCTION)) for ring in rings(wanted, "", "")))
         asks = [ask for replies in answers for reply in replies[:LISTED_MAX] for ask in self._asks_in(reply)]
         asks += self._published() if not wanted.regions or self._region in wanted.regions else ()

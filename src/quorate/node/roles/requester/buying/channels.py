@@ -211,7 +211,7 @@ class PayerChannels(ChannelSide):
         own = self.machines.get(state.terms.channel)
         assert own is not None
         assert own.proof is not None
-        self.node.kept.keep((signed,))
+        self.node.evidence.keep((signed,))
         self._jobs().step(state.job_id, Covered(own.proof, signed), turn)
 
     def _pay(self, state: JobState, amount_micro: int, turn: Turn) -> None:

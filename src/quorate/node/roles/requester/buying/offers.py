@@ -190,7 +190,7 @@ class Offers:
                     self._keep(key, signed, NAMED_DAYS)
 
     def _keep(self, key: Digest, signed: Signed, days: int) -> None:
-        self._node.expiry_index.use((("offer", key), *self._node.kept.things((signed,))), days)
+        self._node.expiry_index.use((("offer", key), *self._node.evidence.things((signed,))), days)
 
     def heard(self, message: Message, turn: Turn) -> None:
         """Handles an offer from a provider. Raises BadSeal if its seal key cannot be used."""
@@ -226,7 +226,7 @@ class Offers:
         if (waiting := self._unposted.get(key)) is None:
             return
         self._node.stamps.add(waiting.stamp)
-        self._node.kept.keep((waiting.signed,))
+        self._node.evidence.keep((waiting.signed,))
         turn.save("offer", key, pack(waiting.signed))
         self._keep(key, waiting.signed, NAMED_DAYS if key in self._named else OFFER_DAYS)
         self._market.learn(waiting.signed, waiting.offer)

@@ -70,7 +70,7 @@ class Finder:
         self._calls_ms: deque[Millis] = deque(maxlen=CALLS_A_SECOND_MAX)
         self._is_due = False
 
-    def look_soon(self) -> None:
+    def search_soon(self) -> None:
         """A provider may have come."""
         self._call_ms = 0
         if not self._is_due:
@@ -80,7 +80,7 @@ class Finder:
     def greeted(self, message: Message, turn: Turn) -> None:
         """A provider that has just learned of this node did not answer its last question."""
         if not self._market.has_offer(message.sender, Millis(0)) and "provider" in decode(message.body, Hello).role:
-            self.look_soon()
+            self.search_soon()
 
     def _search_again(self, key: bytes, turn: Turn) -> None:
         now, self._is_due = self._node.now(), False
@@ -97,7 +97,7 @@ class Finder:
             self._node.spawn_contained(self._node.node_id, self._call_everybody())
 
     async def _call_everybody(self) -> None:
-        await self._node.board.ask(Ring().pattern(ANY), lambda reply: self._offers.found([reply]))
+        await self._node.discovery.ask(Ring().pattern(ANY), lambda reply: self._offers.found([reply]))
 
     # Needs
 
@@ -170,7 +170,9 @@ class Finder:
         questions, taken, need = self._questions(wanted, search, lambda: len(last)), 0, lacking() or WANTED
         while need and taken < TAKEN_MAX:
             while 2 * len(waiting) < 3 * need and (pattern := next(questions, "")):
-                last = [one for one in await self._node.board.ask(pattern) if discovery.is_promising(one.data, wanted)]
+                last = [
+                    one for one in await self._node.discovery.ask(pattern) if discovery.is_promising(one.data, wanted)
+                ]
                 fresh = [reply for reply in last if reply.node not in answered]
                 answered.update(reply.node for reply in fresh)
                 self._offers.found([reply for reply in fresh if self._offers.follows(reply.node)])
@@ -190,7 +192,7 @@ class Finder:
     def _questions(self, wanted: Wanted, search: _Search, answers: Callable[[], int]) -> Iterator[str]:
         if search.is_rare:
             return (ring.pattern(wanted.subject) for ring in discovery.rings(wanted, "", ""))
-        rings = discovery.rings(wanted, self._node.board.neighbourhood, self._region)
+        rings = discovery.rings(wanted, self._node.discovery.neighbourhood, self._region)
         return discovery.patterns(wanted.subject, rings, self._node.ports.entropy.draw(1)[0], answers)
 
     async def _arrival(self, replies: list[DiscoveryReply]) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from quorate.credentials.dids import documents_of
-from quorate.credentials.evidence_bundle import Dossier, read_dossier
+from quorate.credentials.evidence_bundle import EvidenceBundle, read_evidence_bundle
 from quorate.credentials.tokens import read_list
 from quorate.credentials.verify import ProvedClaims, TrustFiles, claims_of, holding, proved
 from quorate.errors import MissingExtra
@@ -25,7 +25,7 @@ class HeldCredentials(NamedTuple):
 
     credentials: tuple[ProvedClaims, ...] = ()
     is_checked: bool = True
-    dossiers: tuple[Dossier, ...] = ()
+    dossiers: tuple[EvidenceBundle, ...] = ()
 
     def of(self, provider: object) -> dict[str, Fields]:
         """What each issuer says about one provider."""
@@ -42,7 +42,9 @@ class HeldCredentials(NamedTuple):
 def check_credentials(story: Story, step: Step, entry: StepJudged, book: Rulebook) -> HeldCredentials:
     """Each must hold, and come from an issuer that a policy or the clause names."""
     story.link = f"{step.name}: credentials"
-    dossiers = [read_dossier(story.file(name, "a credential with its status list")) for name in entry.credentials]
+    dossiers = [
+        read_evidence_bundle(story.file(name, "a credential with its status list")) for name in entry.credentials
+    ]
     issuers = {*book.issuers, *(issuer for _, demand in demands_at(story.clause, step) for issuer in demand.issuers)}
     try:
         found = tuple(
@@ -60,7 +62,7 @@ def check_credentials(story: Story, step: Step, entry: StepJudged, book: Ruleboo
     return HeldCredentials(found, dossiers=tuple(dossiers))
 
 
-def _trust(story: Story, dossier: Dossier, at_ms: int) -> TrustFiles:
+def _trust(story: Story, dossier: EvidenceBundle, at_ms: int) -> TrustFiles:
     """The reader's own lists count too, since the office may show one from before a revocation."""
     own = story.records.trust
     documents = documents_of([dossier.document.encode()] if dossier.document else [])

@@ -139,7 +139,7 @@ class ServiceBills(Asker):
         self._measure(handler)
         if fault := handler.watch.why_unfair(bill, handler.head, handler.stored_bytes, self._civil()):
             text = f"a bill of service {record.name} is not signed: {fault}"
-            self._node.fault_log.tell(logging.INFO, proposer.hex()[:8], text, kind="bill")
+            self._node.fault_log.write(logging.INFO, proposer.hex()[:8], text, kind="bill")
         elif record.seat_of(self._node.node_id):
             turn.send(proposer, BillSigned(bill, self._key.sign(bill), is_answer=True), after_save=False)
 

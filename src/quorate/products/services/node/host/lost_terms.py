@@ -32,7 +32,7 @@ class LostTerms:
         self._last = _LastLost({})
 
     def restore(self, node: Node, turn: Turn) -> None:
-        if node.service.is_recovering:
+        if node.drain.is_recovering:
             turn.save(*_ROW, None)  # the recovery may end before the ledger has named the seats
         elif row := node.ports.store.load(*_ROW):
             self._last = unpack(row, _LastLost)

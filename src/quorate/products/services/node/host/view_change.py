@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import logging
 
-from quorate.hosting.takeover import is_sound_vow, next_start
+from quorate.hosting.takeover import is_valid_vow, next_start
 from quorate.model.codec import Value
 from quorate.model.effects import Post
 from quorate.model.service import NameLeader
@@ -72,7 +72,7 @@ class ViewChange(Asker):
 
     def vow_given(self, sender: NodeId, given: VowGiven, turn: Turn) -> None:
         signed = given.signed
-        if signed.by.member == sender and signed != self._vows.get(sender) and is_sound_vow(self._place.record, signed):
+        if signed.by.member == sender and signed != self._vows.get(sender) and is_valid_vow(self._place.record, signed):
             self._vows[sender] = signed
 
     def tick(self, turn: Turn) -> None:
@@ -122,7 +122,7 @@ class ViewChange(Asker):
         if sum(now - when < HOUR_MS for when in self._order.wrong.get(member, ())) >= WRONG_RESULTS_MAX:
             return True
         if member == place.own:
-            return place.node.service.wish != "serving"
+            return place.node.drain.wish != "serving"
         is_leaving = member in self._wishes and self._wishes[member][0] == member
         return is_leaving or now - place.heard.get(member, now) > ABSENT_MS or member not in place.node.members.ids
 

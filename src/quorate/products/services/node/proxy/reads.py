@@ -79,4 +79,4 @@ async def _check(upstream: Upstream, ask: AskRead, reader: NodeId, served: ReadS
             upstream.gauges[member].barred_until = now + LIAR_FOR_MS
             signed = f"{encode(read_statement(ask, one.moment, one.reply)).hex()} {one.signature.hex()}"
             text = f"has lied in a read of {record.name}, and gets no reads for a day. It signed: {signed}"
-            upstream.node.fault_log.tell(logging.WARNING, member.hex()[:8], text, kind="false read")
+            upstream.node.fault_log.write(logging.WARNING, member.hex()[:8], text, kind="false read")
