@@ -1,14 +1,15 @@
 # Every target prepares .venv by itself; nothing but python3 (3.11 to 3.14) and make is needed.
 # ARGS="..." is handed on: make test ARGS="-k receipt", make demo ARGS="--json"
 .POSIX:
-.PHONY: help setup demo test check bench sim vectors docs guests shim proofs prover lock clean
+.PHONY: help setup demo test test-slow check bench sim vectors docs guests shim proofs prover lock clean
 
 PYTHON_IN_VENV = .venv/bin/python
 
 help:
 	@echo 'make setup    make .venv with the quorate command in it'
 	@echo 'make demo     a Python script over a CSV file as a private job, up to its verified receipt'
-	@echo 'make test     the tests; QUORATE_LONG=1 adds the large samples and the heavy scenarios'
+	@echo 'make test     the quick tests; ARGS=tests/products/services runs all tests below a path'
+	@echo 'make test-slow  all other tests; QUORATE_LONG=1 takes the large samples'
 	@echo 'make check    style, types and import directions'
 	@echo 'make sim      whole networks on virtual time, with faults'
 	@echo 'make bench    measure, and write bench/RESULTS.md'
@@ -32,6 +33,10 @@ test:
 	@sh scripts/setup dev
 	@$(PYTHON_IN_VENV) scripts/run_tests.py $(ARGS)
 
+test-slow:
+	@sh scripts/setup guests
+	@$(PYTHON_IN_VENV) scripts/run_tests.py --slow
+
 check:
 	@sh scripts/setup dev
 	$(PYTHON_IN_VENV) -m ruff check .
@@ -41,7 +46,7 @@ check:
 
 sim:
 	@sh scripts/setup dev
-	@$(PYTHON_IN_VENV) -m pytest tests/world $(ARGS)
+	@$(PYTHON_IN_VENV) -m pytest tests/world tests/products/*/world $(ARGS)
 
 bench:
 	@sh scripts/setup guests
@@ -54,6 +59,7 @@ vectors:
 docs:
 	@sh scripts/setup dev
 	$(PYTHON_IN_VENV) docs/generate_status.py
+	$(PYTHON_IN_VENV) docs/generate_reference.py
 	$(PYTHON_IN_VENV) -m tests.world.adversaries
 	$(PYTHON_IN_VENV) -m tests.world.thieves
 	@$(PYTHON_IN_VENV) -m pytest tests/docs $(ARGS)

@@ -77,7 +77,7 @@ def commands_page() -> Iterator[str]:
     )
     groups: dict[str, list[tuple[str, str]]] = {}
     for name, command in subcommands(app).items():
-        (group,) = command.group or ("Commands",)
+        group = command.group[0] if isinstance(command.group, tuple) else command.group
         groups.setdefault(group.name if isinstance(group, Group) else group, []).extend(command_rows(name, command))
     for title, rows in groups.items():
         yield f"## {title}"

@@ -1,26 +1,26 @@
-"""Run all tests in four runs of pytest, or, with arguments for pytest, exactly one run with those arguments.
+"""Runs the tests.
 
-1. What only computes, on all cores.
-2. PROCESSES: tests that start networks and workers, and often wait. They run beside the first run, which uses the time
-   that they leave. Their report follows its report.
-3. ALONE: tests that hold the machine to a clock, one after another.
-4. PATIENT: some worlds on virtual time. They run beside the third run, and only on a core that it leaves idle.
+    run_tests.py                  the quick tests: those that are not marked `slow`
+    run_tests.py --slow           all others
+    run_tests.py PATH ...         all tests below these paths
+    run_tests.py --second-chance  the tests of real processes that failed last, one at a time
+    run_tests.py ARGUMENT ...     one plain run of pytest, if any argument is no path
 
-Without CI=true or QUORATE_LONG, the files of `tests/heavy.txt` are left out.
+Each file belongs to one of three runs of pytest:
 
-The last line counts the third run; the sum of all stands a few lines above it.
+1. Tests that only compute, on all cores.
+2. Files in a folder `e2e`, or marked `processes`. They often wait, so they run beside the first run.
+3. Files marked `alone`. They hold the machine to a clock, so they run last, one after another.
 
-`--second-chance` runs tests of the second and third run again that failed last. Only they can fail because a machine is
-busy: it refuses when another test failed too.
+The markers of a file are read from its text, because collecting all tests in each run would take minutes.
 """
 
 from __future__ import annotations
 
 import compileall
-import contextlib
 import json
 import os
-import signal
+import re
 import subprocess
 import sys
 import tempfile
@@ -28,135 +28,68 @@ import time
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-PROCESSES = (  # begun in this order, so that no long file is left for the end
-    "tests/releases",
-    "tests/e2e/test_cometbft.py",
-    "tests/e2e/test_many_machines.py",
-    "tests/e2e/test_kills.py",
-    "tests/e2e/test_failover.py",
-    "tests/e2e/test_rounds.py",
-    "tests/e2e",
-    "tests/docs/test_documents.py",
-    "tests/unit/client/test_local_run.py",
-    "tests/unit/client/test_split.py",
-    "tests/contract/test_transport.py",
-    "tests/contract/test_transport_zenoh.py",
-    "tests/contract/test_transport_changes.py",
-    "tests/unit/execute/test_linked_pool.py",
-    "tests/unit/execute/test_prepare.py",
-    "tests/unit/execute/test_models.py",
-    "tests/unit/client/test_models.py",
-    "tests/unit/execute/test_functions.py",
-    "tests/unit/execute/test_arrays.py",
-    "tests/unit/execute/test_caps.py",
-    "tests/unit/execute/test_data_feed.py",
-    "tests/unit/execute/test_determinism.py",
-    "tests/unit/execute/contracts/test_runner.py",
-    "tests/unit/node/test_prover.py",
-    "tests/unit/node/test_selftest.py",
-    "tests/unit/node/test_supervisor.py",
-)
-ALONE = (
-    "tests/hostile/test_escape.py",
-    "tests/hostile/test_host_killers.py",
-    "tests/hostile/test_hostile_guests.py",
-    "tests/e2e/test_limits.py",
-    "tests/e2e/test_timeouts.py",
-    "tests/unit/execute/test_pool.py",
-)
-PATIENT = (  # no real clock, so no wait can fail them; together about as much work as ALONE leaves room for
-    "tests/world/test_finding.py",
-    "tests/world/test_planted_bugs.py",
-    "tests/world/test_adversaries.py",
-    "tests/products/clauses/world/test_witnesses.py",
-)
+EVERYTHING = ["tests", "contracts"]
 CORES = min(4, len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1)
+PYTEST = (sys.executable, "-m", "pytest")
 NICE = ("nice", "-n", "5")
 """The priority of a jailed guest. With a higher one the first run would starve the guests of the second."""
-PYTEST = (sys.executable, "-m", "pytest")
-CACHES = (ROOT / ".pytest_cache", ROOT / ".pytest_cache" / "computing", ROOT / ".pytest_cache" / "patient")
-"""Two runs at a time would overwrite each other's list of failed tests, so the first and the fourth have their own."""
-LAST_FAILED = [cache / "v" / "cache" / "lastfailed" for cache in CACHES]
-FAILED = 1
-"""What pytest returns when it ran and a test failed; anything higher means that it could not run."""
+RUNS = {
+    # Worksteal keeps the order of a file, so its fixtures are rarely made twice.
+    "computing": (*NICE, *PYTEST, f"--numprocesses={CORES}", "--dist=worksteal"),
+    # The tests of a file share a network, so each file stays in one process.
+    "processes": (*PYTEST, f"--numprocesses={CORES + 1}", "--dist=loadfile", "--no-loadscope-reorder"),
+    "alone": PYTEST,
+}
+CACHE = ROOT / ".pytest_cache"
+FAILED, NONE_SELECTED = 1, 5
+"""Exit codes of pytest. Any other but 0 means that it could not run."""
 
 
-def left_out() -> tuple[str, ...]:
-    listed = ROOT / "tests" / "heavy.txt"
-    if "QUORATE_LONG" in os.environ or os.environ.get("CI", "").lower() == "true" or not listed.exists():
-        return ()
-    return tuple(line for line in listed.read_text().splitlines() if not line.startswith("#"))
+def markers_of(file: Path) -> set[str]:
+    assignment = re.search(r"^pytestmark = .*(\n .*)*", file.read_text(encoding="utf-8"), re.MULTILINE)
+    return set(re.findall(r"pytest\.mark\.(\w+)", assignment[0] if assignment else ""))
 
 
-def computing() -> list[str]:
-    """The arguments of the first run. Worksteal keeps the order of a file, so its fixtures are rarely made twice."""
-    others = [f"--ignore={path}" for path in PROCESSES + ALONE + PATIENT + left_out()]
-    return [f"--numprocesses={CORES}", "--dist=worksteal", "-o", f"cache_dir={CACHES[1]}", *others]
+def run_of(file: Path) -> str:
+    markers = markers_of(file)
+    if "alone" in markers:
+        return "alone"
+    return "processes" if "processes" in markers or "e2e" in file.parts else "computing"
 
 
-def processes() -> list[str]:
-    """The arguments of the second run. The tests of a file share a network, so each file stays in one process."""
-    files = dict.fromkeys(file for path in PROCESSES for file in files_of(path) if file not in ALONE + left_out())
-    return [f"--numprocesses={CORES + 1}", "--dist=loadfile", "--no-loadscope-reorder", *files]
+def files_below(path: Path) -> list[Path]:
+    return [path] if path.is_file() else sorted({*path.rglob("test_*.py"), *path.rglob("*_test.py")})
 
 
-def patient() -> list[str]:
-    return [f"--numprocesses={CORES}", "--dist=worksteal", "-o", f"cache_dir={CACHES[2]}", *PATIENT]
+def planned(paths: list[str], selection: str) -> dict[str, list[str]]:
+    """The command of each run that has files. `selection` is an expression of markers."""
+    files = [file for path in paths for file in files_below(Path(path))]
+    if selection == "not slow":
+        files = [file for file in files if "slow" not in markers_of(file)]
+    files.sort(key=lambda file: "releases" not in file.parts)  # no long file is left for the end
+    commands: dict[str, list[str]] = {}
+    for file in files:
+        run = run_of(file)
+        # Runs that shared a cache would overwrite each other's list of failed tests.
+        options = ("-p", "tests.support.totals", "-o", f"cache_dir={CACHE / run}", "-m", selection)
+        commands.setdefault(run, [*RUNS[run], *options]).append(str(file))
+    return commands
 
 
-def files_of(path: str) -> list[str]:
-    if path.endswith(".py"):
-        return [path]
-    return sorted(str(file.relative_to(ROOT)) for file in (ROOT / path).rglob("test_*.py"))
-
-
-def all_runs(folder: Path) -> int:
+def run_all(commands: dict[str, list[str]], folder: Path) -> int:
     """The worst exit status of the runs. One that could not run ends the whole."""
-    # Hundreds of processes start. Without bytecode each would compile what it imports, and workers never write any.
-    compileall.compile_dir(ROOT / "src", quiet=2)
-    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
-    os.environ["QUORATE_TEST_TOTALS"] = str(folder / "totals")
-    counted = (*PYTEST, "-p", "tests.support.totals")
-    with (
-        (folder / "report").open("wb") as report,
-        subprocess.Popen([*counted, *processes()], cwd=ROOT, stdout=report, stderr=report) as beside,
-    ):
-        first = subprocess.run([*NICE, *counted, *computing()], cwd=ROOT)
+    os.environ.update(QUORATE_TEST_TOTALS=str(folder / "totals"), QUORATE_TEST_RUNS=str(len(commands)))
+    computing, processes, alone = (commands.get(run, ["true"]) for run in RUNS)
+    with (folder / "report").open("wb") as report, subprocess.Popen(processes, stdout=report, stderr=report) as beside:
+        first = subprocess.run(computing)
         follow(beside, folder / "report")
     status = worst(first.returncode, beside.returncode)
-    return status if status > FAILED else worst(status, last_runs(counted, folder))
-
-
-def last_runs(pytest: tuple[str, ...], folder: Path) -> int:
-    """The worse exit status of the third and the fourth run."""
-    yielding = ["nice", "-n", "10", *pytest, *patient()]
-    with (
-        (folder / "alone").open("wb") as report,
-        (folder / "patient").open("wb") as other,
-        subprocess.Popen([*pytest, *ALONE], cwd=ROOT, stdout=report, stderr=report) as alone,
-        subprocess.Popen(yielding, cwd=ROOT, stdout=other, stderr=other, start_new_session=True) as beside,
-    ):
-        try:
-            nice_session(beside.pid, 19)
-            alone.wait()
-            nice_session(beside.pid, 0)  # or other work on this machine would starve it
-            follow(beside, folder / "patient")
-        finally:
-            if beside.poll() is None:  # Ctrl-C does not reach its session
-                os.killpg(beside.pid, signal.SIGKILL)
-        follow(alone, folder / "alone")
-    return worst(alone.returncode, beside.returncode)
-
-
-def nice_session(leader: int, niceness: int) -> None:
-    """Linux may share the cores among sessions first (sched(7), autogroup), and each node has a session of its own."""
-    with contextlib.suppress(OSError):
-        Path(f"/proc/{leader}/autogroup").write_text(str(niceness))
+    return status if status > FAILED else worst(status, subprocess.run(alone).returncode)
 
 
 def worst(*statuses: int) -> int:
     """A run that a signal ended has a negative status. It counts as in a shell."""
-    return max(128 - status if status < 0 else status for status in statuses)
+    return max((128 - status if status < 0 else status for status in statuses if status != NONE_SELECTED), default=0)
 
 
 def follow(run: subprocess.Popen[bytes], report: Path) -> None:
@@ -171,36 +104,50 @@ def follow(run: subprocess.Popen[bytes], report: Path) -> None:
             time.sleep(0.2)
 
 
+def failure_lists() -> list[Path]:
+    return [path for run in RUNS if (path := CACHE / run / "v/cache/lastfailed").exists()]
+
+
 def forget_failures() -> None:
-    for path in LAST_FAILED:
-        path.unlink(missing_ok=True)
+    for path in failure_lists():
+        path.unlink()
 
 
 def second_chance() -> int:
-    """Status of another run of the tests that failed, or 1 when one of them has no clock to blame."""
-    failed = sorted(test for path in LAST_FAILED if path.exists() for test in json.loads(path.read_text()))
-    without = [test for test in failed if not test.startswith(PROCESSES + ALONE)]
+    """Status of another run of the tests that failed, or 1 when one of them has no real clock to blame."""
+    failed = sorted(test for path in failure_lists() for test in json.loads(path.read_text()))
+    without = [test for test in failed if "::" not in test or run_of(Path(test.partition("::")[0])) == "computing"]
     if without or not failed:
         print(f"no second chance: no load explains {', '.join(without) or 'a run without a failed test'}", flush=True)
         return FAILED
     # Without their parameters: some are drawn anew in each run. Not so the guides, which take minutes together.
     functions = dict.fromkeys(test if test.startswith("tests/docs/") else test.partition("[")[0] for test in failed)
-    return subprocess.run([*PYTEST, *functions], cwd=ROOT).returncode
+    return subprocess.run([*PYTEST, *functions]).returncode
+
+
+def prepare() -> None:
+    # Hundreds of processes start. Without bytecode each would compile what it imports, and workers never write any.
+    compileall.compile_dir(ROOT / "src", quiet=2)
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+    # Documents start networks by the command, and ask for a proof at once.
+    testing = "from tests.support.network import pass_self_test_of_proofs as test; test()"
+    subprocess.run([sys.executable, "-c", testing], check=False)
 
 
 def main(arguments: list[str]) -> int:
+    os.chdir(ROOT)
     if arguments == ["--second-chance"]:
         return second_chance()
-    if arguments:
-        return subprocess.run([*PYTEST, *arguments], cwd=ROOT).returncode
-    if heavy := left_out():
-        print(f"left out: the {len(heavy)} files of tests/heavy.txt; QUORATE_LONG=1 runs them too", flush=True)
-    forget_failures()  # what failed in runs before this one is history
-    # Documents start networks by the command, and ask for a proof at once.
-    testing = "from tests.support.network import pass_self_test_of_proofs as test; test()"
-    subprocess.run([sys.executable, "-c", testing], cwd=ROOT, check=False)
+    if arguments in ([], ["--slow"]):
+        commands = planned(EVERYTHING, "slow" if arguments else "not slow")
+    else:
+        commands = planned(arguments, "") if all(map(os.path.exists, arguments)) else {}
+    if not commands:
+        return subprocess.run([*PYTEST, *arguments]).returncode
+    forget_failures()
+    prepare()
     with tempfile.TemporaryDirectory() as folder:
-        status = all_runs(Path(folder))
+        status = run_all(commands, Path(folder))
     if status > FAILED:
         forget_failures()  # some tests never ran, so a second chance for others must not make a pass of it
     return status

@@ -25,9 +25,9 @@ from quorate.execute.runtimes.store import RuntimeStore
 
 IN_CI = os.environ.get("CI", "").lower() == "true"
 MARKERS = (
-    "e2e: starts separate processes that talk over loopback",
-    "slow: takes more than ten seconds",
-    "guests: needs the compilers of `make guests`",
+    "slow: takes seconds or needs large tools, so `make test-slow` runs it and `make test` does not",
+    "processes: a file that waits for real processes; every file in a folder `e2e` counts as one",
+    "alone: a file that holds the machine to a clock, so nothing runs beside it",
     "fresh: needs the fixtures of its module as no other test has used them, so they are made anew",
     "spoils: leaves the fixtures of its module unfit for other tests, so they are made anew after it",
 )

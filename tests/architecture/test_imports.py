@@ -10,7 +10,6 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.support.long_mode import full_run_only
 from tests.support.patience import HUNG_S
 from tests.support.repository import ROOT, SOURCE
 
@@ -93,14 +92,14 @@ def test_the_contracts_hold() -> None:
 
 
 @pytest.mark.parametrize(("module", "line", "broken"), FAULTS)
-@full_run_only
+@pytest.mark.slow
 def test_a_planted_fault_breaks_a_contract(complaints: str, module: str, line: str, broken: str) -> None:
     name = "quorate." + module.removesuffix(".py").replace("/", ".")
     named = f"{name} -> {line.removeprefix('import ')} (" if line else f"- {name.rpartition('.')[0]}\n"
     assert named in section(complaints, broken), complaints
 
 
-@full_run_only
+@pytest.mark.slow
 def test_what_is_allowed_breaks_none(tmp_path: Path) -> None:
     said = lint_with(tmp_path, ALLOWED)
     for _, _, kept in ALLOWED:

@@ -9,7 +9,6 @@ import zipfile
 from pathlib import Path
 
 import pytest
-from tests.support.long_mode import full_run_only
 from tests.support.patience import HUNG_S
 from tests.support.repository import ROOT, SOURCE, repository_files
 
@@ -62,7 +61,7 @@ def test_the_readme_installs_the_wheel_of_this_release() -> None:
     assert named == {__version__}
 
 
-@full_run_only
+@pytest.mark.slow
 def test_a_git_url_gives_the_command_and_all_data(names: set[str], tmp_path: Path) -> None:
     """An ignored file would be in the wheel of this checkout, and lack there. It sees only what is committed."""
     if not (ROOT / ".git").exists():

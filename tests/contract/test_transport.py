@@ -28,6 +28,8 @@ from quorate.errors import InvalidField, TooLarge, WorldError
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.ports import Transport
 
+pytestmark = pytest.mark.processes
+
 KINDS = ("world", "zenoh", "hubs")
 PATIENCE = Millis(20_000)
 DIGEST = Digest(b"\x07" * 32)

@@ -15,7 +15,6 @@ from typing import Any
 
 import pytest
 from tests.support.capture import shared_windows
-from tests.support.long_mode import full_run_only
 from tests.support.mesh_fixtures import Process
 from tests.support.meshes import (
     HUBS,
@@ -39,6 +38,8 @@ from quorate.adapters.transport.zenoh import ZenohTransport
 from quorate.crypto.pair_keys import SEALED, PairKeys
 from quorate.errors import BadSignature, InvalidField
 from quorate.model.units import Digest, Millis, NodeId
+
+pytestmark = pytest.mark.processes
 
 KEYS = KeyNames.of(NETWORK_ID)
 DIGEST = Digest(bytes(32))
@@ -191,8 +192,7 @@ async def test_nodes_that_all_start_again_meet_without_the_founder(opened: Opene
             await transport.close()
 
 
-@full_run_only
-@full_run_only
+@pytest.mark.slow
 async def test_a_broken_link_with_full_buffers_does_not_silence_the_others(
     opened: Opened, processes: list[Process], tmp_path: Path
 ) -> None:

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 from tests.support import contract_replay as replay
-from tests.support.long_mode import FULL
 
 BOARDS = {
     "rv32": ("riscv64-unknown-elf-", "qemu-system-riscv32"),
@@ -18,7 +17,7 @@ PROGRAM_BYTES_MAX = 32 * 1024
 """Machine code and constants of the rv32imc image, -Os, with loader, verifier, interpreter and all cryptography."""
 
 
-@pytest.fixture(scope="module", params=list(BOARDS) if FULL else ["rv32"])
+@pytest.fixture(scope="module", params=list(BOARDS))
 def board(request: pytest.FixtureRequest) -> str:
     prefix, emulator = BOARDS[request.param]
     replay.need("make", f"{prefix}gcc", f"{prefix}size", emulator)

@@ -8,7 +8,6 @@ import pytest
 from tests.support import contract_replay as replay
 from tests.support.bytecode_vectors.form import reference
 from tests.support.contract_programs import churn, request, seen_by
-from tests.support.long_mode import full_run_only
 
 from quorate.execute.contracts.engines import CallRequest
 from quorate.language.assembler import assemble
@@ -51,7 +50,7 @@ def test_random_contracts_meet_no_sanitizer(program: Path, tmp_path: Path) -> No
         assert seen_by(lambda _, data=answer.data: decode_answer(data), one) == expected
 
 
-@full_run_only
+@pytest.mark.slow
 def test_a_journal_with_little_room_drops_what_is_no_longer_needed(tmp_path: Path) -> None:
     """96 KiB are written full several times over."""
     replay.need("make", "cc")
@@ -102,7 +101,7 @@ def test_a_state_that_is_not_in_its_one_form_does_not_start(program: Path, tmp_p
     assert dict(zip(["sound", *BAD_STATES], verdicts, strict=True)) == {"sound": 0} | dict.fromkeys(BAD_STATES, 7)
 
 
-@full_run_only
+@pytest.mark.slow
 def test_a_run_without_room_is_no_outcome(tmp_path: Path) -> None:
     """For its cells, its memory, the entries it is given, and what it writes."""
     replay.need("make", "cc")

@@ -38,7 +38,9 @@ from quorate.errors import NoNetwork
 from quorate.execute.wasm.artefacts import cache_folder
 from quorate.node.deployment import control
 
-RUN_BY_CI = frozenset({"make test", "make check", ".ci/run"})
+pytestmark = pytest.mark.processes
+
+RUN_BY_CI = frozenset({"make test", "make test-slow", "make check", ".ci/run"})
 SHARED_CACHES = ("proofs", "proofs-tested", "models-tested", "enclave-tested")
 """Compiling the proof system and testing prover, models and enclave again would cost each guide 7 s."""
 RUN_HERE = {"console", "python"}

@@ -11,7 +11,6 @@ from typing import NamedTuple
 
 import pytest
 from tests.support.images import require_containers
-from tests.support.long_mode import full_run_only
 
 from quorate.client.drafting.containers import container_start
 from quorate.execute.containers.engine import Containers
@@ -21,7 +20,7 @@ from quorate.execute.engine import Execution, Limits
 from quorate.model.program import PINNED_CONTAINER
 from quorate.model.workspace import RunFile, Workspace
 
-pytestmark = full_run_only
+pytestmark = pytest.mark.slow
 SOURCES = {
     "Dockerfile": """
 FROM scratch

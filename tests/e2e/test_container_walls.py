@@ -16,7 +16,6 @@ from typing import NamedTuple
 import msgspec
 import pytest
 from tests.support.images import busybox_image, entry, layer, processes_with, require_containers
-from tests.support.long_mode import full_run_only
 from tests.support.repository import ROOT
 
 from quorate.crypto.digests import blob_digest
@@ -34,7 +33,7 @@ from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.units import MIB
 from quorate.model.workspace import NO_WORKSPACE, RunFile
 
-pytestmark = full_run_only
+pytestmark = pytest.mark.slow
 SENT = (RunFile("in/a.txt", b"b\na\n"), RunFile("notes", b"old"))
 
 

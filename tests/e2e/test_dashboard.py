@@ -24,7 +24,7 @@ from tests.support.apps import COUNTER
 from tests.support.commands import is_refused, quorate
 from tests.support.dashboards import PATIENCE_S, Dashboard, dashboard, words
 from tests.support.handlers import ECHO
-from tests.support.long_mode import FRESH, LARGE, full_run_only
+from tests.support.long_mode import FRESH, LARGE
 from tests.support.network import QUICK_REFUNDS, Network, submitted_without_wraps, until
 from tests.support.repository import ROOT
 from tests.support.served_counter import serve_counter
@@ -39,7 +39,7 @@ from quorate.dashboard.results import checked
 from quorate.errors import BadCommitment, NoNetwork
 from quorate.language.assembler import assemble
 
-pytestmark = full_run_only
+pytestmark = pytest.mark.slow
 WINDOWS = QUICK_REFUNDS
 MARKUP = '"><img src=x onerror=alert(1)>'
 SCRIPT = "</pre><script>alert(1)</script>"

@@ -13,7 +13,6 @@ from pathlib import Path
 import msgspec
 import pytest
 from tests.support.linked_guests import ADD, SUM_OF_SQUARES, TALLY, Linked, made, sum_of_squares, tower
-from tests.support.long_mode import full_run_only
 from tests.support.network import Network, until
 from tests.support.stored_blobs import asked_for, blob_path, spoil, times_asked
 
@@ -25,7 +24,7 @@ from quorate.errors import InvalidField, MissingDependency
 from quorate.node.blob_fetcher import RANGE_BYTES
 from quorate.receipt.verify import check
 
-pytestmark = full_run_only
+pytestmark = pytest.mark.slow
 WIRE_LOG = True
 FOURTH = "provider-4"
 PAD_BYTES = RANGE_BYTES + 10_000

@@ -12,7 +12,6 @@ import pytest
 from tests.products.shares.e2e.test_share_sessions import memory_of
 from tests.support.commands import is_refused, quorate
 from tests.support.dashboards import dashboard, words
-from tests.support.long_mode import full_run_only
 from tests.support.network import Network, children, is_gone, running, until
 from tests.support.repository import ROOT
 from tests.support.runtimes import needs_runtime, runtimes_visible
@@ -27,7 +26,7 @@ from quorate.privacy.tiers import tier_called
 from quorate.receipt.parsed_receipt import ParsedReceipt
 from quorate.receipt.verify import check
 
-pytestmark = full_run_only
+pytestmark = pytest.mark.slow
 REVERSE = ROOT / "examples" / "guests" / "reverse.wasm"
 IN_ENCLAVE = ("--privacy", "enclave", "--allow", "sim-enclave")
 WARNING = "SIMULATED enclave: its operator can read everything"

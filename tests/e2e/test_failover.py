@@ -10,7 +10,6 @@ from concurrent.futures import Future, ThreadPoolExecutor
 import pytest
 from tests.support import crashing_process, guests, patched_process
 from tests.support.crashes import accounted
-from tests.support.long_mode import FULL, full_run_only
 from tests.support.network import Network, is_gone, running, until
 from tests.support.shipped import compiled
 
@@ -19,6 +18,8 @@ from quorate.client.drafting.builder import Builder
 from quorate.crypto.digests import value_digest
 from quorate.errors import JobRejected
 from quorate.receipt.verify import check
+
+pytestmark = pytest.mark.slow
 
 TURNS = 1_000_000_000
 CLOSING, CLOSED = "4@before save", "3@after send round_close"
@@ -179,10 +180,6 @@ def a_restart_makes_no_new_offer_and_an_old_one_is_renewed() -> None:
         assert max(dearer) - min(dearer) >= valid_ms / 2 - 200, "it was renewed at half of its term"
 
 
-HEAVY = (
-    what_members_of_a_dead_requester_were_paid_for_is_delivered,
-    a_restart_makes_no_new_offer_and_an_old_one_is_renewed,
-)
 STORIES: tuple[Callable[[], None], ...] = (
     what_members_of_a_dead_requester_were_paid_for_is_delivered,
     without_a_reserve_the_job_is_rejected_with_its_reason,
@@ -196,11 +193,9 @@ STORIES: tuple[Callable[[], None], ...] = (
 def told() -> Iterator[dict[str, Future[None]]]:
     """Each story on a network of its own, some at the same time: most of it is waiting."""
     with ThreadPoolExecutor(2) as pool:
-        yield {story.__name__: pool.submit(story) for story in STORIES if FULL or story not in HEAVY}
+        yield {story.__name__: pool.submit(story) for story in STORIES}
 
 
-@pytest.mark.parametrize(
-    "story", [pytest.param(story.__name__, marks=full_run_only if story in HEAVY else ()) for story in STORIES]
-)
+@pytest.mark.parametrize("story", [story.__name__ for story in STORIES])
 def test_story(told: dict[str, Future[None]], story: str) -> None:
     told[story].result()

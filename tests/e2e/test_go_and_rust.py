@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 from tests.support.compilers import need_go, need_rust
-from tests.support.long_mode import full_run_only
 from tests.support.repository import ROOT
 from tests.support.terminal import cli_for
 
@@ -48,14 +47,14 @@ def resized(cli, program: str, name: str, photo: bytes) -> bytes:
     return Path("results/small", name).read_bytes()
 
 
-@full_run_only
+@pytest.mark.slow
 def test_go_resizes_a_folder_of_photos(cli):
     need_go()
     small = resized(cli, GO, "a.png", png_of_rows())
     assert zlib.decompressobj().decompress(small.partition(b"IDAT")[2])[1:] == MEAN
 
 
-@full_run_only
+@pytest.mark.slow
 def test_rust_resizes_a_folder_of_photos(cli, monkeypatch):
     need_rust(monkeypatch)
     assert resized(cli, RUST, "a.ppm", b"P6\n2 2\n255\n" + b"".join(ROWS)) == b"P6\n1 1\n255\n" + MEAN

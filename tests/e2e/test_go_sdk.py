@@ -14,7 +14,7 @@ import pytest
 from tests.support import guests, plan_vectors, published_receipts
 from tests.support.data_sets import PEEK, peek
 from tests.support.documents import blocks, run_document
-from tests.support.long_mode import FRESH, full_run_only, long_mode_only, sample
+from tests.support.long_mode import FRESH, long_mode_only, sample
 from tests.support.network import QUICK_REFUNDS, running, until
 from tests.support.repository import ROOT
 from tests.support.runtimes import runtimes_visible
@@ -36,7 +36,7 @@ from quorate.receipt.verify import check_json
 
 SDK = ROOT / "sdk" / "go"
 pytestmark = [
-    full_run_only,
+    pytest.mark.slow,
     pytest.mark.timeout(900),
     pytest.mark.skipif(not shutil.which("go"), reason="needs Go 1.26"),
 ]
@@ -116,7 +116,7 @@ def test_the_readme_word_for_word(monkeypatch: pytest.MonkeyPatch) -> None:
         )
 
 
-@full_run_only
+@pytest.mark.slow
 def test_both_verifiers_agree_on_genuine_and_damaged_evidence(tmp_path: Path) -> None:
     from tests.support.evidence_vectors import write_fresh
 

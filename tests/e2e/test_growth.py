@@ -6,8 +6,8 @@ import os
 from pathlib import Path
 from typing import NamedTuple
 
+import pytest
 from tests.support import guests
-from tests.support.long_mode import full_run_only
 from tests.support.network import Network, children
 
 from quorate import Job, Quorate
@@ -54,7 +54,7 @@ def run(client: Quorate, count: int) -> None:
         assert {view.state for view in views} == {"completed"}
 
 
-@full_run_only
+@pytest.mark.slow
 def test_a_thousand_jobs_leave_no_growth(network: Network, client: Quorate) -> None:
     run(client, JOBS)
     slots = client.providers().providers[0].slots

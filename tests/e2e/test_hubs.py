@@ -6,7 +6,6 @@ import os
 
 import pytest
 from tests.support import guests
-from tests.support.long_mode import full_run_only
 from tests.support.network import until
 from tests.support.sites import answer, homes, invitation, unused_address
 
@@ -17,7 +16,7 @@ from quorate.node.config import load_config
 from quorate.node.deployment.join import Wishes, join
 
 
-@full_run_only
+@pytest.mark.slow
 def test_a_private_job_runs_between_providers_that_cannot_dial_each_other() -> None:
     with homes() as sites:
         founder = sites / "a"

@@ -14,7 +14,6 @@ from typing import NamedTuple
 import pytest
 from tests.support import documents
 from tests.support.environments import environment, variables
-from tests.support.long_mode import full_run_only
 from tests.support.repository import ROOT
 from tests.support.runtimes import SHELF, needs_runtime
 
@@ -68,7 +67,7 @@ def test_nothing_of_the_checkout_is_found(installed: Installed) -> None:
     assert done.stdout.startswith(str(installed.python.parent.parent))
 
 
-@full_run_only
+@pytest.mark.slow
 def test_the_demo_runs(installed: Installed) -> None:
     needs_runtime("python-small")
     done = installed.run("quorate", "demo")
@@ -78,7 +77,7 @@ def test_the_demo_runs(installed: Installed) -> None:
 
 
 @pytest.mark.timeout(900)
-@full_run_only
+@pytest.mark.slow
 def test_every_example_of_the_readme_runs(installed: Installed) -> None:
     needs_runtime("python-small")
     shutil.copytree(ROOT / "docs" / "guides", installed.folder / "docs" / "guides")

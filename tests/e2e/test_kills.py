@@ -21,7 +21,7 @@ from typing import NamedTuple
 import pytest
 from tests.support import crashing_client, guests
 from tests.support.crashes import Calling, Cancelling, Killer, Story, Submitting, Survived, accounted
-from tests.support.long_mode import FRESH, FULL
+from tests.support.long_mode import FRESH
 from tests.support.long_mode import LARGE as ALL_MOMENTS
 from tests.support.network import Network, running
 
@@ -55,7 +55,7 @@ class Case(NamedTuple):
     calls: frozenset[str]
 
     def wants(self, moment: str) -> bool:
-        is_drawn = ALL_MOMENTS or (FULL and not Random(f"{FRESH} {moment}").randrange(5))
+        is_drawn = ALL_MOMENTS or not Random(f"{FRESH} {moment}").randrange(5)
         return call_of(moment) in self.calls and (is_drawn or moment.startswith(("1@after", "2@after")))
 
 
@@ -99,8 +99,6 @@ CASES = {
 }
 if not ALL_MOMENTS:
     CASES = {name: case._replace(least=len(case.calls)) for name, case in CASES.items()}
-if not FULL:
-    CASES = {name: CASES[name]._replace(least=2) for name in ("node", "provider", "sequencer")}
 
 
 class Report(NamedTuple):

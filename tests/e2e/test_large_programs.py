@@ -7,8 +7,8 @@ import signal
 import time
 from pathlib import Path
 
+import pytest
 from tests.support.large_modules import answering, slow_to_compile
-from tests.support.long_mode import full_run_only
 from tests.support.network import Network, is_gone, until
 
 from quorate import Job, Quorate, ResourceLimits
@@ -25,7 +25,7 @@ def compilations(network: Network, module: bytes) -> list[str]:
     return [name for name in network.providers for _ in range(network.log(name).count(line))]
 
 
-@full_run_only
+@pytest.mark.slow
 def test_the_largest_program_is_compiled_once_for_all_and_kept_over_a_restart(
     network: Network, client: Quorate
 ) -> None:
@@ -41,7 +41,7 @@ def test_the_largest_program_is_compiled_once_for_all_and_kept_over_a_restart(
     assert compilations(network, module) == [compiler]
 
 
-@full_run_only
+@pytest.mark.slow
 def test_compiling_is_outside_the_run_clock_and_ends_with_a_cancel(network: Network, client: Quorate) -> None:
     module = slow_to_compile()
     before = {pid for name in network.providers for pid in network.workers(name)}

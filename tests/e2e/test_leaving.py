@@ -13,7 +13,6 @@ import pytest
 from tests.support import guests
 from tests.support.book import Book, read_book
 from tests.support.commands import quorate
-from tests.support.long_mode import full_run_only
 from tests.support.network import until
 from tests.support.sites import COMMAND_S, answer, homes, invitation, unused_address
 
@@ -24,7 +23,7 @@ from quorate.node.config import load_genesis
 from quorate.node.deployment import control
 from quorate.node.deployment.backup import restore_backup
 
-pytestmark = full_run_only
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(scope="module")

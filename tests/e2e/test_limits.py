@@ -14,6 +14,8 @@ from quorate.errors import AboveCap, MalformedModule, TooLarge, UserError
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.units import MIB
 
+pytestmark = [pytest.mark.slow, pytest.mark.alone]
+
 HOSTILE_AT_ONCE = 32
 ANSWER_WITHIN_S = 1.0
 

@@ -20,7 +20,7 @@ from pathlib import Path
 import pytest
 from tests.support import guests
 from tests.support.commands import quorate
-from tests.support.long_mode import LONG, full_run_only
+from tests.support.long_mode import LONG
 from tests.support.network import Network, children, until
 
 from quorate import Quorate
@@ -123,7 +123,7 @@ def crawling(network: Network) -> Iterator[None]:
 
 
 @pytest.mark.timeout(300 * LONG)
-@full_run_only
+@pytest.mark.slow
 @pytest.mark.spoils
 def test_a_run_outlives_its_node_and_one_provider(network: Network, client: Quorate, tmp_path: Path) -> None:
     turns = turns_for(LONG, network, client, tmp_path) if LONG > 1 else TURNS

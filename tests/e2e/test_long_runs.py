@@ -9,7 +9,6 @@ from collections.abc import Callable, Iterator
 
 import pytest
 from tests.support import guests
-from tests.support.long_mode import full_run_only
 from tests.support.network import Network, until
 
 from quorate import Job, Quorate, ResourceLimits
@@ -75,7 +74,7 @@ def test_a_run_of_a_day_can_be_declared_signed_and_paid_for(network: Network, cl
     assert view.price_max_micro > 10**10 > 10**6 > view.paid_micro, "only what was used is paid"
 
 
-@full_run_only
+@pytest.mark.slow
 def test_a_run_of_many_seconds_completes_and_a_short_job_beside_it(client: Quorate, turns_per_s: int) -> None:
     def start(turns: int) -> str:
         job = client.submit(spin(turns).build())
@@ -88,7 +87,7 @@ def test_a_run_of_many_seconds_completes_and_a_short_job_beside_it(client: Quora
     completes_a_long_run(client, LONG_S * turns_per_s, start)
 
 
-@full_run_only
+@pytest.mark.slow
 def test_three_providers_finish_a_long_run_on_a_busy_machine(client: Quorate, turns_per_s: int) -> None:
     """Two cores for three guests and two busy loops: each run takes many times as long as alone."""
     turns = LONG_S * turns_per_s // 2

@@ -5,14 +5,14 @@ from __future__ import annotations
 from types import SimpleNamespace
 
 import pytest
-from tests.support.long_mode import full_run_only, sample
+from tests.support.long_mode import sample
 from tests.support.native import run_native
 
 from quorate.client.formatting.run_endings import program_error
 from quorate.client.local_run import LIMITS_MAX
 from quorate.model.units import MIB
 
-pytestmark = full_run_only
+pytestmark = pytest.mark.slow
 TERMS = SimpleNamespace(job="", memory_bytes_max=64 * MIB, fuel_max=10**9, run_ms_max=1000, output_bytes_max=MIB)
 IMPORTS = "import contextlib, ctypes, os, socket, tempfile, threading, time\n"
 CROWDED = "more than 128 processes and threads; fix: start fewer"

@@ -14,7 +14,6 @@ from tests.support import guests, rogue_provider
 from tests.support.commands import is_refused
 from tests.support.commands import quorate as command
 from tests.support.example_models import MODELS, NAMES
-from tests.support.long_mode import FULL
 from tests.support.network import Network, running, until
 from tests.support.repository import ROOT
 from tests.support.runtimes import needs_runtime, runtimes_visible
@@ -80,7 +79,7 @@ def test_ten_thousand_agents_give_one_hash_on_several_nodes_and_natively(client:
     assert json.loads(native)["people"] == 10_000
 
 
-@pytest.mark.parametrize("name", NAMES if FULL else ["seir"])
+@pytest.mark.parametrize("name", NAMES)
 def test_a_model_passes_its_check_in_the_runtime(client: Quorate, name: str) -> None:
     result = client.run(client.fit(as_job(name, "check").proof("trust").away().build()).draft)
     assert json.loads(result.decrypt())["passed"] is True

@@ -15,7 +15,6 @@ import httpx2
 import pytest
 from tests.support import guests
 from tests.support.commands import is_refused, quorate
-from tests.support.long_mode import full_run_only
 from tests.support.network import Network, running, until
 from tests.support.secrets_of import secrets_under
 from tests.support.sites import COMMAND_S, answer
@@ -23,7 +22,7 @@ from tests.support.sites import COMMAND_S, answer
 from quorate import Job, Quorate
 from quorate.errors import PolicyRefused
 
-pytestmark = full_run_only
+pytestmark = pytest.mark.slow
 
 NAME, PLAINTEXT = "pay of Ann", b"Ann earns a lot"
 PROCESSES = ("node", "sequencer", "provider-1")

@@ -17,7 +17,6 @@ import pytest
 from msgspec.structs import replace
 from tests.support.api_certificates import api_certificate
 from tests.support.commands import is_refused, quorate
-from tests.support.long_mode import full_run_only
 from tests.support.loopback_index import LoopbackIndex, built, loopback_index
 from tests.support.native import STORE, native_visible
 from tests.support.network import QUICK_REFUNDS, Network, running, until
@@ -47,7 +46,7 @@ from quorate.products.clauses.rules.parser import read_clause
 from quorate.products.clauses.rules.step_files import step_workspace
 from quorate.receipt.parsed_receipt import ParsedReceipt, StepFailed
 
-pytestmark = full_run_only
+pytestmark = pytest.mark.slow
 INDEXES: dict[str, LoopbackIndex] = {}
 CLAUSE = """\
 clause = "sum"

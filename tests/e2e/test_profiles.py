@@ -6,7 +6,6 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from tests.support.long_mode import full_run_only
 from tests.support.network import running
 
 from quorate import Job
@@ -24,7 +23,7 @@ SPIN = '(module (func (export "run") (loop (br 0))))'
 SMALL = Switches(caps=NodeCaps(("pi-zero-2w",)))
 
 
-@full_run_only
+@pytest.mark.slow
 def test_a_profile_caps_node_and_guests_and_is_called_a_profile() -> None:
     with running(1, switches=SMALL) as network:
         client, provider = network.client(), localnet.up(network.home, switches=SMALL).processes[-1]

@@ -6,7 +6,6 @@ import pytest
 from msgspec.structs import asdict
 from tests.support import guests
 from tests.support.commands import is_refused, quorate
-from tests.support.long_mode import full_run_only
 from tests.support.network import Network
 
 from quorate.client.pseudonyms import ALLOWANCE_MICRO
@@ -14,7 +13,7 @@ from quorate.errors import MissingKey
 from quorate.model.codec import decode, encode
 from quorate.model.job import Job
 
-pytestmark = full_run_only
+pytestmark = pytest.mark.slow
 NODES, USERS = 3, 2
 PURPOSES = ("fertility-clinic", "trade-union")
 

@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 from tests.support import guests, rogue_provider
-from tests.support.long_mode import full_run_only
 from tests.support.network import Network, until
 
 from quorate import Draft, Job, JobView, Quorate, ResourceLimits
@@ -197,7 +196,7 @@ def test_forged_signatures_harm_nobody(network: Network, client: Quorate, set_wa
     assert "bad_signature" in network.log("sequencer"), "the forged evidence came and was refused"
 
 
-@full_run_only
+@pytest.mark.slow
 def test_an_unassigned_voter_counts_for_nothing(
     network: Network, client: Quorate, set_ways: Callable[..., None]
 ) -> None:
@@ -247,7 +246,7 @@ def submitted_until_drawn(network: Network, client: Quorate, draft: Draft) -> st
     raise AssertionError("never drawn")
 
 
-@full_run_only
+@pytest.mark.slow
 def test_those_who_stall_are_waited_for_no_longer_than_said(
     network: Network, client: Quorate, set_ways: Callable[..., None]
 ) -> None:

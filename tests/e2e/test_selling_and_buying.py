@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 from tests.support.commands import quorate
-from tests.support.long_mode import full_run_only
 from tests.support.network import until
 from tests.support.repository import ROOT
 from tests.support.sites import COMMAND_S, answer, homes, invitation, unused_address
@@ -17,8 +16,6 @@ from tests.support.sites import COMMAND_S, answer, homes, invitation, unused_add
 from quorate import Job, connect
 from quorate.client.drafting.defaults import AskedLimits
 from quorate.model.units import MIB
-
-pytestmark = pytest.mark.e2e
 
 GULLIBLE = """
 import json, socket
@@ -90,7 +87,7 @@ def test_the_node_answers_within_a_second_while_hostile_calls_run(sites: Path) -
     assert shown.index("paid by") < shown.index("your jobs are paid from this account")
 
 
-@full_run_only
+@pytest.mark.slow
 @pytest.mark.spoils
 def test_it_buys_from_another_provider_and_stakes_for_its_node(sites: Path) -> None:
     answer(sites / "p", "node", "join", invitation(sites / "a"), "--name", "p")

@@ -15,7 +15,6 @@ import pytest
 from tests.support.capture import read_wire_log
 from tests.support.commands import is_refused, quorate
 from tests.support.dashboards import dashboard
-from tests.support.long_mode import FULL, full_run_only
 from tests.support.network import Network, children, running
 from tests.support.onnx_models import np
 from tests.support.split_models import LETTER, array, example, weights_of
@@ -36,7 +35,7 @@ WRITABLE = re.compile(r"^(\w+)-(\w+) rw.*\n(?:.*\n)*?Rss: +(\d+)", re.MULTILINE)
 
 @pytest.fixture(scope="module")
 def network() -> Iterator[Network]:
-    with running(3, switches=Switches(wire_log=True, sim_enclave=FULL)) as started:
+    with running(3, switches=Switches(wire_log=True, sim_enclave=True)) as started:
         yield started
 
 
@@ -115,7 +114,7 @@ def test_the_terms_stand_in_quote_and_receipt_and_the_budget_is_spent_first(netw
     shutil.rmtree(account)
 
 
-@full_run_only
+@pytest.mark.slow
 def test_a_reader_without_the_tail_is_told(network: Network, client: Quorate) -> None:
     job = client.run(shapes(network).draft(picture(2))).job
     (network.home / "client/splits" / job).unlink()
@@ -126,7 +125,7 @@ def test_a_reader_without_the_tail_is_told(network: Network, client: Quorate) ->
     assert [one.shape for one in result.activations().values()] == [(1, 64)]
 
 
-@full_run_only
+@pytest.mark.slow
 def test_the_first_layers_run_on_shares(network: Network, client: Quorate) -> None:
     model = Split(example("sounds"), epsilon=1000, privacy="shares,split", allow=[READABLE], home=network.home)
     first = client.run(model.on_shares(sound := array("sounds", "sound")))
@@ -139,7 +138,7 @@ def test_the_first_layers_run_on_shares(network: Network, client: Quorate) -> No
     shutil.rmtree(network.home / "client/budgets")
 
 
-@full_run_only
+@pytest.mark.slow
 def test_the_quote_of_two_jobs_tells_them_apart(network: Network, tmp_path: Path) -> None:
     np.save(tmp_path / "sound.npy", array("sounds", "sound"))
     asked = (str(example("sounds")), "--input", str(tmp_path / "sound.npy"), "--privacy", "shares,split", "--details")
@@ -150,7 +149,7 @@ def test_the_quote_of_two_jobs_tells_them_apart(network: Network, tmp_path: Path
     assert "The first layers run on shares. Any two" in second
 
 
-@full_run_only
+@pytest.mark.slow
 def test_the_middle_runs_in_an_enclave(network: Network, client: Quorate) -> None:
     with pytest.raises(NoAttestedMachine):
         client.run(shapes(network, privacy="enclave,split").draft(picture(3)))
@@ -164,7 +163,7 @@ def test_the_middle_runs_in_an_enclave(network: Network, client: Quorate) -> Non
     assert found_in(places, input=given.tobytes()) == set()
 
 
-@full_run_only
+@pytest.mark.slow
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can read a jailed worker")
 def test_a_broken_enclave_gives_away_less_of_a_split(network: Network, client: Quorate) -> None:
     """The attacker reads all memory of the enclaves. Without the split, the same search finds input and ends."""
@@ -183,7 +182,7 @@ def test_a_broken_enclave_gives_away_less_of_a_split(network: Network, client: Q
     shutil.rmtree(network.home / "client/budgets")
 
 
-@full_run_only
+@pytest.mark.slow
 def test_at_the_prompt_and_on_the_dashboard(network: Network, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(example("topics").parent)
     job = ("topics.onnx", "--input", "letter.txt", "--privacy", "split")

@@ -17,7 +17,6 @@ from pathlib import Path
 import pytest
 from tests.support import guests
 from tests.support.commands import quorate
-from tests.support.long_mode import full_run_only
 from tests.support.network import Network, is_gone, running, until
 
 from quorate.node.deployment import control
@@ -54,7 +53,7 @@ def test_each_process_has_its_own_name_folder_session_and_log(network: Network) 
     assert b"site.supervisor" in Path(f"/proc/{supervisor(network.home)}/cmdline").read_bytes()
 
 
-@full_run_only
+@pytest.mark.slow
 def test_every_process_that_is_killed_comes_back_and_status_says_why(network: Network) -> None:
     before = {process.name: process.pid for process in recorded(network.home)}
     for pid in before.values():

@@ -17,7 +17,7 @@ import pytest
 from graphql import build_client_schema, get_introspection_query, get_named_type
 from tests.support.commands import quorate
 from tests.support.handlers import ECHO
-from tests.support.long_mode import full_run_only, sample
+from tests.support.long_mode import sample
 from tests.support.network import until
 from tests.support.sites import answer, homes, invitation, unused_address
 
@@ -39,7 +39,7 @@ from quorate.products.clauses.agent.control import start_agent
 FRIEND = "https://app.example.org"
 WAIT_S = 240
 
-pytestmark = full_run_only
+pytestmark = pytest.mark.slow
 
 
 class Site:

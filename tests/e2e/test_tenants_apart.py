@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 from tests.support.api_certificates import api_certificate
-from tests.support.long_mode import full_run_only
 from tests.support.network import Network, running
 from tests.support.runtimes import runtimes_visible
 
@@ -22,7 +21,7 @@ from quorate.client.tenant_join import join_tenant
 from quorate.node.config import TcpDoor
 from quorate.node.deployment.configs import Switches
 
-pytestmark = full_run_only
+pytestmark = pytest.mark.slow
 LOOK = """
 import builtins, json, os, sys, tempfile
 if "SECRET" in os.environ:

@@ -15,6 +15,8 @@ from quorate.client.drafting.builder import Builder
 from quorate.errors import CohortTooLarge, MatchTimeout, RunTimeout, TransferTimeout, WorldError
 from quorate.jobs.requester.timeouts import RUN_GRACE_MS
 
+pytestmark = [pytest.mark.slow, pytest.mark.alone]
+
 WINDOWS = QUICK_REFUNDS
 
 

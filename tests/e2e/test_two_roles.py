@@ -5,7 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 
 import msgspec
-import pytest
 from tests.support.network import running, until
 
 import quorate
@@ -17,8 +16,6 @@ ECHO = """(module (memory (export "memory") 1)
   (func (export "alloc") (param i32) (result i32) (i32.const 0))
   (func (export "run") (param i32 i32) (result i64)
     (i64.or (i64.shl (i64.extend_i32_u (local.get 0)) (i64.const 32)) (i64.extend_i32_u (local.get 1)))))"""
-
-pytestmark = pytest.mark.e2e
 
 
 def test_a_provider_can_have_jobs_of_its_own(tmp_path: Path) -> None:

@@ -18,7 +18,7 @@ from tests.support import plan_vectors, published_receipts, typescript
 from tests.support.data_sets import PEEK, peek
 from tests.support.documents import blocks, run_document
 from tests.support.guests import GUESTS, REVERSE, TALKER, private, talk
-from tests.support.long_mode import FRESH, full_run_only, long_mode_only, sample
+from tests.support.long_mode import FRESH, long_mode_only, sample
 from tests.support.network import Network, running, until
 from tests.support.repository import ROOT, repository_files
 from tests.support.runtimes import runtimes_visible
@@ -41,7 +41,7 @@ from quorate.node.config import TcpDoor, api_url
 from quorate.node.deployment.configs import Switches
 from quorate.receipt.verify import check_json
 
-pytestmark = [pytest.mark.timeout(900), full_run_only]
+pytestmark = [pytest.mark.timeout(900), pytest.mark.slow]
 VECTOR = json.loads((ROOT / "tests/vectors/sealed_job.json").read_text())
 PROGRAM = REVERSE.read_bytes().hex()
 Given = dict[str, Any]
@@ -294,7 +294,7 @@ def test_style() -> None:
     assert [path.name for path in written if path.read_text().count("\n") > 500] == []
 
 
-@full_run_only
+@pytest.mark.slow
 def test_both_verifiers_agree_on_genuine_and_damaged_evidence(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     from tests.support.evidence_vectors import write_fresh
 

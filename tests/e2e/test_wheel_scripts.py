@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 from tests.support.commands import quorate
 from tests.support.emulated import IS_EMULATED, emulated, qemu_version
-from tests.support.long_mode import LARGE, full_run_only
+from tests.support.long_mode import LARGE
 from tests.support.native import STORE, native_visible
 from tests.support.network import Network, running
 
@@ -22,7 +22,7 @@ from quorate.client.drafting.request import RunRequest
 from quorate.client.drafting.run import builder_of
 from quorate.execute.native.program import lock_of
 
-pytestmark = full_run_only
+pytestmark = pytest.mark.slow
 
 FOLDER = Path(__file__).parents[1] / "support/wheel_scripts"
 CHEAP = ["numpy_unseeded", "pillow_thumbnails", "polars_groups"]

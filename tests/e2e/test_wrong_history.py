@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
 from tests.support.commands import quorate
-from tests.support.long_mode import full_run_only
 from tests.support.network import Network, running, until
 
 from quorate.adapters.storage.sqlite import SqliteStore
@@ -25,7 +25,7 @@ async def plant_wrong_snapshot(network: Network) -> None:
     await records.store.close()
 
 
-@full_run_only
+@pytest.mark.slow
 def test_status_and_doctor_say_why_the_sequencer_ends() -> None:
     with running(nodes=1) as network:
         network.kill("sequencer")

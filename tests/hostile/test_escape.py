@@ -18,9 +18,13 @@ PROBE = Path(__file__).with_name("escape_probe.py")
 PLAIN_USER = 65_534
 FREE = {"sixteen_megabytes", "compute"}
 
-pytestmark = pytest.mark.skipif(
-    bool(jail.missing(jail.layers(), ("seccomp", "landlock"))), reason="this kernel lacks seccomp or Landlock"
-)
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.alone,
+    pytest.mark.skipif(
+        bool(jail.missing(jail.layers(), ("seccomp", "landlock"))), reason="this kernel lacks seccomp or Landlock"
+    ),
+]
 
 
 def import_path() -> list[str]:

@@ -10,7 +10,7 @@ from random import Random
 import pytest
 from tests.hostile.mutants import WAY, Mutants, admit_mutants, unforeseen
 from tests.hostile.mutations import KINDS
-from tests.support.long_mode import full_run_only, seeds
+from tests.support.long_mode import seeds
 from tests.support.values import made
 from tests.world.holding import job_of, now_ms, operator
 from tests.world.test_asks import bought
@@ -69,7 +69,7 @@ async def _trades(world: World, place: int) -> None:
         await _tried(client.channels.close(channel.channel))
 
 
-@full_run_only
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", seeds(1))
 def test_no_letter_of_the_market_ends_a_node_or_finds_it_at_a_loss(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     admit_mutants(monkeypatch)

@@ -25,9 +25,13 @@ from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine, wat_to_wasm
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
 
-pytestmark = pytest.mark.skipif(
-    bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
-)
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.alone,
+    pytest.mark.skipif(
+        bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
+    ),
+]
 
 DEEP = wat_to_wasm('(module (func $deep (export "run") (call $deep)))')
 OUTSIDE = wat_to_wasm('(module (memory 1) (func (export "run") (drop (i32.load (i32.const -8)))))')

@@ -14,9 +14,13 @@ from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
 
-pytestmark = pytest.mark.skipif(
-    bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
-)
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.alone,
+    pytest.mark.skipif(
+        bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
+    ),
+]
 
 SHORT = Limits(fuel=10**15, run_ms=400)
 SPIN = '(module (func (export "run") (loop (br 0))))'

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from tests.support.long_mode import full_run_only, sample
+from tests.support.long_mode import sample
 from tests.world.witnesses import CAST, Insured, until
 from tests.world.world import World, play
 
@@ -40,7 +40,7 @@ def altered(value: Any, dice: Random) -> Any:
     return dice.choice(ODD + TIMES)
 
 
-@full_run_only
+@pytest.mark.slow
 def test_no_signed_nonsense_finds_the_agent_at_a_loss() -> None:
     async def story(world: World) -> None:
         insured, dice, heard = await Insured(world).begin(10**6), Random(1), {}

@@ -26,7 +26,7 @@ from tests.support.repository import name_of, repository_files
 from quorate.cli.status import load_features
 
 TABLE = Path(__file__).with_name("table.toml")
-SLOW = ("tests/e2e/", "tests/hostile/", "tests/world/", "tests/docs/", "tests/contract/")
+SLOW = re.compile(r"tests/(products/\w+/)?(e2e|hostile|world|docs|contract)/")
 FAILED = re.compile(r"^(?:FAILED|ERROR) (\S+?)(?:\[.*)?(?: - .*)?$", re.MULTILINE)
 
 
@@ -48,7 +48,7 @@ def evidence(with_slow: bool) -> dict[str, set[str]]:
     """The tests that each row names."""
     return {
         feature.id.removeprefix("S-"): {
-            test.partition("[")[0] for test in feature.tests if with_slow or not test.startswith(SLOW)
+            test.partition("[")[0] for test in feature.tests if with_slow or not SLOW.match(test)
         }
         for feature in load_features()
     }

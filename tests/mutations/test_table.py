@@ -16,7 +16,7 @@ def test_a_mutation_changes_one_place_for_rows_that_have_evidence(mutation: Muta
     assert (ROOT / mutation.file).read_text().count(mutation.old) == 1, "write the table anew for the changed code"
     for row in mutation.rows:
         assert FEATURES[row].state is not FeatureState.ABSENT
-        assert any(mutation.slow or not test.startswith(SLOW) for test in FEATURES[row].tests)
+        assert any(mutation.slow or not SLOW.match(test) for test in FEATURES[row].tests)
 
 
 def test_only_rows_that_can_be_broken_are_taken(capsys: pytest.CaptureFixture[str]) -> None:

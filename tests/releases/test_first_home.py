@@ -18,7 +18,6 @@ from pathlib import Path
 import pytest
 from msgspec import msgpack
 from tests.support import typescript
-from tests.support.long_mode import full_run_only
 from tests.support.repository import ROOT
 
 import quorate
@@ -34,6 +33,8 @@ from quorate.node.config import load_genesis
 from quorate.node.deployment import control, localnet
 from quorate.node.home import FIRST_JOBS
 from quorate.receipt import verify
+
+pytestmark = pytest.mark.processes
 
 FIRST = Path(__file__).with_name("0.1.0")
 SAID = json.loads((FIRST / "said.json").read_text())
@@ -217,7 +218,7 @@ func main() {
 """
 
 
-@full_run_only
+@pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_the_sdks_know_carried_keys_and_contracts(home: Path, tmp_path: Path) -> None:
     given = home, REVERSE, SAID["contracts"]["counter"]

@@ -8,11 +8,14 @@ import sqlite3
 from pathlib import Path
 
 import cbor2
+import pytest
 
 from quorate.legacy.balances import Books
 from quorate.legacy.stores import OldStore
 from quorate.legacy.values import Genesis
 from quorate.model.codec import decode
+
+pytestmark = pytest.mark.processes
 
 LEDGERS = Path(__file__).with_name("0.1.0") / "ledgers.cbor.xz"
 

@@ -26,6 +26,8 @@ from quorate.model.codec import decode
 from quorate.node.deployment import localnet
 from quorate.node.roles.requester.views import marked
 
+pytestmark = pytest.mark.processes
+
 DOUBLE = "from mhr import export\n\n@export\ndef double(n: int) -> int:\n    return 2 * n\n"
 
 
@@ -59,7 +61,6 @@ def test_a_policy_becomes_the_demands_and_drops_none() -> None:
     assert (draft.demands.reputation_min, draft.demands.operators, draft.demands.no_ray) == (7, ("acme",), True)
 
 
-@pytest.mark.e2e
 def test_phase_is_doing_also_from_a_node_that_does_not_send_it(network: Network) -> None:
     client, form = network.client(), form_of(JobView)
     sent = json.loads(form.write(marked(client.wait_settled(client.submit(reversing().build())), "wrong")))
@@ -71,7 +72,6 @@ def test_a_receipt_without_a_result_has_no_delivery() -> None:
     assert made(Receipt, deliveries=()).delivery is None
 
 
-@pytest.mark.e2e
 def test_a_policy_that_no_provider_meets_stops_the_job(network: Network) -> None:
     client = network.client()
     demanding = reversing().policy(Policy(False, (), (), reputation_min=10_000)).build()
@@ -80,7 +80,6 @@ def test_a_policy_that_no_provider_meets_stops_the_job(network: Network) -> None
     assert client.wait(client.submit(reversing().policy(Policy(False, (), (), 0)).build())).decrypt() == b"evil"
 
 
-@pytest.mark.e2e
 def test_phase_delivery_and_the_flag_receipt(network: Network, tmp_path: Path) -> None:
     client, file = network.client(), str(tmp_path / "receipt.json")
     job = client.submit(reversing().replication(3).build())
@@ -93,7 +92,6 @@ def test_phase_delivery_and_the_flag_receipt(network: Network, tmp_path: Path) -
     assert (done.returncode, done.stdout[:6]) == (0, "valid:")
 
 
-@pytest.mark.e2e
 def test_a_call_gets_the_proof_that_it_names_or_is_refused(network: Network) -> None:
     client = network.client()
     call = ("contract", "call", client.deploy(compile_contract(DOUBLE, "double.py").binary), "double", "--arg", "n=4")
@@ -107,7 +105,6 @@ def test_a_call_gets_the_proof_that_it_names_or_is_refused(network: Network) -> 
     assert "run by 4 providers" in done.stderr
 
 
-@pytest.mark.e2e
 def test_doctor_names_the_simulated_parts(network: Network) -> None:
     told = json.loads(quorate(network.home, "doctor", "--json", timeout_s=300).stdout)
     is_simulated = any(row["state"] == "simulated" for row in told["privacy"])

@@ -28,6 +28,8 @@ from quorate.node.deployment.new_network import FOUNDING, create_whole
 from quorate.node.deployment.processes import Process, record, start_time
 from quorate.node.home_format import FIRST, SECOND, TODAY, format_of
 
+pytestmark = pytest.mark.processes
+
 RELEASES = Path(__file__).parent
 BLOB = f"node/blobs/ab/{'c' * 62}"
 OWN = {"node/store.db": b"rows", "client/identity.key": b"key", BLOB: b"blob", "notes.txt": b"the user's"}

@@ -8,6 +8,7 @@ import sys
 from hashlib import sha256
 from pathlib import Path
 
+import pytest
 from tests.support.frozen_receipts import RELEASE, changed_verdicts
 from tests.support.local_evm import local_evm
 from tests.support.repository import ROOT
@@ -16,6 +17,8 @@ from quorate.execute.kinds import KINDS
 from quorate.model.frozen_sentences import OF_DIALS, SENTENCES
 from quorate.privacy.tiers import TIERS
 from quorate.verify.methods import METHODS
+
+pytestmark = pytest.mark.processes
 
 SENT = ("constructor", "calldata")
 

@@ -14,6 +14,8 @@ from quorate.execute.engine import RELEASED_ENGINE, UNRELEASED
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.wasm import behaviour
 
+pytestmark = pytest.mark.processes
+
 PINNED = json.loads((Path(__file__).parent / "0.2.0/execution/pinned.json").read_text())
 WORKER = """import runpy, sys
 from quorate.execute.wasm import settings, data_segments, linking

@@ -15,6 +15,8 @@ from quorate.model.units import Digest
 from quorate.verify.stark import system
 from quorate.verify.stark.network_system import system_named
 
+pytestmark = pytest.mark.processes
+
 PINNED = sorted(Path(__file__).parent.glob("*/execution/pinned.json"))
 PROGRAM = assemble(".memory 64\n.func answer() -> 1\nPUSH 42\nRET\n")
 

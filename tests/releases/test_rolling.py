@@ -18,7 +18,6 @@ from tests.support.book import read_book
 from tests.support.cometbft import require_engine
 from tests.support.commands import is_refused
 from tests.support.hosts import Host, Lan, bridged, lacking
-from tests.support.long_mode import full_run_only
 from tests.support.network import until
 from tests.support.older_release import SECOND, has_commit, python_of
 from tests.support.repository import ROOT
@@ -31,9 +30,10 @@ from quorate.model.network import Checkpoint
 from quorate.receipt.verify import check
 
 pytestmark = [
+    pytest.mark.processes,
     pytest.mark.skipif(bool(lacking()), reason=lacking()),
     pytest.mark.skipif(not has_commit(SECOND), reason="needs the whole history: git fetch --unshallow"),
-    full_run_only,
+    pytest.mark.slow,
 ]
 
 SCRIPT = 'import pandas\nprint(pandas.read_csv("sales.csv").groupby("region").amount.sum().round(2).to_csv())\n'

@@ -13,11 +13,12 @@ import pytest
 from cyclopts import App, Parameter
 from tests.releases.surface import commands, names, replay, routes
 from tests.releases.surface.compare import RELEASES, contradicted, frozen, lost
-from tests.support.long_mode import full_run_only
 from tests.support.repository import ROOT
 
 from quorate.api.graphql.schema import schema_text
 from quorate.api.openapi import document
+
+pytestmark = pytest.mark.processes
 
 FROZEN = ("0.1.0", "0.2.0")
 STEPS = ("run ", "step ")
@@ -42,9 +43,7 @@ def test_no_name_flag_or_route_is_lost(release: str) -> None:
     require_kept(release, before, {*names.lines_for(before), *commands_and_routes()})
 
 
-@pytest.mark.e2e
 @pytest.mark.slow
-@full_run_only
 @pytest.mark.parametrize("release", FROZEN)
 def test_its_command_lines_end_and_print_as_they_did(release: str) -> None:
     before, now = [line for line in frozen(release) if line.startswith(STEPS)], set()

@@ -7,6 +7,7 @@ import lzma
 from pathlib import Path
 from typing import Any
 
+import pytest
 from tests.support.value_types import value_types
 
 from quorate.api.description import whole_description
@@ -14,6 +15,8 @@ from quorate.execute.kinds import KINDS
 from quorate.model.protocols import RULES
 from quorate.privacy.tiers import TIERS
 from quorate.verify.methods import METHODS
+
+pytestmark = pytest.mark.processes
 
 RELEASED = json.loads(lzma.decompress((Path(__file__).parent / "0.2.0" / "values.json.xz").read_bytes()))
 

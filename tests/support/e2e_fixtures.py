@@ -1,4 +1,4 @@
-"""Networks of separate processes for the tests of this folder; a failed test shows the last lines of their logs.
+"""Networks of separate processes for the tests in folders named `e2e`. A failed test shows the end of their logs.
 
 A module says what it needs: `NODES = 7` providers (default 4), `WIRE_LOG = True` to keep everything that is sent,
 `USERS = 3` with an account each (default 1), `EPOCH_MS = 2000` for how long an epoch of contracts is,
@@ -18,12 +18,6 @@ from quorate.node.deployment.new_network import EPOCH_MS
 
 LOG_LINES = 30
 _networks: list[Network] = []
-
-
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    for item in items:
-        if "e2e" in item.path.parts:
-            item.add_marker("e2e")
 
 
 @pytest.hookimpl(wrapper=True)

@@ -1,7 +1,6 @@
-"""How much the tests do (ADR 0083).
+"""How large the samples of the tests are.
 
-A plain `make test` takes small samples and skips the heavy scenarios. The full run of `.ci/run` has every scenario.
-QUORATE_LONG=1 also takes the large samples, and QUORATE_LONG=N draws N times as many random cases. Part of the seeds
+QUORATE_LONG=1 takes the large samples, and QUORATE_LONG=N draws N times as many random cases. Part of the seeds
 are fresh in every run, and printed: QUORATE_SEED repeats a run with the same ones.
 """
 
@@ -10,15 +9,10 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 
-import pytest
-
 LARGE = "QUORATE_LONG" in os.environ
-FULL = LARGE or os.environ.get("CI", "").lower() == "true"
 LONG = max(1, int(os.environ.get("QUORATE_LONG", "1")))
 FRESH = int(os.environ.get("QUORATE_SEED", "0"))
 """A seed that nobody has seen before; `tests/conftest.py` draws it."""
-
-full_run_only = pytest.mark.skipif(not FULL, reason="a heavy scenario: .ci/run runs it, and so does QUORATE_LONG=1")
 
 
 def long_mode_only(test: Callable[..., None]) -> Callable[..., None] | None:

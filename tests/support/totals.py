@@ -13,7 +13,6 @@ from pathlib import Path
 import pytest
 
 OUTCOMES = ("passed", "failed", "error", "skipped", "deselected", "xfailed", "xpassed")
-RUNS = 4
 _started = time.monotonic()
 
 
@@ -33,5 +32,5 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     runs = [json.loads(text) for text in path.read_text().splitlines()]
     totals = {outcome: sum(run[outcome] for run in runs) for outcome in OUTCOMES}
     totals["seconds"] = time.monotonic() - min(run["started"] for run in runs)
-    if len(runs) == RUNS:
+    if len(runs) == int(os.environ["QUORATE_TEST_RUNS"]):
         terminalreporter.write_line(f"\n{len(runs)} runs together: {line(totals)}")

@@ -9,7 +9,6 @@ from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
-from tests.support.long_mode import full_run_only
 from tests.world.authority import WITH_AUTHORITY
 from tests.world.customers import InnerDoor
 from tests.world.endpoint_rows import CONTRACT, ROWS, Scene
@@ -122,7 +121,7 @@ def test_a_viewer_that_waits_takes_neither_all_places_nor_all_time() -> None:
     play(story, providers=3)
 
 
-@full_run_only
+@pytest.mark.slow
 def test_no_changed_question_of_a_tenant_makes_the_door_fail() -> None:
     async def story(world: World) -> None:
         scene, dice, failed = Scene(), world.town.dice("changes"), []

@@ -10,7 +10,6 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
-from tests.support.long_mode import FULL
 from tests.world.genesis import SLOTS
 from tests.world.weather import Weather
 from tests.world.world import World, play
@@ -224,7 +223,7 @@ def test_the_match_clock_must_outlast_the_bidding() -> None:
 STEPS = ("ask", "bid", "bids_closed", "ask_reply", "assignment", "commit")
 
 
-@pytest.mark.parametrize("after_s", (0, 0.003, 0.008) if FULL else (0,))
+@pytest.mark.parametrize("after_s", [0, 0.003, 0.008])
 @pytest.mark.parametrize("victim", ["p00", "node0"])
 def test_whoever_is_killed_at_each_step_of_an_auction_goes_on_and_is_paid_once(victim: str, after_s: float) -> None:
     """All three providers are needed. The world checks that nobody is paid twice, and that a job has one escrow."""

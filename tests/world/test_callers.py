@@ -13,7 +13,6 @@ from typing import Any, NamedTuple
 
 import msgspec
 import pytest
-from tests.support.long_mode import FULL
 from tests.support.repository import ROOT
 from tests.world.authority import WITH_AUTHORITY
 from tests.world.customers import InnerDoor
@@ -37,7 +36,7 @@ ALL = f"{SUBMITS} tenant:manage node:operate metrics:read clauses:read clauses:w
 ROLES = {"viewer": READS, "submitter": SUBMITS, "manager": f"{SUBMITS} tenant:manage", "operator": ALL}
 CALLERS = {"outsider": ALL, "no header": "", **ROLES, **{scope.value: scope.value for scope in GIVEN}}
 """The scopes of each. The outsider is an operator of another tenant. The last ones are tokens with one scope."""
-DOORS = ["tcp", "socket", "graphql"] if FULL else ["tcp"]
+DOORS = ["tcp", "socket", "graphql"]
 BY_NAME = {verb.name: verb for verb in ENDPOINTS}
 schema, described = cache(schema_text), cache(api_description)
 

@@ -8,7 +8,7 @@ from functools import partial
 
 import msgspec
 import pytest
-from tests.support.long_mode import FULL, sample
+from tests.support.long_mode import sample
 from tests.support.values import made
 from tests.world.enclaves import enclave_draft
 from tests.world.guests import PROGRAM
@@ -447,7 +447,7 @@ STEPS = 13
 
 
 @pytest.mark.parametrize("victim", ["p00", "node0"])
-@pytest.mark.parametrize("step", range(1, STEPS + 1, 1 if FULL else 3))
+@pytest.mark.parametrize("step", range(1, STEPS + 1))
 def test_a_side_that_is_killed_at_any_step_goes_on_and_the_job_is_paid_once(victim: str, step: int) -> None:
     async def story(world: World) -> None:
         client, computer, before = world.customers[0], world.computers[victim], (balance(world, "customer0"), 0)

@@ -13,7 +13,7 @@ from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
-from tests.support.long_mode import full_run_only, sample, seeds
+from tests.support.long_mode import sample, seeds
 from tests.world.enclaves import enclave_draft
 from tests.world.weather import Weather
 from tests.world.wire import Meddler
@@ -135,7 +135,7 @@ def test_an_enclave_is_offered_without_a_premium_and_costs_other_jobs_nothing() 
     in_enclaves(story)
 
 
-@full_run_only
+@pytest.mark.slow
 def test_an_enclave_ends_when_no_agreement_needs_its_keys() -> None:
     async def story(world: World) -> None:
         job, name = await first_at_work(world, b"abc")
@@ -420,7 +420,7 @@ def test_a_host_that_goes_on_with_wrong_evidence_has_its_result_refused(way: str
     in_enclaves(story, providers=2)
 
 
-@full_run_only
+@pytest.mark.slow
 @pytest.mark.parametrize("who", ["enclave", "member", "node"])
 def test_after_a_restart_the_job_still_ends_well(who: str) -> None:
     """The key of an enclave dies with it, so a reserve takes the place."""
@@ -464,7 +464,7 @@ def test_the_provider_sees_no_log_and_a_cancellation_stops_the_guest() -> None:
     in_enclaves(story, providers=1)
 
 
-@full_run_only
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", seeds(2))
 def test_lost_repeated_and_reordered_letters_spoil_no_job(seed: int) -> None:
     async def story(world: World) -> None:

@@ -10,7 +10,7 @@ from functools import partial
 import pytest
 from msgspec.structs import replace
 from tests.products.contracts.world.test_contract_calls import KEEPER, deposit
-from tests.support.long_mode import full_run_only, long_mode_only
+from tests.support.long_mode import long_mode_only
 from tests.world.crowd import letters_a_node, play_crowd
 from tests.world.test_functions import bought, call, sold
 from tests.world.world import Habits, World, play
@@ -238,7 +238,7 @@ def letters_among(providers: int) -> float:
     return letters_a_node(play_crowd(story, providers, nodes=providers // 100))
 
 
-@full_run_only
+@pytest.mark.slow
 def test_a_node_among_a_thousand_has_as_many_letters_as_among_a_hundred() -> None:
     assert letters_among(1_000) == pytest.approx(letters_among(100), rel=0.2)
 

@@ -7,7 +7,7 @@ from collections import Counter
 from statistics import mean
 
 import pytest
-from tests.support.long_mode import LARGE, full_run_only
+from tests.support.long_mode import LARGE
 from tests.world.crowd import play_crowd
 from tests.world.world import World
 
@@ -42,7 +42,7 @@ def earnings(states: list[JobState]) -> Counter[bytes]:
 
 @pytest.mark.parametrize(
     ("providers", "learning", "counted"),
-    [(20, 30, 30), pytest.param(*(1_000, 200, 100) if LARGE else (100, 60, 40), marks=full_run_only)],
+    [(20, 30, 30), pytest.param(*(1_000, 200, 100) if LARGE else (100, 60, 40), marks=pytest.mark.slow)],
 )
 def test_liars_get_no_work_in_the_end_and_a_new_name_earns_less(providers: int, learning: int, counted: int) -> None:
     async def story(world: World) -> None:

@@ -12,7 +12,6 @@ from typing import Any, NamedTuple
 
 import msgspec
 import pytest
-from tests.support.long_mode import full_run_only
 from tests.world.checks import Violation
 from tests.world.scenario import Scenario, read, run
 
@@ -223,7 +222,7 @@ def _run_all(scenario: Scenario) -> None:
 
 
 @pytest.mark.parametrize("planted", BUGS, ids=lambda planted: planted.bug.__name__)
-@full_run_only
+@pytest.mark.slow
 def test_a_planted_bug_is_caught(planted: Planted, monkeypatch: pytest.MonkeyPatch) -> None:
     planted.bug(monkeypatch)
     with pytest.raises(Violation) as caught:
@@ -232,6 +231,6 @@ def test_a_planted_bug_is_caught(planted: Planted, monkeypatch: pytest.MonkeyPat
 
 
 @pytest.mark.parametrize("world", WORLDS, ids=lambda world: world.name)
-@full_run_only
+@pytest.mark.slow
 def test_without_the_bug_the_same_world_is_sound(world: Scenario) -> None:
     assert sum(run(world, SEEDS[0], JOBS).ends().values()) == JOBS

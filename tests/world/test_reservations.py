@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from tests.support.long_mode import full_run_only
 from tests.world.guests import SLOTS
 from tests.world.holding import at_work, fill, job_of, now_ms
 from tests.world.tenants import restart
@@ -76,7 +75,7 @@ def test_an_early_end_costs_the_ten_minutes_that_are_paid_ahead_and_frees_the_ma
     play(story, providers=1)
 
 
-@full_run_only
+@pytest.mark.slow
 @pytest.mark.parametrize("away", ["p00", "node0"])
 def test_nothing_more_is_paid_or_kept_once_a_side_is_gone(away: str) -> None:
     async def story(world: World) -> None:

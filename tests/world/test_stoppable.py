@@ -6,7 +6,6 @@ import asyncio
 import dataclasses
 
 import pytest
-from tests.support.long_mode import full_run_only
 from tests.world.guests import PROGRAM, SLOTS
 from tests.world.holding import at_work, fill, job_of, now_ms, operator
 from tests.world.world import World, play
@@ -64,7 +63,7 @@ def test_a_job_without_a_save_gets_its_30_s_costs_nothing_and_ends_by_name() -> 
     play(story, providers=1)
 
 
-@full_run_only
+@pytest.mark.slow
 def test_with_one_provider_a_stopped_job_waits_for_room_and_can_be_resumed_by_hand() -> None:
     async def story(world: World) -> None:
         client, draft = world.customers[0], job_of(b"long 50 saves", "stoppable")

@@ -25,7 +25,7 @@ IMPORT = re.compile(r"^\s*(?:>>> )?from (quorate\.[\w.]+) import (\([^)]*\)|[\w,
 PROTOCOLS = re.compile(r"__(a?(enter|exit|iter|next)|call|len|[gs]etitem|contains|r?(add|sub|mul|truediv|matmul))__")
 """What `with`, `for` and operators call."""
 SIMPLE = (bool, int, float, str, bytes)
-INNER = ("folder", "placer", "policies", "proposer", "tier")
+INNER = ("api", "folder", "placer", "policies", "proposer", "tier")
 """Attributes by which the package's own parts reach each other. No document shows them."""
 ABSENT = object()
 

@@ -30,6 +30,8 @@ from quorate.client.local_run import run_here
 from quorate.client.result_files import save_files
 from quorate.errors import InvalidField, RunTimeout
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.fixture(autouse=True)
 def _without_a_network(tmp_path, monkeypatch) -> Iterator[None]:

@@ -13,7 +13,6 @@ from typing import Any
 
 import pytest
 from tests.support import onnx_models as made
-from tests.support.long_mode import full_run_only
 from tests.support.onnx_models import CLASSIFIER, ROW, np
 
 from quorate import Job, ResourceLimits
@@ -29,6 +28,8 @@ from quorate.execute.engine import Execution
 from quorate.execute.models.numpy_arrays import packed_arrays, unpacked_arrays
 from quorate.model.tensors import NUMBER_BYTES
 from quorate.model.trap import RunStatus
+
+pytestmark = pytest.mark.processes
 
 
 def saved(save: Any, *arrays: Any, **named: Any) -> bytes:
@@ -148,7 +149,7 @@ def test_an_unsupported_operator_is_named_before_anything_is_sent() -> None:
         Job.builder().model(made.one_step("Teleport"), ROW)
 
 
-@full_run_only
+@pytest.mark.slow
 def test_a_model_that_attacks_its_reader_ends_only_a_worker() -> None:
     with pytest.raises((NotAModel, TooLarge, WrongTensor)):
         Job.builder().model(made.reader(2**40, tokenizer=made.TOKENIZER), "goal")
@@ -157,7 +158,7 @@ def test_a_model_that_attacks_its_reader_ends_only_a_worker() -> None:
         Job.builder().model(empty_nodes, ROW)
 
 
-@full_run_only
+@pytest.mark.slow
 def test_a_model_with_random_numbers_is_never_run_again() -> None:
     noise = made.one_step("RandomNormalLike")
     assert Job.builder().model(noise, ROW).build().model.one_in == 0

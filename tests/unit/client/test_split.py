@@ -12,7 +12,6 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 from tests.support.commands import is_refused, quorate
-from tests.support.long_mode import full_run_only
 from tests.support.onnx_models import np
 from tests.support.split_models import LETTER, array, example
 
@@ -40,6 +39,8 @@ from quorate.model.units import JobId
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.reference import evaluate
 from quorate.privacy.tiers import tier_called
+
+pytestmark = pytest.mark.processes
 
 
 @pytest.fixture(autouse=True)
@@ -145,7 +146,7 @@ def test_shares_open_only_the_bottleneck_and_hide_the_weights() -> None:
         Split(example("topics"), epsilon=64, privacy="shares,split").on_shares(LETTER)
 
 
-@full_run_only
+@pytest.mark.slow
 def test_the_command_says_what_its_figure_shows(home: Path) -> None:
     topics = str(example("topics"))
     said = quorate(home, "model", "test", topics, "--epsilon", "64").stdout

@@ -5,7 +5,6 @@ import time
 
 import pytest
 from tests.support.guests import MANY
-from tests.support.long_mode import full_run_only
 from tests.support.pools import worker_pools
 
 from quorate.crypto.digests import blob_digest
@@ -18,9 +17,12 @@ from quorate.model.job import ELEMENT_FUEL_MIN
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
 
-pytestmark = pytest.mark.skipif(
-    bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
-)
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.skipif(
+        bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
+    ),
+]
 
 MODULE = wat_to_wasm(MANY)
 DIGEST = blob_digest(MODULE)
@@ -165,7 +167,7 @@ async def test_other_tasks_get_their_turn(arrays_of):
     await running
 
 
-@full_run_only
+@pytest.mark.slow
 async def test_two_arrays_at_once_share(arrays_of):
     arrays, _ = await arrays_of(slots=1)
     first, second = (

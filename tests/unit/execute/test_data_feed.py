@@ -23,6 +23,8 @@ from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.model.dataset import BLOCK_BYTES
 from quorate.model.workspace import NO_WORKSPACE
 
+pytestmark = pytest.mark.processes
+
 MODULE = wat_to_wasm(PEEK)
 LARGE = noise((BLOCKS_KEPT + 1) * BLOCK_BYTES)
 FILES = ({"a/empty": b"", "a/first": b"first", "large": LARGE}, {"other": b"other set"})

@@ -19,9 +19,12 @@ from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.model.trap import VOTABLE, RunStatus
 
-pytestmark = pytest.mark.skipif(
-    bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
-)
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.skipif(
+        bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
+    ),
+]
 
 PROGRAMS = sample(100, large=1_000)
 LIMITS = Limits(memory_bytes=2**20, fuel=300_000, run_ms=20_000, output_bytes=4096, log_bytes=512)

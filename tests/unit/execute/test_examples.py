@@ -66,7 +66,7 @@ def test_every_c_and_text_source_has_its_module():
     assert all(path.with_suffix(".wasm").exists() for path in sources)
 
 
-@pytest.mark.guests
+@pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_the_committed_modules_are_what_their_sources_build():
     present = [sys.executable, "-m", "ziglang", "version"]

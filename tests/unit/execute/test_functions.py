@@ -11,7 +11,6 @@ from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
-from tests.support.long_mode import full_run_only
 from tests.support.repository import ROOT
 
 from quorate.cli.job_draft import draft_of
@@ -31,6 +30,8 @@ from quorate.model.output import ElementOutcome
 from quorate.model.workspace import RunFile, Workspace
 from quorate.node.roles.provider.functions import FunctionStore, SoldFunctions
 from quorate_functions.classify import MODEL
+
+pytestmark = pytest.mark.processes
 
 SETTINGS = PoolSettings(slots=2, warm=0)
 PACKAGE = """
@@ -140,9 +141,9 @@ async def test_classify_knows_the_language_of_sentences_that_it_has_not_learned(
         ("all(iter(lambda: 1, 0))", "out_of_fuel"),
         ("open('/etc/passwd').read()", "not_given"),
         ("socket.socket()", "not_given"),
-        pytest.param("os.fork()", "not_given", marks=full_run_only),
-        pytest.param("{}[0]", "uncaught_exception", marks=full_run_only),
-        pytest.param("os.abort()", "worker_death", marks=full_run_only),
+        pytest.param("os.fork()", "not_given", marks=pytest.mark.slow),
+        pytest.param("{}[0]", "uncaught_exception", marks=pytest.mark.slow),
+        pytest.param("os.abort()", "worker_death", marks=pytest.mark.slow),
     ],
 )
 async def test_a_hostile_call_ends_in_a_named_trap_and_takes_its_worker_along(

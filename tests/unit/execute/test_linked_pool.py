@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 from tests.support.linked_guests import ADD, MULTIPLY, SUM_OF_SQUARES, TALLY, Linked, made, sum_of_squares
-from tests.support.long_mode import full_run_only
 from tests.support.pools import MakePool, worker_pools
 
 from quorate.crypto.digests import blob_digest
@@ -19,9 +18,12 @@ from quorate.execute.pool import module_loader, placement
 from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.model.trap import RunStatus
 
-pytestmark = pytest.mark.skipif(
-    bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
-)
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.skipif(
+        bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
+    ),
+]
 
 
 @pytest.fixture
@@ -148,7 +150,7 @@ async def test_a_worker_forgets_modules_but_never_one_that_is_needed(
     assert len(child.modules) <= 3
 
 
-@full_run_only
+@pytest.mark.slow
 async def test_all_modules_of_a_program_have_one_compile_clock(pool_of: MakePool) -> None:
     """Each alone is compiled in time; together they are not, and the worker is ended like any other."""
     pool = await pool_of()

@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 from tests.support import onnx_models as made
-from tests.support.long_mode import FRESH, full_run_only, sample
+from tests.support.long_mode import FRESH, sample
 from tests.support.onnx_models import CLASSIFIER, FLOAT, ROW, WEIGHTS, node, np, port
 from tests.support.repository import SOURCE
 
@@ -33,6 +33,8 @@ from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
 from quorate.model.tensors import NUMBER_BYTES
 from quorate.model.units import MIB
+
+pytestmark = pytest.mark.processes
 
 SETTINGS = PoolSettings(slots=2, warm=0)
 
@@ -72,7 +74,7 @@ async def test_a_model_runs_behind_every_wall_and_stays_warm_for_its_requester_o
     assert len(set(pids(engine))) == 2
 
 
-@full_run_only
+@pytest.mark.slow
 async def test_workers_are_no_more_than_the_slots_and_a_dead_one_is_replaced(engine: WithModels) -> None:
     for requester in (b"a", b"b", b"c"):
         await engine.run(task(CLASSIFIER, ROW, requester))
@@ -103,7 +105,7 @@ async def test_a_model_gets_only_the_processor_time_that_its_fuel_pays_for(engin
     assert pids(engine) == [], "loading computes all that is constant, and the next job would get it for nothing"
 
 
-@full_run_only
+@pytest.mark.slow
 async def test_an_endless_loop_can_be_cancelled(engine: WithModels) -> None:
     running = asyncio.create_task(engine.run(task(made.ENDLESS, ROW)))
     while not (seen := engine.glimpse(b"t")) or not seen.cpu_ms:
@@ -115,7 +117,7 @@ async def test_an_endless_loop_can_be_cancelled(engine: WithModels) -> None:
     assert (await running).status == "cancelled"
 
 
-@full_run_only
+@pytest.mark.slow
 async def test_a_provider_refuses_a_model_that_the_client_has_not_checked(engine: WithModels) -> None:
     with pytest.raises(ExternalWeights):
         await engine.run(task(HIDDEN_WEIGHTS, ROW))

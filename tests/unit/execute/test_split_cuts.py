@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 from tests.support import onnx_models as made
-from tests.support.long_mode import full_run_only
 from tests.support.onnx_models import FLOAT, node, np, port
 from tests.support.split_models import LETTER, TRAIN, array, example, weights_of
 
@@ -165,7 +164,7 @@ def test_a_raw_first_layer_gives_the_input_back() -> None:
     assert explained(layers.steps[-1].output) < 0.1
 
 
-@full_run_only
+@pytest.mark.slow
 def test_a_real_encoder_equals_the_whole_and_gives_its_words_away() -> None:
     parts, whole = cut("encoder", (1, 5)), example("encoder").read_bytes()
     outline = outline_of_model(parsed_model(whole))

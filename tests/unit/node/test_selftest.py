@@ -27,9 +27,12 @@ from quorate.node.roles.provider.selftest import measured_offer
 from quorate.texts.file_list import FILE_LIST_TYPE
 from quorate.texts.signed import sign
 
-pytestmark = pytest.mark.skipif(
-    bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
-)
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.skipif(
+        bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
+    ),
+]
 
 
 async def offer_of(home: Path, **settings: object) -> Offer:

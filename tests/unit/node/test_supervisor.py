@@ -24,6 +24,8 @@ from quorate.node.deployment.processes import (
 )
 from quorate.node.deployment.supervisor import PAUSE_S_MAX, PAUSE_S_MIN, WELL_S, how_ended, next_pause_s
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.fixture
 def home(tmp_path: Path) -> Path:

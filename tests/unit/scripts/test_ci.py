@@ -15,8 +15,8 @@ from tests.support.repository import ROOT
 
 GOOD = "===== 7 passed in 2.10s ====="
 MAKE = """#!/bin/sh
-[ "$1" = test ] || { [ ! -e faults ] && exit 0; cat faults; exit 2; }
-echo x >>runs
+[ "${1%-slow}" = test ] || { [ ! -e faults ] && exit 0; cat faults; exit 2; }
+echo "$*" >>runs
 n=$(wc -l <runs)
 cat "$n.txt"
 exit "$(cat "$n.status")"
@@ -26,7 +26,7 @@ LATE = "FAILED tests/e2e/test_held.py::test_it - assert 3.1 < 2.0"
 
 
 def ci(folder: Path, *runs: tuple[int, str]) -> subprocess.CompletedProcess[str]:
-    """`.ci/run` where each `make test` in turn prints one of `runs` and ends with its status."""
+    """`.ci/run` where each run of tests in turn prints one of `runs` and ends with its status."""
     for name in ("bin", ".ci", "scripts", ".venv", ".venv/bin"):
         (folder / name).mkdir()
     for idle in (
@@ -53,7 +53,8 @@ def ci(folder: Path, *runs: tuple[int, str]) -> subprocess.CompletedProcess[str]
 
 
 def test_the_last_line_is_pytests(tmp_path: Path) -> None:
-    done = ci(tmp_path, (0, f"===== 90 passed in 9.00s =====\n{GOOD}"))
+    done = ci(tmp_path, (0, "===== 90 passed in 9.00s ====="), (0, GOOD))
+    assert (tmp_path / "runs").read_text().splitlines() == ["test", "test-slow"]
     assert done.returncode == 0, done.stderr
     assert done.stdout.splitlines()[-1] == GOOD
     assert "FAILED" not in done.stdout
@@ -66,7 +67,12 @@ def test_checks_that_fail_beside_other_steps_end_the_run(tmp_path: Path) -> None
 
 
 def test_what_failed_at_first_is_said_again_at_the_end(tmp_path: Path) -> None:
-    done = ci(tmp_path, (1, f"{LATE}\n===== 1 failed, 6 passed in 2.10s ====="), (0, "===== 1 passed in 0.30s ====="))
+    done = ci(
+        tmp_path,
+        (0, GOOD),
+        (1, f"{LATE}\n===== 1 failed, 6 passed in 2.10s ====="),
+        (0, "===== 1 passed in 0.30s ====="),
+    )
     assert done.returncode == 0, done.stderr
     *_, heading, failed, _, _, closing = done.stdout.splitlines()
     assert heading.startswith("!! FAILED AT FIRST, at a load of ")
@@ -82,11 +88,11 @@ def test_a_run_that_was_stopped_gets_no_second_chance(tmp_path: Path, status: in
 
 def test_what_fails_twice_fails(tmp_path: Path) -> None:
     failing = (1, f"{LATE}\n===== 1 failed in 2.10s =====")
-    assert ci(tmp_path, failing, failing).returncode != 0
+    assert ci(tmp_path, failing, failing, (0, GOOD)).returncode != 0
 
 
 @pytest.mark.parametrize("word", ["skipped", "deselected"])
 def test_a_test_that_did_not_run_is_no_pass(tmp_path: Path, word: str) -> None:
-    done = ci(tmp_path, (0, f"===== 90 passed, 1 {word} in 9.00s =====\n{GOOD}"))
+    done = ci(tmp_path, (0, f"===== 90 passed, 1 {word} in 9.00s =====\n{GOOD}"), (0, GOOD))
     assert done.returncode != 0
     assert "some tests did not run" in done.stderr

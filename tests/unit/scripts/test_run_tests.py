@@ -1,4 +1,4 @@
-"""`make test` runs every test once, in four runs of pytest, and says the sum of all."""
+"""`make test` and `make test-slow` together run every test once, and each says the sum of its runs."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
 from tests.support.patience import HUNG_S
 from tests.support.repository import ROOT
 
@@ -24,12 +23,13 @@ def test_meets_the_other_run():
         assert time.monotonic() < deadline
         time.sleep(0.05)
 """
+ALONE = "pytestmark = [\n    pytest.mark.slow,\n    pytest.mark.alone,\n]\n"
 PLANTED = {
     "tests/unit/test_sums.py": "def test_one(): ...\ndef test_two(): ...\ndef test_wrong(): assert False\n",
     "tests/unit/test_beside.py": MEETS.format("computing", "waiting"),
     "tests/e2e/test_network.py": "def test_three(): ...\n",
-    "tests/e2e/test_limits.py": "def test_four(): ...\n",
-    "tests/world/test_finding.py": "import os\ndef test_gives_way(): assert os.nice(0) >= 10\n",
+    "tests/e2e/test_limits.py": "import pytest\n" + ALONE + "def test_four(): ...\n",
+    "tests/world/test_long.py": "import pytest\n@pytest.mark.slow\ndef test_five(): ...\ndef test_six(): ...\n",
 }
 TOO_BUSY_ONCE = """from pathlib import Path
 def test_clock():
@@ -40,31 +40,15 @@ def test_clock():
 """
 
 
-def apart() -> list[str]:
-    """The paths of PROCESSES, ALONE and PATIENT, read from the script."""
-    text = (ROOT / SCRIPT).read_text()
-    return re.findall(r'^    "(tests/.+)",$', text, re.MULTILINE)
-
-
 def checkout(folder: Path) -> None:
-    """The script, its plugin and a handful of tests; every path that it names is there, some without a test."""
-    for name in apart():
-        path = folder / name
-        (path.parent if path.suffix else path).mkdir(parents=True, exist_ok=True)
-        if path.suffix:
-            path.touch()
+    """The script, its plugin and a handful of tests."""
     for name in NEEDED:
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(ROOT / name, folder / name)
     for name, text in PLANTED.items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(text)
-    (folder / "pytest.ini").write_text("[pytest]\ntestpaths = tests\naddopts = --import-mode=importlib\n")
-
-
-def test_what_runs_alone_is_there() -> None:
-    assert len(apart()) > 10
-    assert [path for path in apart() if not (ROOT / path).exists()] == []
+    (folder / "pytest.ini").write_text("[pytest]\nmarkers = slow\n  alone\naddopts = --import-mode=importlib\n")
 
 
 def run(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
@@ -79,21 +63,19 @@ def test_every_test_runs_once_and_one_failure_fails_the_whole(tmp_path: Path) ->
     done = run(tmp_path)
     assert done.returncode == 1, done.stdout + done.stderr
     lines = done.stdout.splitlines()
-    assert any(re.fullmatch(r"4 runs together: 7 passed, 2 failed in \d+ s", line) for line in lines), done.stdout
-    assert re.fullmatch(r"=+ 1 passed in [\d.]+s =+", lines[-1])
+    assert any(re.fullmatch(r"2 runs together: 6 passed, 2 failed in \d+ s", line) for line in lines), done.stdout
+    assert re.fullmatch(r"=+ 1 failed, 2 passed in [\d.]+s =+", lines[-1])
     assert "too late" in done.stdout, "the report of the second run is shown"
     again = run(tmp_path, "--second-chance")
     assert again.returncode == 1
     assert "no load explains tests/unit/test_sums.py::test_wrong" in again.stdout
 
 
-def test_a_failure_beside_the_third_run_fails_the_whole_without_a_second_chance(tmp_path: Path) -> None:
+def test_the_slow_tests_are_all_that_the_quick_run_leaves_out(tmp_path: Path) -> None:
     checkout(tmp_path)
-    (tmp_path / "tests/unit/test_sums.py").write_text("def test_one(): ...\n")
-    (tmp_path / "tests/unit/test_beside.py").unlink()
-    (tmp_path / "tests/world/test_finding.py").write_text(TOO_BUSY_ONCE)
-    assert run(tmp_path).returncode == 1
-    assert "no load explains tests/world/test_finding.py::test_clock" in run(tmp_path, "--second-chance").stdout
+    done = run(tmp_path, "--slow")
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "3 runs together: 2 passed in" in done.stdout
 
 
 def test_a_run_that_is_killed_fails_the_whole_without_a_second_chance(tmp_path: Path) -> None:
@@ -121,15 +103,8 @@ def test_arguments_make_one_plain_run(tmp_path: Path) -> None:
     assert "runs together" not in done.stdout
 
 
-def test_only_a_plain_run_leaves_heavy_files_out(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_file_that_runs_apart_says_so_where_the_runner_reads_it() -> None:
     script = runpy.run_path(str(ROOT / SCRIPT))
-    for name in ("CI", "QUORATE_LONG"):
-        monkeypatch.delenv(name, raising=False)
-    heavy = script["left_out"]()
-    assert [path for path in heavy if not (ROOT / path).is_file()] == []
-    assert "tests/e2e/test_kills.py" not in script["processes"]()
-    assert "--ignore=tests/world/test_scenarios.py" in script["computing"]()
-    for name, value in (("CI", "true"), ("QUORATE_LONG", "1")):
-        with monkeypatch.context() as patch:
-            patch.setenv(name, value)
-            assert script["left_out"]() == ()
+    for file in set(script["files_below"](ROOT / "tests")) - {Path(__file__)}:
+        named = set(re.findall(r"pytest\.mark\.(alone|processes)", file.read_text()))
+        assert named <= script["markers_of"](file), f"{file}: put the marker into `pytestmark`"

@@ -18,7 +18,6 @@ from pathlib import Path
 from types import ModuleType
 
 import pytest
-from tests.support.long_mode import full_run_only
 from tests.support.patience import HUNG_S
 from tests.support.repository import ROOT
 
@@ -148,7 +147,7 @@ def test_a_level_holds_the_lower_ones(checkout: Path) -> None:
 
 
 @pytest.mark.usefixtures("borrowed_pip")
-@full_run_only
+@pytest.mark.slow
 def test_a_moved_or_broken_environment_is_made_again(checkout: Path) -> None:
     assert make(checkout, "setup").returncode == 0
     moved = checkout.rename(checkout.with_name("moved here"))

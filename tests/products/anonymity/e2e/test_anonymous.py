@@ -6,15 +6,15 @@ import json
 from pathlib import Path
 from typing import Any
 
+import pytest
 from tests.support import guests
 from tests.support.commands import is_refused, quorate
-from tests.support.long_mode import full_run_only
 from tests.support.network import Network
 
 import quorate as library
 from quorate.model.codec import encode
 
-pytestmark = full_run_only
+pytestmark = pytest.mark.slow
 NODES, USERS = 3, 2
 
 

@@ -12,7 +12,6 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 from tests.support.ledger_tickets import rsa_key
-from tests.support.long_mode import full_run_only
 from tests.world.anonymous import fresh
 from tests.world.customers import InnerDoor
 from tests.world.tenants import Person, key_of, person, restart
@@ -164,7 +163,7 @@ def test_the_owner_sets_the_puzzle_and_can_stop_selling() -> None:
     play(story, providers=0)
 
 
-@full_run_only
+@pytest.mark.slow
 def test_no_money_is_lost_whenever_client_or_node_die() -> None:
     async def story(world: World) -> None:
         ann, _ = await two(world)
@@ -191,7 +190,7 @@ def test_no_money_is_lost_whenever_client_or_node_die() -> None:
     play(story, providers=0)
 
 
-@full_run_only
+@pytest.mark.slow
 def test_the_change_of_jobs_buys_new_tickets() -> None:
     async def story(world: World) -> None:
         ann, _ = await two(world)

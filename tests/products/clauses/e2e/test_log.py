@@ -18,7 +18,6 @@ from urllib.request import Request, urlopen
 
 import pytest
 from tests.support.commands import is_refused, quorate
-from tests.support.long_mode import full_run_only
 from tests.support.network import running
 from tests.support.repository import ROOT
 from wasmtime import wat2wasm
@@ -36,7 +35,7 @@ from quorate.products.clauses.rules.events import signed_event
 from quorate.products.clauses.rules.log_entries import file_name
 from quorate.texts.signed import CLAUSE_TYPE, sign
 
-pytestmark = full_run_only
+pytestmark = pytest.mark.slow
 
 DICE = bytes(
     wat2wasm("""(module

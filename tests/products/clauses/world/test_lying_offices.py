@@ -9,7 +9,6 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 from tests.products.clauses.world.test_witnesses import SEALED, audited, parcels
-from tests.support.long_mode import full_run_only
 from tests.world.offices import FILES, Office, step
 from tests.world.witnesses import CAST, PAY, Insured, until
 from tests.world.world import World, play
@@ -61,7 +60,7 @@ def test_the_office_cannot_steer_a_sealed_step(monkeypatch: pytest.MonkeyPatch) 
     play(story, **CAST)
 
 
-@full_run_only
+@pytest.mark.slow
 def test_a_clause_can_keep_its_sealed_inputs_from_witnesses_who_agree_to_that() -> None:
     async def story(world: World) -> None:
         insured = await Insured(world).begin(10**6, PINNED + 'disclose = "outputs"', sealed=parcels(100) | SALT)

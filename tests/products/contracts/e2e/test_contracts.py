@@ -14,7 +14,6 @@ from typing import TypeVar
 
 import msgspec
 import pytest
-from tests.support.long_mode import full_run_only
 from tests.support.network import QUICK_REFUNDS, Network, running, until
 
 from quorate import Draft, Job, Quorate
@@ -287,7 +286,7 @@ def built(quorate: Callable[..., str], folder: Path, *form: str) -> str:
 
 
 @pytest.mark.parametrize("form", [(), ("--wasm",)], ids=["bytecode", "wasm"])
-@full_run_only
+@pytest.mark.slow
 def test_the_command_line_deploys_calls_and_shows(network: Network, tmp_path: Path, form: tuple[str, ...]) -> None:
     quorate = commands(network)
     contract = quorate("contract", "deploy", built(quorate, tmp_path, *form)).split()[-1]

@@ -10,7 +10,6 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from tests.support.book import Book
 from tests.support.deployed import Deployed, id_of
-from tests.support.long_mode import full_run_only
 from tests.support.network import Network, until
 from tests.support.shipped import compiled, program_beside
 
@@ -22,7 +21,7 @@ from quorate.execute.contracts.replica import Replica
 from quorate.model.units import Digest, NodeId
 from quorate.receipt.verify import check
 
-pytestmark = full_run_only
+pytestmark = pytest.mark.slow
 USERS = 3
 EPOCH_MS = 3_000
 NAME = b"maryam@tehran-mesh"

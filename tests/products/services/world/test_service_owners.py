@@ -23,7 +23,7 @@ from tests.world.world import Story, World, play
 from quorate import errors
 from quorate.client.api_client import ApiClient
 from quorate.crypto.digests import value_digest
-from quorate.dashboard.page import Asking
+from quorate.dashboard.page import PageRequest
 from quorate.hosting.merkle_dag import HeldPieces, put_folder, put_listing, put_release
 from quorate.hosting.money import can_work
 from quorate.model.codec import decode, encode
@@ -156,7 +156,7 @@ def test_the_list_says_running_only_of_a_service_that_takes_messages() -> None:
 def test_the_dashboard_says_running_only_while_members_answer() -> None:
     async def story(world: World) -> None:
         ann = (await person(world, "ann", "north")).client  # a tenant, because no node of a world has a gateway
-        asking = Asking(ann, ImmutableMultiDict({"service": "book"}), OrderedDict())
+        asking = PageRequest(ann, ImmutableMultiDict({"service": "book"}), OrderedDict())
 
         async def shown() -> list[str]:
             listing, page = await pages.listing(asking), await pages.show(asking)

@@ -15,7 +15,6 @@ from typing import Any
 import pytest
 from tests.support.capture import read_wire_log
 from tests.support.dashboards import dashboard
-from tests.support.long_mode import full_run_only
 from tests.support.network import Network
 from tests.support.repository import ROOT
 
@@ -102,7 +101,7 @@ def test_two_clinics_regress_and_no_wire_or_file_has_their_rows(ask: Ask, networ
     assert not any(b"hba1c" in path.read_bytes() for path in network.home.glob("*/wire.log"))
 
 
-@full_run_only
+@pytest.mark.slow
 def test_the_python_calls_average_three_vectors(network: Network, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("QUORATE_HOME", str(network.home))
     example = runpy.run_path(str(ROOT / "examples/owners/federated.py"))

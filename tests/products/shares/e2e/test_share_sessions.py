@@ -9,7 +9,6 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from tests.support.long_mode import full_run_only
 
 pytest.importorskip("numpy", reason="shares need the extra [shares]")
 
@@ -190,7 +189,7 @@ def test_a_rogue_gets_no_wrong_answer_accepted_and_no_other_blamed(network: Netw
 
 
 @pytest.mark.parametrize("moment", MOMENTS if LONG > 1 else (MOMENTS[6], "delivery"))
-@full_run_only
+@pytest.mark.slow
 @pytest.mark.spoils
 def test_a_provider_is_killed(moment: str | int, network: Network, client: Quorate) -> None:
     back_at_work(network, client)

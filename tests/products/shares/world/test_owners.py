@@ -16,7 +16,7 @@ from quorate.products.shares.node.engine import PartyHost
 pytest.importorskip("numpy", reason="needs the extra [shares]")
 
 import numpy as np
-from tests.support.long_mode import FULL, full_run_only, sample
+from tests.support.long_mode import sample
 from tests.support.repository import ROOT
 from tests.support.sessions import lying
 from tests.support.share_liars import LIARS, wrong_result
@@ -150,7 +150,7 @@ def test_a_table_that_does_not_fit_gives_nothing(table: Any, error: type[Excepti
     played(story)
 
 
-@full_run_only
+@pytest.mark.slow
 def test_other_keys_are_noticed_before_a_job_is_paid() -> None:
     async def story(world: World) -> None:
         made = await Round(world).of_study()
@@ -238,7 +238,7 @@ CHEATS: dict[str, tuple[Callable[[Any], Any], str]] = {
 }
 
 
-@pytest.mark.parametrize("cheat", CHEATS if FULL else ["plan", "recipient"])
+@pytest.mark.parametrize("cheat", CHEATS)
 def test_an_owner_gives_no_key_to_another_job_than_it_signed(cheat: str, monkeypatch: pytest.MonkeyPatch) -> None:
     async def story(world: World) -> None:
         made = await joined_average(world, 3, 3)
@@ -322,7 +322,7 @@ def test_operators_refuse_too_few_owners_and_different_ones(subsets: list[list[s
     played(story)
 
 
-@full_run_only
+@pytest.mark.slow
 def test_places_that_got_other_owners_share_no_seed_and_keys_open_in_one_agreement() -> None:
     async def story(world: World) -> None:
         made = await joined_average(world, 4, 3)
@@ -363,7 +363,7 @@ def test_after_a_lie_of_one_operator_the_proposer_gets_no_share_and_no_digest_of
     played(story)
 
 
-@full_run_only
+@pytest.mark.slow
 def test_the_same_numbers_go_to_a_second_proposal_only_by_name() -> None:
     async def story(world: World) -> None:
         first, second = await joined_study(world), await Round(world, "second").of_study()
@@ -385,7 +385,7 @@ def test_the_same_numbers_go_to_a_second_proposal_only_by_name() -> None:
     played(story, nodes=2)
 
 
-@full_run_only
+@pytest.mark.slow
 def test_no_changed_byte_of_a_file_is_taken_or_ends_a_process() -> None:
     async def story(world: World) -> None:
         made, dice = await joined_study(world), world.town.dice("bytes")
@@ -431,7 +431,7 @@ def test_noise_has_the_size_that_epsilon_asks_for_and_the_account_refuses() -> N
     played(story)
 
 
-@full_run_only
+@pytest.mark.slow
 @pytest.mark.parametrize("model", ["logistic", "network"])
 def test_three_owners_train_nearly_the_pooled_model(model: str) -> None:
     example = runpy.run_path(str(ROOT / "examples/owners/federated.py"))

@@ -99,7 +99,7 @@ def _builder() -> ModuleType:
     return module
 
 
-@pytest.mark.guests
+@pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_the_contract_in_c_does_what_the_same_contract_in_python_does(tmp_path: Path) -> None:
     """Random calls of both, by three callers; the state keys are compared after each."""

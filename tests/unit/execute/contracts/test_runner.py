@@ -27,9 +27,12 @@ from quorate.model.contract_call import CallOutcome, ContractCall
 from quorate.model.trap import RunStatus
 from quorate.model.units import KIB, MIB
 
-pytestmark = pytest.mark.skipif(
-    bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
-)
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.skipif(
+        bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
+    ),
+]
 
 ROOT = Path(__file__).parents[4]
 NAMING = compile_contract((ROOT / "contracts" / "naming" / "naming.py").read_text(), "naming.py").binary
