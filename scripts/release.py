@@ -3,8 +3,8 @@
     quorate proof key release.key
     python scripts/release.py dist --key release.key
 
-The same checkout gives the same wheels and the same digest of the list, whoever signs. docs/releases.md says how to
-install and check them.
+The same checkout gives the same wheels and the same digest of the list, whoever signs. docs/guides/start/install.md
+says how to install and check them.
 """
 
 from __future__ import annotations

@@ -6,7 +6,7 @@
     print(qp.verify(proof.data, "score.py", qp.Expected(arguments={"years": 9, "bar": 700}, result=1)))
 
 A proof does not say that a hidden input is true. Somebody has to vouch for its commitment: `commit`, then `endorse`.
-docs/proofs.md is the guide. The code is in `client/proofs/`.
+docs/guides/evidence/proofs.md is the guide. The code is in `client/proofs/`.
 """
 
 from quorate.client.proofs.endorsements import ProofEndorsement, endorse

@@ -9,7 +9,8 @@
 
     older.run(qs.table("patients.csv"), 65)
 
-docs/shares.md is the guide, and docs/owners.md that for the tables of several owners. The code is in `client/shares/`.
+docs/guides/privacy/shares.md is the guide, and docs/guides/privacy/owners.md that for the tables of several owners. The
+code is in `client/shares/`.
 """
 
 from quorate.errors import MissingExtra

@@ -1,4 +1,5 @@
-"""Every input of the fuzz corpus is taken, or refused with a typed error. docs/fuzzing.md says how it grows."""
+"""Every input of the fuzz corpus is taken, or refused with a typed error. docs/security/fuzzing.md says how it
+grows."""
 
 from __future__ import annotations
 

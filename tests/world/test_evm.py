@@ -69,7 +69,7 @@ async def settled(world: World, given: bytes = b"abc", *, private: bool = False)
 def test_the_contract_wants_more_than_two_thirds_of_the_power_each_signer_once(evm: LocalEvm) -> None:
     contract = evm.deploy(arguments(KEYS))
     assert evm.accepts(contract, calldata_of(JOB, SAID, signed(3, 0, 1)))
-    assert 25_000 < evm.gas < 27_000, "docs/services/evm.md has the figure"
+    assert 25_000 < evm.gas < 27_000, "docs/guides/evidence/evm.md has the figure"
     assert evm.accepts(contract, calldata_of(JOB, SAID, signed(4, 1, 1, 2, 3)))
     for name, signatures in {
         "none": b"",

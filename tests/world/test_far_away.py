@@ -1,4 +1,5 @@
-"""Machines that are far apart, cut off, restarted, or behind NAT. docs/machines.md has the table of delays."""
+"""Machines that are far apart, cut off, restarted, or behind NAT. docs/guides/machines/connections.md has the table of
+delays."""
 
 from __future__ import annotations
 

@@ -75,14 +75,14 @@ class ProductNamespaces(ABC):
 
     @cached_property
     def notes(self) -> Notes:
-        """Money and results that you can spend without your name (docs/notes.md)."""
+        """Money and results that you can spend without your name (docs/guides/privacy/notes.md)."""
         from quorate.products.anonymity.client.notes.client import Notes
 
         return Notes(self._draw_verifier, self._keyring, self.api, self._draw)
 
     @cached_property
     def tickets(self) -> Tickets:
-        """Blindly signed credits that pay for anonymous jobs (docs/anonymous.md)."""
+        """Blindly signed credits that pay for anonymous jobs (docs/guides/privacy/anonymous.md)."""
         from quorate.products.anonymity.client.tickets.client import Tickets
 
         return Tickets(self._draw_verifier, self._keyring, self.api, self._draw)

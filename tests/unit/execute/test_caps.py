@@ -9,7 +9,7 @@ from itertools import groupby
 import pytest
 from tests.support.pools import worker_pools
 from tests.support.wasi_guest import CallingGuest
-from tests.unit.execute.test_pool import SPIN, task
+from tests.unit.execute.test_pool import NEEDS_JAIL, SPIN, task
 
 from quorate.execute.cpu_share import Governor, cpu_s_of
 from quorate.execute.engine import Limits
@@ -19,10 +19,7 @@ from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.model.trap import RunStatus, common_failure, is_votable
 from quorate.model.units import MIB
 
-pytestmark = [
-    pytest.mark.processes,
-    pytest.mark.skipif(os.geteuid() != 0, reason="only root can read what a jailed worker has read and written"),
-]
+pytestmark = [pytest.mark.processes, NEEDS_JAIL]
 
 # Makes a file, and gives it a size of 2 MiB.
 WRITES = wat_to_wasm(

@@ -39,13 +39,10 @@ from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine, wat_to_wasm
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
 
-pytestmark = [
-    pytest.mark.slow,
-    pytest.mark.alone,
-    pytest.mark.skipif(
-        bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
-    ),
-]
+NEEDS_JAIL = pytest.mark.skipif(
+    bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
+)
+pytestmark = [pytest.mark.slow, pytest.mark.alone, NEEDS_JAIL]
 
 ANSWER = wat_to_wasm('(module (func (export "run") (result i32) i32.const 42))')
 SPIN = wat_to_wasm('(module (func (export "run") (loop (br 0))))')

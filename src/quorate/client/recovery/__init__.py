@@ -1,1 +1,1 @@
-"""Keys that outlive a device (docs/recovery.md)."""
+"""Keys that outlive a device (docs/guides/access/recovery.md)."""

@@ -23,7 +23,10 @@ def engine_for(key_file: Path | None) -> str:
 def require_same_kind(key_bytes: int, key_file: Path | None, again: str) -> None:
     theirs = KEY_KINDS.get(key_bytes, "an unknown kind")
     if _kind(key_file) != theirs:
-        fix = f"{again} {'without' if theirs == _kind(None) else 'with'} --consensus-key; see docs/machines.md"
+        fix = (
+            f"{again} {'without' if theirs == _kind(None) else 'with'} --consensus-key; "
+            "see docs/guides/machines/validators.md"
+        )
         raise InvalidField(_kind(key_file), field="consensus-key", limit=f"{theirs} in this network", fix=fix)
 
 

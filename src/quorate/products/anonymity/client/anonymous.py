@@ -1,4 +1,5 @@
-"""The client of a fresh identity that a ticket or a note has paid (docs/anonymous.md). It never names the buyer."""
+"""The client of a fresh identity that a ticket or a note has paid (docs/guides/privacy/anonymous.md). It never names
+the buyer."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Adds notes to the pool, and spends them (docs/notes.md). Each step can be repeated after an interruption."""
+"""Adds notes to the pool, and spends them (docs/guides/privacy/notes.md). Each step can be repeated after an
+interruption."""
 
 from __future__ import annotations
 

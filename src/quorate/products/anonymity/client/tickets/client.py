@@ -1,4 +1,4 @@
-"""Buys tickets, redeems them, and gives them back (docs/anonymous.md).
+"""Buys tickets, redeems them, and gives them back (docs/guides/privacy/anonymous.md).
 
 Each step is on disk before it is sent, and can be repeated.
 """

@@ -1,4 +1,4 @@
-"""Several owners compute on their tables together (docs/owners.md).
+"""Several owners compute on their tables together (docs/guides/privacy/owners.md).
 
 proposal_folder   the files through which they talk
 propose           makes a proposal from a study, or for an average
