@@ -7,14 +7,13 @@ import json
 import tempfile
 from pathlib import Path
 
+from quorate.crypto.digests import blob_digest
 from quorate.execute.apps.machine import HARNESS
 from quorate.execute.pool.isolate import WorkerPool
-from quorate.execute.runtimes.shelf import RuntimeShelf, mark_of, parts_of
-
-from quorate.crypto.digests import blob_digest
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.runtimes.install import script_task
 from quorate.execute.runtimes.published import PublishedRuntime, published
+from quorate.execute.runtimes.shelf import RuntimeShelf, mark_of, parts_of
 from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.execute.wasm.sections import Outline
 from quorate.execute.wasm.wasmtime_engine import engine_version
