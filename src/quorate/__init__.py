@@ -1,44 +1,6 @@
 """Run code on machines you do not trust; keep the data private; get a result anyone can check.
 
-The parts, in the order in which a job passes them:
-
-    errors.py     every error, with field, limit and fix
-    ports.py      interfaces to the outside world
-    model/        the values that parties exchange
-    crypto/       digests, signatures, sealing, commitments
-    attestation/  verifies the evidence of enclaves
-    language/     the language of contracts
-    mpc/          three parties compute on shares
-    execute/      a program under hard limits, in a jailed process
-    privacy/      how an input is opened for a run and its result sealed
-    enclave/      the SIMULATED enclave of a provider
-    verify/       Claim -> Verdict
-    texts/        what people sign: strict TOML and JSON, CEL, envelopes
-    credentials/  what issuers say about nodes, people and programs
-    policy/       signed rules for what may run where
-    market/       Job -> Agreement
-    cohort/       Agreement -> Assignment
-    hosting/      services: Message -> Slot -> Head
-    ledger/       Verdict -> Settlement
-    mail/         signed statements, and proofs of the ledger
-    receipt/      checks a receipt offline
-    jobs/         the path itself, from admission to settlement
-    access/       who may do what at an API, and how much
-    clauses/      signed rules, and the machine of a case
-    audit/        the log of an agent, and the check of a case
-    adapters/     SQLite, files, Zenoh and other dependencies
-    node/         the processes of a network
-    doors/        the HTTP API
-    guest/        what a script imports inside a job
-    client/       the Python client
-    legacy/       reads what release 0.1.0 stored
-    shares.py     the names of `import quorate.shares as qs`
-    proofs.py     the names of `import quorate.proofs as qp`
-    agent/        the process that runs the cases of clauses
-    witness/      the process of an outsider that approves their payments
-    dashboard/    the pages of `quorate dashboard`
-    cli/          the command line
-
+ARCHITECTURE.md has the map of this package.
 Names are loaded when they are first used, so that `import quorate` is cheap.
 """
 

@@ -1,4 +1,4 @@
-"""README, ARCHITECTURE and the package docstring list the parts of the code in the order of the import contract."""
+"""ARCHITECTURE.md and the pages around it agree with the code and its import contracts."""
 
 from __future__ import annotations
 
@@ -10,80 +10,50 @@ from pathlib import Path
 import pytest
 from tests.support.repository import ROOT, SOURCE, name_of, repository_files
 
-import quorate
-
-# Lower parts come first, as a reader meets them: what stands alone, then the path of a job, then the shell around it.
-ORDER = [
-    "errors", "ports", "model", "crypto", "attestation", "language", "mpc", "execute", "privacy", "enclave",
-    "verify", "texts", "credentials", "policy", "market", "cohort", "hosting", "ledger", "mail", "receipt", "jobs",
-    "access", "clauses", "audit", "adapters", "node", "doors", "guest", "client", "legacy", "shares", "proofs",
-    "agent", "witness", "dashboard", "cli",
-]  # fmt: skip
-ENTRY = re.compile(r"^[\s│├└─|*`-]*(?:quorate/)?([a-z_]+)(?:/|\.py)`?(?:\s|$)")
-ENTRIES_IN_A_MAP_MIN = 5
+PAGE = (ROOT / "ARCHITECTURE.md").read_text()
+CONTRACTS = configparser.ConfigParser()
+CONTRACTS.read(ROOT / ".importlinter")
 
 
-def entries(text: str) -> list[str]:
-    """The parts that lines of the text begin with, as a tree or a list shows them, each at its first place."""
-    found = [match.group(1) for line in text.splitlines() if (match := ENTRY.match(line))]
-    return list(dict.fromkeys(name for name in found if name in ORDER))
+def section(title: str) -> str:
+    return PAGE.split(f"\n## {title}\n")[1].split("\n## ")[0]
 
 
-def faults(text: str, present: set[str]) -> list[str]:
-    """What is wrong with the map in `text`, given the parts that exist. A text without a map has no faults."""
-    listed = entries(text)
-    if len(listed) < ENTRIES_IN_A_MAP_MIN:
-        return []
-    missing = [f"missing: {name}" for name in ORDER if name in present and name not in listed]
-    expected = [name for name in ORDER if name in listed]
-    return missing + ([] if listed == expected else [f"order: {', '.join(listed)}"])
+def ranks(contract: str) -> dict[str, int]:
+    """The layer of each part, counted from the top."""
+    layers = CONTRACTS[f"importlinter:contract:{contract}"]["layers"].splitlines()
+    return {name: rank for rank, layer in enumerate(layers) for name in re.findall(r"\b[a-z]\w*", layer)}
 
 
-def parts_present() -> set[str]:
-    paths = [path for path in SOURCE.iterdir() if path.suffix == ".py" or (path / "__init__.py").exists()]
-    return {path.stem for path in paths if not path.stem.startswith("_")}
-
-
-def tree(names: list[str]) -> str:
-    return "\n".join(f"  {name}/   what it does" for name in names)
-
-
-def test_a_wrong_map_is_noticed() -> None:
-    present = set(ORDER)
-    assert faults(tree(ORDER), present) == []
-    assert faults(tree([*ORDER[1:], ORDER[0]]), present) != []
-    assert faults(tree(ORDER[:-1]), present) == ["missing: cli"]
-    assert faults("no map here", present) == []
-    text = "├── model/     nouns\n- `crypto/` names\nports.py  the world\nsee model/ for more"
-    assert entries(text) == ["model", "crypto", "ports"]
+def mapped() -> list[str]:
+    return re.findall(r"(?m)^([a-z_]+)(?:/|\.py) ", section("Map"))
 
 
 def test_every_part_has_its_place() -> None:
-    assert parts_present() - set(ORDER) == set()
+    forwarding = CONTRACTS["importlinter:contract:layers"]["exhaustive_ignores"].split()
+    paths = [path for path in SOURCE.iterdir() if path.suffix == ".py" or (path / "__init__.py").exists()]
+    assert sorted(path.stem for path in paths if not path.stem.startswith("_")) == sorted(mapped() + forwarding)
+    assert [name for name in forwarding if f"`{name}/`" not in section("Map")] == []
 
 
 def test_the_order_is_that_of_the_import_contract() -> None:
-    contract = configparser.ConfigParser()
-    contract.read(ROOT / ".importlinter")
-    layers = contract["importlinter:contract:layers"]["layers"].split("\n")
-    ranks = {name: rank for rank, layer in enumerate(layers) for name in re.findall(r"\b[a-z]\w*", layer)}
-    assert set(ranks) == set(ORDER)
-    # ports stands beside crypto and is read before it; adapters stand above the stations they serve
-    upward = [name for name in ORDER if name not in {"ports"}]
-    assert [ranks[name] for name in upward] == sorted((ranks[name] for name in upward), reverse=True)
+    layers = ranks("layers")
+    assert set(layers) == set(mapped())
+    assert mapped() == sorted(mapped(), key=lambda name: -layers[name])
 
 
-@pytest.mark.parametrize("name", ["README.md", "ARCHITECTURE.md", "src/quorate/__init__.py"])
-def test_maps_agree(name: str) -> None:
-    path = Path(ROOT / name)
-    text = (quorate.__doc__ or "") if path.suffix == ".py" else path.read_text() if path.exists() else ""
-    assert faults(text, parts_present()) == []
+def test_every_product_room_and_list_of_products_is_on_the_page() -> None:
+    products = {path.parent.name for path in SOURCE.glob("products/*/__init__.py")}
+    assert set(re.findall(r"`products/(\w+)/`", section("Products"))) == products
+    assert re.findall(r"`(\w+)`", section("Products")) == list(ranks("rooms"))
+    lists = {path.parent.name for path in SOURCE.glob("*/products.py")}
+    assert set(re.findall(r"`(\w+)/products\.py`", section("Add a product"))) == lists
 
 
 def test_every_decision_record_is_in_the_table() -> None:
-    page = (ROOT / "ARCHITECTURE.md").read_text()
-    records = {path.name for path in (ROOT / "docs" / "adr").glob("*.md")} - {"0000-template.md"}
-    assert records == set(re.findall(r"\(docs/adr/([^)]+)\)", page[page.index("## Decisions") :]))
+    page = (ROOT / "docs" / "adr" / "README.md").read_text()
+    records = {path.name for path in (ROOT / "docs" / "adr").glob("0*.md")} - {"0000-template.md"}
+    assert records == set(re.findall(r"\]\(([^)]+)\)", page))
 
 
 def defined(scope: ast.Module | ast.ClassDef) -> set[str]:
@@ -93,15 +63,19 @@ def defined(scope: ast.Module | ast.ClassDef) -> set[str]:
 
 
 def test_the_functions_on_the_path_of_a_job_are_where_the_page_says() -> None:
-    section = (ROOT / "ARCHITECTURE.md").read_text().split("## Where the code is")[1].split("\n## ")[0]
-    rows = [re.findall(r"`([^`]+)`", line) for line in section.splitlines() if line.startswith("|") and "`" in line]
+    tables = section("Where the code is").partition("\n### ")[2]
+    rows = [re.findall(r"`([^`]+)`", line) for line in tables.splitlines() if line.startswith("|") and "`" in line]
     assert len(rows) >= 7
     for file, *names in rows:
         assert set(names) - defined(ast.parse((SOURCE / file).read_text())) == set(), file
 
 
-def test_the_files_that_the_page_names_exist() -> None:
-    named = re.findall(r"`((?:[a-z_]+/)+[a-z_.]*)`", (ROOT / "ARCHITECTURE.md").read_text())
+PAGES = [ROOT / "ARCHITECTURE.md", ROOT / "CONTRIBUTING.md", *sorted(ROOT.glob("docs/internals/*.md"))]
+
+
+@pytest.mark.parametrize("page", PAGES, ids=name_of)
+def test_the_files_that_the_page_names_exist(page: Path) -> None:
+    named = re.findall(r"`((?:[a-z_]+/)+[a-z_.]*)`", page.read_text())
     assert [path for path in named if not (SOURCE / path).exists() and not (ROOT / path).exists()] == []
 
 

@@ -1,4 +1,4 @@
-"""docs/status.md is complete, up to date and honest: what it names as evidence exists."""
+"""status.toml is complete, the tests that it names exist, and docs/status.md shows each of its gaps."""
 
 from __future__ import annotations
 
@@ -6,21 +6,22 @@ import ast
 import re
 import subprocess
 import sys
+import tomllib
 from fnmatch import fnmatch
 from itertools import groupby
 from typing import Any
 
 import msgspec
 import pytest
-from tests.support.repository import ROOT
+from tests.support.repository import ROOT, SOURCE
 
 from quorate.cli.status import Feature, FeatureState, load_features, parse_features
 
-ROWS_BY_FAMILY = {"A": 91, "B": 44, "C": 96, "D": 50, "E": 74, "F": 20}
+ROWS_BY_FAMILY = {"A": 91, "B": 44, "C": 96, "D": 50, "E": 74, "F": 21}
 FEATURES = load_features()
 GOOD: dict[str, Any] = {"feature": "x", "state": "works", "kind": "real", "tests": ["tests/a.py::test_b"], "note": ""}
 GAP = re.compile(r"\b(?:there (?:is|are) no|not yet|yet|not built|not looked at|never timed)\b")
-"""How notes of this page say that something is missing."""
+"""How notes say that something is missing."""
 
 
 def without_parameters(node_id: str) -> str:
@@ -51,7 +52,7 @@ def missing_tests(features: tuple[Feature, ...]) -> list[str]:
 
 def test_every_id_has_one_row_in_order() -> None:
     expected = [f"S-{letter}{number}" for letter, count in ROWS_BY_FAMILY.items() for number in range(1, count + 1)]
-    assert len(expected) == 375
+    assert len(expected) == 376
     assert [feature.id for feature in FEATURES] == expected
 
 
@@ -106,6 +107,12 @@ def test_a_row_that_breaks_its_rules_is_refused(fault: dict[str, Any]) -> None:
     assert parse_features({"S-A1": GOOD})[0].state is FeatureState.WORKS
     with pytest.raises((ValueError, msgspec.ValidationError)):
         parse_features({"S-A1": GOOD | fault})
+
+
+def test_the_page_has_every_row_that_is_not_whole_and_real() -> None:
+    headings = tomllib.loads((SOURCE / "cli" / "status.toml").read_text(encoding="utf-8"))["gaps"]
+    shown = {row for gaps in headings.values() for gap in gaps for row in gap["rows"]}
+    assert shown == {row.id for row in FEATURES if row.state != "works" or row.kind in ("simulated", "checked")}
 
 
 def test_the_page_is_up_to_date() -> None:

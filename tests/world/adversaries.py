@@ -4,7 +4,7 @@ A cell is proved both ways by `test_adversaries.py`: where the table says `caugh
 never reached its goal; where it says `not caught`, it reached its goal each time; `sometimes` is both, and says on what
 it depends; `no chance` means that the method gives no occasion for it.
 
-`python -m tests.world.adversaries` writes the table, and that of the odds, into docs/attacks.md.
+`python -m tests.world.adversaries` writes the table, and that of the odds, into docs/security/README.md.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from quorate.verify.odds import odds
 Cell = Literal["caught", "not caught", "sometimes", "no chance"]
 BY_VOTES = ("trust", "rerun", "quorum")
 METHODS = (*BY_VOTES, "stark")
-PAGE = Path(__file__).parents[2] / "docs" / "attacks.md"
+PAGE = Path(__file__).parents[2] / "docs" / "security" / "README.md"
 POOL, SHARES, COHORTS = 100, (5, 10, 20, 30), (3, 5, 7, 10, 16)
 JOBS = {"trust": 12, "rerun": 24, "quorum": 8}
 """Enough of each method for every lying member to have its chance, by the number of members that are asked."""

@@ -1,4 +1,4 @@
-"""The table of adversaries is true in both directions, and docs/attacks.md shows it."""
+"""The table of adversaries is true in both directions, and docs/security/README.md shows it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The table of thieves in docs/attacks.md is true in both directions."""
+"""The table of thieves in docs/security/README.md is true in both directions."""
 
 from __future__ import annotations
 

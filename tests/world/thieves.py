@@ -3,7 +3,7 @@
 A thief owns the caller, the caller's node and `FRIENDS` of `POOL` providers, who vote for whatever it likes; everybody
 else is honest. The ledger is the real one. Thieves that need no luck are tried on panels that are not theirs already.
 
-`python -m tests.world.thieves` writes the table into docs/attacks.md.
+`python -m tests.world.thieves` writes the table into docs/security/README.md.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ Cell = Literal["caught", "not caught", "sometimes", "no chance"]
 PROOFS = {"trust": TRUST, "quorum": QUORUM}
 POOL, FRIENDS, CONTRACTS, TRIES = 12, 4, 40, 8
 SAVINGS = 1_000
-PAGE = Path(__file__).parents[2] / "docs" / "attacks.md"
+PAGE = Path(__file__).parents[2] / "docs" / "security" / "README.md"
 
 
 class Heist:

@@ -1,6 +1,6 @@
 """The state of each promised feature: it works, works in part, or is absent. Each is a row of `status.toml`.
 
-`quorate doctor` and docs/status.md show the same rows.
+`quorate doctor` shows the rows. The table `gaps` of that file sums them up for docs/status.md.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ class Feature(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
 
 def parse_features(table: Mapping[str, Any]) -> tuple[Feature, ...]:
     """The rows of a parsed `status.toml`. Raises ValueError for a row that breaks its own rules."""
-    return tuple(msgspec.convert({"id": name, **row}, Feature) for name, row in table.items())
+    return tuple(msgspec.convert({"id": name, **row}, Feature) for name, row in table.items() if name != "gaps")
 
 
 def load_features() -> tuple[Feature, ...]:
