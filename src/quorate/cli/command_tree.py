@@ -14,6 +14,7 @@ from quorate.cli import products
 from quorate.cli.global_options import EVERYWHERE, PLAIN, OutputOptions
 from quorate.cli.hooks import Command
 from quorate.cli.job_commands import JOB_COMMANDS
+from quorate.cli.render import say_json
 
 if TYPE_CHECKING:
     from cyclopts.help import HelpPanel
@@ -176,8 +177,6 @@ def completion(shell: Literal["bash", "zsh", "fish"], *, output: OutputOptions =
     """Print the completion script of a shell."""
     script = app.generate_completion(shell=shell)
     if output.json:
-        from quorate.cli.render import say_json
-
         say_json({"shell": shell, "script": script})
     else:
         print(script)

@@ -17,6 +17,7 @@ from msgspec.structs import asdict
 from quorate import errors
 from quorate.api.error_codes import exit_code
 from quorate.cli import broken_pipe, foreground, render
+from quorate.cli.explain_output import print_explanation
 from quorate.cli.foreground import with_client
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import ASKED, ENDED, FOUND, WORLD, epilogue
@@ -228,7 +229,6 @@ def cancel(job: JobArgument = None, *, privacy: OfPrivacy = None, output: Output
 def explain(job: JobArgument = None, *, privacy: OfPrivacy = None, output: OutputOptions = PLAIN) -> int:
     """Show why a job went as it did: which providers were left out, who was asked, what they answered, and what you
     still trust."""
-    from quorate.cli.explain_output import print_explanation
 
     async def work(client: Client) -> int:
         view = await job_named(client, job, privacy)

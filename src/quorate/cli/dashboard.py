@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
+import signal
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
@@ -14,6 +16,7 @@ from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.client.keyring import USER
+from quorate.dashboard.sign_in import CODE_S, BrowserSession
 from quorate.node.config import home_folder
 
 if TYPE_CHECKING:
@@ -60,7 +63,6 @@ async def _as_user(port: int, output: OutputOptions) -> int:
 async def _serve(client: Client, port: int, output: OutputOptions) -> int:
     from quorate.api.uvicorn_server import answer_on
     from quorate.dashboard.app import dashboard_of
-    from quorate.dashboard.sign_in import CODE_S, BrowserSession
     from quorate.node.deployment.tcp_listener import listen_tcp
 
     keeper = BrowserSession()
@@ -82,8 +84,6 @@ async def _serve(client: Client, port: int, output: OutputOptions) -> int:
 
 def _on_enter(then: Callable[[], None]) -> None:
     """Only at a terminal: other input may be the rest of a shell script."""
-    import contextlib
-    import signal
 
     def read() -> None:
         with contextlib.suppress(OSError):

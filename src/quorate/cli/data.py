@@ -11,6 +11,7 @@ from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.client.drafting.excluded_files import Sieve
 from quorate.model.grant import DID
 
 if TYPE_CHECKING:
@@ -142,8 +143,6 @@ def _in_place(line: str) -> None:
 
 
 def _say_added(added: AddedData) -> None:
-    from quorate.client.drafting.excluded_files import Sieve
-
     if added.sent_bytes >= added.size_bytes:
         what = "sealed and sent" + ("; it replaces the earlier set of this name" if added.replaced else "")
     else:

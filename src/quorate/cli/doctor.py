@@ -15,15 +15,20 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.api.error_codes import INVALID, UNAUTHENTICATED, exit_code
-from quorate.cli import render
+from quorate.cli import foreground, render
 from quorate.cli.explain_output import print_tiers
 from quorate.cli.files_out import write_whole
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.cli.installed_files import NO_FILES, FilesOptions, check_files
+from quorate.cli.localnet import endings, plain_process
+from quorate.cli.status import load_features
+from quorate.execute.engine import FULL
 from quorate.model.offer import SIM_ENCLAVE
 from quorate.node.config import SOCKET_PATH_BYTES_MAX, NodeConfig, home_folder, load_config
 from quorate.node.home import DOOR, is_of_tenant, start_command
+from quorate.privacy.tier_comparison import COMPARED
+from quorate.verify.methods import METHODS
 
 if TYPE_CHECKING:
     from quorate.node.roles.provider.selftest import Passed
@@ -122,8 +127,6 @@ def _write_bundle(file: Path, output: OutputOptions) -> int:
 
 def examine() -> dict[str, Any]:
     """What was found, as data for JSON."""
-    from quorate.cli.localnet import endings, plain_process
-    from quorate.cli.status import load_features
     from quorate.execute.machine_report import machine_report
     from quorate.execute.pool.slots import slots_default
     from quorate.node.deployment import control
@@ -179,7 +182,6 @@ def platform_notes() -> list[str]:
 
 def container_facts(home: Path) -> dict[str, str]:
     """Whether a container has just run here, and whether the providers under `home` may run them."""
-    from quorate.cli import foreground
     from quorate.execute.containers.engine import lack_of_containers
 
     if lack := foreground.run(lack_of_containers):
@@ -192,7 +194,6 @@ def container_facts(home: Path) -> dict[str, str]:
 
 def native_facts() -> dict[str, Any]:
     """Whether the self-test of the native lane has just passed, and the walls that it saw. `cure` is for a shell."""
-    from quorate.cli import foreground
     from quorate.execute.native import machine
     from quorate.execute.native.selftest import self_test
     from quorate.execute.native.store import NativeStore
@@ -319,10 +320,7 @@ def _print_tests(found: dict[str, Any]) -> None:
 
 def self_tested(home: Path, *, models: bool) -> dict[str, Any]:
     """Runs the self-test that a provider runs when it starts, and that of each privacy tier."""
-    from quorate.cli import foreground
     from quorate.node.roles.provider.selftest import tested_words
-    from quorate.privacy.tier_comparison import COMPARED
-    from quorate.verify.methods import METHODS
 
     failed, shown = "", None
     try:
@@ -365,7 +363,6 @@ def _state_of(tier: Tier, *, runs: bool, enclave: str, models: bool) -> str:
 async def _lack_of_enclave() -> str:
     from quorate.enclave.launcher import launcher_of
     from quorate.enclave.messages import EnclaveSetup
-    from quorate.execute.engine import FULL
 
     return await launcher_of(EnclaveSetup(1, FULL.memory_bytes, ""), lambda: time.time_ns() // 10**6).self_test()
 

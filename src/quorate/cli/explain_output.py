@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING
 
 from quorate.api.error_codes import error_named
 from quorate.cli import render
@@ -14,10 +13,8 @@ from quorate.client.formatting.units import odds
 from quorate.errors import QuorateError
 from quorate.market.amounts import in_credits
 from quorate.model.unreachable import NO_PROVIDERS
+from quorate.model.views import Explanation, Member, OfferLine, Quote, RankedNode, Risk, TierLine, WayLine
 from quorate.verify.methods import method_named
-
-if TYPE_CHECKING:
-    from quorate.model.views import Explanation, Member, OfferLine, Quote, RankedNode, Risk, TierLine, WayLine
 
 RANKED_MAX = 12
 SAID = {

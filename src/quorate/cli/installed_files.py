@@ -6,7 +6,6 @@ import sys
 from collections import Counter
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from cyclopts import Parameter
 
@@ -14,10 +13,10 @@ from quorate import errors
 from quorate.api import error_codes
 from quorate.cli import render
 from quorate.cli.global_options import OutputOptions
-
-if TYPE_CHECKING:
-    from quorate.client.installation import FileDifference
-    from quorate.texts.signed import SignedText
+from quorate.client.installation import FileDifference, differences
+from quorate.model.grant import account_of, did_of
+from quorate.texts.file_list import listed_files
+from quorate.texts.signed import SignedText, signers_of
 
 SHOWN_MAX = 8
 CODES = {"valid": error_codes.OK, "unauthenticated": error_codes.UNAUTHENTICATED, "invalid": error_codes.INVALID}
@@ -41,9 +40,7 @@ NO_FILES = FilesOptions()
 
 
 def check_files(options: FilesOptions, output: OutputOptions) -> int:
-    from quorate.client.installation import differences
     from quorate.node.build_manifest import LIST_NAME, file_list_at
-    from quorate.texts.file_list import listed_files
 
     if not options.files:
         given = next(name for name, value in vars(options).items() if value)
@@ -71,9 +68,6 @@ def check_files(options: FilesOptions, output: OutputOptions) -> int:
 
 def _signers(text: SignedText, demanded: str) -> tuple[str, ...]:
     """Raises BadText or TooFewSignatures, so that no file is compared with a false list."""
-    from quorate.model.grant import account_of, did_of
-    from quorate.texts.signed import signers_of
-
     fix = "get the list again from the maker of the release"
     try:
         signers = signers_of(text)

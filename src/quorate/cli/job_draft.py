@@ -29,6 +29,7 @@ from quorate.client.drafting.python.script_lanes import refuse_native_options
 from quorate.client.drafting.run import RunRequest, builder_of, is_function, is_model, refuse_script_options
 from quorate.client.drafting.sources import content_of, is_contract
 from quorate.errors import ContradictoryOptions, InvalidField, UserError
+from quorate.execute.wasm.compile_limits import inspect
 from quorate.model.cause import labels_of
 from quorate.model.demands import allowed_parts, operators_named
 from quorate.model.job import INPUT_BYTES_MAX
@@ -385,7 +386,6 @@ def _in_profile(draft: Draft, profile: Literal["pure", "command"] | None) -> Dra
     """The draft in the profile asked for. Raises ForbiddenImport or MissingEntry when the module does not fit it."""
     if profile is None or profile == draft.program.profile:
         return draft
-    from quorate.execute.wasm.compile_limits import inspect
     from quorate.execute.wasm.policy import ENTRY_DEFAULT, check_program
 
     check_program(inspect(draft.module), profile, "")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+from typing import Annotated, Any, TypeVar
 
 from cyclopts import Parameter
 
@@ -20,10 +20,8 @@ from quorate.client.recovery.steps import KeyRecovery
 from quorate.model.codec import V, decode, encode
 from quorate.model.grant import account_of, did_of
 from quorate.model.recovery import GivenShare, RecoveryPlan, RecoveryRequest
+from quorate.model.units import NodeId
 from quorate.node.config import home_folder, load_genesis
-
-if TYPE_CHECKING:
-    from quorate.model.units import NodeId
 
 T = TypeVar("T")
 REQUEST_FILE = "recovery.request"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 from cyclopts import App, Parameter
 
@@ -12,12 +12,10 @@ from quorate import errors
 from quorate.cli import foreground, key_recovery, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.client.client import Client
 from quorate.client.keyring import SHARED_MARK, keyring_of
 from quorate.client.pseudonyms import ALLOWANCE_MICRO, fund_pseudonym, identities, new_pseudonym
 from quorate.node.config import home_folder
-
-if TYPE_CHECKING:
-    from quorate.client.client import Client
 
 EXAMPLE = "quorate key new clinic\nquorate run sales.py --file sales.csv --as clinic"
 LINKS = (

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from cyclopts import Parameter
 
+from quorate.cli import render
 from quorate.errors import ContradictoryOptions
 from quorate.node.config import TcpDoor, api_url
 
@@ -42,7 +43,5 @@ def listener_json(home: Path) -> dict[str, str]:
 
 
 def say_listener(home: Path) -> None:
-    from quorate.cli import render
-
     for url in listener_json(home).values():
         render.say(f"door {url}, described at /docs; callers need a token: quorate token new")

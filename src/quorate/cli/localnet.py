@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 from cyclopts import App, Parameter
+from msgspec import structs
 
 from quorate import errors
 from quorate.api.error_codes import exit_code
@@ -23,6 +24,7 @@ from quorate.model.device_profiles import profile_named
 from quorate.model.network import DRAW_BLOCKS_MAX, FEE_PER_MILLE_MAX, SCORE_AT_START, Genesis
 from quorate.model.offer import DeviceClass
 from quorate.node.config import home_folder, home_of_any_age, load_config, load_genesis
+from quorate.node.deployment.processes import warm_processes
 from quorate.node.home import DOOR
 
 if TYPE_CHECKING:
@@ -248,7 +250,6 @@ def status(*, output: OutputOptions = PLAIN) -> int:
     """Show every process of the network: whether it is alive, its port, its memory, and the id that jobs name it by."""
     from quorate.node.deployment import control
     from quorate.node.deployment.localnet import require_local
-    from quorate.node.deployment.processes import warm_processes
 
     home = home_folder()
     require_local(home, "quorate node status")
@@ -356,8 +357,6 @@ def endings(processes: Sequence[ProcessStatus]) -> list[str]:
 
 def plain_process(process: ProcessStatus) -> dict[str, Any]:
     """The process as data for JSON."""
-    from msgspec import structs
-
     return {**process._asdict(), "last_end": structs.asdict(process.last_end) if process.last_end else None}
 
 

@@ -7,7 +7,9 @@ table of `api/error_codes.py`. QUORATE_DEBUG=1 shows the traceback of a bug in t
 
 from __future__ import annotations
 
+import errno
 import os
+import re
 import sys
 from collections.abc import Sequence
 
@@ -96,7 +98,6 @@ def ended_with(error: QuorateError, given: list[str]) -> int:
 
 def _name_options(error: QuorateError) -> None:
     """Replaces the fields of a job by the options that set them."""
-    import re
 
     from quorate.cli.job_options import OPTION_OF_FIELD
 
@@ -120,8 +121,6 @@ def _end(code: int, title: str, said: str, given: list[str], **more: str) -> int
 
 def _of_the_world(error: OSError) -> QuorateError:
     """Turns an error of the operating system that no other code has handled into a QuorateError."""
-    import errno
-
     kind = DiskFull if error.errno in DISK_FULL_CODES else WorldError
     fixes = {
         errno.EACCES: "choose a folder that you may write to, see --home",

@@ -6,7 +6,7 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import time
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from quorate.cli import foreground, render, summary
 from quorate.cli.bytecode_output import shown_call
@@ -24,21 +24,18 @@ from quorate.cli.result_output import (
     stdout_of,
 )
 from quorate.cli.streamed_output import PassingOn
+from quorate.client.draft import Draft
 from quorate.client.local_run import Kept, RanHere, arun_here
 from quorate.client.result_files import save_files
 from quorate.client.run_record import RunRecord
 from quorate.errors import ContradictoryOptions, UnsentFiles, UserError, WorldError
+from quorate.execute.engine import Glimpse
 from quorate.model.contract_call import CALL_OUTCOME
 from quorate.model.network import LIMITS_MAX
 from quorate.model.offer import tiers_of
 from quorate.model.program import TIER_LIMITS
 from quorate.node.config import home_folder, load_config
 from quorate.verify.methods import OWN
-
-if TYPE_CHECKING:
-    from quorate.client.draft import Draft
-    from quorate.execute.engine import Glimpse
-
 
 kept: Kept | None = None
 """The workers of the warm process, in a fork of it."""

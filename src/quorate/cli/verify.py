@@ -21,10 +21,9 @@ from quorate.cli.proofs.verify import NO_DEMANDS, ProofDemands, check_proof, pri
 from quorate.cli.verify_enclave import NO_EVIDENCE, EvidenceOptions, is_report, print_check
 from quorate.cli.verify_request import VerifyRequest, is_proof_file, read_receipt, read_some, refuse_options
 from quorate.client.proofs.files import PROOF_FILE_BYTES_MAX, is_proof, proof_beside
-from quorate.model.units import Millis, digest_named
+from quorate.model.units import Digest, Millis, digest_named
 
 if TYPE_CHECKING:
-    from quorate.model.units import Digest
     from quorate.receipt.service import AnswerCheck
     from quorate.receipt.verify import ReceiptCheck
 

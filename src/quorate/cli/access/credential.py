@@ -17,8 +17,10 @@ from quorate.cli.files_out import require_place, write_whole
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.times import typed_time_ms
+from quorate.client.credentials.store import CredentialStore
 from quorate.client.drafting.sources import content_of
 from quorate.client.keyring import pseudonym_keyring
+from quorate.credentials.tokens import read_credential
 from quorate.model.credential_views import CREDENTIAL_DAYS, CredentialKind, CredentialView, IssuerPapers
 from quorate.model.grant import DID, did_of
 from quorate.node.config import home_folder
@@ -26,7 +28,6 @@ from quorate.node.config import home_folder
 if TYPE_CHECKING:
     from quorate.client.client import Client
     from quorate.client.credentials.node_audit import NodeAudit
-    from quorate.client.credentials.store import CredentialStore
     from quorate.client.drafting.builder import Builder
 
 EXAMPLE = "quorate credential issue node provider-1 --claim region=TG --claim owner=Lome"
@@ -43,8 +44,6 @@ app = App(
 
 
 def _credential_store() -> CredentialStore:
-    from quorate.client.credentials.store import CredentialStore
-
     return CredentialStore()
 
 
@@ -54,8 +53,6 @@ def _content(path: Path, bytes_max: int = 128 * 1024) -> bytes:
 
 def _given(credential: str) -> str:
     """An id stays as it is, and a file gives its text."""
-    from quorate.credentials.tokens import read_credential
-
     if re.fullmatch("[0-9a-f]{1,16}", credential):
         return credential
     read_credential(text := _content(Path(credential)).decode(errors="replace").strip())
@@ -171,8 +168,6 @@ def show(
     at
         Check it as of this time, not now.
     """
-    from quorate.credentials.tokens import read_credential
-
     store = _credential_store()
     if credential is not None:
         text = store.text(_given(credential))

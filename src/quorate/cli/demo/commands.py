@@ -23,6 +23,9 @@ from quorate.cli.examples import example
 from quorate.cli.files_out import write_whole
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
+from quorate.cli.progress import ending, follow, transient_display
+from quorate.cli.verify import CODES, check_file
+from quorate.client.formatting.run_endings import failed
 from quorate.model.program import NATIVE
 
 if TYPE_CHECKING:
@@ -67,7 +70,6 @@ class Shown:
 @app.default
 def demo(*, output: OutputOptions = PLAIN) -> int:
     """Run a Python script over a CSV file on a local network, sealed, and verify the receipt."""
-    from quorate.cli.verify import CODES
     from quorate.node.deployment import control, localnet
 
     began = time.monotonic()
@@ -180,10 +182,8 @@ def _draft(runtime: str, narrator: Narrator) -> Draft:
 
 async def _run(home: Path, draft: Draft, narrator: Narrator) -> Shown:
     from quorate.cli import summary
-    from quorate.cli.progress import ending, follow, transient_display
     from quorate.cli.quote import fitted_soon
     from quorate.client.client import aconnect
-    from quorate.client.formatting.run_endings import failed
 
     async with await aconnect(home) as client:
         draft = (await fitted_soon(client, draft)).draft
@@ -210,8 +210,6 @@ def _keep_receipt(home: Path, shown: Shown) -> Path:
 
 
 def _verified(path: Path, net: LocalNet, narrator: Narrator) -> ReceiptCheck:
-    from quorate.cli.verify import check_file
-
     report = check_file(path, net.network)
     narrator.line(report.line)
     narrator.line(f"{len(report.steps)} checks passed; they need only the file and the network id")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 import msgspec
 from cyclopts import App
@@ -24,9 +24,7 @@ from quorate.model.admission_views import (
     RemovalOrder,
 )
 from quorate.model.unreachable import NAT_ADVICE
-
-if TYPE_CHECKING:
-    from quorate.model.upgrade_views import MemberRelease
+from quorate.model.upgrade_views import MemberRelease
 
 REFUSALS = (errors.InvalidField, errors.PolicyRefused, *WORLD)
 

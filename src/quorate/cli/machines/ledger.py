@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 from cyclopts import App, Parameter
 
@@ -17,11 +17,8 @@ from quorate.cli.machines.admission import REFUSALS, say_invitation
 from quorate.cli.machines.node_join import JOIN_REFUSALS, become_member, read_invitation
 from quorate.cli.times import now_ms
 from quorate.model.admission_views import USUAL_MINUTES, InvitationOrder
+from quorate.model.views import LedgerView
 from quorate.node.config import home_folder
-
-if TYPE_CHECKING:
-    from quorate.model.views import LedgerView
-
 
 invite_app = App(name="invite", help_epilogue=epilogue("quorate ledger invite --operator acme", *REFUSALS))
 join_app = App(

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 from cyclopts import App, Parameter
 
@@ -19,12 +20,8 @@ from quorate.cli.machines.scores import show_scores
 from quorate.client.client import Client, aconnect
 from quorate.client.keyring import USER
 from quorate.market.amounts import in_credits
+from quorate.model.money import AccountView
 from quorate.node.config import home_folder, load_config
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from quorate.model.money import AccountView
 
 LEAVING_LINES = 3
 Amount = Annotated[

@@ -18,10 +18,12 @@ from quorate.cli.localnet import (
     rules_of,
     up_to,
 )
+from quorate.cli.machines.admission import say_invitation
 from quorate.cli.machines.node_control import BUCKET_SEES
 from quorate.model.admission_views import InvitationOrder
 from quorate.model.network import PUZZLE_BITS_MAX
 from quorate.node.config import home_folder
+from quorate.node.deployment.external_services import extras_of
 
 create_app = App(
     name="create",
@@ -110,10 +112,8 @@ def create(
     mainnet
         Always refused: there is no public main network.
     """
-    from quorate.cli.machines.admission import say_invitation
     from quorate.node.addresses import is_loopback
     from quorate.node.deployment import control
-    from quorate.node.deployment.external_services import extras_of
     from quorate.node.deployment.new_network import found
 
     if mainnet:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import os
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from cyclopts import App
+from msgspec import structs
 
 from quorate import errors
 from quorate.api.error_codes import exit_code
@@ -28,11 +28,9 @@ from quorate.cli.localnet import (
 from quorate.model.device_profiles import profile_named
 from quorate.model.offer import RAY_WEAKENS
 from quorate.model.unreachable import NAT_ADVICE
+from quorate.model.views import NodeView
 from quorate.node.config import home_of_any_age, load_config, load_genesis
 from quorate.node.home import spans_machines
-
-if TYPE_CHECKING:
-    from quorate.model.views import NodeView
 
 BUCKET_SEES = "its owner sees programs, public jobs, sizes and times; private inputs and results stay sealed"
 INVITATION_VARIABLE = "QUORATE_INVITATION"
@@ -165,7 +163,6 @@ def _confirm_end(home: Path) -> None:
 
 
 def say_node(home: Path, view: NodeView | None, output: OutputOptions) -> None:
-    from msgspec import structs
 
     from quorate.node.deployment import control
 

@@ -19,13 +19,13 @@ from quorate.cli.machines.network_create import no_main_network
 from quorate.cli.machines.node_control import INVITATION_VARIABLE, say_node
 from quorate.model.device_profiles import profile_named
 from quorate.model.offer import DeviceClass, tiers_of
+from quorate.node.admission.invitation import Invitation
 from quorate.node.config import home_folder
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from quorate.model.admission import Welcome
-    from quorate.node.admission.invitation import Invitation
     from quorate.node.deployment.join import Wishes
 
 LINE_BYTES_MAX = 4_096
@@ -162,8 +162,6 @@ def become_member(home: Path, invited: Invitation, wishes: Wishes) -> Welcome:
 
 def read_invitation(given: str) -> Invitation:
     """Removes the variable, so that the processes of the node do not inherit the secret."""
-    from quorate.node.admission.invitation import Invitation
-
     inherited = os.environ.pop(INVITATION_VARIABLE, "")
     line = given or inherited
     if line.lower() in ("main", "mainnet", "testnet"):

@@ -15,6 +15,7 @@ from quorate.api.endpoints.drain import resume as resume_endpoint
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.machines.node_control import say_node
 from quorate.node.config import home_folder
 
 POLL_S = 0.5
@@ -71,7 +72,6 @@ def resume(*, output: OutputOptions = PLAIN) -> int:
 
 
 def _show_node(output: OutputOptions) -> int:
-    from quorate.cli.machines.node_control import say_node
     from quorate.node.deployment import control
 
     view = control.await_service(home_folder(), render.note)

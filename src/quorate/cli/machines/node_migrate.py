@@ -13,6 +13,7 @@ from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.node.config import home_of_any_age
 from quorate.node.home import start_command
+from quorate.node.home_format import FIRST, format_of
 
 migrate_app = App(
     name="migrate",
@@ -34,7 +35,6 @@ def migrate(*, output: OutputOptions = PLAIN) -> int:
     A start does this by itself, but for a home of release 0.1.0. Nothing is started here.
     """
     from quorate.node.deployment import control
-    from quorate.node.home_format import FIRST, format_of
 
     def carry(old: Path, new: Path) -> None:
         from quorate.legacy.home import carry_over

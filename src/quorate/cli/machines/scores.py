@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
 from quorate import errors
@@ -9,8 +10,6 @@ from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
     from quorate.client.client import Client
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 from cyclopts import App, Parameter
 
@@ -13,9 +13,8 @@ from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.machines.money import Amount, Owner, folder_of
-
-if TYPE_CHECKING:
-    from quorate.model.channel import ChannelView
+from quorate.client.client import aconnect
+from quorate.model.channel import ChannelView
 
 OfProvider = Annotated[str, Parameter(help="A provider of a local network, such as provider-1.")]
 
@@ -40,7 +39,6 @@ def open_(provider: str, amount: Amount, /, *, of: Owner = "", output: OutputOpt
     provider
         A name or an id from `quorate network members`.
     """
-    from quorate.client.client import aconnect
 
     async def opened() -> ChannelView:
         async with await aconnect(user=folder_of(of)) as client:

@@ -7,6 +7,7 @@ import time
 from typing import TYPE_CHECKING, Any
 
 from cyclopts import App
+from msgspec.structs import asdict
 
 from quorate import errors
 from quorate.cli import render
@@ -122,8 +123,6 @@ def _store() -> FunctionStore:
 
 
 def _plain(function: FunctionOffer) -> dict[str, Any]:
-    from msgspec.structs import asdict
-
     digests = {"id": function.id.hex(), "build": function.build.hex()}
     return asdict(function) | digests | {"prices": asdict(function.prices)}
 

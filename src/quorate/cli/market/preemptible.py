@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Awaitable, Callable
 from itertools import count
 from typing import TYPE_CHECKING
 
@@ -17,8 +18,6 @@ from quorate.client.preemption import last_leg
 from quorate.market.amounts import in_credits
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
     from quorate.client.draft import Draft
     from quorate.client.results import Result
     from quorate.model.preemption import ReservationView

@@ -6,7 +6,7 @@ import os
 import sys
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, TypeAlias
+from typing import Annotated, TypeAlias
 
 from cyclopts import App, Parameter
 
@@ -16,9 +16,13 @@ from quorate.cli.files_out import require_place, write_whole
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.cli.proofs.arguments import named_values, secret_values, shows_secret
-
-if TYPE_CHECKING:
-    from quorate.client.proofs.prove import MadeProof, PlannedProof
+from quorate.client.proofs import openings
+from quorate.client.proofs.endorsements import endorse, issuer_at, new_issuer, read_endorsement
+from quorate.client.proofs.openings import read_opening
+from quorate.client.proofs.prove import MadeProof, PlannedProof, ProofOptions, plan
+from quorate.client.proofs.verify import plain_statement
+from quorate.model.grant import did_of
+from quorate.verify.stark.statements import BETA, argument_line, argument_of
 
 MAKE = (
     "quorate proof make score.py at_least --secret income=90000 \\\n    --secret debts=4000 --arg years=9 --arg bar=700"
@@ -109,9 +113,6 @@ def make(
     out
         The file to write (default: the name of the program with .proof, in this folder).
     """
-    from quorate.client.proofs.openings import read_opening
-    from quorate.client.proofs.prove import ProofOptions, plan
-
     if opening is not None and (secret or secrets is not None):
         fix = "leave out --secret and --secrets; a proof has one commitment"
         raise errors.ContradictoryOptions("has all the hidden values", field="opening", fix=fix)
@@ -163,8 +164,6 @@ def _progress(planned: PlannedProof) -> AbstractContextManager[object]:
 
 
 def _say_made(made: MadeProof, path: Path, bytecode: Path | None, output: OutputOptions, *, is_opened: bool) -> None:
-    from quorate.client.proofs.verify import plain_statement
-
     if output.json:
         files = {"file": str(path), "bytes": len(made.data), "program_file": bytecode and str(bytecode)}
         render.say_json({"line": made.line, "notes": made.notes, **files, "statement": plain_statement(made.statement)})
@@ -213,10 +212,6 @@ def commit(
     key
         Sign with this file of `quorate proof key` (default: your identity under QUORATE_HOME).
     """
-    from quorate.client.proofs import openings
-    from quorate.client.proofs.endorsements import endorse, read_endorsement
-    from quorate.verify.stark.statements import BETA
-
     if key is not None and about is None:
         raise errors.ContradictoryOptions("signs only with --about", field="key", fix="say whose values these are")
     if not secret and secrets is None:
@@ -263,9 +258,6 @@ def open_commitment(opening: Path, /, *, output: OutputOptions = PLAIN) -> int:
     opening
         A file of `quorate proof commit`.
     """
-    from quorate.client.proofs.openings import read_opening
-    from quorate.verify.stark.statements import argument_line, argument_of
-
     opened = read_opening(opening)
     if output.json:
         render.say_json({"commitment": opened.commitment, "values": opened.plain_values()})
@@ -286,9 +278,6 @@ def issuer_key(file: Path, /, *, output: OutputOptions = PLAIN) -> int:
     file
         The key. It is made if it does not exist. Keep it secret.
     """
-    from quorate.client.proofs.endorsements import issuer_at, new_issuer
-    from quorate.model.grant import did_of
-
     if is_new := not (file.exists() or file.is_symlink()):
         write_whole(file, new_issuer().to_bytes(), secret=True, field="file")
         render.note(f"wrote {file}; whoever has it can vouch in your name")

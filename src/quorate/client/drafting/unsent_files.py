@@ -7,17 +7,14 @@ import os
 import re
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from quorate.client.draft_origin import Origin, Unsent
 from quorate.client.drafting.files import listed, named_as, placed
 from quorate.client.drafting.needed_files import Need, with_needs
 from quorate.client.drafting.python.host_settings import own_code
+from quorate.client.drafting.request import RunRequest
 from quorate.client.job_paths import name_of
 from quorate.model.workspace import PACKAGES, Workspace
-
-if TYPE_CHECKING:
-    from quorate.client.drafting.request import RunRequest
 
 
 class RunAgain(Exception):

@@ -8,6 +8,7 @@ from typing import Any
 from quorate.client.models.results import ModelResult, arrays_in
 from quorate.client.models.split_files import KeptSplit, OwnSplits
 from quorate.errors import MalformedBytes, MissingExtra, MissingTail, QuorateError
+from quorate.execute.models.task import RunModel
 from quorate.model.output import Output
 from quorate.model.split import SplitTerms
 from quorate.model.tensors import Tensors
@@ -52,7 +53,6 @@ async def _through_tail(returned: bytes, kept: KeptSplit, own: OwnSplits) -> byt
     from quorate.client.model_worker import with_worker
     from quorate.execute.models.numpy_arrays import packed_arrays
     from quorate.execute.models.split.tails import tail_input
-    from quorate.execute.models.task import RunModel
     from quorate.execute.models.workers import ModelWorker
     from quorate.execute.warm_workers.process import WarmWorkerEnded
     from quorate.execute.warm_workers.workers import WorkerStopped

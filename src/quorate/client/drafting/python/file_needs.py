@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from quorate.client.drafting.excluded_files import Sieve, is_secret, some
 from quorate.client.drafting.files import LocalFile, Named, listed, named_as, placed
@@ -24,14 +24,12 @@ from quorate.client.drafting.python.file_calls import ANY, SCRIPT_FOLDER, UNKNOW
 from quorate.client.drafting.python.file_places import Locator, Target, base_after, covers, kind_of, matches
 from quorate.client.drafting.python.script import Script
 from quorate.client.drafting.python.working_folder import usual_folders
+from quorate.client.drafting.request import RunRequest
 from quorate.client.job_paths import OUTSIDE
 from quorate.errors import BadScript, UnsentFiles
 from quorate.guest.calling import FUNCTION
 from quorate.guest.values import unpack
 from quorate.model.workspace import FILES_MAX, PACKAGES, path_fault
-
-if TYPE_CHECKING:
-    from quorate.client.drafting.request import RunRequest
 
 VALUE_BYTES_MAX = 20_000
 _HIDES_ARGUMENTS = rb"(?m)^\s*(import|from) .*\b(click|typer|fire|docopt|fileinput|optparse|getopt|cyclopts)\b"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 from cyclopts import App, Parameter
 
@@ -16,14 +16,14 @@ from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.job_options import whole_number
 from quorate.cli.machines.money import Owner, folder_of
+from quorate.client.client import aconnect
 from quorate.client.keyring import pseudonym_keyring
+from quorate.crypto.digests import value_digest
 from quorate.model.note import CROWD_ACCOUNTS_MIN, CROWD_NOTES_MIN, NOTE_FEE_MICRO
 from quorate.model.ticket import AMOUNTS_MICRO
 from quorate.node.config import home_folder
-
-if TYPE_CHECKING:
-    from quorate.products.anonymity.client.notes.client import Notes
-    from quorate.products.anonymity.client.notes.views import OwnNoteView
+from quorate.products.anonymity.client.notes.client import Notes
+from quorate.products.anonymity.client.notes.views import OwnNoteView
 
 EXAMPLE = "quorate note add 10\nquorate run sales.py --file sales.csv --anonymous"
 STATES = {
@@ -41,8 +41,6 @@ app = App(
 
 
 def _with_notes(of: str, work: Callable[[Notes], Awaitable[int]], after_interruption: str = "run it again") -> int:
-    from quorate.client.client import aconnect
-
     async def inside() -> int:
         async with await aconnect(user=folder_of(of)) as client:
             foreground.on_interruption(f"interrupted; no money is lost: {after_interruption}")
@@ -169,7 +167,6 @@ def spend(note: str, /, *, to: str, out: Path | None = None, of: Owner = "", out
     out
         Write a receipt to this file. Anybody can check it with `quorate verify`.
     """
-    from quorate.crypto.digests import value_digest
     from quorate.receipt.note import check_note_receipt, note_receipt_file
 
     if out:

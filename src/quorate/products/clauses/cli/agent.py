@@ -12,7 +12,9 @@ from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.client.keyring import AS_VARIABLE, pseudonym_folder
 from quorate.node.config import home_folder
+from quorate.node.deployment.agents import stop_agents
 from quorate.node.home import MAIN_AGENT
+from quorate.products.clauses.agent.control import start_agent
 from quorate.products.clauses.cli.agent_requests import AgentName, with_agent
 
 app = App(
@@ -32,8 +34,6 @@ def up(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
 
     It keeps the keys of its first start, and pays for steps from their account. --as names other keys than yours.
     """
-    from quorate.products.clauses.agent.control import start_agent
-
     purpose = os.environ.get(AS_VARIABLE)
     if start_agent(home_folder(), agent or MAIN_AGENT, pseudonym_folder(purpose) if purpose else ""):
         render.note("the agent was running already")
@@ -57,7 +57,5 @@ def status(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
 @app.command(help_epilogue=epilogue("quorate agent down", errors.InvalidField, done="the agent does not run"))
 def down(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
     """Stop the agent. Its jobs run on, and it loses nothing. Events are refused until it is up again."""
-    from quorate.node.deployment.agents import stop_agents
-
     stopped = stop_agents(home_folder(), agent or MAIN_AGENT)
     return output.answer({"stopped": stopped}, f"stopped agent {stopped[0]}" if stopped else "the agent is not running")

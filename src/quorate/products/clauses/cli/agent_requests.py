@@ -13,6 +13,7 @@ from quorate.client.address import api_client_for
 from quorate.errors import NoNetwork
 from quorate.node.config import home_folder
 from quorate.node.home import MAIN_AGENT, is_of_tenant
+from quorate.products.clauses.agent.control import start_agent
 from quorate.products.clauses.client.clauses import Clauses
 
 T = TypeVar("T")
@@ -40,7 +41,5 @@ def say_next(words: str) -> None:
 
 def start_if_needed(agent: str) -> None:
     """The machine of a tenant has no agent of its own."""
-    from quorate.products.clauses.agent.control import start_agent
-
     if not is_of_tenant(str(home := home_folder())):
         start_agent(home, agent or MAIN_AGENT)

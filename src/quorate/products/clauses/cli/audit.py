@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Annotated, TypeVar
+from typing import Annotated, TypeVar
 
 from cyclopts import App, Parameter
 
@@ -14,10 +14,9 @@ from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.times import typed_time_ms
 from quorate.client.formatting.units import plural
 from quorate.model.audit_views import EntryKind
+from quorate.products.clauses.audit.entry_files import date_of
 from quorate.products.clauses.cli.agent_requests import AgentName, with_agent
-
-if TYPE_CHECKING:
-    from quorate.products.clauses.client.audits import Audits
+from quorate.products.clauses.client.audits import Audits
 
 T = TypeVar("T")
 FINDINGS_SHOWN = 10
@@ -32,8 +31,6 @@ app = App(
 
 
 def with_audits(agent: str, work: Callable[[Audits], Awaitable[T]]) -> T:
-    from quorate.products.clauses.client.audits import Audits
-
     return with_agent(agent, lambda clauses: work(Audits(clauses)))
 
 
@@ -69,8 +66,6 @@ def search(
     output: OutputOptions = PLAIN,
 ) -> int:
     """Show the newest entries that fit all filters, and when the ledger has dated each."""
-    from quorate.products.clauses.audit.entry_files import date_of
-
     labels = {"clause": clause, "region": region, "domain": domain, "risk": risk, "model": model, "kind": kind}
     ids = {"case": case, "step": step, "job": job, "digest": digest}
     span = {f"{name}_ms": typed_time_ms(text, name) for name, text in (("since", since), ("until", until)) if text}

@@ -6,22 +6,23 @@ import asyncio
 import shlex
 from collections.abc import Iterable
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Literal
+from typing import Annotated, Literal
 
 from cyclopts import App, Parameter
 
 from quorate import errors
+from quorate.api.error_codes import exit_code
 from quorate.cli import broken_pipe, foreground, render
 from quorate.cli.files_out import write_whole
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.model.case_views import CaseLine, CaseStanding, CaseView
+from quorate.products.clauses.audit.manifest import contents_of
+from quorate.products.clauses.audit.zips import unzipped
 from quorate.products.clauses.cli import rerun
 from quorate.products.clauses.cli.agent_requests import AgentName, say_next, with_agent
+from quorate.products.clauses.client.clauses import Clauses
 from quorate.texts.strict_parsers import time_text
-
-if TYPE_CHECKING:
-    from quorate.products.clauses.client.clauses import Clauses
 
 CaseId = Annotated[str, Parameter(help="The id of the case, or its first digits.")]
 
@@ -57,8 +58,6 @@ def show(case: CaseId, /, *, watch: bool = False, agent: AgentName = "", output:
         return _say_case(with_agent(agent, lambda clauses: clauses.case(case)), output)
     view = with_agent(agent, lambda clauses: broken_pipe.while_read(_watched(clauses, case, output)))
     if view.state in ("denied", "stopped", "failed"):
-        from quorate.api.error_codes import exit_code
-
         return exit_code(errors.JobFailed("") if view.state == "failed" else errors.PolicyRefused(""))
     return 0
 
@@ -157,9 +156,6 @@ def export(
     archive
         Seal the zip with SLH-DSA too, for checks in decades.
     """
-    from quorate.products.clauses.audit.manifest import contents_of
-    from quorate.products.clauses.audit.zips import unzipped
-
     before = with_agent(agent, lambda clauses: clauses.case(case))
     data = with_agent(agent, lambda clauses: clauses.export(case, disclose, archive=archive))
     manifest, key, _ = contents_of(unzipped(data))

@@ -27,8 +27,13 @@ from quorate.client.signed_text_files import (
 )
 from quorate.node.config import home_folder
 from quorate.node.home import is_local
+from quorate.node.trust_store import TrustStore
+from quorate.products.clauses.audit.files import SALT_BYTES
 from quorate.products.clauses.rules.clause import SALT, Clause
+from quorate.products.clauses.rules.cover import office_choice, steps_behind
 from quorate.products.clauses.rules.dry_run import TriedEvent, tried_events
+from quorate.products.clauses.rules.log_entries import file_name
+from quorate.products.clauses.rules.name_pins import pinned
 from quorate.products.clauses.rules.parser import read_clause
 from quorate.texts.signed import CLAUSE_TYPE, signers_of
 
@@ -154,7 +159,6 @@ def _say_some(tried: list[TriedEvent]) -> None:
 def _checked_files(file: Path, clause: Clause, unwritten: dict[str, bytes]) -> dict[str, str]:
     """The digests of the public files. Each program is checked as `quorate run` would check it."""
     from quorate.products.clauses.cli.wheels import files_of_script
-    from quorate.products.clauses.rules.log_entries import file_name
 
     written = (name for name in clause.public_paths if name not in unwritten)
     contents = {name: content_of(file.parent / name, name, FILE_BYTES_MAX) for name in written} | unwritten
@@ -177,8 +181,6 @@ def _checked_files(file: Path, clause: Clause, unwritten: dict[str, bytes]) -> d
 def _pinned_files(file: Path, clause: Clause, *, salts: bool) -> dict[str, str]:
     """The salted digests of the pinned files. With `salts`, a file that has no digest yet gets its salt. Then each file
     must be here, because a signer vouches for its content."""
-    from quorate.products.clauses.audit.files import SALT_BYTES
-
     digests = {}
     for path in clause.pinned_paths:
         pair = {name: file.parent / name for name in (path, path + SALT)}
@@ -193,8 +195,6 @@ def _pinned_files(file: Path, clause: Clause, *, salts: bool) -> dict[str, str]:
 
 
 def _payment_notes(clause: Clause) -> list[str]:
-    from quorate.products.clauses.rules.cover import office_choice, steps_behind
-
     pay, behind = clause.steps[-1], steps_behind(clause)
     notes = [f"amount and receiver of step {pay.name} are public on the ledger, also after a sealed step"]
     if pay.discloses == "inputs" and (private := [step.name for step in behind if step.private]):
@@ -235,8 +235,6 @@ def sign(file: ClauseFile, /, *, pin: bool = False, output: OutputOptions = PLAI
     pin
         A program or a pinned file has changed on purpose: write its new digest. Earlier signatures become void.
     """
-    from quorate.node.trust_store import TrustStore
-
     home, before = home_folder(), text_at(file)
     identity, data = keyring_of(home).identity(), _completed(file, before, home, pin=pin)
     clause, resolve = read_clause(data, str(file)), TrustStore(home).trust().resolver(now_ms())
@@ -271,7 +269,6 @@ def _completed(file: Path, data: bytes, home: Path, *, pin: bool) -> bytes:
     """A second signer must not bind another program than the first one did, unless that is meant."""
     from quorate.products.clauses.cli.templates import known_names
     from quorate.products.clauses.cli.wheels import new_wheel_lists
-    from quorate.products.clauses.rules.name_pins import pinned
 
     unbound: list[str] = []
     draft = read_clause(data, str(file), unbound)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 from cyclopts import App, Parameter
 
@@ -10,15 +10,13 @@ from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.client.client import Client
 from quorate.client.money import checked_amount
 from quorate.model.contract import ID_BYTES
 from quorate.node.config import home_folder
 from quorate.products.clauses.client import covers
 from quorate.products.clauses.client.covers import cover_called, read_cover
 from quorate.products.clauses.rules.cover import CoverTerms
-
-if TYPE_CHECKING:
-    from quorate.client.client import Client
 
 NEW = (
     "quorate cover new cover --needed 2 --most 500000 --fund 900000 \\\n"

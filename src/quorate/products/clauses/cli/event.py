@@ -17,7 +17,9 @@ from quorate.client.drafting.sources import content_of
 from quorate.client.keyring import keyring_of
 from quorate.client.signed_text_files import signatures_path
 from quorate.node.config import home_folder
+from quorate.products.clauses.api.clauses import send_event
 from quorate.products.clauses.cli.agent_requests import AgentName, say_next, with_agent
+from quorate.products.clauses.rules.events import signed_event
 from quorate.texts.signed import ENVELOPE_BYTES_MAX
 from quorate.texts.strict_parsers import read_json
 
@@ -95,15 +97,11 @@ def sign(
     if output.json:
         render.say_json({"file": str(out)})
     else:
-        from quorate.products.clauses.api.clauses import send_event
-
         render.say(f"wrote {out}; post it to {send_event.path} at the office's node, or: quorate event send {out}")
     return 0
 
 
 def _envelope(file: Path, did: str, *, takes_signed: bool = True) -> bytes:
-    from quorate.products.clauses.rules.events import signed_event
-
     content = content_of(file, "file", ENVELOPE_BYTES_MAX)
     fields = read_json(content, str(file), errors.BadEvent, ENVELOPE_BYTES_MAX)
     if isinstance(fields, dict) and "payloadType" in fields:

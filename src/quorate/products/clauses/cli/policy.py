@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections import Counter
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 from cyclopts import App, Parameter
+from msgspec.structs import replace
 
 from quorate import errors
 from quorate.api.endpoints.policies import adopt_policy, list_policies
@@ -21,9 +22,11 @@ from quorate.client.keyring import keyring_of
 from quorate.client.policies import rulebook_in
 from quorate.client.signed_text_files import own_name, signatures_path, text_at, with_signatures
 from quorate.model.grant import DID
+from quorate.model.policy_views import PolicyView
 from quorate.node.config import home_folder
 from quorate.node.home import has_listener, has_no_user, home_path, is_of_tenant
 from quorate.node.trust_store import TrustStore
+from quorate.policy.facts import Fields, JobQuestion
 from quorate.policy.read import Policy, is_order, read_order, read_policy, unbound_names
 from quorate.policy.review import facts_given, reviewed, supposed, tried, warnings_of
 from quorate.policy.rulebook import content_of, view_of
@@ -34,9 +37,6 @@ from quorate.products.clauses.rules.name_pins import pinned
 from quorate.texts.signed import ORDER_TYPE, POLICY_TYPE, SignedText
 from quorate.texts.strict_parsers import time_text
 
-if TYPE_CHECKING:
-    from quorate.model.policy_views import PolicyView
-    from quorate.policy.facts import Fields, JobQuestion
 File = Annotated[Path, Parameter(help="The file of the policy.")]
 TextFile = Annotated[Path, Parameter(help="The file of the policy, or of an emergency order.")]
 Of = Annotated[str, Parameter(help="Only this process of a local network, such as provider-1.")]
@@ -90,8 +90,6 @@ def dry_run(file: File, /, *facts: str, output: OutputOptions = PLAIN) -> int:
 
 
 def _live_question(policy: Policy, given: dict[str, Fields], facts: tuple[str, ...]) -> JobQuestion | None:
-    from msgspec.structs import replace
-
     async def asked() -> JobQuestion:
         async with await aconnect() as client:
             return (await client.policies.question(given["job"], policy.issuers)).question

@@ -13,6 +13,8 @@ from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.client.drafting.sources import content_of
+from quorate.products.clauses.audit.entry_files import date_of
+from quorate.products.clauses.audit.zips import EXPORT_BYTES_MAX
 from quorate.products.clauses.cli.agent_requests import AgentName
 from quorate.products.clauses.cli.audit import with_audits
 
@@ -43,15 +45,12 @@ def rerun(
     attempt
         The attempt of a rewound case (default: the newest).
     """
-    from quorate.products.clauses.audit.entry_files import date_of
-
     if re.fullmatch("[0-9a-fA-F]+", case):
         view = with_audits(agent, lambda audits: audits.rerun(case, step, attempt))
     elif agent:
         raise errors.ContradictoryOptions("an export runs without an agent", field="agent", fix="leave it out")
     else:
         from quorate.products.clauses.agent.rerun import rerun_export
-        from quorate.products.clauses.audit.zips import EXPORT_BYTES_MAX
 
         data = content_of(Path(case), "case", EXPORT_BYTES_MAX)
         view = foreground.run(lambda: rerun_export(data, step, attempt))

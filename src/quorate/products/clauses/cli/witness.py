@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import dataclasses
+import signal
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -19,12 +21,13 @@ from quorate.model.access import DoorAddress
 from quorate.node.config import home_folder
 from quorate.node.home import DOOR, is_local
 from quorate.policy.read import read_policy
+from quorate.products.clauses.audit.signed_checkpoints import NOTE_BYTES_MAX, log_point
+from quorate.products.clauses.witness.policy import WitnessPolicy
 from quorate.texts.strict_parsers import time_ms
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
     from quorate.products.clauses.witness.log_follower import Deed
-    from quorate.products.clauses.witness.policy import WitnessPolicy
 
 EXAMPLE = (
     "quorate witness follow --clause flood.toml --as auditor\n"
@@ -86,8 +89,6 @@ def follow(
         The node of the office: https://HOST:PORT, or unix:PATH on this machine. On a localnet, leave it out to follow
         your own agent.
     """
-    import signal
-
     url, log_key = _office(url, options.log_key)
     witness_policy = _witness_policy(options, log_key)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
@@ -111,9 +112,7 @@ def _office(url: str, log_key: str) -> tuple[str, str]:
 
 
 def _witness_policy(options: FollowOptions, log_key: str) -> WitnessPolicy:
-    from quorate.products.clauses.audit.signed_checkpoints import log_point
     from quorate.products.clauses.rules.parser import read_clause
-    from quorate.products.clauses.witness.policy import WitnessPolicy
 
     log_point(log_key)
     clauses = [read_clause(text_at(path), str(path)) for path in options.clause]
@@ -125,7 +124,6 @@ def _witness_policy(options: FollowOptions, log_key: str) -> WitnessPolicy:
 async def _follow(
     client: Client, url: str, witness_policy: WitnessPolicy, options: FollowOptions, output: OutputOptions
 ) -> int:
-    import dataclasses
 
     from quorate.products.clauses.witness.wiring import run_witness, witness_folder
 
@@ -154,8 +152,6 @@ async def _require_seats(client: Client, witness_policy: WitnessPolicy) -> None:
 
 def _peers(paths: tuple[Path, ...]) -> dict[str, bytes]:
     """A file may arrive later."""
-    from quorate.products.clauses.audit.signed_checkpoints import NOTE_BYTES_MAX
-
     found = {}
     for path in (path for path in paths if path.is_file()):
         with path.open("rb") as file:

@@ -16,10 +16,12 @@ from quorate.cli.foreground import with_client
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import ASKED, ENDED, PAID, WORLD, epilogue
 from quorate.cli.job_options import CLOCKS
-from quorate.client.drafting.contract_calls import function_named
+from quorate.client.drafting.contract_calls import check_born_with, function_named
 from quorate.client.formatting.units import PARTS, odds, readable
 from quorate.errors import InvalidField
-from quorate.model.demands import ProofMethod
+from quorate.execute.contract_declaration import contract_of
+from quorate.language.state import EMPTY_STATE
+from quorate.model.demands import Proof, ProofMethod
 from quorate.products.contracts.cli.inputs import arguments_of, read_file
 from quorate.products.contracts.cli.outcomes import exit_code, show
 from quorate.verify.methods import method_of
@@ -28,7 +30,6 @@ if TYPE_CHECKING:
     from quorate.client.client import Client
     from quorate.client.draft import Draft
     from quorate.model.contract import FunctionSignature
-    from quorate.model.demands import Proof
     from quorate.model.transaction import ContractHead
     from quorate.model.views import Risk
 
@@ -100,9 +101,6 @@ def deploy(
     proof
         quorum (the default), or trust. With trust, one provider alone decides about the contract's state and money.
     """
-    from quorate.client.drafting.contract_calls import check_born_with
-    from quorate.execute.contract_declaration import contract_of
-    from quorate.language.state import EMPTY_STATE
     from quorate.products.contracts.client.deployment import chosen_proof
 
     program = read_file(file)

@@ -18,6 +18,13 @@ from quorate.cli.bytecode_output import outcome_as_data
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.errors import InvalidField
+from quorate.execute.contract_declaration import contract_of
+from quorate.execute.contracts.outcomes import outcome_value
+from quorate.language import reference
+from quorate.language.assembler import assemble as assembled
+from quorate.language.compiler.program import compile_contract
+from quorate.language.disassembler import disassemble
+from quorate.language.host import Call
 from quorate.products.contracts.cli import calls
 from quorate.products.contracts.cli.inputs import (
     NO_ONE,
@@ -81,14 +88,11 @@ def assemble(
     out
         The file to write (default: beside the source, with the suffix .mhb).
     """
-    from quorate.language.assembler import assemble as assembled
-
     return _keep(assembled(read_text(source)), source, out, output)
 
 
 def _keep(program: bytes, source: Path, out: Path | None, output: OutputOptions) -> int:
     """Checks the contract as every engine will, writes it, and says its address."""
-    from quorate.execute.contract_declaration import contract_of
     from quorate.execute.kinds import kind_of
 
     contract = contract_of(program)
@@ -141,8 +145,6 @@ def build(
         from quorate.execute.contract_wasm.from_bytecode.source import build as built
 
         return _keep(built(read_text(source), source.name), source, out, output)
-    from quorate.language.compiler.program import compile_contract
-
     return _keep(compile_contract(read_text(source), source.name).binary, source, out, output)
 
 
@@ -161,8 +163,6 @@ def disasm(file: Annotated[Path, Parameter(show_default=False)], *, output: Outp
     file
         The binary.
     """
-    from quorate.language.disassembler import disassemble
-
     contract = load_contract(file)
     text = disassemble(contract)
     if output.json:
@@ -223,10 +223,6 @@ def run(
     cycles
         The most cycles to pay for. The contract's own limit holds too.
     """
-    from quorate.execute.contracts.outcomes import outcome_value
-    from quorate.language import reference
-    from quorate.language.host import Call
-
     contract = load_contract(file)
     before = read_state(state)
     context = context_of(contract, self_id, sender, epoch, balance)

@@ -11,12 +11,17 @@ from cyclopts import App, Parameter
 from quorate import errors
 from quorate.api import error_codes
 from quorate.cli import render
+from quorate.cli.foreground import with_client
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.errors import InvalidField
+from quorate.language import reference
+from quorate.language.binary import encode
+from quorate.language.costs import least_cycles
+from quorate.language.declaration import contract_of
 from quorate.language.host import Call, CallEnd
 from quorate.products.contracts.cli.inputs import NO_ONE, context_of, load_or_compile, local_arguments, read_state
-from quorate.products.contracts.cli.prices import Tariff, prices_of, tariffs_of_network
+from quorate.products.contracts.cli.prices import Tariff, prices_of, tariff, tariffs_of_network
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -86,8 +91,6 @@ def cost(
     providers
         Show the prices of the providers on the running network that could run the contract now.
     """
-    from quorate.language import reference
-
     contract = load_or_compile(file)
     tariffs = _tariffs(price_base, price_per_mega_cycle) + (_tariffs_of_network(contract) if providers else [])
     if not function:
@@ -102,8 +105,6 @@ def cost(
 
 
 def _tariffs(base: int, per_mega_cycle: int | None) -> list[Tariff]:
-    from quorate.products.contracts.cli.prices import tariff
-
     for field, amount in (("price_base", base), ("price_per_mega_cycle", per_mega_cycle or 0)):
         if not 0 <= amount <= PRICE_MAX:
             raise InvalidField(str(amount), field=field, limit=f"0 to {PRICE_MAX} micro-credits")
@@ -115,10 +116,6 @@ def _tariffs(base: int, per_mega_cycle: int | None) -> list[Tariff]:
 
 
 def _tariffs_of_network(contract: VerifiedContract) -> list[Tariff]:
-    from quorate.cli.foreground import with_client
-    from quorate.language.binary import encode
-    from quorate.language.declaration import contract_of
-
     found: list[Tariff] = []
 
     async def work(client: Client) -> int:
@@ -131,8 +128,6 @@ def _tariffs_of_network(contract: VerifiedContract) -> list[Tariff]:
 
 def _say_all(contract: VerifiedContract, tariffs: list[Tariff], output: OutputOptions) -> None:
     """A row for each function; then, a row for each tariff, the price of the fewest and of the most cycles."""
-    from quorate.language.costs import least_cycles
-
     most = contract.binary.max_cycles
     least = least_cycles(contract)
     if output.json:

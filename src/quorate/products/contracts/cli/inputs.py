@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from quorate.cli.files_out import write_whole
 from quorate.client.drafting.contract_calls import function_named, require_parameters, usage
 from quorate.errors import (
     BadContract,
@@ -15,12 +15,13 @@ from quorate.errors import (
     UnreadableFile,
     WrongArguments,
 )
+from quorate.execute.contract_declaration import WASM_MAGIC
+from quorate.language.binary import MAGIC
+from quorate.language.declaration import signatures_of
 from quorate.language.host import Argument, Context
 from quorate.language.state import ContractState
 from quorate.language.verify import VerifiedContract, load
-
-if TYPE_CHECKING:
-    from quorate.model.contract import FunctionSignature, Parameter
+from quorate.model.contract import FunctionSignature, Parameter
 
 FILE_BYTES_MAX = 32 << 20
 SOURCE_SUFFIX = ".py"
@@ -53,17 +54,12 @@ def read_text(source: Path, field: str = "source") -> str:
 
 def write_file(file: Path, data: bytes) -> None:
     """Writes the whole file or nothing. The bytes are on the disk when this returns."""
-    from quorate.cli.files_out import write_whole
-
     write_whole(file, data, secret=False)
 
 
 def load_contract(file: Path) -> VerifiedContract:
     """Loads the contract in a binary. Raises BadContract, also for a WebAssembly contract: those run only in the jailed
     workers of a network's nodes."""
-    from quorate.execute.contract_declaration import WASM_MAGIC
-    from quorate.language.binary import MAGIC
-
     program = read_file(file)
     if file.suffix in BUILT_BY and not program.startswith(MAGIC):
         raise BadContract(
@@ -138,6 +134,4 @@ def _argument(parameter: Parameter, text: str) -> Argument:
 
 def local_arguments(contract: VerifiedContract, function: str, given: tuple[str, ...]) -> tuple[Argument, ...]:
     """The arguments for a function of a loaded binary. Raises UnknownFunction or WrongArguments."""
-    from quorate.language.declaration import signatures_of
-
     return arguments_of(function_named(signatures_of(contract.binary), function), given)

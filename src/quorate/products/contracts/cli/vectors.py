@@ -16,6 +16,7 @@ from quorate.cli import render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.errors import InvalidField, UnreadableFile
+from quorate.language.host import EngineFault
 from quorate.products.contracts.cli.inputs import read_text
 
 FOLDER = Path("tests") / "vectors" / "bytecode"
@@ -104,7 +105,6 @@ def _score(name: str, files: list[dict[str, Any]]) -> EngineScore:
 def _differences(name: str, files: list[dict[str, Any]]) -> Iterator[dict[str, Any]]:
     from quorate.execute.contracts.engines import ENGINES
     from quorate.execute.contracts.vectors import differences
-    from quorate.language.host import EngineFault
 
     engine = ENGINES[name]()
     try:

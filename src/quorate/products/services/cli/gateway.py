@@ -15,6 +15,7 @@ from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.node.config import GATEWAY_SOCKET, home_folder
+from quorate.products.services.api.gateway_endpoints import open_gateway
 
 if TYPE_CHECKING:
     from ssl import SSLContext
@@ -63,8 +64,6 @@ def gateway(
     proxy
         The IP address of a proxy in front. It must append each visitor's address to X-Forwarded-For.
     """
-    from quorate.products.services.api.gateway_endpoints import open_gateway
-
     if listen:
         return _public(listen, domain.lower() or "localhost", _allowed(allow), _pairs(cert, key), _proxy(proxy), output)
     if domain or cert or key or allow or proxy:
@@ -128,7 +127,6 @@ def _public(
     from quorate.products.services.api.gateway.app import serve_gateway
     from quorate.products.services.api.gateway.domains import OwnDomains
     from quorate.products.services.api.gateway.relay import RelayedBackend
-    from quorate.products.services.api.gateway_endpoints import open_gateway
 
     address = f"0.0.0.0{listen}" if listen.startswith(":") else listen
     tls, front = _tls(address, domain, list(allowed), pairs), RelayedBackend(home_folder() / "node" / GATEWAY_SOCKET)

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 from cyclopts import Parameter
+from msgspec.structs import asdict
 
 from quorate import errors
 from quorate.cli import render
@@ -304,7 +305,6 @@ def blame(job: JobArgument = None, *, output: OutputOptions = PLAIN) -> int:
     It replays all three parties on this machine. The answer holds if at most one of them is dishonest. Any two of them
     together could read your data, and could make the third look like a liar.
     """
-    from msgspec.structs import asdict
 
     async def work(client: Client) -> int:
         view = await job_named(client, job, "shares")

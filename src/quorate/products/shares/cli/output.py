@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from quorate.cli import render
 from quorate.cli.global_options import OutputOptions
 from quorate.cli.summary import operators_line
 from quorate.client.formatting.values import plain_value, value_lines
+from quorate.client.results import Result
 from quorate.model.mpc_session import TWO_CAN_READ
-
-if TYPE_CHECKING:
-    from quorate.client.results import Result
 
 
 def operators_as_data(operators: Sequence[str]) -> dict[str, Any]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass, fields
@@ -247,7 +248,6 @@ def gather(
 
 
 def _saved(value: Any, path: Path) -> str:
-    import io
 
     import numpy as np
 

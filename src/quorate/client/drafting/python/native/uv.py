@@ -19,6 +19,7 @@ from urllib.parse import unquote, urlsplit
 
 import msgspec
 from packaging.utils import parse_wheel_filename
+from uv import find_uv_bin
 
 from quorate.errors import MissingPackage, WorldError
 from quorate.execute.native.root import PYTHON_VERSION
@@ -127,8 +128,6 @@ class Uv:
         return hashlib.sha256(msgspec.json.encode(known, order="deterministic")).hexdigest()
 
     def _ask(self, question: UvQuestion, scratch: Path) -> UvAnswer:
-        from uv import find_uv_bin
-
         variables, lines = _settings([*self._pip_options, *question.options])
         (scratch / "requirements").write_text("\n".join([*lines, *question.requirements]))
         command = [find_uv_bin(), *_COMPILE, str(scratch / "requirements"), f"--output-file={scratch}/pylock.toml"]
