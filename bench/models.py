@@ -18,12 +18,13 @@ from onnx import TensorProto, helper, numpy_helper
 
 from quorate.crypto.digests import blob_digest
 from quorate.execute.engine import FULL
-from quorate.execute.models.engine import WithModels
 from quorate.execute.models.numpy_arrays import packed_arrays
 from quorate.execute.models.onnxruntime_session import VERSION, ModelSession
 from quorate.execute.models.task import ModelTask
+from quorate.execute.models.workers import ModelWorker
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
+from quorate.execute.warm_workers.engine import WithWarmWorkers
 
 ROWS, WIDTH, LAYERS = 128, 512, 48
 RUNS = sized(40)
@@ -47,7 +48,7 @@ def main() -> None:
     inputs = {"x0": np.ones((ROWS, WIDTH), "float32")}
     task = ModelTask(id=b"", module=module, digest=blob_digest(module), stdin=packed_arrays(inputs), limits=FULL)
     session = ModelSession(module)
-    engine = WithModels(WorkerPool(SETTINGS), SETTINGS)
+    engine = WithWarmWorkers(WorkerPool(SETTINGS), SETTINGS, ModelWorker)
     with asyncio.Runner() as loop:
         jailed_s = partial(seconds_of, lambda: require_equal(loop.run(engine.run(task)).status, "success"))
         plain_s = partial(seconds_of, lambda: session.run(inputs))

@@ -154,7 +154,7 @@ async def test_over_quic_too_only_the_certificate_names_the_sender(opened: Opene
     ):
         while len(heard.messages) < 10:
             for session, sender in ((stranger, 3), (forger, 2), (forger, 1)):
-                session.put(KEYS.inbox(node(0), 0, Channel.LETTERS, node(sender)), framed(b"hello"))
+                session.put(KEYS.inbox(node(0), 0, Channel.MESSAGES, node(sender)), framed(b"hello"))
             await asyncio.sleep(0.05)
     assert {sender for sender, _ in heard.messages} == {node(1)}
     with pytest.raises(InvalidField, match="tls, quic or both"):
@@ -231,7 +231,7 @@ async def test_a_removed_member_with_its_own_software_gets_nowhere(opened: Opene
     async with spying(peer_options(mesh.settings(2)), f"{KEYS.prefix}/{node(2).hex()}/**") as (session, seen):
 
         def try_on(name: int) -> bool:
-            session.put(KEYS.inbox(node(0), 0, Channel.LETTERS, node(name)), framed(b"letter"))
+            session.put(KEYS.inbox(node(0), 0, Channel.MESSAGES, node(name)), framed(b"letter"))
             session.put(KEYS.inbox(node(0), 0, Channel.BLOBS, node(name)), framed(question))
             return bool(first.messages) and any(payload.endswith(b"blob") for _, payload in seen)
 

@@ -252,7 +252,7 @@ async def test_plaintext_is_not_spoken(mesh: ZenohMesh, opened: list[ZenohTransp
     session = await asyncio.to_thread(plain_session, mesh.ports[0])
     try:
         for _ in range(20):
-            session.put(KeyNames.of(NETWORK_ID).inbox(node(0), 0, Channel.LETTERS, node(1)), framed(b"in plain"))
+            session.put(KeyNames.of(NETWORK_ID).inbox(node(0), 0, Channel.MESSAGES, node(1)), framed(b"in plain"))
             await asyncio.sleep(STRANGER_GIVEN_UP_S / 20)
         assert session.info.peers_zid() == []
     finally:
@@ -281,7 +281,7 @@ async def test_a_member_cannot_listen_for_others_or_stand_in_for_them(
     try:
         spies = [
             session.declare_subscriber(
-                keys.inbox(node(1), 0, Channel.LETTERS), lambda sample: spied.append(sample.payload.to_bytes())
+                keys.inbox(node(1), 0, Channel.MESSAGES), lambda sample: spied.append(sample.payload.to_bytes())
             ),
             session.declare_subscriber("q/**", lambda sample: spied.append(sample.payload.to_bytes())),
             session.declare_subscriber(keys.inbox(node(1), 0, Channel.BLOBS), asked.append),
@@ -295,9 +295,9 @@ async def test_a_member_cannot_listen_for_others_or_stand_in_for_them(
         assert spied == []
         assert asked == []
         assert node(3) not in opened[0].peers()
-        session.put(keys.inbox(node(0), 0, Channel.LETTERS, node(1)), framed(b"under another's name"))
-        session.put(keys.inbox(node(0), 0, Channel.LETTERS, node(0)), framed(b"under the receiver's own name"))
-        session.put(keys.inbox(node(0), 0, Channel.LETTERS, node(2)), framed(b"under its own name"))
+        session.put(keys.inbox(node(0), 0, Channel.MESSAGES, node(1)), framed(b"under another's name"))
+        session.put(keys.inbox(node(0), 0, Channel.MESSAGES, node(0)), framed(b"under the receiver's own name"))
+        session.put(keys.inbox(node(0), 0, Channel.MESSAGES, node(2)), framed(b"under its own name"))
         await until(lambda: first.messages)
         assert first.messages == [(node(2), b"under its own name")]
         assert len(tokens + spies) == 5  # declarations live as long as their objects
@@ -315,8 +315,8 @@ async def test_bytes_of_another_form_are_refused_and_counted(mesh: ZenohMesh, op
         await until(lambda: node(2) in opened[0].peers())
         bad = [b"", b"\x02version", b"\x00"]
         for payload in bad:
-            session.put(keys.inbox(node(0), 0, Channel.LETTERS, node(2)), payload)
-        session.put(keys.inbox(node(0), 0, Channel.LETTERS, node(2)), framed(b"good"))
+            session.put(keys.inbox(node(0), 0, Channel.MESSAGES, node(2)), payload)
+        session.put(keys.inbox(node(0), 0, Channel.MESSAGES, node(2)), framed(b"good"))
         await until(lambda: receiver.messages)
         assert receiver.messages == [(node(2), b"good")]
         assert opened[0].refused == len(bad)

@@ -9,7 +9,7 @@ from tests.support.memory_store import MemoryStore
 from tests.world.disks import MemoryChunks
 from tests.world.wire import Wire
 
-from quorate.adapters.chain.sequencer import SequencerChain
+from quorate.adapters.chain import SequencerChain
 from quorate.adapters.clock import SystemClock
 from quorate.adapters.entropy import SystemEntropy
 from quorate.model.network import Genesis

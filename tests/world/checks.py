@@ -20,7 +20,7 @@ from quorate.ledger.blocks import Block, reapply
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.invariants import faults
 from quorate.ledger.state import RETAIN_MS
-from quorate.messaging.registry import EVENTS, VALUES
+from quorate.messaging.registry import VALUES, event_type
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import decode, type_tag_in
 from quorate.model.demands import Proof
@@ -100,7 +100,7 @@ class Money:
         must(not self.state.awaits_block, "nothing waits for its draw")
 
     def _event(self, body: bytes) -> None:
-        kind = EVENTS.of(body)
+        kind = event_type(body)
         if kind is EscrowOpened:
             event: Any = decode(body, EscrowOpened)
             must(event.agreement not in self._escrow, "one escrow for each agreement")

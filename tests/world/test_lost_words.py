@@ -12,7 +12,7 @@ from tests.world.world import World, play
 
 from quorate import Job
 from quorate.client.draft import ResourceLimits
-from quorate.messaging.registry import EVENTS
+from quorate.messaging.registry import event_type
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import Value, decode, encode
 from quorate.model.evidence import Envelope, Proven
@@ -25,7 +25,7 @@ def without(event: type[Value], targets: set[NodeId]) -> Meddler:
     """Takes the ledger's events of one kind out of the envelopes to `targets`."""
 
     def is_hidden(noun: str, body: bytes) -> bool:
-        return noun == "proven" and EVENTS.of(decode(body, Proven).event) is event
+        return noun == "proven" and event_type(decode(body, Proven).event) is event
 
     def meddle(source: NodeId, target: NodeId, envelope: bytes) -> bytes:
         if target not in targets:

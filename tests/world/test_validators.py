@@ -31,7 +31,7 @@ from quorate.model.outcome import Receipt
 from quorate.model.transaction import Answer, PostOffer, Remove, Standing, WithdrawOffer
 from quorate.model.units import DAY_MS, NodeId
 from quorate.node.roles.ledger.history_settings import HistorySettings
-from quorate.node.roles.validator import spam_limit, state_sync
+from quorate.node.roles.validator import state_sync
 from quorate.receipt.verify import check
 
 FOUR = {"validators": 4, "providers": 3}
@@ -303,8 +303,8 @@ def test_they_close_an_escrow_that_everybody_has_left() -> None:
 
 
 def test_refused_transactions_fill_no_blocks_beyond_the_budget(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(spam_limit, "WASTE_BYTES_MAX", 30_000)
-    monkeypatch.setattr(spam_limit, "FORGIVEN_BYTES_PER_S", 50)
+    monkeypatch.setattr("quorate.node.roles.validator.role.WASTE_BYTES_MAX", 30_000)
+    monkeypatch.setattr("quorate.node.roles.validator.role.FORGIVEN_BYTES_PER_S", 50)
 
     async def story(world: World) -> None:
         def ordered_bytes() -> int:

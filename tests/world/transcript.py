@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from tests.world.clock import START_MS
 from tests.world.world import World
 
-from quorate.messaging.registry import EVENTS, VALUES
+from quorate.messaging.registry import VALUES, event_type
 from quorate.model.agreement import EscrowOpened
 from quorate.model.assignment import Ack
 from quorate.model.claim import Opening, RoundClose
@@ -76,7 +76,7 @@ class Transcript:
         return f" {self._event(value.event)}" if isinstance(value, Proven) else ""
 
     def _event(self, body: bytes) -> str:
-        kind = EVENTS.of(body)
+        kind = event_type(body)
         event: Any = decode(body, kind) if kind else None
         if isinstance(event, EscrowOpened):
             return f"escrow opened: {event.escrow_micro} micro-credits"

@@ -35,7 +35,9 @@ def check_grantee(grantee: Grantee, network: Digest, account: NodeId) -> None:
 def check_order(order: GrantOrder, network: Digest, node: NodeId, now_ms: int, signer: NodeId) -> None:
     """`signer` is the account whose keys the order shows."""
     grant = order.grant
-    left_ms, is_call, is_data = grant.expires_ms - now_ms, grant.kind == "function", grant.kind == "data"
+    left_ms = grant.expires_ms - now_ms
+    is_call = grant.kind == "function"
+    is_data = grant.kind == "data"
     rules = (
         ((grant.network, grant.node) == (network, node), "node", "this node"),
         (grant.owner == signer, "owner", "the account that signs"),

@@ -18,8 +18,7 @@ from quorate.api.endpoints.upgrades import RELEASES
 from quorate.api.products import PLUGINS
 from quorate.node.access.authentication import Authenticator
 from quorate.node.access.grants import GrantBook
-from quorate.node.access.key_revocation import follow_replacements
-from quorate.node.access.tenant_handler import TenantHandler
+from quorate.node.access.tenant_handler import TenantHandler, follow_replacements
 from quorate.node.access.tenant_registry import Registry
 from quorate.node.channel_handler import ChannelHandler
 from quorate.node.drain_handler import DrainHandler

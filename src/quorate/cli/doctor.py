@@ -27,7 +27,7 @@ from quorate.execute.engine import FULL
 from quorate.model.offer import SIM_ENCLAVE
 from quorate.node.config import SOCKET_PATH_BYTES_MAX, NodeConfig, home_folder, load_config
 from quorate.node.home import DOOR, is_of_tenant, start_command
-from quorate.privacy.tier_comparison import COMPARED
+from quorate.privacy.tiers import COMPARED
 from quorate.verify.methods import METHODS
 
 if TYPE_CHECKING:

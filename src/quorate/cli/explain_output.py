@@ -165,7 +165,7 @@ def _print_ways(ways: tuple[WayLine, ...]) -> None:
 
 def print_tiers(title: str, cells: Mapping[str, str]) -> None:
     """The table of all tiers, with one further column."""
-    from quorate.privacy.tier_comparison import COMPARED, FOOTNOTE, TITLES
+    from quorate.privacy.tiers import COMPARED, FOOTNOTE, TITLES
 
     rows = [(tier.name, cell, *tier.words.compared) for tier in COMPARED if (cell := cells.get(tier.name))]
     render.say_table(("tier", title, *TITLES), rows)

@@ -13,10 +13,11 @@ from quorate.enclave.inside import Inside
 from quorate.execute import jail
 from quorate.execute.child_process import Channel
 from quorate.execute.frames import ANY_SIZE
-from quorate.execute.models.engine import WithModels
+from quorate.execute.models.workers import ModelWorker
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.runtimes.store import RuntimeStore
+from quorate.execute.warm_workers.engine import WithWarmWorkers
 from quorate.execute.wasm.artefacts import ArtefactStore
 
 
@@ -30,7 +31,8 @@ async def _serve() -> None:
     setup: messages.EnclaveSetup = await launcher.receive(messages.EnclaveSetup)
     artefacts = ArtefactStore(Path(setup.artefacts), setup.artefact_key) if setup.artefacts else None
     settings = PoolSettings(slots=setup.slots, memory_bytes_max=setup.memory_bytes_max)
-    engine = WithModels(WorkerPool(settings, artefacts, RuntimeStore(Path(setup.runtimes)).files), settings)
+    pool = WorkerPool(settings, artefacts, RuntimeStore(Path(setup.runtimes)).files)
+    engine = WithWarmWorkers(pool, settings, ModelWorker)
     await engine.start()
     inside = Inside(engine, setup.slots, os.urandom)
 

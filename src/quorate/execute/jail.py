@@ -222,10 +222,7 @@ def _refused(attempt: Callable[[], object], code: int) -> bool:
 
 
 def _call(name: str, *operands: object) -> int:
-    libc = ctypes.CDLL(None, use_errno=True)
-    libc.syscall.restype = ctypes.c_long
-    wide = [ctypes.c_long(item) if isinstance(item, int) else item for item in operands]
-    return int(libc.syscall(ctypes.c_long(_BUILDING_CALLS[machine_name()][name]), *wide))
+    return landlock.syscall(_BUILDING_CALLS[machine_name()][name], *operands)
 
 
 def _prctl(option: int, value: int = 0) -> int:

@@ -7,7 +7,6 @@ differs. Admission, matching, members, ledger and receipt ask this object. They 
 
 from __future__ import annotations
 
-from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -70,7 +69,7 @@ def guest_of(core: JobCore, plaintext: bytes, modules: tuple[Module, ...], blobs
     return guest
 
 
-class ProgramKind(ABC):
+class ProgramKind:
     """A program is of this kind if it has this `word` and one of these `profiles`."""
 
     word: str
@@ -105,13 +104,14 @@ class ProgramKind(ABC):
     instead_of_votes = ""
     """The fix for a job that asks for votes on such a program."""
 
-    @abstractmethod
     def self_tests(self) -> tuple[KnownProgram, ...]:
-        """A provider runs these at each start, and offers only what has passed."""
+        """A provider runs these at each start, and offers only what has passed. They run in the pool: a kind with
+        an engine of its own is tested there."""
+        return ()
 
-    @abstractmethod
     def admit(self, core: JobCore) -> None:
         """Raises a UserError if a program of this kind cannot do what the job asks for."""
+        self.require_options(core)
 
     def require_options(self, core: JobCore) -> None:
         """Raises a UserError for an option that this kind cannot honour, whatever the limits are."""

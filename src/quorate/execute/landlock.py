@@ -20,7 +20,7 @@ _ABI_KNOWN = 6
 
 def abi() -> int:
     """The version that the running kernel offers; 0 when it has none."""
-    version = _syscall(_CREATE_RULESET, None, 0, _VERSION_FLAG)
+    version = syscall(_CREATE_RULESET, None, 0, _VERSION_FLAG)
     return max(version, 0)
 
 
@@ -36,11 +36,11 @@ def restrict() -> bool:
     if version >= 6:
         fields.append(_latest(_SCOPES_BY_ABI, version))
     attributes = struct.pack(f"={len(fields)}Q", *fields)
-    ruleset = _syscall(_CREATE_RULESET, ctypes.create_string_buffer(attributes, len(attributes)), len(attributes), 0)
+    ruleset = syscall(_CREATE_RULESET, ctypes.create_string_buffer(attributes, len(attributes)), len(attributes), 0)
     if ruleset < 0:
         return False
     try:
-        return _syscall(_RESTRICT_SELF, ruleset, 0, 0) == 0
+        return syscall(_RESTRICT_SELF, ruleset, 0, 0) == 0
     finally:
         os.close(ruleset)
 
@@ -49,7 +49,7 @@ def _latest(rights_by_abi: dict[int, int], version: int) -> int:
     return max(rights for since, rights in rights_by_abi.items() if since <= version)
 
 
-def _syscall(number: int, *operands: object) -> int:
+def syscall(number: int, *operands: object) -> int:
     libc = ctypes.CDLL(None, use_errno=True)
     libc.syscall.restype = ctypes.c_long
     wide = [ctypes.c_long(item) if isinstance(item, int) else item for item in operands]

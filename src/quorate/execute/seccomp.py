@@ -69,7 +69,7 @@ def program(machine: CallingConvention, own_pid: int) -> list[BpfInstruction]:
         # No shared mappings: they would not count as this process's data.
         "mmap": _unless_bit(3, MAP_SHARED),
         # Limits may be read, never set: the new-limit pointer must be null.
-        "prlimit64": _if_zero(2),
+        "prlimit64": _if_equal(2, 0),
         # abort() signals its own process; nobody else may be signalled.
         "tgkill": _if_equal(0, own_pid),
     }
@@ -123,7 +123,3 @@ def _if_equal(argument: int, value: int) -> list[BpfInstruction]:
         BpfInstruction(RETURN, 0, 0, ALLOW),
         BpfInstruction(RETURN, 0, 0, EPERM),
     ]
-
-
-def _if_zero(argument: int) -> list[BpfInstruction]:
-    return _if_equal(argument, 0)

@@ -26,12 +26,12 @@ from typing import TYPE_CHECKING, TypeAlias
 if __name__ == "__main__":
     gc.disable()  # while it loads, which makes almost no garbage
 
+
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BadContract, InvalidField, QuorateError, UserError
 from quorate.execute import frames, jail
 from quorate.execute.contracts.runner import CallRunner, LoadedContract, is_contract
 from quorate.execute.engine import CONTRACT, TURN_BYTES, TURN_MS, Limits, RunEnd, Task
-from quorate.execute.saves import SaveSender
 from quorate.execute.shared_buffer import SharedBuffer
 from quorate.execute.wasm.linking import import_name
 from quorate.execute.wasm.machine_code import CODE
@@ -64,6 +64,32 @@ _WARM_UP_LIMITS = Limits(fuel=10**6)
 
 Linked: TypeAlias = tuple[CompiledProgram, dict[Digest, CompiledProgram]]
 """A program and its dependencies."""
+SAVE_EVERY_S = 1.0
+"""A guest that saves in a tight loop must not keep the provider's process busy."""
+
+
+class SaveSender:
+    """The worker's side of a stoppable run: it sees the notice in the shared buffer, and sends the guest's saves to the
+    pool. Implements `SaveTaker` for the run with this `number`."""
+
+    def __init__(
+        self, number: int, shared_buffer: SharedBuffer, send: Callable[[frames.Frame], None], now_s: Callable[[], float]
+    ) -> None:
+        self._number, self._shared_buffer, self._send, self._now_s = number, shared_buffer, send, now_s
+        self._next_s = 0.0
+        self._is_final = False
+
+    def has_notice(self) -> bool:
+        return self._shared_buffer.has_notice(self._number)
+
+    def wants_save(self) -> bool:
+        """The first save after the notice is the last, because the provider then ends the run."""
+        return not self._is_final and (self.has_notice() or self._now_s() >= self._next_s)
+
+    def take(self, save: RunEnd) -> None:
+        self._is_final = self.has_notice()
+        self._send(frames.Saved(self._number, save))
+        self._next_s = self._now_s() + SAVE_EVERY_S
 
 
 class PeakMeter:
@@ -295,7 +321,9 @@ class Worker:
         """Runs inputs of a batch until its turn is over. Meters and alarm are set once for all of these runs."""
         program, dependencies = linked
         wall, cpu = self._begin(task.limits.run_ms + TURN_MS)
-        ends, kept, until = [], 0, wall + TURN_MS * 1_000_000
+        ends = []
+        kept = 0
+        until = wall + TURN_MS * 1_000_000
         world = GuestWorld(mounts=self._data(order))
         for ended in self._runner(task).run_each(program, task, order.inputs, dependencies, world):
             ends.append(ended)

@@ -16,8 +16,7 @@ from quorate.model.offer import Offer, Prices
 from quorate.model.split import SplitTerms
 from quorate.model.views import TierLine
 from quorate.privacy.tier import Tier
-from quorate.privacy.tier_comparison import COMPARED
-from quorate.privacy.tiers import tier_of
+from quorate.privacy.tiers import COMPARED, tier_of
 from quorate.verify.methods import method_of
 
 _ANY_CUT = SplitTerms("obfuscate", 0, 0, 0, 0, 0, 0, 0, b"")

@@ -15,10 +15,12 @@ from quorate.cohort.selection import operators
 from quorate.errors import UserError
 from quorate.execute.kinds import kind_of
 from quorate.jobs.admission import require_honoured
+from quorate.jobs.preemption import held_lines
 from quorate.jobs.prices import price_least, price_range, tier_lines
 from quorate.market.matching import Match, MatchRequest, NoMatch
 from quorate.market.pricing import Meter, escrow_micro, meter_of, price_at_most, priced, spend_at_most
 from quorate.model.agreement import RosterEntry
+from quorate.model.buying import ANSWER_MS, FIRM, NOW
 from quorate.model.demands import Proof, ProofMethod
 from quorate.model.job import JobCore
 from quorate.model.offer import Offer
@@ -44,6 +46,7 @@ SPLIT_IS_PAID = (
 )
 WHEELS_SEEN = "The list of wheels is public. The script runs natively, so the provider's kernel is the wall."
 SCRIPT_IS_INPUT = "Script, arguments and files are part of the input. A compiled program or an image is never sealed."
+AUCTION_NOTE = "the lowest sealed bids win; never more than now"
 
 
 def quoted(
@@ -234,3 +237,20 @@ def _instead(core: JobCore, name: ProofMethod) -> Setting:
     except UserError as fault:
         return Setting(name, "not for this job", fault.message)
     return Setting(name, "available", method.summary)
+
+
+def way_lines(core: JobCore, quote: Quote, auction_per_mille: int) -> tuple[WayLine, ...]:
+    """The ways in which a job can be bought now, each with its price. A way that nobody sells has no line.
+    `auction_per_mille` is what the winners of this node's last auction have bid, compared with standing prices."""
+    if quote.error or core.call or core.disputes or quote.session or not method_of(core.proof).is_bought:
+        return ()
+    if core.buy and (core.buy.hold != FIRM or core.buy.way == "friend"):
+        return ()  # this quote has the prices of its own way
+    prices = (quote.least_micro, quote.most_micro)
+    least, most = (-(-amount * auction_per_mille // 1000) for amount in prices)
+    wait_ms = core.buy.answer_ms if core.buy else ANSWER_MS
+    return (
+        WayLine(NOW, *prices, is_estimate=False, starts_in_ms=0, note="runs to the end"),
+        WayLine("auction", least, most, is_estimate=True, starts_in_ms=wait_ms, note=AUCTION_NOTE),
+        *held_lines(core, quote.offers),
+    )

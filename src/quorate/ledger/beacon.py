@@ -15,7 +15,6 @@ from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.threshold_coin import Coin, Complaint, Holders, public_key
 from quorate.errors import BadSignature, PeerError
 from quorate.ledger.validator_set import Council
-from quorate.ledger.weighted_key_shares import shares_for
 from quorate.model.codec import decode, encode
 from quorate.model.consensus import Extension
 from quorate.model.units import Digest, NodeId
@@ -120,3 +119,28 @@ def _holds(holders: Holders, dealings: Dealings, name: bytes, seat: int, data: b
     except PeerError:
         return False
     return True
+
+
+@lru_cache(maxsize=8)
+def shares_for(powers: tuple[int, ...]) -> tuple[tuple[int, ...], int]:
+    """Turns the power of validators into a few shares of the key of their coin. The shares of each seat, and the
+    highest threshold that all groups with over two thirds of the power reach. No group with a third or less reaches it.
+
+    Rounding adds less than one lot to a seat. So the scale never exceeds three for each seat."""
+    total, scale = sum(powers), 0
+    while True:
+        scale += 1
+        shares = tuple(-(-power * scale // total) for power in powers)
+        needs = _least_power(powers, shares).items()
+        threshold = min(sum(shares) - held for held, power in needs if 3 * power < total)
+        if all(held < threshold for held, power in needs if 3 * power <= total):
+            return shares, threshold
+
+
+def _least_power(powers: tuple[int, ...], shares: tuple[int, ...]) -> dict[int, int]:
+    """For each number of shares, the power of the weakest group that has just so many."""
+    least = {0: 0}
+    for power, own in zip(powers, shares, strict=True):
+        for held, before in list(least.items()):
+            least[held + own] = min(before + power, least.get(held + own, before + power))
+    return least

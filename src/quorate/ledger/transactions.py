@@ -33,6 +33,7 @@ from quorate.ledger import (
 )
 from quorate.ledger.rule import AuthenticatedTx, Done, Incoming
 from quorate.ledger.state import State
+from quorate.model import transaction
 from quorate.model.anchor import Anchor
 from quorate.model.channel import DrawChannel, OpenChannel
 from quorate.model.codec import Value, decode, type_tag
@@ -42,29 +43,6 @@ from quorate.model.recovery import HoldShares, NameRecovery, ReplaceKeys
 from quorate.model.service import ChangeService, NameLeader, OpenService
 from quorate.model.service_bill import PostBill
 from quorate.model.ticket import BuyTicket, RedeemTicket, SignTicket, TicketKey
-from quorate.model.transaction import (
-    CallRoll,
-    Cancel,
-    CheckProof,
-    CloseForced,
-    Deploy,
-    DepositStake,
-    DrawPanel,
-    Equivocation,
-    Expire,
-    ForceCommit,
-    ForceReveal,
-    ForceRound,
-    OpenEscrow,
-    PostOffer,
-    Present,
-    Register,
-    Remove,
-    Settle,
-    TakeStake,
-    TransferCredits,
-    WithdrawOffer,
-)
 from quorate.model.upgrade import Upgrade
 from quorate.model.validators import Endorse, TakeSeat
 
@@ -87,30 +65,30 @@ class Row(NamedTuple, Generic[T]):
 
 
 _ROWS: tuple[Row[Any], ...] = (
-    Row(Register, registry.register, is_new_work=True, is_open_to_strangers=True),
-    Row(Remove, registry.remove),
+    Row(transaction.Register, registry.register, is_new_work=True, is_open_to_strangers=True),
+    Row(transaction.Remove, registry.remove),
     Row(HoldShares, keys.hold_shares, is_new_work=True),
     Row(NameRecovery, keys.name_recovery, is_new_work=True),
     Row(ReplaceKeys, keys.replace_keys),
-    Row(TransferCredits, accounts.transfer, is_new_work=True),
-    Row(DepositStake, accounts.deposit, is_new_work=True, is_closed_to_removed=True),
-    Row(TakeStake, accounts.take_stake, is_new_work=True),
-    Row(Deploy, contracts.deploy, is_new_work=True, is_closed_to_removed=True),
-    Row(PostOffer, accounts.post_offer, is_new_work=True, is_closed_to_removed=True),
-    Row(WithdrawOffer, accounts.withdraw_offer),
-    Row(OpenEscrow, escrow.open_escrow, is_new_work=True, is_closed_to_removed=True, awaits_draw=True),
-    Row(Settle, escrow_close.settle),
-    Row(Cancel, escrow_close.cancel),
-    Row(Expire, escrow_close.expire, is_open_to_sequencers=True),
-    Row(ForceRound, forced_rounds.force_round),
-    Row(ForceCommit, forced_rounds.force_commit),
-    Row(ForceReveal, forced_rounds.force_reveal),
-    Row(CloseForced, escrow_close.close_forced, is_open_to_sequencers=True),
-    Row(CheckProof, proofs.check_proof),
-    Row(Equivocation, slashing.punish_equivocation),
-    Row(DrawPanel, contract_panels.draw_panel, is_closed_to_removed=True, awaits_draw=True),
-    Row(CallRoll, liveness_challenges.call_roll, is_closed_to_removed=True),
-    Row(Present, liveness_challenges.present),
+    Row(transaction.TransferCredits, accounts.transfer, is_new_work=True),
+    Row(transaction.DepositStake, accounts.deposit, is_new_work=True, is_closed_to_removed=True),
+    Row(transaction.TakeStake, accounts.take_stake, is_new_work=True),
+    Row(transaction.Deploy, contracts.deploy, is_new_work=True, is_closed_to_removed=True),
+    Row(transaction.PostOffer, accounts.post_offer, is_new_work=True, is_closed_to_removed=True),
+    Row(transaction.WithdrawOffer, accounts.withdraw_offer),
+    Row(transaction.OpenEscrow, escrow.open_escrow, is_new_work=True, is_closed_to_removed=True, awaits_draw=True),
+    Row(transaction.Settle, escrow_close.settle),
+    Row(transaction.Cancel, escrow_close.cancel),
+    Row(transaction.Expire, escrow_close.expire, is_open_to_sequencers=True),
+    Row(transaction.ForceRound, forced_rounds.force_round),
+    Row(transaction.ForceCommit, forced_rounds.force_commit),
+    Row(transaction.ForceReveal, forced_rounds.force_reveal),
+    Row(transaction.CloseForced, escrow_close.close_forced, is_open_to_sequencers=True),
+    Row(transaction.CheckProof, proofs.check_proof),
+    Row(transaction.Equivocation, slashing.punish_equivocation),
+    Row(transaction.DrawPanel, contract_panels.draw_panel, is_closed_to_removed=True, awaits_draw=True),
+    Row(transaction.CallRoll, liveness_challenges.call_roll, is_closed_to_removed=True),
+    Row(transaction.Present, liveness_challenges.present),
     Row(TakeSeat, validator_changes.take_seat),
     Row(Endorse, validator_changes.endorse),
     Row(TicketKey, tickets.post_key, is_new_work=True, is_closed_to_removed=True),

@@ -6,8 +6,7 @@ and they carry their own proof where they need one (docs/adr/0021, 0046)."""
 
 from __future__ import annotations
 
-from typing import ClassVar
-
+from quorate.model import service_reads, service_replication
 from quorate.model.agreement import EscrowOpened
 from quorate.model.anchor import Anchored, AnchorNews, AskAnchor
 from quorate.model.ask import AskReply
@@ -32,29 +31,7 @@ from quorate.model.scores import AskScores, ScoreNews
 from quorate.model.service import AskServices, ServiceChanged, ServiceNews
 from quorate.model.service_admin_calls import SealedCall, SealedReply
 from quorate.model.service_bill import BillSigned, MemberTally
-from quorate.model.service_reads import (
-    AskEvents,
-    AskOutlook,
-    AskRead,
-    AskSitePieces,
-    EventsShown,
-    OutlookShown,
-    ReadPassed,
-    ReadServed,
-    SitePiecesGiven,
-)
 from quorate.model.service_release import AskServiceKey, GiveServiceKey
-from quorate.model.service_replication import (
-    LeaderDoubted,
-    LetterSent,
-    MessageRefused,
-    MessageSent,
-    MessageServed,
-    SeatBeat,
-    SlotOpened,
-    SlotRan,
-    VowGiven,
-)
 from quorate.model.settlement import Settlement
 from quorate.model.ticket import AskTickets, TicketNews
 from quorate.model.transaction import Answer, AskContract, AskOffer, AskStanding, ContractHead, Standing
@@ -79,90 +56,6 @@ _MESSAGES: tuple[type[Value], ...] = (
     Voucher,
 )
 VALUES: dict[str, type[Value]] = {type_tag(kind): kind for kind in _MESSAGES}
-_PLAIN: tuple[type[Value], ...] = (
-    AccountNews,
-    AnchorNews,
-    Answer,
-    AskAccount,
-    AskAnchor,
-    AskChannel,
-    AskScores,
-    ScoreNews,
-    AskCase,
-    AskExhibits,
-    CaseNews,
-    AskContract,
-    AskEngine,
-    AskChange,
-    AskKeys,
-    KeyNews,
-    AskEvmSignature,
-    EvmSignatureGiven,
-    AskLog,
-    AskMembers,
-    AskNotes,
-    NoteNews,
-    AskObligations,
-    AskOffer,
-    AskStanding,
-    AskTickets,
-    AskVoucher,
-    Brief,
-    ChannelNews,
-    ContractHead,
-    Delivery,
-    EnclaveChallenge,
-    EngineAnswer,
-    Goodbye,
-    Hello,
-    LogPart,
-    MemberEvidence,
-    MemberNews,
-    Obligations,
-    Opening,
-    Proven,
-    Pulse,
-    AskReply,
-    Standing,
-    Started,
-    Stopping,
-    KeepMachines,
-    MachinesKept,
-    Tab,
-    TicketNews,
-    Vouched,
-    AskHandovers,
-    Handover,
-    ValidatorPulse,
-    AskServiceKey,
-    AskServices,
-    GiveServiceKey,
-    LeaderDoubted,
-    LetterSent,
-    MessageRefused,
-    MessageSent,
-    MessageServed,
-    SealedCall,
-    SealedReply,
-    SeatBeat,
-    ServiceNews,
-    SlotOpened,
-    SlotRan,
-    VowGiven,
-    BillSigned,
-    MemberTally,
-    AskEvents,
-    AskOutlook,
-    AskRead,
-    AskSitePieces,
-    EventsShown,
-    OutlookShown,
-    ReadPassed,
-    ReadServed,
-    SitePiecesGiven,
-)
-PLAIN: frozenset[str] = frozenset(type_tag(kind) for kind in _PLAIN)
-"""The type tags of statements that are not signed."""
 _ANSWERS: tuple[type[Value], ...] = (
     AccountNews,
     AnchorNews,
@@ -180,34 +73,98 @@ _ANSWERS: tuple[type[Value], ...] = (
 )
 LEDGER_ANSWERS: frozenset[str] = frozenset(type_tag(kind) for kind in _ANSWERS)
 """The type tags of what the ledger says without a proof. Enough validators must send the same bytes."""
+_PLAIN: tuple[type[Value], ...] = (
+    *_ANSWERS,
+    AskAccount,
+    AskAnchor,
+    AskChannel,
+    AskScores,
+    AskCase,
+    AskExhibits,
+    AskContract,
+    AskEngine,
+    AskChange,
+    AskKeys,
+    AskEvmSignature,
+    EvmSignatureGiven,
+    AskLog,
+    AskMembers,
+    AskNotes,
+    AskObligations,
+    AskOffer,
+    AskStanding,
+    AskTickets,
+    AskVoucher,
+    Brief,
+    Delivery,
+    EnclaveChallenge,
+    EngineAnswer,
+    Goodbye,
+    Hello,
+    LogPart,
+    MemberEvidence,
+    MemberNews,
+    Opening,
+    Proven,
+    Pulse,
+    AskReply,
+    Started,
+    Stopping,
+    KeepMachines,
+    MachinesKept,
+    Tab,
+    Vouched,
+    AskHandovers,
+    Handover,
+    ValidatorPulse,
+    AskServiceKey,
+    AskServices,
+    GiveServiceKey,
+    service_replication.LeaderDoubted,
+    service_replication.LetterSent,
+    service_replication.MessageRefused,
+    service_replication.MessageSent,
+    service_replication.MessageServed,
+    SealedCall,
+    SealedReply,
+    service_replication.SeatBeat,
+    service_replication.SlotOpened,
+    service_replication.SlotRan,
+    service_replication.VowGiven,
+    BillSigned,
+    MemberTally,
+    service_reads.AskEvents,
+    service_reads.AskOutlook,
+    service_reads.AskRead,
+    service_reads.AskSitePieces,
+    service_reads.EventsShown,
+    service_reads.OutlookShown,
+    service_reads.ReadPassed,
+    service_reads.ReadServed,
+    service_reads.SitePiecesGiven,
+)
+PLAIN: frozenset[str] = frozenset(type_tag(kind) for kind in _PLAIN)
+"""The type tags of statements that are not signed."""
+_EVENTS: tuple[type[Value], ...] = (
+    Anchored,
+    ChannelDrawn,
+    ChannelOpened,
+    Deployed,
+    EscrowOpened,
+    Joined,
+    KeysReplaced,
+    PanelDrawn,
+    Refuted,
+    Registered,
+    Removed,
+    ServiceChanged,
+    Settlement,
+    Upgraded,
+    WindowsOpened,
+)
+_EVENT_TYPES = {type_tag(kind): kind for kind in _EVENTS}
 
 
-class Events:
-    """Decodes ledger events. An event names its type tag, which is read first to find the type."""
-
-    _kinds: ClassVar[dict[str, type[Value]]] = {
-        type_tag(kind): kind
-        for kind in (
-            Anchored,
-            ChannelDrawn,
-            ChannelOpened,
-            Deployed,
-            EscrowOpened,
-            Joined,
-            KeysReplaced,
-            PanelDrawn,
-            Refuted,
-            Registered,
-            Removed,
-            ServiceChanged,
-            Settlement,
-            Upgraded,
-            WindowsOpened,
-        )
-    }
-
-    def of(self, event: bytes) -> type[Value] | None:
-        return self._kinds.get(type_tag_in(event))
-
-
-EVENTS = Events()
+def event_type(event: bytes) -> type[Value] | None:
+    """The type of a ledger event, found by the type tag that it names."""
+    return _EVENT_TYPES.get(type_tag_in(event))

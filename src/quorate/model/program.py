@@ -9,7 +9,6 @@ from quorate.model.codec import Value
 from quorate.model.mpc_plan import PLAN_BYTES_MAX
 from quorate.model.units import MIB, Count, Hash, Word
 
-PROFILES = ("pure", "command", "contract")
 TIER_LIMITS = {"light": (16 * MIB, 10**8, 5_000), "full": (256 * MIB, 10**10, 30_000)}
 """Memory in bytes, fuel, run time in milliseconds."""
 DEPENDENCIES_MAX = 16

@@ -8,10 +8,12 @@ from typing import Literal
 
 import msgspec
 
+from quorate.model.codec import Value
 from quorate.model.live_log import StreamName
+from quorate.model.offer import DeviceClass, Offer
 from quorate.model.outcome import ENDINGS
 from quorate.model.split import SplitTerms
-from quorate.model.units import Small
+from quorate.model.units import Count, Small
 
 SpotMark = Literal["", "right", "wrong", "doubted"]
 """`doubted`: nobody has checked the result, and its operator has given a wrong one since its last right one."""
@@ -448,3 +450,13 @@ class NetworkView(msgspec.Struct, frozen=True):
     lacks: str
     clocks_off_ms: dict[str, int]
     runs_jobs: bool = False
+
+
+class OwnMachine(Value, frozen=True, tag="own_machine"):
+    """`offer` is what the node's self-test has shown, with the key for which the input of a job is wrapped. It is
+    missing if the node runs no jobs for this caller. `busy` jobs run or wait there, and one takes about `usual_ms`."""
+
+    device_class: DeviceClass
+    offer: Offer | None
+    busy: Count
+    usual_ms: Count

@@ -14,9 +14,8 @@ from quorate.model.mpc_session import PLACES
 from quorate.mpc import field
 from quorate.mpc.check import check
 from quorate.mpc.field import Residues
-from quorate.mpc.fixed_point import shifted
 from quorate.mpc.plans.circuit import PRIMES
-from quorate.mpc.rounds import Factors, MaskedValue, Peers, PendingShare
+from quorate.mpc.rounds import Factors, MaskedValue, Peers, PendingShare, shifted
 
 _Adder = Generator[tuple[Residues, Residues], Residues, Residues]
 """Yields two factors for each round and is sent their product. So adders of different widths can share rounds."""

@@ -14,12 +14,11 @@ from quorate.mpc.check import check, check_part
 from quorate.mpc.compare import negative
 from quorate.mpc.dealer import read_part
 from quorate.mpc.field import Residues
-from quorate.mpc.fixed_point import shifted
 from quorate.mpc.plans import checker
 from quorate.mpc.plans.arrays import constant_array, moved
 from quorate.mpc.plans.circuit import MOVES, PRODUCTS, Circuit, Gate
 from quorate.mpc.plans.schedule import COMPARED_BITS_MIN, GateOrder, order_of
-from quorate.mpc.rounds import Exchange, Factors, Peers, PendingShare
+from quorate.mpc.rounds import Exchange, Factors, Peers, PendingShare, shifted
 from quorate.mpc.sharing import Noise
 
 

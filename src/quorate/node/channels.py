@@ -7,7 +7,7 @@ from collections.abc import Container
 from quorate.market import channel
 from quorate.market.channel import ChannelEffect, ChannelEvent, ChannelState, DrawNow, Proved, Side
 from quorate.messaging.envelopes import Message
-from quorate.messaging.registry import EVENTS
+from quorate.messaging.registry import event_type
 from quorate.model.channel import AskChannel, ChannelDrawn, ChannelNews, ChannelOpened, DrawChannel, Voucher
 from quorate.model.codec import Value, decode
 from quorate.model.departure import Obligations
@@ -84,7 +84,7 @@ class ChannelSide(Asker):
     # The ledger
 
     def happened(self, event: bytes, proven: Proven, turn: Turn) -> None:
-        kind = EVENTS.of(event)
+        kind = event_type(event)
         if kind is ChannelDrawn:
             drawn = decode(event, ChannelDrawn)
             self.machines.step(drawn.channel, drawn, turn)

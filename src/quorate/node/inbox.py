@@ -15,7 +15,7 @@ from typing import NamedTuple
 from quorate.model.units import MIB, NodeId
 from quorate.node.loop_turn import Work
 
-MAIL_BYTES_MAX = 256 * MIB
+INBOX_BYTES_MAX = 256 * MIB
 """The most bytes of messages from all peers together. One peer alone can use half of it, two peers a third each."""
 ITEM_BYTES = 4_096
 """The size that is added for each message. It is more than a message really needs, and so also limits the number of
@@ -52,7 +52,7 @@ class Inbox:
         """Adds a message. Returns False if there was no room."""
         sender, size = message.sender, len(message.data) + ITEM_BYTES
         waiting, all_waiting = self._bytes.get(sender, 0) + size, self._all_bytes + size
-        if waiting > MAIL_BYTES_MAX - all_waiting:
+        if waiting > INBOX_BYTES_MAX - all_waiting:
             self.refused += 1
             return False
         self._bytes[sender], self._all_bytes = waiting, all_waiting

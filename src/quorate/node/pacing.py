@@ -19,7 +19,9 @@ T = TypeVar("T")
 TURN_ITEMS_MIN, TURN_ITEMS_MAX = 32, 256
 TURN_MS = 100
 """Until this time a turn may take more than the least number of items. They then share its signature and its save."""
-BATCH_MACHINES_MIN, BATCH_MS, LINGER_MS = 12, 200, 20
+BATCH_MACHINES_MIN = 12
+BATCH_MS = 200
+LINGER_MS = 20
 """After a turn that has changed so many machines, the node pauses between its turns for a while."""
 WATCHED_MS = 60_000
 ROUNDS_OF_A_READ = 3

@@ -3,34 +3,41 @@ has one."""
 
 from __future__ import annotations
 
+import asyncio
 import os
+import resource
+import time
 from functools import partial
 from pathlib import Path
 
 from quorate.crypto.tls_certificates import fingerprint_of
-from quorate.model.device_profiles import profile_named
+from quorate.execute.cpu_share import LOOK_S, CpuAccount
+from quorate.model.device_profiles import DeviceProfile, profile_named
 from quorate.node.admission.certificate_renewal import Renewal
 from quorate.node.admission.client import call_authority
 from quorate.node.admission.listener import AdmissionListener
 from quorate.node.config import NodeConfig
 from quorate.node.node import Node
-from quorate.node.process_limits import keep_to
 from quorate.node.roles.authority.admission_handler import answer
 from quorate.node.roles.authority.role import AuthorityRole
 from quorate.node.wiring import certificates_of
+
+REST_S_MAX = 0.5
+"""A long debt is paid in parts, so that the node still answers its peers."""
 
 
 async def start(config: NodeConfig, node: Node) -> None:
     """The admission endpoint renews without the mesh and the ledger, so a network comes back after all certificates
     have expired."""
-    certificates, desk = certificates_of(config), config.desk_listen or config.desk
+    certificates = certificates_of(config)
+    address = config.desk_listen or config.desk
     authority = node.role(AuthorityRole)
     ask = (
         partial(answer, authority)
         if authority
-        else partial(call_authority, desk, fingerprint_of(certificates.authority_pem))
+        else partial(call_authority, address, fingerprint_of(certificates.authority_pem))
     )
-    listener = AdmissionListener(desk, Path(config.home), ask) if authority else None
+    listener = AdmissionListener(address, Path(config.home), ask) if authority else None
     renewal = Renewal(node, certificates, ask)
     if os.environ.get("QUORATE_TRACES"):
         _export_spans(node)
@@ -52,3 +59,20 @@ def _export_spans(node: Node) -> None:
     node.telemetry.one_in = collector.one_in
     source = {"service.name": f"quorate-{node.role_names}", "service.instance.id": node.node_id.hex()}
     node.spawn(collector.keep_up(node.telemetry, source, node.fault_log))
+
+
+async def keep_to(profile: DeviceProfile) -> None:
+    """Holds the process of a node to its device profile. Its guests have caps of their own (`execute/cpu_share.py`).
+    Runs as long as the node. Only the soft limit is lowered, because each worker sets its own."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_DATA)
+    if soft == resource.RLIM_INFINITY or soft > profile.memory_bytes:
+        resource.setrlimit(resource.RLIMIT_DATA, (profile.memory_bytes, hard))
+    account = CpuAccount(profile.cpu_per_mille, time.process_time())
+    while True:
+        await asyncio.sleep(LOOK_S)
+        _block(min(account.rest_s(time.process_time()), REST_S_MAX))
+
+
+def _block(seconds: float) -> None:
+    """The whole loop stands still, as it would while a slow processor works."""
+    time.sleep(seconds)

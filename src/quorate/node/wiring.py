@@ -13,8 +13,7 @@ from typing import IO, TYPE_CHECKING, NamedTuple
 import msgspec
 
 from quorate.adapters.blobs import FileBlobs
-from quorate.adapters.chain.sequencer import SequencerChain
-from quorate.adapters.chain.validators import ValidatorsChain
+from quorate.adapters.chain import SequencerChain, ValidatorsChain
 from quorate.adapters.chunk_folder import ChunkFolder
 from quorate.adapters.clock import SystemClock, kernel_time
 from quorate.adapters.copies.copied import CopiedBlobs

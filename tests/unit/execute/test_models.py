@@ -24,13 +24,14 @@ from quorate.errors import ExternalWeights, MalformedBytes, NotAModel, Unsupport
 from quorate.execute import jail
 from quorate.execute.engine import Limits
 from quorate.execute.models import probe
-from quorate.execute.models.engine import WithModels
 from quorate.execute.models.graph import DOMAINS
 from quorate.execute.models.numpy_arrays import packed_arrays, unpacked_arrays
 from quorate.execute.models.onnxruntime_session import ModelSession
 from quorate.execute.models.task import ModelTask
+from quorate.execute.models.workers import ModelWorker
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
+from quorate.execute.warm_workers.engine import WithWarmWorkers
 from quorate.model.tensors import NUMBER_BYTES
 from quorate.model.units import MIB
 
@@ -40,9 +41,9 @@ SETTINGS = PoolSettings(slots=2, warm=0)
 
 
 @pytest.fixture
-async def engine() -> AsyncIterator[WithModels]:
+async def engine() -> AsyncIterator[WithWarmWorkers]:
     async with contextlib.AsyncExitStack() as stack:
-        engine = WithModels(WorkerPool(SETTINGS), SETTINGS)
+        engine = WithWarmWorkers(WorkerPool(SETTINGS), SETTINGS, ModelWorker)
         stack.push_async_callback(engine.close)
         yield engine
 
@@ -53,11 +54,11 @@ def task(model: bytes, x: Any, requester: bytes = b"ada", **limits: int) -> Mode
     return ModelTask(id=b"t", module=model, digest=digest, stdin=given, limits=bounds, requester=requester)
 
 
-def pids(engine: WithModels) -> list[int]:
+def pids(engine: WithWarmWorkers) -> list[int]:
     return [worker.process.pid for worker in engine.workers.idle]
 
 
-async def test_a_model_runs_behind_every_wall_and_stays_warm_for_its_requester_only(engine: WithModels) -> None:
+async def test_a_model_runs_behind_every_wall_and_stays_warm_for_its_requester_only(engine: WithWarmWorkers) -> None:
     assert pids(engine) == []
     ran = await engine.run(task(CLASSIFIER, ROW))
     assert np.allclose(unpacked_arrays(ran.output)["topic"], ROW @ WEIGHTS)
@@ -75,7 +76,7 @@ async def test_a_model_runs_behind_every_wall_and_stays_warm_for_its_requester_o
 
 
 @pytest.mark.slow
-async def test_workers_are_no_more_than_the_slots_and_a_dead_one_is_replaced(engine: WithModels) -> None:
+async def test_workers_are_no_more_than_the_slots_and_a_dead_one_is_replaced(engine: WithWarmWorkers) -> None:
     for requester in (b"a", b"b", b"c"):
         await engine.run(task(CLASSIFIER, ROW, requester))
     assert [worker.key.requester for worker in engine.workers.idle] == [b"b", b"c"]
@@ -83,7 +84,7 @@ async def test_workers_are_no_more_than_the_slots_and_a_dead_one_is_replaced(eng
     assert (await engine.run(task(CLASSIFIER, ROW, b"c"))).status == "success"
 
 
-async def test_output_and_memory_are_limited(engine: WithModels) -> None:
+async def test_output_and_memory_are_limited(engine: WithWarmWorkers) -> None:
     async def status(count: int) -> str:
         return (await engine.run(task(made.ZEROS, [count], memory_bytes=64 * MIB, output_bytes=MIB))).status
 
@@ -92,12 +93,12 @@ async def test_output_and_memory_are_limited(engine: WithModels) -> None:
     assert pids(engine) == []
 
 
-async def test_an_endless_loop_is_ended_by_its_clock(engine: WithModels) -> None:
+async def test_an_endless_loop_is_ended_by_its_clock(engine: WithWarmWorkers) -> None:
     assert (await engine.run(task(made.ENDLESS, ROW, run_ms=200))).status == "wall_clock"
     assert pids(engine) == []
 
 
-async def test_a_model_gets_only_the_processor_time_that_its_fuel_pays_for(engine: WithModels) -> None:
+async def test_a_model_gets_only_the_processor_time_that_its_fuel_pays_for(engine: WithWarmWorkers) -> None:
     endless = await engine.run(task(made.ENDLESS, ROW, fuel=10**9, run_ms=20_000))
     assert (endless.status, pids(engine)) == ("out_of_fuel", [])
     quick = await engine.run(task(CLASSIFIER, ROW, fuel=1))
@@ -106,7 +107,7 @@ async def test_a_model_gets_only_the_processor_time_that_its_fuel_pays_for(engin
 
 
 @pytest.mark.slow
-async def test_an_endless_loop_can_be_cancelled(engine: WithModels) -> None:
+async def test_an_endless_loop_can_be_cancelled(engine: WithWarmWorkers) -> None:
     running = asyncio.create_task(engine.run(task(made.ENDLESS, ROW)))
     while not (seen := engine.glimpse(b"t")) or not seen.cpu_ms:
         await asyncio.sleep(0.02)
@@ -118,7 +119,7 @@ async def test_an_endless_loop_can_be_cancelled(engine: WithModels) -> None:
 
 
 @pytest.mark.slow
-async def test_a_provider_refuses_a_model_that_the_client_has_not_checked(engine: WithModels) -> None:
+async def test_a_provider_refuses_a_model_that_the_client_has_not_checked(engine: WithWarmWorkers) -> None:
     with pytest.raises(ExternalWeights):
         await engine.run(task(HIDDEN_WEIGHTS, ROW))
     assert pids(engine) == []

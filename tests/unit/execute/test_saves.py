@@ -15,11 +15,11 @@ from quorate.execute.arrays import Arrays
 from quorate.execute.engine import COMMAND, Batch, Limits, Saves, Task
 from quorate.execute.frames import Saved
 from quorate.execute.runtimes.published import SCRIPT_ENTRY
-from quorate.execute.saves import SaveSender
 from quorate.execute.shared_buffer import SharedBuffer, new_shared_buffer
 from quorate.execute.wasm.wasi.abi import Errno, Right
 from quorate.execute.wasm.wasi.paths import TRUNCATE
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
+from quorate.execute.worker import SaveSender
 from quorate.model.program import GIVEN
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB

@@ -13,7 +13,7 @@ from quorate.jobs.prices import tier_lines
 from quorate.model.demands import Proof
 from quorate.model.offer import SIM_ENCLAVE, EnclaveOffer, Offer, TierPrice, prices_of
 from quorate.model.views import TierLine
-from quorate.privacy.tier_comparison import COMPARED, FOOTNOTE, TITLES
+from quorate.privacy.tiers import COMPARED, FOOTNOTE, TITLES
 
 NOW_MS, ZERO = 1_800_000_000_000, bytes(32)
 PROOF = Proof("quorum", 3, 2, 1)

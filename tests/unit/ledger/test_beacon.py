@@ -13,9 +13,8 @@ from quorate.crypto import ristretto
 from quorate.crypto.dleq import GENERATOR, PROOF_BYTES
 from quorate.crypto.threshold_coin import Coin, Complaint, Holders
 from quorate.errors import BadSignature, PeerError
-from quorate.ledger.beacon import COMPLAINT, DealtCoin, Tossed, VotedBlock
+from quorate.ledger.beacon import COMPLAINT, DealtCoin, Tossed, VotedBlock, shares_for
 from quorate.ledger.validator_set import Council, vote_address
-from quorate.ledger.weighted_key_shares import shares_for
 from quorate.model.codec import encode
 from quorate.model.consensus import Extension
 from quorate.model.units import Digest, Millis, NodeId

@@ -6,7 +6,7 @@ from collections import Counter
 from itertools import combinations, combinations_with_replacement
 from random import Random
 
-from quorate.market.asks.auction import Tender, next_best, teams
+from quorate.market.asks.award import Tender, next_best, teams
 from quorate.model.units import NodeId
 
 SEED = b"seed"

@@ -24,9 +24,8 @@ from quorate.model.mpc_session import PLACES
 from quorate.mpc import check, dealer, field, local_parties, party, rounds
 from quorate.mpc.faults import Abort, NoHonestPair
 from quorate.mpc.field import Residues
-from quorate.mpc.fixed_point import shifted
 from quorate.mpc.plans.circuit import PRIMES
-from quorate.mpc.rounds import CheckedShare, Exchange, Factors, Peers
+from quorate.mpc.rounds import CheckedShare, Exchange, Factors, Peers, shifted
 from quorate.mpc.sharing import Noise, join, split, value_at
 
 X, Y = np.array([3, -4, 5]), np.array([700, 80, -9])

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from quorate.model.units import MIB, NodeId
-from quorate.node.inbox import ITEM_BYTES, MAIL_BYTES_MAX, Inbox, RawEnvelope
+from quorate.node.inbox import INBOX_BYTES_MAX, ITEM_BYTES, Inbox, RawEnvelope
 
 EVE, ANN, BEN = (NodeId(bytes([number]) * 32) for number in range(3))
 
@@ -41,7 +41,7 @@ def test_one_peer_may_fill_half_and_leaves_room_for_others() -> None:
     inbox, large = Inbox(), bytes(16 * MIB)
     while inbox.post(RawEnvelope(EVE, large)):
         pass
-    assert len(inbox) * (len(large) + ITEM_BYTES) <= MAIL_BYTES_MAX / 2
+    assert len(inbox) * (len(large) + ITEM_BYTES) <= INBOX_BYTES_MAX / 2
     assert inbox.refused == 1
     assert inbox.post(RawEnvelope(ANN, large))
     assert inbox.post(RawEnvelope(BEN, large))
@@ -55,4 +55,4 @@ def test_small_messages_are_bounded_in_number() -> None:
     inbox = Inbox()
     while inbox.post(RawEnvelope(EVE, b"")):
         pass
-    assert len(inbox) == MAIL_BYTES_MAX // ITEM_BYTES // 2
+    assert len(inbox) == INBOX_BYTES_MAX // ITEM_BYTES // 2

@@ -11,9 +11,9 @@ import wasmtime
 from quorate import errors
 from quorate.model.units import MIB
 from quorate.verify.stark import native, wire
-from quorate.verify.stark.code_cache import user_store
 from quorate.verify.stark.limits import ProverLimits
 from quorate.verify.stark.system import FILE_BYTES_MAX, ProofSystem, shipped
+from quorate.verify.stark.wasmtime_sandbox import user_store
 
 ABOUT = wire.request_of(["about"])
 

@@ -73,14 +73,14 @@ class CopiedBlobs(FileBlobs):
 
     async def get(self, digest: Digest) -> bytes | None:
         data = await super().get(digest)
-        return await super().get(digest) if data is None and await self._bring_back(digest) else data
+        return await super().get(digest) if data is None and await self._fetch_copy(digest) else data
 
     async def has(self, digest: Digest) -> bool:
-        return await super().has(digest) or await self._bring_back(digest)
+        return await super().has(digest) or await self._fetch_copy(digest)
 
     async def read_range(self, digest: Digest, offset: int, size: int) -> bytes | None:
         part = await super().read_range(digest, offset, size)
-        if part is None and await self._bring_back(digest):
+        if part is None and await self._fetch_copy(digest):
             return await super().read_range(digest, offset, size)
         return part
 
@@ -141,7 +141,7 @@ class CopiedBlobs(FileBlobs):
     def _has_copy(self, digest: Digest) -> bool:
         return digest in self._sizes and digest not in self._removed
 
-    async def _bring_back(self, digest: Digest) -> bool:
+    async def _fetch_copy(self, digest: Digest) -> bool:
         """Puts the copy of a lost blob on the disk. An error of the bucket must not look like one of the disk, which
         ends the node: the blob is just missing for now."""
         await self._may_miss.wait()

@@ -57,7 +57,7 @@ class DirectRoutes(Routes):
         if not self.admits(sender):
             self.refused += 1
         elif self._sessions:
-            self._sessions[0].lane(sender, 0, Channel.LETTERS).heard()
+            self._sessions[0].lane(sender, 0, Channel.MESSAGES).heard()
             self._above.frame(sender, channel, payload)
 
     def token(self, session: Session, node: NodeId, word: str, is_up: bool) -> None:

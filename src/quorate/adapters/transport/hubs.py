@@ -22,7 +22,7 @@ from quorate.errors import QuorateError
 from quorate.model.units import NodeId
 
 _LOG = logging.getLogger(__name__)
-_LOOK_S = 0.25
+_POLL_S = 0.25
 _STRANGER_S = 3.0
 """A newcomer may connect this long before the hub has heard of it. A removed node learns of its removal meanwhile."""
 _SETTLE_S = 2.0
@@ -69,11 +69,11 @@ class HubRoutes(RelayedRoutes):
 
     async def _guard(self) -> None:
         while True:
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.sleep(_POLL_S)
             linked = set(await self._sessions[0].links())
             for node in linked - self.settings.members:
                 # Each hub waits for another time, so that spokes seldom lose both links at once.
-                self._strangers.setdefault(node, time.monotonic() + secrets.randbelow(8) * _LOOK_S)
+                self._strangers.setdefault(node, time.monotonic() + secrets.randbelow(8) * _POLL_S)
             if self._stale or linked & (self._overdue() - self._banned) or self._banned & self.settings.members:
                 await self._reopen(self._options, "0")
                 await asyncio.sleep(_SETTLE_S)
@@ -102,7 +102,7 @@ class SpokeRoutes(RelayedRoutes):
         while True:
             address = self._next_address(side)
             if address is None:
-                await asyncio.sleep(_LOOK_S)
+                await asyncio.sleep(_POLL_S)
                 continue
             self._using[side] = address
             if not await self._use(side, address):
@@ -120,7 +120,7 @@ class SpokeRoutes(RelayedRoutes):
             return False
         self._changed_at = time.monotonic()
         while (good := await self._is_good(side, address)) and not self._should_move(side, address):
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.sleep(_POLL_S)
         self._changed_at = time.monotonic()
         await self._pause(side)
         return good
@@ -156,7 +156,7 @@ class SpokeRoutes(RelayedRoutes):
 
     def _is_due(self, address: str) -> bool:
         is_stranger = address in self._found and self._found[address] not in self.settings.members
-        return time.monotonic() > self._failed_at.get(address, -inf) + (_SHUN_S if is_stranger else _LOOK_S)
+        return time.monotonic() > self._failed_at.get(address, -inf) + (_SHUN_S if is_stranger else _POLL_S)
 
     def _is_taken(self, side: int, address: str) -> bool:
         other = self._using.get(1 - side, "")

@@ -26,7 +26,7 @@ PAUSE, BYE = "pause", "bye"
 class Channel(IntEnum):
     """Messages overtake blobs, and the frames that the parties of a shares job exchange."""
 
-    LETTERS = 0
+    MESSAGES = 0
     BLOBS = 1
     PARTIES = 2
 

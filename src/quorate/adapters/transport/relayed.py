@@ -16,18 +16,18 @@ from dataclasses import dataclass, field
 from math import inf
 
 from quorate.adapters.transport.key_names import PAUSE, Channel
-from quorate.adapters.transport.key_request_limits import Grants
 from quorate.adapters.transport.limits import MEMBERS_MAX
 from quorate.adapters.transport.mesh_settings import MeshSettings
 from quorate.adapters.transport.reachability import RETURN_S
 from quorate.adapters.transport.routes import Above, Routes
 from quorate.adapters.transport.send_queue import Lane
 from quorate.adapters.transport.zenoh_session import Session
+from quorate.crypto.digests import blob_digest
 from quorate.crypto.pair_keys import ASK, GRANT, PairKeys
 from quorate.crypto.signing import Identity
-from quorate.errors import InvalidField, QuorateError
+from quorate.errors import InvalidField, PeerError, QuorateError
 from quorate.model.addresses import parse_endpoint
-from quorate.model.units import NodeId
+from quorate.model.units import Digest, NodeId
 
 SIDES = (0, 1)
 _LINGER_S = 1.0
@@ -42,6 +42,39 @@ _MORE = ""
 
 _Way = tuple[Session, int]
 """A session of this node, and a side of the peer."""
+NEW_A_TICK = 32
+"""A new grant takes about 2 ms, so most of a tick stays for messages."""
+_KEPT_A_PEER = 4
+
+
+class Grants:
+    """Bounds the work of answering asks for pair keys. Behind a hub, any member can repeat the asks of others, unseen.
+    In one tick, an ask gets one answer and a peer gets one new grant. An honest peer asks again in a later tick."""
+
+    def __init__(self, keys: PairKeys) -> None:
+        self._keys = keys
+        self._kept: dict[NodeId, dict[Digest, tuple[bytes, bytes]]] = {}
+        self._answered: set[Digest] = set()
+        self._served: set[NodeId] = set()
+
+    def answer(self, peer: NodeId, ask: bytes) -> tuple[bytes, bytes]:
+        """Like `PairKeys.grant`. A repeated or forged ask does not use up the turn of the peer that it names."""
+        name, kept = blob_digest(ask), self._kept.get(peer, {})
+        is_spent = peer in self._served or len(self._served) >= NEW_A_TICK
+        if name in self._answered or (is_spent and name not in kept):
+            raise PeerError("too many at once", field="ask")
+        if name not in kept:
+            self._kept[peer] = dict([*kept.items(), (name, self._keys.grant(peer, ask))][-_KEPT_A_PEER:])
+            self._served.add(peer)
+        self._answered.add(name)
+        return self._kept[peer][name]
+
+    def tick(self) -> None:
+        self._answered.clear()
+        self._served.clear()
+
+    def forget(self, peer: NodeId) -> None:
+        self._kept.pop(peer, None)
 
 
 @dataclass(slots=True)
@@ -108,7 +141,7 @@ class RelayedRoutes(Routes):
         if peer.has_asked:
             peer.way = None  # it may ask again because this node's frames do not arrive
         peer.has_asked = True
-        self._carry(node, Channel.LETTERS, grant)
+        self._carry(node, Channel.MESSAGES, grant)
         if _read(note)[0] != peer.run:
             self._want_key(node)
 
@@ -138,7 +171,7 @@ class RelayedRoutes(Routes):
             self._asks_left -= 1
             peer.way, peer.ask_at = None, time.monotonic() + peer.ask_again_s
             peer.ask_again_s = min(2 * peer.ask_again_s, _ASK_AGAIN_S_MAX)
-            self._carry(node, Channel.LETTERS, self._keys.ask(node))
+            self._carry(node, Channel.MESSAGES, self._keys.ask(node))
 
     def token(self, session: Session, node: NodeId, word: str, is_up: bool) -> None:
         if word == PAUSE and is_up:

@@ -67,7 +67,7 @@ class ZenohTransport:
     async def send(self, peer: NodeId, message: bytes) -> None:
         post = self._open_post()
         check_message(peer, message)
-        post.send(Channel.LETTERS, peer, message)
+        post.send(Channel.MESSAGES, peer, message)
 
     def hear_frames(self, handler: FrameHandler) -> None:
         self._frames = handler
@@ -165,7 +165,7 @@ class _Post:
             self._inbox.post(peer, message)
         elif peer in self._streams or peer in self.routes.attendance:
             if self._observer or self._wire_log:
-                self._observe(LETTER + message if channel is Channel.LETTERS else message)
+                self._observe(LETTER + message if channel is Channel.MESSAGES else message)
             self._stream(peer, channel).send(message)
 
     async def fetch(self, peer: NodeId, digest: Digest, offset: int, size: int) -> bytes | None:
@@ -225,7 +225,7 @@ class _Post:
             self._ranges.give_up(self._is_gone)
             self.routes.tick(
                 {
-                    peer: _TICK_S * max(streams[Channel.LETTERS].silent_ticks, streams[Channel.PARTIES].silent_ticks)
+                    peer: _TICK_S * max(streams[Channel.MESSAGES].silent_ticks, streams[Channel.PARTIES].silent_ticks)
                     for peer, streams in self._streams.items()
                 }
             )

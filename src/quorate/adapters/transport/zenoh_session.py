@@ -13,6 +13,7 @@ import os
 import re
 import threading
 import time
+from collections import deque
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
@@ -23,7 +24,6 @@ import zenoh
 from quorate.adapters.transport.key_names import Channel, KeyNames, node_named
 from quorate.adapters.transport.limits import INBOX_BYTES_MAX, MEMBERS_MAX
 from quorate.adapters.transport.send_queue import Lane
-from quorate.adapters.transport.thread_bridge import Bridge
 from quorate.errors import PortTaken, WorldError
 from quorate.model.discovery import REPLY_BYTES_MAX
 from quorate.model.units import NodeId
@@ -42,6 +42,48 @@ _T = TypeVar("_T")
 # If a link breaks while a put waits for room, Zenoh holds a thread of its pool `tx` until that put gives up, 30 s at
 # most. By default the pool has one thread, and the process would send to nobody meanwhile. Zenoh reads this once.
 os.environ.setdefault("ZENOH_RUNTIME", "(tx: (worker_threads: 8))")
+_CALLS_PER_TURN = 256
+
+
+class Bridge:
+    """Passes calls from other threads to an event loop.
+
+    Waking the loop costs a system call and a thread switch. So calls are queued here, and one wake-up runs all of them.
+    Calls from one thread keep their order. Any thread may call `post`, which never waits. After `close`, calls are
+    ignored."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._loop = loop
+        self._calls: deque[tuple[Callable[..., None], tuple[Any, ...]]] = deque()
+        self._woken = False
+        self._closed = False
+
+    def post(self, call: Callable[..., None], *arguments: Any) -> None:
+        if self._closed:
+            return
+        self._calls.append((call, arguments))
+        if self._woken:
+            return
+        self._woken = True
+        try:
+            self._loop.call_soon_threadsafe(self._run)
+        except RuntimeError:  # the loop is closed
+            self.close()
+
+    def close(self) -> None:
+        self._closed = True
+        self._calls.clear()
+
+    def _run(self) -> None:
+        self._woken = False  # set this before the first pop, so that a later call wakes the loop again
+        for _ in range(min(len(self._calls), _CALLS_PER_TURN)):
+            if self._closed:
+                return
+            call, arguments = self._calls.popleft()
+            call(*arguments)
+        if self._calls and not self._woken:
+            self._woken = True
+            self._loop.call_soon(self._run)
 
 
 class Listener(Protocol):
@@ -160,7 +202,7 @@ class Session:
         lane = self._lanes.get((peer, side, channel))
         if lane is None:
             key = zenoh.KeyExpr(self._keys.inbox(peer, side, channel, self._node))
-            priority = zenoh.Priority.DATA if channel is Channel.LETTERS else zenoh.Priority.DATA_LOW
+            priority = zenoh.Priority.DATA if channel is Channel.MESSAGES else zenoh.Priority.DATA_LOW
 
             def put(payload: bytes) -> None:
                 with contextlib.suppress(zenoh.ZError):
@@ -185,7 +227,7 @@ class Session:
             time.sleep(_FULL_PAUSE_S)
 
     def _is_full(self, channel: Channel) -> bool:
-        waiting = self._listener.waiting_bytes() if channel is Channel.LETTERS else 0
+        waiting = self._listener.waiting_bytes() if channel is Channel.MESSAGES else 0
         return self._read_bytes[channel] - self._received_bytes[channel] + waiting > INBOX_BYTES_MAX
 
     def _receive(self, channel: Channel, key: str, payload: bytes) -> None:

@@ -16,10 +16,9 @@ from quorate.model.claim import INLINE_BYTES_MAX
 from quorate.model.codec import encode
 from quorate.model.enclave import EvidenceOrder, GatheredEvidence
 from quorate.model.outcome import Outcome, Receipt
-from quorate.model.own_machine import OwnMachine
 from quorate.model.submission import Accepted, Await, Draws, JobIds, JobSecrets, QuoteRequest, Submission, Wraps
 from quorate.model.units import DIGEST_BYTES, MIB, Digest, JobId
-from quorate.model.views import Explanation, JobList, JobView, LiveView, Quote, Ready
+from quorate.model.views import Explanation, JobList, JobView, LiveView, OwnMachine, Quote, Ready
 
 if TYPE_CHECKING:
     from quorate.jobs.requester.state import JobState

@@ -5,26 +5,36 @@ from __future__ import annotations
 import asyncio
 import tempfile
 from pathlib import Path
+from typing import NamedTuple
 
-from quorate.crypto.digests import blob_digest
+import msgspec
+
+from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import QuorateError
 from quorate.execute.containers.archive import FIELD, PROCESSORS
-from quorate.execute.containers.command import container_command
-from quorate.execute.containers.probe import probe_image, trials
+from quorate.execute.containers.packing import layer_of_programs, oci_archive
 from quorate.execute.containers.roots import ImageRoots
-from quorate.execute.containers.task import ContainerTask
+from quorate.execute.containers.task import IN_WORKDIR, PINNED_PROCESSOR, ContainerTask, container_entry
+from quorate.execute.containers.tree import WORK
 from quorate.execute.cpu_share import WHOLE_CORE
-from quorate.execute.engine import Execution, Task
+from quorate.execute.engine import Execution, Limits, Task
 from quorate.execute.jail import machine_name
+from quorate.execute.pins.pinning import pinned, pins_digest
+from quorate.execute.sandbox.command import JailCommand
 from quorate.execute.sandbox.engine import SandboxEngine, log
 from quorate.execute.sandbox.machine import lack_of_jail
-from quorate.execute.sandbox.probe import probe_walls
+from quorate.execute.sandbox.probe import SHELL, probe_walls
 from quorate.execute.wasm.artefacts import cache_folder
 from quorate.execute.wasm.machine_code import forbids_execution
-from quorate.model.program import CONTAINER
+from quorate.model.program import CONTAINER, PINNED_CONTAINER
 from quorate.model.trap import RunStatus
+from quorate.model.units import MIB
+from quorate.model.workspace import NO_WORKSPACE
 
 NEEDS_LINUX = "containers need Linux on x86-64 or aarch64"
+STARTED_S = 1_700_000_000
+IN_IMAGE_FOLDER = f"[ -x sh ] && : > written && [ -e /{WORK}/written ]"
+IS_PINNED = f"[ $(date +%s) = {STARTED_S} ] && read -r flags < /proc/self/personality && [ $flags = 00040000 ]"
 
 
 class Containers(SandboxEngine):
@@ -93,3 +103,56 @@ async def lack_of_containers() -> str:
         await containers.start()
         await containers.close()
         return containers.lack
+
+
+def container_command(task: ContainerTask, working_folder: str) -> JailCommand:
+    """Turns the task of a container into the command of its jail."""
+    command = JailCommand(
+        argv=(task.workspace.name, *task.args),
+        limits=task.limits,
+        environment=task.workspace.environment,
+        stdin=task.stdin,
+        files=task.workspace.files,
+        folder=f"/{WORK}",
+        started_ms=task.started_ms,
+        image=".",
+        image_folder=working_folder if IN_WORKDIR in task.entry.split() else "",
+    )
+    if not task.is_pinned:
+        return command
+    given = msgspec.msgpack.encode((command.argv, command.environment, command.stdin, command.files))
+    return pinned(command, digest("container random", task.digest, given))
+
+
+class ContainerTrial(NamedTuple):
+    """The machine has `capability` if the task succeeds."""
+
+    capability: str
+    task: ContainerTask
+
+
+def probe_image() -> bytes:
+    """The image of the self-test has programs of this machine."""
+    return oci_archive([layer_of_programs(SHELL, "/bin/date")], {"config": {"WorkingDir": "/bin"}})
+
+
+def trials(image: bytes, processor: str) -> list[ContainerTrial]:
+    """For what a machine may lack although its walls stand: overlays, and fixed addresses."""
+    cases = [(IN_IMAGE_FOLDER, True, b"")]
+    if processor == PINNED_PROCESSOR:
+        cases += [(IS_PINNED, False, pins_digest()), (f"{IS_PINNED} && {IN_IMAGE_FOLDER}", True, pins_digest())]
+    found = []
+    for script, in_workdir, pins in cases:
+        task = ContainerTask(
+            id=b"self-test container",
+            module=image,
+            digest=blob_digest(image),
+            entry=container_entry(processor, in_workdir=in_workdir, pins=pins),
+            args=("-c", script),
+            limits=Limits(fuel=10**11, memory_bytes=64 * MIB),
+            workspace=msgspec.structs.replace(NO_WORKSPACE, name=SHELL),
+            started_ms=1000 * STARTED_S,
+            is_pinned=bool(pins),
+        )
+        found.append(ContainerTrial(f"{PINNED_CONTAINER if pins else CONTAINER}:{task.entry}", task))
+    return found

@@ -26,6 +26,7 @@ from quorate.execute.wasm.wasmtime_engine import (
     CompiledProgram,
     HostFault,
     WasmtimeEngine,
+    raw_export,
 )
 from quorate.language.arguments import Placed, check_arguments, place_arguments
 from quorate.language.host import Call, CallEnd, CallStatus, Context, Trapped, Unresolved
@@ -140,7 +141,8 @@ class ContractEngine:
             instance = linked.instantiate(run.store)
             for at, data in placed.data:
                 self._engine.memory.write(at, data)
-            results = _exported(run.store, instance, name)(run.store, *placed.cells)
+            function = wasmtime.Func._from_raw(raw_export(run.store, instance, name).of.func)
+            results = function(run.store, *placed.cells)
         except wasmtime.Trap as trap:
             return self._trapped(run, trap)
         except wasmtime.WasmtimeError as fault:
@@ -236,14 +238,6 @@ class ContractEngine:
             return 0
 
         return host
-
-
-def _exported(store: wasmtime.Store, instance: wasmtime.Instance, name: str) -> wasmtime.Func:
-    """One exported function. The package would read all exports to find it, and a module may have thousands."""
-    item, word = bindings.wasmtime_extern_t(), name.encode()
-    if not bindings.wasmtime_instance_export_get(store._context(), instance._instance, word, len(word), item):
-        raise HostFault(f"the engine does not find {name}")
-    return wasmtime.Func._from_raw(item.of.func)
 
 
 def _text(text: str) -> tuple[Any, int]:

@@ -9,7 +9,7 @@ import msgspec
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.execute.containers.task import ContainerTask
 from quorate.execute.engine import COMMAND, Task
-from quorate.execute.kind import Guest, KnownProgram, ProgramKind
+from quorate.execute.kind import Guest, ProgramKind
 from quorate.execute.sandbox.command import LAYERS
 from quorate.model.job import JobCore
 from quorate.model.program import CONTAINER, GIVEN, PINNED_CONTAINER, REPEATABLE, Program
@@ -37,10 +37,6 @@ class ContainerKind(ProgramKind):
     caveats = (KERNEL, TIME)
     differs = "sees the real clock and real random numbers"
     instead_of_votes = "say --repeatable if every run writes the same bytes"
-
-    def self_tests(self) -> tuple[KnownProgram, ...]:
-        """None for the pool. Where containers are turned on, their engine tests itself."""
-        return ()
 
     def admit(self, core: JobCore) -> None:
         if core.input_media != RUN_INPUT:

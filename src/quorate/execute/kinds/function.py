@@ -8,7 +8,7 @@ import msgspec
 
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.execute.engine import PURE, Task
-from quorate.execute.kind import Guest, KnownProgram, ProgramKind
+from quorate.execute.kind import Guest, ProgramKind
 from quorate.model.job import JobCore
 from quorate.model.output import ElementOutcome
 from quorate.model.program import FUNCTION, REPEATABLE, Program
@@ -21,6 +21,8 @@ METERED = (
 
 
 class FunctionKind(ProgramKind):
+    """It needs no self-test, because a provider loads each function that it sells."""
+
     word = FUNCTION
     suffix = ".txt"
     has_own_prices = True
@@ -29,13 +31,6 @@ class FunctionKind(ProgramKind):
     caveats = (NAMED, METERED)
     differs = "that is not exact gives results that depend on the machine"
     instead_of_votes = "--proof spot; for an exact function, the profile repeatable"
-
-    def self_tests(self) -> tuple[KnownProgram, ...]:
-        """None for the pool: a provider loads each function that it sells."""
-        return ()
-
-    def admit(self, core: JobCore) -> None:
-        self.require_options(core)
 
     def require_options(self, core: JobCore) -> None:
         from quorate.execute.functions.task import function_program

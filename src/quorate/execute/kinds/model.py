@@ -8,7 +8,7 @@ import msgspec
 
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.execute.engine import PURE, Task
-from quorate.execute.kind import Guest, KnownProgram, ProgramKind
+from quorate.execute.kind import Guest, ProgramKind
 from quorate.execute.models.task import MODEL, ModelTask
 from quorate.model.job import JobCore
 from quorate.model.program import Program
@@ -19,6 +19,8 @@ TIME = "A model is billed by the processor time that its provider reports."
 
 
 class ModelKind(ProgramKind):
+    """Its self-test is `execute/models/probe.py`."""
+
     word = MODEL
     suffix = ".onnx"
     profiles = (PURE,)
@@ -28,13 +30,6 @@ class ModelKind(ProgramKind):
     caveats = (OPEN, TIME)
     differs = "gives last digits that depend on the processor"
     instead_of_votes = "leave out --proof and --replication; --one-in N lets this machine check one job in N"
-
-    def self_tests(self) -> tuple[KnownProgram, ...]:
-        """None for the pool: see `execute/models/probe.py`."""
-        return ()
-
-    def admit(self, core: JobCore) -> None:
-        self.require_options(core)
 
     def require_options(self, core: JobCore) -> None:
         for field, asked, why in (

@@ -9,7 +9,7 @@ import msgspec
 
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.execute.engine import COMMAND, Task
-from quorate.execute.kind import Guest, KnownProgram, ProgramKind
+from quorate.execute.kind import Guest, ProgramKind
 from quorate.execute.sandbox.command import LAYERS
 from quorate.model.job import JobCore
 from quorate.model.program import GIVEN, NATIVE, Program
@@ -41,10 +41,6 @@ class NativeKind(ProgramKind):
     has_wheels = True
     other_engines = "Members may have run different kernels."
     caveats = (KERNEL, SHOWN, AUTHORS, TIME)
-
-    def self_tests(self) -> tuple[KnownProgram, ...]:
-        """None for the pool. Where the lane is turned on, its engine tests itself."""
-        return ()
 
     def admit(self, core: JobCore) -> None:
         if core.input_media != RUN_INPUT:

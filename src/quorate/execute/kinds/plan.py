@@ -8,7 +8,7 @@ import msgspec
 
 from quorate.errors import BadPlan, ContradictoryOptions
 from quorate.execute.engine import PURE, Task
-from quorate.execute.kind import Guest, KnownProgram, ProgramKind
+from quorate.execute.kind import Guest, ProgramKind
 from quorate.model.codec import decode
 from quorate.model.job import JobCore
 from quorate.model.mpc_plan import Plan
@@ -16,19 +16,14 @@ from quorate.model.program import Program
 
 
 class PlanKind(ProgramKind):
+    """It has no self-test, so that a provider without such jobs never loads numpy. If the first worker cannot load it,
+    or cannot lock itself in, the provider withdraws that part of its offer."""
+
     word = "plan"
     suffix = ".py"
     profiles = (PURE,)
     any_engine = True
     other_engines = "A plan computes with whole numbers, so its result is the same on every machine."
-
-    def self_tests(self) -> tuple[KnownProgram, ...]:
-        """None at the start, so that a provider without such jobs never loads numpy. If the first worker cannot load
-        it, or cannot lock itself in, the provider withdraws that part of its offer."""
-        return ()
-
-    def admit(self, core: JobCore) -> None:
-        self.require_options(core)
 
     def require_options(self, core: JobCore) -> None:
         program = core.program

@@ -43,6 +43,8 @@ class _Worker(ChildProcess):
             answer = await self.receive(answers)
         except OSError as fault:
             raise WorldError(str(fault), field="worker") from None
+        if self.unsent_bytes:  # such a worker could make the queue grow without limit
+            raise WorldError("it has answered without reading", field="worker")
         self.is_idle = isinstance(answer, PartyEnded)
         return answer
 

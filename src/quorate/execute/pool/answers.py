@@ -5,6 +5,8 @@ A worker may send answers that are too large. `is_answer` checks whether a frame
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Awaitable
 from typing import TypeAlias
 
 import msgspec
@@ -12,7 +14,7 @@ import msgspec
 from quorate import errors
 from quorate.execute import frames
 from quorate.execute.engine import TURN_MS, Batch, Execution, Limits, RunEnd, Task
-from quorate.execute.pool.child import Child
+from quorate.execute.pool.child import Booking, Child
 from quorate.model.trap import FAILURES, RunStatus
 from quorate.model.workspace import Workspace, files_bytes
 
@@ -32,7 +34,7 @@ def order(number: int, task: Task) -> frames.RunTask:
 
 
 def without_keys(workspace: Workspace) -> Workspace:
-    """A worker gets no key. It asks for the blocks of data sets, see `data_feed`."""
+    """A worker gets no key. It asks for the blocks of data sets, see `feed`."""
     data = tuple(msgspec.structs.replace(one, key=bytes(len(one.key))) for one in workspace.data)
     return msgspec.structs.replace(workspace, data=data) if data else workspace
 
@@ -113,3 +115,33 @@ def refusal(frame: frames.RefusedTask) -> errors.QuorateError:
     """The error for a task that the worker refused."""
     kind = _REFUSALS.get(frame.kind, errors.UserError)
     return kind(frame.message, field=frame.field, limit=frame.limit, fix=frame.fix)
+
+
+def feed(child: Child, ask: frames.AskBlock) -> None:
+    """Gives a worker the blocks of data sets that its guest reads. The worker has no key and can open no file.
+
+    A worker may ask only for a block of the task that it is running, and only for one at a time. This begins to
+    answer, or kills a worker that may not ask this. That also ends a run that was withdrawn too late."""
+    step = child.steps[0] if child.steps else None
+    booking = step.booking if step is not None and step.number == ask.number and not step.loads else None
+    is_flooding = child.feeding is not None or child.channel.unsent_bytes > frames.FRAME_BYTES_MAX
+    if booking is None or booking.task.blocks is None or is_flooding or not _block_exists(booking, ask):
+        child.kill(RunStatus.WORKER_DEATH)
+    else:
+        child.feeding = asyncio.create_task(_send_block(child, booking, booking.task.blocks(ask.place, ask.block)))
+
+
+def _block_exists(booking: Booking, ask: frames.AskBlock) -> bool:
+    return 0 <= ask.place < len(booking.data_blocks) and 0 <= ask.block < booking.data_blocks[ask.place]
+
+
+async def _send_block(child: Child, booking: Booking, reading: Awaitable[bytes]) -> None:
+    try:
+        plaintext = await reading
+    except Exception as fault:
+        booking.fault = fault
+        child.kill(RunStatus.WORKER_DEATH)
+    else:
+        child.feeding = None
+        if child.ready:
+            child.channel.send(frames.DataBlock(plaintext))

@@ -31,9 +31,9 @@ from quorate.execute import frames, jail
 from quorate.execute.child_process import ChildProcess
 from quorate.execute.engine import Execution, Glimpse, Module, Task
 from quorate.execute.pool import answers
+from quorate.execute.pool.answers import feed
 from quorate.execute.pool.child import Booking, Child, WorkerStep
 from quorate.execute.pool.compiler import CompileFailed
-from quorate.execute.pool.data_feed import feed
 from quorate.execute.pool.module_loader import ModuleLoading
 from quorate.execute.pool.placement import PoolSettings, Speeds, pick, shortfall
 from quorate.execute.pool.prepare import Installed, Preparations

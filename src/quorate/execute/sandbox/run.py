@@ -15,12 +15,12 @@ import msgspec
 
 from quorate.errors import UnsupportedMachine
 from quorate.execute import linux_calls
+from quorate.execute.cpu_share import CpuAccount
 from quorate.execute.engine import Execution, Glimpse, Limits, Tail
 from quorate.execute.frames import READ_BYTES
 from quorate.execute.sandbox import bubblewrap, scratch
-from quorate.execute.sandbox.cpu_share import JailShare, signal_all
 from quorate.execute.sandbox.messages import JailNews, RunCommand
-from quorate.execute.sandbox.usage import JailUsage, threads_started
+from quorate.execute.sandbox.usage import JailUsage, processes, threads_started
 from quorate.model.claim import FUEL_PER_CPU_MS
 from quorate.model.live_log import PROGRESS_MAX, TAIL_BYTES
 from quorate.model.trap import RunStatus
@@ -39,6 +39,48 @@ NO_SPACE = re.compile(rb"(?m)^OSError: \[Errno 28\] .*\n\Z")
 """The end of a traceback. A script may also quote such words from its input."""
 TOO_MANY_PROCESSES = b"quorate: the program wanted more than %d processes and threads; start fewer at once, in a pool\n"
 TOO_MANY_FILES = b"quorate: the program made more than %d files and folders; remove some, or write larger ones\n"
+DEFIANCE_MS = 1_000
+"""A program can wake itself with a timer. It is ended once it has computed this long during one rest."""
+HELD_ONE_IN = 10
+PASSES = 4
+
+
+class JailShare:
+    """Holds all processes of a jail together to their share of the processor: it stops them while they are in debt."""
+
+    def __init__(self, per_mille: int) -> None:
+        self.is_defied = False
+        self._account = CpuAccount(per_mille)
+        self._stopped_at_ms = 0
+        self._polls = self._rests = self._rests_in_a_row = 0
+
+    @property
+    def was_held(self) -> bool:
+        """Whether the share has cost the jail more than a tenth of its time."""
+        return self._rests * HELD_ONE_IN > self._polls
+
+    def poll(self, cpu_ms: int) -> None:
+        self._polls += 1
+        if self._account.rest_s(cpu_ms / 1000):
+            self._rests += 1
+            self._rests_in_a_row += 1
+            if self._rests_in_a_row <= 2:  # the jail still ran during the first poll, which may have been slow
+                self._stopped_at_ms = cpu_ms
+            self.is_defied = cpu_ms > self._stopped_at_ms + DEFIANCE_MS
+            signal_all(signal.SIGSTOP)
+        elif self._rests_in_a_row:
+            self._rests_in_a_row = 0
+            signal_all(signal.SIGCONT)
+
+
+def signal_all(number: signal.Signals) -> None:
+    """A process may fork before its signal comes. Its child would compute on, and seem to defy the share."""
+    reached: set[int] = set()
+    for _ in range(PASSES):
+        for pid in sorted(set(processes()) - reached):
+            reached.add(pid)
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, number)
 
 
 def run(order: RunCommand, report: Callable[[JailNews], None]) -> Execution:

@@ -103,8 +103,8 @@ class JailSupervisors:
                 channel.send(order)  # a supervisor that cannot work says why, without reading it
                 while isinstance(answer := await channel.receive(messages.FromSupervisor), messages.JailNews):
                     on_news(answer)
-            except ConnectionError:
-                answer = None
+            except ConnectionError as fault:
+                raise WorldError(f"no supervisor answered: {fault}") from None
             finally:
                 await _end(channel.socket)
         if isinstance(answer, form):

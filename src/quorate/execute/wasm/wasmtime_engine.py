@@ -33,6 +33,7 @@ from typing import Any, NamedTuple, TypeAlias
 import msgspec
 import wasmtime
 from wasmtime import _bindings as bindings
+from wasmtime import _ffi
 
 from quorate.errors import MalformedModule, UserError
 from quorate.execute.engine import COMMAND, WASM_PAGE_BYTES, Limits, RunEnd, Task
@@ -40,7 +41,6 @@ from quorate.execute.wasm import policy, settings
 from quorate.execute.wasm.compile_limits import DEFAULT as GUARD_DEFAULT
 from quorate.execute.wasm.compile_limits import GuardLimits, inspect, inspect_together
 from quorate.execute.wasm.data_segments import joined
-from quorate.execute.wasm.fuel_store import FuelStore
 from quorate.execute.wasm.linear_memory import LinearMemories
 from quorate.execute.wasm.linking import IMPORT_FUEL, LIBRARY_FUEL, dependency_named, link_fuel, link_order
 from quorate.execute.wasm.machine_code import executable_path, outline_in
@@ -75,6 +75,28 @@ _TRAPS = {
 _CAUSES = {"thrown Wasm exception": RunStatus.UNCAUGHT_EXCEPTION, "GC heap out of memory": RunStatus.MEMORY_LIMIT}
 """Ends without a trap code, by the start of the last line of their message."""
 _MEMORY_TRAPS = (RunStatus.UNREACHABLE, RunStatus.OUT_OF_BOUNDS, RunStatus.UNCAUGHT_EXCEPTION)
+# The package checks the type of each operand and lets other threads run, which takes longer than these two functions.
+_library = ctypes.PyDLL(_ffi.dll._name, handle=_ffi.dll._handle)
+_get_fuel, _set_fuel = _library.wasmtime_context_get_fuel, _library.wasmtime_context_set_fuel
+_get_fuel.restype = _set_fuel.restype = ctypes.c_void_p
+
+
+class FuelStore(wasmtime.Store):
+    """A store of wasmtime whose fuel is cheap to reach. Each call of a guest reads it once and sets it once. After an
+    error, the package makes the call again, and raises."""
+
+    def __init__(self, engine: wasmtime.Engine) -> None:
+        super().__init__(engine)
+        self._fuel = ctypes.c_uint64()
+        self._fuel_at = ctypes.byref(self._fuel)
+
+    def get_fuel(self) -> int:
+        return super().get_fuel() if _get_fuel(self._context(), self._fuel_at) else self._fuel.value
+
+    def set_fuel(self, fuel: int) -> None:
+        self._fuel.value = fuel
+        if _set_fuel(self._context(), self._fuel):
+            super().set_fuel(fuel)
 
 
 class HostFault(Exception):
@@ -370,7 +392,7 @@ class WasmtimeEngine:
                 call_export(store, alive[digest], "_initialize", (), 0)
         instance = self._instance(store, program, alive)
         if self._memory.count > 1 and program.outline.exports.get("memory", ("", 0))[0] == "memory":
-            data = bindings.wasmtime_memory_data(store._context(), _export(store, instance, "memory").of.memory)
+            data = bindings.wasmtime_memory_data(store._context(), raw_export(store, instance, "memory").of.memory)
             self._memory.choose(ctypes.addressof(data.contents))
         return instance
 
@@ -385,7 +407,7 @@ class WasmtimeEngine:
             if digest is None:
                 imports.append(self._linker.get(store, item.module, item.name))
             else:
-                imports.append(wasmtime.Func._from_raw(_export(store, alive[digest], item.name).of.func))
+                imports.append(wasmtime.Func._from_raw(raw_export(store, alive[digest], item.name).of.func))
         return wasmtime.Instance(store, program.module, imports)
 
     def _trapped(self, store: wasmtime.Store, trap: Exception, limits: Limits) -> RunEnd:
@@ -430,8 +452,8 @@ def _signed_32(value: int) -> int:
     return value - (1 << 32) if value >= 1 << 31 else value
 
 
-def _export(store: wasmtime.Store, instance: wasmtime.Instance, name: str) -> Any:
-    """One export. The package's own way would create objects for all exports."""
+def raw_export(store: wasmtime.Store, instance: wasmtime.Instance, name: str) -> Any:
+    """One export. The package's own way would create objects for all exports, and a module may have thousands."""
     item, word = bindings.wasmtime_extern_t(), name.encode()
     if not bindings.wasmtime_instance_export_get(store._context(), instance._instance, word, len(word), item):
         raise HostFault(f"the engine does not find {name[:80]!r}")
@@ -446,7 +468,7 @@ def call_export(
     The package would look up the type and wrap each number on every call, which costs twice as much as a whole small
     run. Raises Trap and WasmtimeError, like the package.
     """
-    item = _export(store, instance, name)
+    item = raw_export(store, instance, name)
     # Kind 0, which fresh values have, is a 32-bit integer (wasmtime C API, val.h: WASMTIME_I32).
     given, answer = (bindings.wasmtime_val_t * len(operands))(), bindings.wasmtime_val_t()
     for value, operand in zip(given, operands, strict=True):

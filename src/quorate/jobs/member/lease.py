@@ -24,7 +24,7 @@ import msgspec
 from quorate.crypto.digests import body_digest
 from quorate.execute.kinds import blobs_of
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
-from quorate.jobs.member import channel_billing, forced_rounds
+from quorate.jobs.member import forced_rounds
 from quorate.jobs.member.state import (
     Checked,
     Fetched,
@@ -55,10 +55,11 @@ from quorate.jobs.member.statements import (
     started,
     valid_openings,
 )
+from quorate.market.channel_dues import due_micro
 from quorate.model.assignment import Assignment, CancelOrder
 from quorate.model.claim import DeliveryAck, Opening, RoundAbort, RoundClose
 from quorate.model.codec import decode
-from quorate.model.effects import Check, Effect, Fetch, Post, Prove, Run, Send, Stop
+from quorate.model.effects import Bill, Check, Effect, Fetch, Post, Prove, Run, Send, Stop
 from quorate.model.evidence import Signed
 from quorate.model.ledger_events import WindowsOpened
 from quorate.model.settlement import Settlement
@@ -137,7 +138,7 @@ def deadline(state: LeaseState) -> Millis | None:
 def _tick(state: LeaseState, event: LeaseTick, now: Millis) -> LeaseStep:
     if not state.terms.channel:
         return forced_rounds.tick(state, event, now)
-    return channel_billing.ended(state, None, now) if now >= state.terms.settle_by_ms else (state, ())
+    return _channel_ended(state, None, now) if now >= state.terms.settle_by_ms else (state, ())
 
 
 def is_at_work(state: LeaseState) -> bool:
@@ -186,7 +187,7 @@ def _refuse(state: LeaseState, reason: str, now: Millis) -> LeaseStep:
     return state, (ack(state),)
 
 
-def _unopenable(state: LeaseState, event: Unopenable, now: Millis) -> LeaseStep:
+def _cannot_finish(state: LeaseState, event: Unopenable | ProofFailed, now: Millis) -> LeaseStep:
     return _refuse(state, event.reason, now)
 
 
@@ -199,10 +200,6 @@ def _ran(state: LeaseState, event: Ran, now: Millis) -> LeaseStep:
 
 def _proved(state: LeaseState, event: ProofMade, now: Millis) -> LeaseStep:
     return _commit(state, Ran(event.body, event.nonce), now)
-
-
-def _proof_failed(state: LeaseState, event: ProofFailed, now: Millis) -> LeaseStep:
-    return _refuse(state, event.reason, now)
 
 
 def _proving_tick(state: LeaseState, event: LeaseTick, now: Millis) -> LeaseStep:
@@ -271,7 +268,7 @@ def _stop_again(state: LeaseState, event: Received, now: Millis) -> LeaseStep:
 
 def _stopped(state: LeaseState, event: Stopped, now: Millis) -> LeaseStep:
     state = _to(state, "done", now)
-    return state, (cancel_ack(state), *channel_billing.for_attempt(state))
+    return state, (cancel_ack(state), *_bill_for_attempt(state))
 
 
 def _in_ballot(state: LeaseState, event: Received, now: Millis) -> LeaseStep:
@@ -298,7 +295,7 @@ def _closed(state: LeaseState, close: RoundClose, signed: Signed, now: Millis) -
         return state, ()
     if close.commits[close.members.index(order.member)] != claim(state).commit.commit:
         return state, ()
-    bill = channel_billing.for_opening(state) if state.close is None else ()
+    bill = _bill_for_opening(state) if state.close is None else ()
     if state.close is None:
         state = _to(state, "opened", now, close=signed)
     elif state.close.body != signed.body and state.reported:
@@ -383,6 +380,30 @@ def _abandoned(state: LeaseState, event: Abandoned, now: Millis) -> LeaseStep:
     return _refuse(state, "this provider was restored from a backup", now)
 
 
+def _bill_for_opening(state: LeaseState) -> tuple[Effect, ...]:
+    """Billing for a lease that a channel pays (docs/adr/0114). The member cannot turn to the ledger. It bills each
+    lease once: when it opens its claim, because the opening names the result, or else when the lease ends."""
+    offer = state.context.offer
+    if not state.terms.channel or offer is None:
+        return ()
+    return (Bill(due_micro(state.job, state.terms, offer, state.body if vote_of(claim(state).opening) else None)),)
+
+
+def _bill_for_attempt(state: LeaseState) -> tuple[Effect, ...]:
+    offer, has_run = state.context.offer, state.started or state.body is not None
+    if not state.terms.channel or offer is None or not has_run or state.close is not None:
+        return ()
+    return (Bill(due_micro(state.job, state.terms, offer, None)),)
+
+
+def _channel_ended(state: LeaseState, event: Vouchered | None, now: Millis) -> LeaseStep:
+    """The requester's node has paid what it will pay, or the agreement has expired."""
+    if state.stage in ("stopping", "done") or not state.terms.channel:
+        return state, ()
+    stop: tuple[Effect, ...] = (Stop(),) if state.stage in ("running", "fetching") else ()
+    return msgspec.structs.replace(state, stage="done", since_ms=now), (*stop, *_bill_for_attempt(state))
+
+
 TABLE: dict[tuple[LeaseStage, type[LeaseEvent]], LeaseHandler] = {
     ("new", Checked): _checked,
     ("fetching", Fetched): _fetched,
@@ -390,9 +411,9 @@ TABLE: dict[tuple[LeaseStage, type[LeaseEvent]], LeaseHandler] = {
     ("running", Lingering): _lingering,
     ("running", Running): _running,
     ("running", Ran): _ran,
-    ("running", Unopenable): _unopenable,
+    ("running", Unopenable): _cannot_finish,
     ("proving", ProofMade): _proved,
-    ("proving", ProofFailed): _proof_failed,
+    ("proving", ProofFailed): _cannot_finish,
     ("proving", LeaseTick): _proving_tick,
     ("stopping", Stopped): _stopped,
     ("stopping", Received): _stop_again,
@@ -419,7 +440,7 @@ ANY: dict[type[LeaseEvent], LeaseHandler] = {
     Received: _asked_again,
     OwnCommit: _own_commit,
     Settled: _settled,
-    Vouchered: channel_billing.ended,
+    Vouchered: _channel_ended,
     Restarted: _restarted,
     Abandoned: _abandoned,
 }

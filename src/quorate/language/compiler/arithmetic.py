@@ -53,7 +53,7 @@ def binary(scope: NameScope, node: ast.BinOp) -> Pushed:
     elif op is ast.LShift:
         _shift_left(scope, node)
     elif op is ast.RShift:
-        _shift_right(scope, node)
+        _rounding_down(scope, node, Op.SHR)
     else:
         raise scope.error(node, f"{op.__name__} is outside the subset", _INSTEAD.get(op, ""))
     return Pushed(Kind.INT)
@@ -142,10 +142,6 @@ def _shift_left(scope: NameScope, node: ast.BinOp) -> None:
         scope.code.op(Op.MUL)
     else:
         _called(scope, node, "shift_left_checked")
-
-
-def _shift_right(scope: NameScope, node: ast.BinOp) -> None:
-    _rounding_down(scope, node, Op.SHR)
 
 
 def _called(scope: NameScope, node: ast.BinOp, name: str) -> None:

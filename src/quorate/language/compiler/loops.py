@@ -113,7 +113,9 @@ def _for(scope: NameScope, node: ast.For, block: BlockCompiler) -> None:
     if not Kind.INT.accepts(scope.variables[name].kind):
         raise scope.error(node.target, f"{name} is {scope.variables[name].kind}")
     counter = scope.hidden(node, Kind.INT) if name in _stored(node.body) or _restricted(scope, name) else name
-    loop, body, never = Loop(scope.code.label(), scope.code.label(), []), scope.code.label(), scope.code.label()
+    loop = Loop(scope.code.label(), scope.code.label(), [])
+    body = scope.code.label()
+    never = scope.code.label()
     if not over.sure:
         scope.code.op(Op.DUP)
         _test(scope, stop, over.step)

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import ast
+from collections.abc import Callable
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from quorate.errors import BadContract, CompileError
 from quorate.language import binary as binaries
 from quorate.language.assembler import with_stacks
 from quorate.language.binary import EXPORTS_MAX, FUNCTIONS_MAX, Binary, Export, ExportParameter
+from quorate.language.compiler import arithmetic, calls, conditions, expressions, views
 from quorate.language.compiler.emit import JUMP_OPS, Item, Symbol
-from quorate.language.compiler.forms import FORMS
-from quorate.language.compiler.kinds import Kind, SourceSignature
+from quorate.language.compiler.kinds import Kind, Pushed, SourceSignature
 from quorate.language.compiler.layout import Layout
 from quorate.language.compiler.module import SourceFunction, SourceModule
 from quorate.language.compiler.peephole import optimise
@@ -24,6 +26,19 @@ from quorate.language.verify import load
 LIBRARY: Final = Path(__file__).parent.parent / "library"
 LIBRARIES: Final = frozenset(path.stem for path in LIBRARY.glob("*.py"))
 CODE_BYTES_MAX: Final = 0xFFFF
+FORMS: Final[dict[type[ast.expr], Callable[[NameScope, Any], Pushed]]] = {
+    ast.Name: expressions.name,
+    ast.Attribute: expressions.attribute,
+    ast.NamedExpr: expressions.kept,
+    ast.BinOp: arithmetic.binary,
+    ast.UnaryOp: arithmetic.unary,
+    ast.BoolOp: conditions.either,
+    ast.Compare: conditions.compare,
+    ast.IfExp: conditions.choice,
+    ast.Call: calls.call,
+    ast.Subscript: views.subscript,
+}
+"""For each form of expression of the subset, what compiles it."""
 
 
 class Line(NamedTuple):

@@ -55,7 +55,10 @@ class NameScope:
     """The state of one function."""
 
     def __init__(self, module: SourceModule, function: SourceFunction, shared: SharedParts) -> None:
-        self.module, self.function, self.layout, self.forms = module, function, shared.layout, shared.forms
+        self.module = module
+        self.function = function
+        self.layout = shared.layout
+        self.forms = shared.forms
         self._call, self._library = shared.call, shared.library
         self.code = EmittedCode()
         self.variables: dict[str, Variable] = {}

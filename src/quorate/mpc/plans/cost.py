@@ -6,14 +6,7 @@ from typing import NamedTuple
 
 from quorate.model.units import MIB
 from quorate.mpc.plans.circuit import Circuit, Gate
-from quorate.mpc.plans.schedule import (
-    COIN_ELEMENTS,
-    COMPARED_BITS_MIN,
-    ELEMENT_BYTES,
-    FOLD,
-    UNFOLDED_MAX,
-    order_of,
-)
+from quorate.mpc.plans.schedule import COIN_ELEMENTS, COMPARED_BITS_MIN, ELEMENT_BYTES, FOLD, UNFOLDED_MAX, order_of
 
 # A unit of fuel stands for about a nanosecond of a party without numba.
 FUEL_OF_GATE = 50_000

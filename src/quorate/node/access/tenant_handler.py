@@ -10,9 +10,11 @@ from quorate.access import tenants as rules
 from quorate.access.caller import GIVEN, ROLES, Caller, Scope
 from quorate.access.credentials import OWN_SOCKET, Challenges
 from quorate.access.invitations import InvitationLine
-from quorate.access.tenants import SavedInvitation, Tenant
+from quorate.access.tenants import PAYMENT_MS, SavedInvitation, Tenant
 from quorate.crypto.digests import digest
+from quorate.crypto.signing import Identity
 from quorate.errors import AlreadyJoined, InvalidField, NameTaken, NotAllowed, TooFewCredits, UnknownAccess
+from quorate.messaging.signed_transactions import own_registration, signed_order
 from quorate.model.access import JoinTenant, SignIn, SignInOrder
 from quorate.model.access_views import (
     CallerView,
@@ -25,12 +27,51 @@ from quorate.model.access_views import (
 )
 from quorate.model.members import ID_DIGITS_MIN, check_name
 from quorate.model.money import MoneyOrder
-from quorate.model.units import DAY_MS, DIGEST_BYTES, NodeId
-from quorate.node.access.tenant_funds import TenantPool
+from quorate.model.recovery import KeysReplaced
+from quorate.model.transaction import TransferCredits
+from quorate.model.units import DAY_MS, DIGEST_BYTES, MicroCredits, Millis, NodeId
+from quorate.node.access.grants import GrantBook
 from quorate.node.access.tenant_registry import Registry
 from quorate.node.access.tenant_usage import TenantUsage
 from quorate.node.ledger_client import LedgerClient
+from quorate.node.node import Node
 from quorate.node.roles.requester.role import Requester
+
+_DONE = "keys_ended", b"number"
+"""The row with the number of the last replacement that was handled. It is saved together with what that has ended."""
+
+
+class TenantPool:
+    """The pool of a tenant: an account on the ledger that pays each newcomer the same amount.
+
+    So the ledger shows to which tenant a key belongs, but not who has invited it. The pool's key follows from the
+    node's."""
+
+    def __init__(self, node: Node, ledger: LedgerClient, space: bytes) -> None:
+        self._node = node
+        self._ledger_client = ledger
+        seed = digest("tenant pool", node.identity.to_bytes(), space)
+        self._keys = Identity.generate(node.identity.bundle.suite, lambda size: seed)
+        self.account = self._keys.node_id
+
+    async def open(self) -> None:
+        await self._ledger_client.register(
+            own_registration(self._keys, self._node.network, self._node.ports.entropy.draw)
+        )
+
+    async def balance_micro(self) -> int:
+        return (await self._ledger_client.holdings(self.account)).balance_micro
+
+    async def pay(self, to: NodeId, amount_micro: int, expires_ms: int, nonce: bytes) -> None:
+        """The same arguments again move nothing."""
+        network = self._node.network
+        move = TransferCredits(network, to, MicroCredits(amount_micro), Millis(expires_ms), nonce)
+        await self._ledger_client.move(signed_order(self._keys, network, move, self._node.ports.entropy.draw))
+
+    async def pay_all(self, to: NodeId) -> None:
+        ports = self._node.ports
+        if left_micro := await self.balance_micro():
+            await self.pay(to, left_micro, ports.clock.now_ms() + PAYMENT_MS, ports.entropy.draw(DIGEST_BYTES))
 
 
 class TenantHandler:
@@ -191,3 +232,21 @@ def _require_above_tenants(caller: Caller) -> None:
     if caller.identities is not None:
         limit = "the owner of the node, or a token of no tenant"
         raise NotAllowed("a tenant cannot add, change or remove one", field="caller", limit=limit, fix="ask the owner")
+
+
+def follow_replacements(node: Node, registry: Registry, grants: GrantBook | None) -> None:
+    """Revokes whatever the former keys of an account have begun: sessions, tokens, invitations and grants. The node
+    hears the ledger before it has an API, so this catches up first."""
+    rows = node.expiry_index.rows
+
+    def end(event: KeysReplaced) -> None:
+        registry.end_all_of(event.account)
+        if grants:
+            grants.end_all_of(event.account)
+        rows.put(*_DONE, event.number.to_bytes(8))
+
+    done = int.from_bytes(rows.load(*_DONE) or b"")
+    missed = (event for events in node.members.replaced.values() for event in events if event.number > done)
+    for event in sorted(missed, key=lambda event: event.number):
+        end(event)
+    node.members.on_replaced.append(end)

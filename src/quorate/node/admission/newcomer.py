@@ -17,10 +17,16 @@ from quorate.model.network import read_genesis
 from quorate.model.protocols import require_spoken
 from quorate.model.units import Millis, NodeId
 from quorate.node.admission import proof_of_work
-from quorate.node.admission.checks import ASK_FOR_ONE, NEWCOMER_SKEW_MS_MAX, check_clock, check_uninvited
 from quorate.node.admission.client import AskAuthority, call_authority
 from quorate.node.admission.invitation import Invitation
-from quorate.node.admission.requests import Newcomer, read_answer
+from quorate.node.admission.requests import (
+    ASK_FOR_ONE,
+    NEWCOMER_SKEW_MS_MAX,
+    Newcomer,
+    check_clock,
+    check_uninvited,
+    read_answer,
+)
 
 TRIES_AT_ONCE = 20_000
 """After so many tries of the puzzle, Ctrl-C gets its turn."""

@@ -9,6 +9,7 @@ from quorate import errors
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity, node_id, verify
 from quorate.crypto.tls_certificates import TlsKey
+from quorate.errors import ClockSkew, InvitationRefused
 from quorate.model.admission import (
     AdmissionQuestion,
     DeskRefusal,
@@ -42,6 +43,9 @@ _TOLD: tuple[type[errors.QuorateError], ...] = (
     errors.LedgerHalted,
 )
 """The errors whose text a stranger may read. Others may name paths of the founder's machine."""
+NEWCOMER_SKEW_MS_MAX = 60_000
+"""Well below what members allow each other: two newcomers may err in opposite directions, and clocks drift."""
+ASK_FOR_ONE = "ask the founder for a new invitation: quorate network invite"
 
 
 class Newcomer(NamedTuple):
@@ -125,3 +129,22 @@ def read_answer(data: bytes, kind: type[V]) -> V:
 def _plain(text: str, length_max: int | None = None) -> str:
     """Without characters that give orders to a terminal."""
     return "".join(message if " " <= message <= "~" else "?" for message in text[:length_max])
+
+
+def check_clock(asker_ms: int, authority_ms: int, skew_ms_max: int) -> None:
+    """Both sides make this check and the next, so that a newcomer learns of a mistake before it sends its secret."""
+    if abs(asker_ms - authority_ms) > skew_ms_max:
+        side = "ahead of" if asker_ms > authority_ms else "behind"
+        raise ClockSkew(
+            f"this machine is {abs(asker_ms - authority_ms) // 1000} s {side} the founder's",
+            field="clock",
+            limit=f"{skew_ms_max // 1000} s",
+            fix="set both clocks (timedatectl set-ntp true), then try again",
+        )
+
+
+def check_uninvited(role: str, puzzle_bits: int) -> None:
+    """Raises InvitationRefused unless a solved puzzle is enough for this role."""
+    if not puzzle_bits or role == "validator":
+        message = f"has no secret, and this network admits no {role} without one"
+        raise InvitationRefused(message, field="invitation", fix=f"paste the whole line, or {ASK_FOR_ONE}")

@@ -9,10 +9,7 @@ from typing import NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from quorate.errors import (
-    InvalidField,
-    NetworkRunning,
-)
+from quorate.errors import InvalidField, NetworkRunning
 from quorate.files.private import replace_file
 from quorate.model.offer import DeviceClass
 from quorate.node.addresses import LOOPBACK, host_towards, kept_or_free, require_free

@@ -325,9 +325,9 @@ def end_supervisor(home: Path) -> None:
     (home / SUPERVISOR).unlink(missing_ok=True)
 
 
-def overview(door: Path) -> dict[str, Any]:
+def overview(api_socket: Path) -> dict[str, Any]:
     """The network as the requester's node reports it. Empty if the node does not answer."""
-    found = _asked(door, "/v1/network")
+    found = _asked(api_socket, "/v1/network")
     return msgspec.structs.asdict(from_plain(found, NetworkView)) if found else {}
 
 
@@ -337,12 +337,12 @@ def node_view(home: Path) -> NodeView | None:
     return from_plain(found, NodeView) if found else None
 
 
-def _asked(door: Path, path: str, patience_s: float = 2) -> dict[str, Any]:
+def _asked(api_socket: Path, path: str, patience_s: float = 2) -> dict[str, Any]:
     import http.client
 
     with contextlib.suppress(OSError, ValueError, http.client.HTTPException), socket.socket(socket.AF_UNIX) as plain:
         plain.settimeout(patience_s)
-        plain.connect(str(door))
+        plain.connect(str(api_socket))
         connection = http.client.HTTPConnection("localhost")
         connection.sock = plain
         connection.request("GET", path)

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from quorate.crypto.digests import value_digest
 from quorate.crypto.secp256k1 import EvmKey
 from quorate.crypto.signing import Identity
 from quorate.crypto.tls_certificates import AUTHORITY_MS, CERTIFICATE_MS, Authority, Lifetime
@@ -17,6 +18,8 @@ from quorate.errors import AlreadyJoined, InvalidField, PolicyRefused
 from quorate.files.keys import write_secret
 from quorate.files.private import make_private_folder, replace_file
 from quorate.model.addresses import NodeAddress, parse_endpoint
+from quorate.model.admission import SECRET_BYTES, JoinRequest
+from quorate.model.admission_views import InvitationOrder
 from quorate.model.codec import encode
 from quorate.model.identity import DEFAULT_SUITE
 from quorate.model.job import INPUT_BYTES_MAX
@@ -31,17 +34,19 @@ from quorate.model.network import (
     Windows,
 )
 from quorate.model.protocols import NEWEST
+from quorate.model.transaction import Register
 from quorate.model.units import MIB, MicroCredits, Millis
 from quorate.model.validators import SeatKeys
 from quorate.node.addresses import LOOPBACK, in_a_row, require_free
+from quorate.node.admission.requests import Newcomer, read_request
 from quorate.node.config import NodeConfig
 from quorate.node.deployment.configs import LEDGER_FOLDERS, first_config, linked, save_config
 from quorate.node.deployment.control import alone, disk_errors, remove_deployment
 from quorate.node.deployment.external_services import NO_EXTRAS, Extras
-from quorate.node.deployment.localnet_members import admitted
 from quorate.node.deployment.member_keys import identity_in, newcomer_in, tls_key_in, user_in
 from quorate.node.home import start_command
 from quorate.node.home_format import write_format
+from quorate.node.roles.authority import rules
 
 CREDITS_MICRO = 10**12
 TREASURY_MICRO = 10**15
@@ -244,3 +249,35 @@ def _genesis(name: str, identities: dict[str, Identity], now: Millis, founding: 
         created_ms=now,
         seed=os.urandom(32),
     )
+
+
+def admitted(genesis: Genesis, authority: Authority, newcomer: Newcomer, operator: str = "") -> tuple[Genesis, bytes]:
+    """Admits the providers of a local network by the rules of the admission endpoint, before any process runs
+    (docs/adr/0085).
+
+    Their registrations go into the genesis and not into a block. So all processes start at once, and nobody reconnects.
+    The genesis with one more provider, which is an operator of its own, and its certificate. Raises the refusals of a
+    join."""
+    now_ms, secret = genesis.created_ms, os.urandom(SECRET_BYTES)
+    operator = operator or newcomer.name.replace("provider", "operator")
+    made = rules.new_grant(InvitationOrder(operator=operator, role="provider"), secret, {}, now_ms)
+    request, signatures = read_request(newcomer.question(value_digest(genesis), secret, 0, now_ms))
+    assert isinstance(request, JoinRequest)
+    grant = rules.entitlement(request, {made.key: made}, genesis.joining.puzzle_bits, now_ms)
+    certificate_pem = rules.certificate(authority, request, signatures, now_ms, os.urandom)
+    register = rules.registration(request, grant, (one.name for one in genesis.accounts))
+    return _with_account(genesis, register), certificate_pem
+
+
+def _with_account(genesis: Genesis, register: Register) -> Genesis:
+    stake, gift = genesis.joining.funds(register.role, has_user=False)
+    account = GenesisAccount(
+        bundle=register.bundle,
+        role="provider",
+        name=register.name,
+        operator=register.operator,
+        neighbourhood=register.neighbourhood,
+        balance_micro=gift,
+        stake_micro=stake,
+    )
+    return replace(genesis, accounts=(*genesis.accounts, account))

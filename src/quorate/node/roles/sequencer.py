@@ -9,12 +9,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 from quorate.errors import BadSignature
-from quorate.ledger.blocks import (
-    Overdue,
-    batches,
-    next_context,
-    produce,
-)
+from quorate.ledger.blocks import Overdue, batches, next_context, produce
 from quorate.ledger.rule import AuthenticatedTx
 from quorate.ledger.state import State
 from quorate.ledger.transactions import read_transaction

@@ -20,6 +20,11 @@ from quorate.privacy.tiers.split import after_shares, split_over
 TIERS = (OPEN, SEALED, PADDED, SHARES, ENCLAVE, split_over(SEALED), split_over(ENCLAVE))
 CHAINS = (after_shares(split_over(SEALED)),)
 """A user can name these too. Each is two jobs, one after the other."""
+COMPARED: tuple[Tier, ...] = (*TIERS, *CHAINS)
+"""The rows of the table that compares the tiers. Quote, doctor, dashboard and docs/guides/privacy/ all show it."""
+TITLES = ("who sees your data", "one dishonest party", "two together", "hardware", "extra work")
+"""One for each field of `TierCells`."""
+FOOTNOTE = "Except on shares, the proof method decides how many dishonest parties it takes for a wrong result."
 
 
 def tier_of(core: JobCore) -> Tier:

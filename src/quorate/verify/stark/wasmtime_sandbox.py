@@ -7,17 +7,19 @@ proving only looks at a flag, which is faster and lets another thread end it.
 from __future__ import annotations
 
 import contextlib
+import os
 import platform
 import threading
 import weakref
+from pathlib import Path
 from typing import Any, Final
 
 import wasmtime
 
-from quorate.errors import ForbiddenImport, MalformedModule, UnsupportedMachine
+from quorate.errors import ForbiddenImport, MalformedModule, UnsupportedMachine, WorldError
 from quorate.execute.wasm import settings
+from quorate.execute.wasm.artefacts import KEY_BYTES, ArtefactStore, cache_folder
 from quorate.model.units import MIB, Digest
-from quorate.verify.stark.code_cache import user_store
 from quorate.verify.stark.limits import ProverLimits, watched
 from quorate.verify.stark.wire import WireRefusal, text_in
 
@@ -27,6 +29,7 @@ _GROWTH_SLACK_BYTES: Final = MIB
 _U32: Final = 0xFFFF_FFFF
 _METERED: Final = {**settings.CONTRACT_SETTINGS, **settings.HOST_SETTINGS, "parallel_compilation": True}
 _STOPPABLE: Final = {**_METERED, "consume_fuel": False, "epoch_interruption": True}
+STORE_BYTES_MAX: Final = 128 * MIB
 
 
 def _engine(chosen: dict[str, Any]) -> wasmtime.Engine:
@@ -132,3 +135,30 @@ def _why(store: wasmtime.Store, exports: Any, trap: wasmtime.Trap, memory_bytes:
 def _no_memory() -> UnsupportedMachine:
     """The limit was not reached, so this says nothing about a proof."""
     return UnsupportedMachine("this machine gave the proof system no more", field="memory", fix="free some, try again")
+
+
+def _own_key(path: Path) -> bytes | None:
+    """None if somebody else could have written or read it: he could then seal code of his own."""
+    if not os.path.lexists(path):
+        import tempfile
+
+        with tempfile.NamedTemporaryFile(dir=path.parent) as draft, contextlib.suppress(FileExistsError):
+            draft.write(os.urandom(KEY_BYTES))
+            draft.flush()
+            os.link(draft.name, path)  # of two processes that start together, the first wins
+    with open(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb") as file:
+        found = os.fstat(file.fileno())
+        is_own = found.st_uid == os.geteuid() and not found.st_mode & 0o077 and found.st_size == KEY_BYTES
+        return file.read() if is_own else None
+
+
+def user_store() -> ArtefactStore | None:
+    """Keeps the machine code of proof systems in the user's cache, sealed with a key that only this user can read. None
+    if the cache cannot be used or trusted. Each process then compiles for itself."""
+    folder = cache_folder() / "proofs"
+    try:
+        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        key = _own_key(folder / "artefact.key")
+        return None if key is None else ArtefactStore(folder / "artefacts", key, STORE_BYTES_MAX)
+    except (OSError, WorldError):
+        return None

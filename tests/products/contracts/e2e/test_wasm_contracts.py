@@ -19,7 +19,7 @@ from quorate.crypto.digests import blob_digest, body_digest, value_digest
 from quorate.errors import BadContract, ForbiddenImport, MalformedModule
 from quorate.execute.contract_declaration import contract_of
 from quorate.execute.contract_wasm import abi
-from quorate.execute.contract_wasm.from_bytecode.source import build
+from quorate.execute.contract_wasm.from_bytecode.module import build
 from quorate.execute.contract_wasm.section import with_section
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.language.state import EMPTY_STATE

@@ -8,7 +8,6 @@ from unittest.mock import Mock
 import pytest
 from tests.support.meshes import NETWORK_ID, identity, node, nodes
 
-from quorate.adapters.transport import key_request_limits
 from quorate.adapters.transport.hubs import SpokeRoutes
 from quorate.adapters.transport.key_names import Channel
 from quorate.adapters.transport.limits import MEMBERS_MAX
@@ -55,7 +54,7 @@ def answers(routes: SpokeRoutes, *asks: tuple[int, bytes]) -> list[bytes]:
     SESSION.reset_mock()
     for number, ask in asks:
         routes.token(SESSION, node(number), "run_1_0", True)
-        routes.frame(node(number), Channel.LETTERS, ask)
+        routes.frame(node(number), Channel.MESSAGES, ask)
     return [call.args[0] for call in SESSION.lane().queue.call_args_list if call.args[0][:1] == GRANT]
 
 
@@ -70,7 +69,7 @@ def test_replayed_and_forged_asks_make_no_grants_and_keep_no_member_out(routes: 
 
 
 def test_new_asks_are_bounded_for_each_member_and_for_all(routes: SpokeRoutes, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(key_request_limits, "NEW_A_TICK", 2)
+    monkeypatch.setattr("quorate.adapters.transport.relayed.NEW_A_TICK", 2)
     routes.set_members(nodes(0, 1, 2, 3))
     asks = [(number, keys_of(number).ask(node(0))) for number in (1, 1, 1, 2, 3)]
     assert len(answers(routes, *asks)) == 2

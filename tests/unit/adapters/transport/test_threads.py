@@ -11,7 +11,7 @@ from tests.support.meshes import until
 
 from quorate.adapters.transport.handler_queue import HandlerQueue
 from quorate.adapters.transport.send_queue import QUEUE_BYTES_MAX, STRAIGHT_BYTES_MAX, Lane
-from quorate.adapters.transport.thread_bridge import Bridge
+from quorate.adapters.transport.zenoh_session import Bridge
 from quorate.model.units import NodeId
 
 A = NodeId(b"a" * 32)

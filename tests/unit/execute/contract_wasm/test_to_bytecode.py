@@ -12,9 +12,9 @@ from tests.support.long_mode import FRESH, LONG
 from tests.support.repository import ROOT
 
 from quorate.errors import MalformedModule, NotProvable, NotWasm, TooLarge, UnknownFunction, UserError
+from quorate.execute.contract_wasm.to_bytecode.body import NAMES
 from quorate.execute.contract_wasm.to_bytecode.contract import NOT_AN_I32, translate
 from quorate.execute.contract_wasm.to_bytecode.module import MODULE_BYTES_MAX
-from quorate.execute.contract_wasm.to_bytecode.names import NAMES
 from quorate.language.opcodes import Trap
 from quorate.language.verify import load
 

@@ -113,11 +113,11 @@ class CometEngine:
             ending.callback((await _listen(files.relay, partial(relay, self._fetch_header), tasks)).close)
             process = await EngineProcess.start(self._program, files.home, files.log)
             ending.push_async_callback(process.stop)
-            duties = [self._pass_entries(), self._keep_peers(application)]
-            running = [tasks.create_task(duty) for duty in duties + ([] if self._votes else [self._catch_up(abci)])]
+            loops = [self._pass_entries(), self._keep_peers(application)]
+            running = [tasks.create_task(work) for work in loops + ([] if self._votes else [self._catch_up(abci)])]
             await asyncio.wait([process.ended, *running], return_when=asyncio.FIRST_COMPLETED)
-            for duty in running:
-                duty.cancel()
+            for task in running:
+                task.cancel()
             if process.ended.done():
                 status = process.ended.result()
                 raise WorldError(f"ended with status {status}", field="cometbft", fix=f"read {files.log}")

@@ -5,13 +5,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.errors import BadContract
+from quorate.errors import BadContract, CompileError
 from quorate.execute.contract_wasm import abi
 from quorate.execute.contract_wasm.declaration import declare
 from quorate.execute.contract_wasm.from_bytecode.emitter import ContractEmitter, Places, write_end
 from quorate.execute.contract_wasm.from_bytecode.function import HOSTED, ContractFunction
 from quorate.execute.engine import WASM_PAGE_BYTES
 from quorate.language.binary import ArgumentKind, Binary, Export
+from quorate.language.compiler.program import compile_contract
 from quorate.language.declaration import signatures_of
 from quorate.language.host import EMIT_BYTES_MAX
 from quorate.language.opcodes import Op, Trap
@@ -22,7 +23,7 @@ from quorate.language.translate.emission import Parts, Room, check_size
 from quorate.language.translate.function import is_hosted
 from quorate.language.translate.module import graphs_of
 from quorate.language.translate.writer import I32, I64, FunctionImport, ModuleWriter, TypeCodes, W, WasmCode
-from quorate.language.verify import VerifiedContract
+from quorate.language.verify import VerifiedContract, load
 from quorate.model.contract_call import ARGUMENT_BYTES_MAX
 from quorate.model.contract_declaration import SCHEDULE, Declaration
 from quorate.model.program import TIER_LIMITS
@@ -152,3 +153,14 @@ def _declaration(binary: Binary, memory_bytes: int) -> Declaration:
         state=Digest(binary.state_key),
         functions=signatures_of(binary),
     )
+
+
+def build(source: str, name: str) -> bytes:
+    """Compiles `source`, the text of the file `name`, from the Python subset. Raises CompileError with file and line,
+    TooLarge, and InvalidField for limits that no tier has."""
+    compiled = compile_contract(source, name)
+    try:
+        return contract_module(load(compiled.binary))
+    except BadContract as error:
+        line = compiled.lines[error.at]
+        raise CompileError(error.message, field=f"{line.file}:{line.line}", limit=error.limit, fix=error.fix) from None

@@ -159,7 +159,9 @@ def _shapes(model: Any, names: Sequence[str], sample: NamedArrays) -> dict[str, 
     """The model is run, because many exported models compute their shapes."""
     if not names:
         return {}
-    make, steps, pieces = onnx.helper.make_node, [], []
+    make = onnx.helper.make_node
+    steps = []
+    pieces = []
     for name in names:
         steps += [make("Shape", [name], [f"shape of {name}"]), make("Shape", [f"shape of {name}"], [f"rank of {name}"])]
         pieces += [f"rank of {name}", f"shape of {name}"]

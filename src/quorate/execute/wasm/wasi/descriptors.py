@@ -22,7 +22,10 @@ class OpenFile:
     preopened_as = b""
 
     def __init__(self, inode: Inode, rights: int, inherited: int, flags: int) -> None:
-        self.inode, self.rights, self.inherited, self.flags = inode, rights & inode.rights, inherited, flags
+        self.inode = inode
+        self.rights = rights & inode.rights
+        self.inherited = inherited
+        self.flags = flags
         inode.opened += 1
 
     def require(self, rights: int) -> None:

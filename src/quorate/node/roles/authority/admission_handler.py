@@ -15,8 +15,7 @@ from quorate.model.admission import (
 )
 from quorate.model.codec import Value, encode
 from quorate.model.units import CLOCK_SKEW_MS_MAX
-from quorate.node.admission.checks import check_clock
-from quorate.node.admission.requests import check_signed, read_request, refusal_of
+from quorate.node.admission.requests import check_clock, check_signed, read_request, refusal_of
 from quorate.node.node import Node
 from quorate.node.roles.authority import rules
 from quorate.node.roles.authority.role import AuthorityRole

@@ -29,8 +29,7 @@ from quorate.model.members import ID_DIGITS_MIN, UNINVITED, check_name
 from quorate.model.transaction import Answer, Register
 from quorate.model.units import Millis, NodeId
 from quorate.node.admission import proof_of_work
-from quorate.node.admission.checks import ASK_FOR_ONE, check_uninvited
-from quorate.node.admission.requests import check_signed
+from quorate.node.admission.requests import ASK_FOR_ONE, check_signed, check_uninvited
 
 if TYPE_CHECKING:  # `localnet up` needs these rules, and no ledger
     from quorate.node.membership import KnownMember

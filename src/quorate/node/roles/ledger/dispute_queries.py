@@ -70,7 +70,9 @@ class DisputeQueries:
             turn.send(message.sender, self._prove(refuted.event, refuted.place), after_save=True)
 
     def _asked_scores(self, message: Message, turn: Turn) -> None:
-        ask, state, store = decode(message.body, AskScores), self._state(), self._records.store
+        ask = decode(message.body, AskScores)
+        state = self._state()
+        store = self._records.store
         start = min(ask.start, state.events)
         saved = store.scan(SCORE_EVENT, after=height_key(start - 1) if start else b"", limit=PAGE_EVENTS)
         rows = sorted(

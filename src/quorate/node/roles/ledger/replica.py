@@ -30,7 +30,7 @@ from quorate.ledger.state import NEVER_MS, State
 from quorate.ledger.status import Status
 from quorate.ledger.transactions import TRANSACTIONS, read_transaction
 from quorate.messaging.envelopes import Message
-from quorate.messaging.registry import EVENTS
+from quorate.messaging.registry import event_type
 from quorate.model.agreement import EscrowOpened
 from quorate.model.channel import ChannelDrawn, ChannelOpened
 from quorate.model.codec import Value, decode
@@ -288,7 +288,7 @@ class LedgerReplica(Role, ABC):
         known = len(self.rolls)
         replies = (*produced.drawn, *produced.replies)
         for logged in (logged for reply in replies if reply.fresh for logged in reply.events):
-            kind = EVENTS.of(logged.event)
+            kind = event_type(logged.event)
             if kind is not None:
                 event = decode(logged.event, kind)
                 self.overdue.note(self.state, event)
@@ -330,7 +330,7 @@ class LedgerReplica(Role, ABC):
         """The nodes that are told about an event: always the requester's node. Members that took part are told about
         the end of the agreement, and members that may have taken part about windows. Others can post a transaction and
         get the event in the answer."""
-        kind = EVENTS.of(event)
+        kind = event_type(event)
         if kind is None:
             return set()
         value: Value = decode(event, kind)

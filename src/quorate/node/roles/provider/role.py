@@ -22,17 +22,9 @@ from quorate.jobs.member.state import LeaseStage, brief_of
 from quorate.jobs.member.statements import claim, nothing_runs
 from quorate.market.asks.answers import Seller
 from quorate.messaging.envelopes import Message
-from quorate.messaging.registry import EVENTS, VALUES
+from quorate.messaging.registry import VALUES, event_type
 from quorate.model.assignment import Assignment, Brief, CancelOrder
-from quorate.model.claim import (
-    INLINE_BYTES_MAX,
-    Commit,
-    Delivery,
-    DeliveryAck,
-    Opening,
-    RoundAbort,
-    RoundClose,
-)
+from quorate.model.claim import INLINE_BYTES_MAX, Commit, Delivery, DeliveryAck, Opening, RoundAbort, RoundClose
 from quorate.model.codec import Value, decode, encode, type_tag
 from quorate.model.dataset import DataUse
 from quorate.model.departure import Obligations
@@ -492,7 +484,7 @@ class Provider(Role):
 
     def happened(self, event: bytes, proven: Proven, turn: Turn) -> None:
         self.earning.happened(event, proven, turn)
-        kind = EVENTS.of(event)
+        kind = event_type(event)
         if kind is Settlement:
             settlement = decode(event, Settlement)
             state = self.leases.get(settlement.agreement)

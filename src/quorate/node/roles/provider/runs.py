@@ -218,7 +218,9 @@ class Runs:
     async def _modules(self, state: LeaseState) -> tuple[Module, ...] | None:
         """The program's modules, None if one is missing. Raises TooLarge before it holds more than a worker's guard
         allows."""
-        program, found, left = state.job.core.program, list[Module](), GUARD.module_bytes
+        program = state.job.core.program
+        found = list[Module]()
+        left = GUARD.module_bytes
         for digest in (program.digest, *program.dependencies):
             code = await self._held.get_or_fetch(digest, state.node)
             if code is None:

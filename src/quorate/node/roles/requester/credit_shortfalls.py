@@ -70,7 +70,10 @@ class Shortfalls:
             if (state := self._live.get(job)) is None or state.stage != "escrow" or job in posted:
                 continue
             if needed_micro <= free_micro:
-                free_micro, others, status, said = free_micro - needed_micro, others + 1, CREDITS_BACK, ""
+                free_micro -= needed_micro
+                others += 1
+                status = CREDITS_BACK
+                said = ""
             elif state.ended_ms or not others or self._node.now() + MARGIN_MS > phase_deadline(state):
                 status, said = Status.BALANCE_TOO_LOW, self._said(state, needed_micro, has, others)
             else:

@@ -66,7 +66,9 @@ async def counted(
     expiry_index: ExpiryIndex, accounts: Accounts, per: Period, last: int, now_ms: int
 ) -> tuple[tuple[PeriodCount, ...], PeriodCount]:
     """The `last` periods, and their total."""
-    period_ms, total, found = PERIOD_MS[per], Sums(), defaultdict[int, Sums](Sums)
+    period_ms = PERIOD_MS[per]
+    total = Sums()
+    found = defaultdict[int, Sums](Sums)
     first = now_ms // period_ms - last + 1
     for whose in (_ALL,) if accounts is None else tuple(accounts):
         rows = expiry_index.rows.store.scan(f"count_{per}", after=whose + (first - 1).to_bytes(4), limit=last)

@@ -16,9 +16,8 @@ from quorate.errors import ClockSkew, IdempotencyConflict, InvalidField, Unknown
 from quorate.execute.kinds import blobs_of
 from quorate.jobs.admission import admit, require_consumer
 from quorate.jobs.bodies import job_of
-from quorate.jobs.buy_options import way_lines
 from quorate.jobs.explain import explain
-from quorate.jobs.quote import quoted_here
+from quorate.jobs.quote import quoted_here, way_lines
 from quorate.jobs.requester import lifecycle, local_jobs
 from quorate.jobs.requester.enclave_checks import require_evidence
 from quorate.jobs.requester.state import CancelAsked, JobState, Wrap, Wrapped, note
@@ -29,10 +28,9 @@ from quorate.model.listing import JobFilter, checked_name
 from quorate.model.live_log import StreamName
 from quorate.model.market_views import MarketFilter, MarketOrder, MarketView
 from quorate.model.outcome import Outcome, Receipt
-from quorate.model.own_machine import OwnMachine
 from quorate.model.submission import Accepted, Await, Draws, JobIds, Order, QuoteRequest, Submission, Wraps
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, JobId
-from quorate.model.views import Explanation, JobList, JobView, LiveView, NetworkView, Quote
+from quorate.model.views import Explanation, JobList, JobView, LiveView, NetworkView, OwnMachine, Quote
 from quorate.node.blob_fetcher import BlobStore
 from quorate.node.enclave_rules import require_family
 from quorate.node.key_handler import KeyHandler

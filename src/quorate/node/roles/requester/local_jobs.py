@@ -22,9 +22,8 @@ from quorate.jobs.requester.state import JobEvent, JobState, OwnRunEnded
 from quorate.model.effects import Effect, Run
 from quorate.model.live_log import STREAMS, StreamName
 from quorate.model.offer import DeviceClass, Offer
-from quorate.model.own_machine import OwnMachine
 from quorate.model.units import HOUR_MS, Digest
-from quorate.model.views import LivePart, LiveView, MemberPulse
+from quorate.model.views import LivePart, LiveView, MemberPulse, OwnMachine
 from quorate.node.fault_log import ends_node
 from quorate.node.node import Node
 from quorate.node.roles.provider.data_sets import DataUnavailable, MemberData, wanted_set

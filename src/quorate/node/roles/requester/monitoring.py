@@ -126,7 +126,9 @@ class MonitoringHandler:
         )
 
     def _places(self, state: JobState) -> Iterator[PlaceView]:
-        terms, settled, entries = state.terms, state.settled, {entry.provider: entry for entry in state.order}
+        terms = state.terms
+        settled = state.settled
+        entries = {entry.provider: entry for entry in state.order}
         earned = [paid for paid in (settled.payments if settled else ()) if paid.reason in ("price", "attempt")]
         slots = [(past, slot) for past in state.rounds for slot in past.slots]
         for past, slot in slots:

@@ -6,7 +6,6 @@ for comes through `job_handler.py`.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
@@ -28,7 +27,7 @@ from quorate.jobs.requester.state import (
     slot_of,
 )
 from quorate.messaging.envelopes import Message
-from quorate.messaging.registry import EVENTS, VALUES
+from quorate.messaging.registry import VALUES, event_type
 from quorate.model.agreement import EscrowOpened
 from quorate.model.assignment import Ack, Brief, CancelAck, CancelOrder, Started
 from quorate.model.claim import Commit, Delivery, Opening
@@ -61,8 +60,7 @@ from quorate.node.roles.requester.buying.experience import OwnExperience
 from quorate.node.roles.requester.buying.market_state import MarketState
 from quorate.node.roles.requester.buying.offers import Offers
 from quorate.node.roles.requester.buying.provider_search import Finder
-from quorate.node.roles.requester.buying.reservations import ReservationHandler
-from quorate.node.roles.requester.buying.sellers import sellers
+from quorate.node.roles.requester.buying.reservations import ReservationHandler, sellers
 from quorate.node.roles.requester.buying.spot_checks import SpotMarks
 from quorate.node.roles.requester.credit_shortfalls import Shortfalls
 from quorate.node.roles.requester.enclave_challenges import EvidenceHandler
@@ -79,8 +77,6 @@ from quorate.node.roles.requester.retention import delivered, job_retention
 from quorate.node.state_machines import MachineKind, Machines
 from quorate.node.telemetry.meters import by_stage
 from quorate.node.trust_store import TrustStore
-
-log = logging.getLogger("quorate.node")
 
 FROM_MEMBERS: tuple[type[Value], ...] = (Ack, Started, Stopping, Commit, Opening, Delivery, CancelAck)
 
@@ -407,7 +403,7 @@ class Requester(Role):
 
     def happened(self, event: bytes, proven: Proven, turn: Turn) -> None:
         self.paying.happened(event, proven, turn)
-        kind = EVENTS.of(event)
+        kind = event_type(event)
         if kind is EscrowOpened:
             self._escrow_opened(decode(event, EscrowOpened), proven, turn)
         elif kind is Refuted:

@@ -128,7 +128,9 @@ class LedgerApplication:
         return (await asyncio.shield(self._decided))[0]
 
     async def _finalize(self, decided: Proposal) -> tuple[Agreed, CommittedState, Turn]:
-        turn, before, tossed = Turn(), self._point, self._tossed(decided.entries)
+        turn = Turn()
+        before = self._point
+        tossed = self._tossed(decided.entries)
         offered, accused = before.offered, self._accused(decided, tossed)
         if not self._waits(tossed):
             context = next_context(self._replica.state, decided.time_ms, tossed.entropy or bytes(32))

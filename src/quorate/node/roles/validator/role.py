@@ -10,6 +10,8 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from functools import partial
 
+from cachetools import FIFOCache
+
 from quorate.crypto.checkpoints import HANDOVER_DOMAIN
 from quorate.crypto.digests import value_digest
 from quorate.crypto.secp256k1 import EvmKey
@@ -26,7 +28,7 @@ from quorate.model.codec import Value
 from quorate.model.effects import Post
 from quorate.model.evidence import quoted
 from quorate.model.transaction import NOT_NOW, Answer
-from quorate.model.units import Millis, NodeId
+from quorate.model.units import MIB, Millis, NodeId
 from quorate.model.upgrade import Upgrade
 from quorate.model.validators import ENTRY_TRANSACTIONS_MAX, Endorse, SeatKeys, TakeSeat, ValidatorPulse
 from quorate.node.loop_turn import Turn
@@ -36,7 +38,6 @@ from quorate.node.roles.ledger.clock_guard import ClockGuard, silent_kernel
 from quorate.node.roles.ledger.history_settings import USUAL_PACE, HistorySettings
 from quorate.node.roles.ledger.replica import ROLL_AGAIN_MS, LedgerReplica, Submissions, answer_to
 from quorate.node.roles.validator.application import LedgerApplication
-from quorate.node.roles.validator.spam_limit import WasteBudget
 from quorate.ports import Consensus, KernelTime
 
 log = logging.getLogger("quorate.node")
@@ -51,6 +52,44 @@ ASK_AGAIN_MS = 30_000
 CLOSE_AGAIN_MS = 15_000
 UNDER_WAY_BLOCKS, UNDER_WAY_MAX = 4, 65_536
 """A transaction that is in none of so many blocks counts as lost."""
+WASTE_BYTES_MAX = 128 * MIB
+FORGIVEN_BYTES_PER_S = 4_096
+COPIES_FORGIVEN = 4
+"""An accepted transaction also makes up for its repetitions, so the budget grows with honest work."""
+CHARGES_MAX = 65_536
+
+
+class WasteBudget:
+    """Limits the bytes that a submitter puts into the engine's blocks in vain (docs/adr/0074).
+
+    A validator charges what it passes on itself, and gives it back when the ledger accepts it. It never charges for
+    what it finds in a block, because another validator can name any submitter there."""
+
+    def __init__(self, now_ms: Callable[[], int]) -> None:
+        self._now_ms = now_ms
+        self._debts: dict[NodeId, tuple[int, int]] = {}
+        self._charges = FIFOCache[bytes, int](CHARGES_MAX)
+
+    def is_spent(self, submitter: NodeId) -> bool:
+        return self._debt(submitter) >= WASTE_BYTES_MAX
+
+    def charge(self, submitter: NodeId, batch: Sequence[AuthenticatedTx], entry_bytes: int) -> None:
+        """The transactions share the bytes of their entry by their sizes."""
+        self._add(submitter, entry_bytes)
+        bodies = sum(len(tx.signed.body) for tx in batch)
+        for tx in batch:
+            self._charges[submitter + tx.signer + tx.id] = entry_bytes * len(tx.signed.body) // bodies
+
+    def accepted(self, submitter: NodeId, tx: AuthenticatedTx) -> None:
+        if charged := self._charges.pop(submitter + tx.signer + tx.id, 0):
+            self._add(submitter, -COPIES_FORGIVEN * charged)
+
+    def _debt(self, submitter: NodeId) -> int:
+        debt, since_ms = self._debts.get(submitter, (0, self._now_ms()))
+        return max(0, debt - (self._now_ms() - since_ms) * FORGIVEN_BYTES_PER_S // 1000)
+
+    def _add(self, submitter: NodeId, size_bytes: int) -> None:
+        self._debts[submitter] = self._debt(submitter) + size_bytes, self._now_ms()
 
 
 class Validator(LedgerReplica):

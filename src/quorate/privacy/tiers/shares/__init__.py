@@ -7,9 +7,7 @@ from __future__ import annotations
 
 from quorate.privacy.tier import Tier, TierCells, TierWords
 from quorate.privacy.tiers.sealed import SEALED
-from quorate.privacy.tiers.shares.member import SharesMember
-from quorate.privacy.tiers.shares.owner import SharesOwner
-from quorate.privacy.tiers.shares.public import RESULTS, SharesPublic
+from quorate.privacy.tiers.shares.sides import RESULTS, SharesMember, SharesOwner, SharesPublic
 
 SHARES = Tier(
     name="shares",

@@ -25,16 +25,7 @@ from quorate.language.assembler import assemble as assembled
 from quorate.language.compiler.program import compile_contract
 from quorate.language.disassembler import disassemble
 from quorate.language.host import Call
-from quorate.products.contracts.cli import calls
-from quorate.products.contracts.cli.inputs import (
-    NO_ONE,
-    context_of,
-    load_contract,
-    local_arguments,
-    read_state,
-    read_text,
-    write_file,
-)
+from quorate.products.contracts.cli import calls, inputs
 from quorate.products.contracts.cli.outcomes import exit_code, show
 
 app = App(
@@ -88,7 +79,7 @@ def assemble(
     out
         The file to write (default: beside the source, with the suffix .mhb).
     """
-    return _keep(assembled(read_text(source)), source, out, output)
+    return _keep(assembled(inputs.read_text(source)), source, out, output)
 
 
 def _keep(program: bytes, source: Path, out: Path | None, output: OutputOptions) -> int:
@@ -99,7 +90,7 @@ def _keep(program: bytes, source: Path, out: Path | None, output: OutputOptions)
     path = out or source.with_suffix(kind_of(contract.called()).suffix)
     if path == source:
         raise InvalidField("this is the source file itself", field="out", fix="name another file")
-    write_file(path, program)
+    inputs.write_file(path, program)
     address = contract.program.hex()
     if output.json:
         told = {"file": str(path), "address": address, "bytes": len(program), "wasm_tier": contract.wasm_tier}
@@ -142,10 +133,10 @@ def build(
         The file to write (default: beside the source, with the suffix .mhb or .wasm).
     """
     if wasm:
-        from quorate.execute.contract_wasm.from_bytecode.source import build as built
+        from quorate.execute.contract_wasm.from_bytecode.module import build as built
 
-        return _keep(built(read_text(source), source.name), source, out, output)
-    return _keep(compile_contract(read_text(source), source.name).binary, source, out, output)
+        return _keep(built(inputs.read_text(source), source.name), source, out, output)
+    return _keep(compile_contract(inputs.read_text(source), source.name).binary, source, out, output)
 
 
 @app.command(
@@ -163,7 +154,7 @@ def disasm(file: Annotated[Path, Parameter(show_default=False)], *, output: Outp
     file
         The binary.
     """
-    contract = load_contract(file)
+    contract = inputs.load_contract(file)
     text = disassemble(contract)
     if output.json:
         render.say_json({"address": contract.address.hex(), "assembly": text})
@@ -191,7 +182,7 @@ def run(
     *,
     arg: Annotated[tuple[str, ...], Parameter(allow_leading_hyphen=True)] = (),
     state: Annotated[Path | None, Parameter(show_default=False)] = None,
-    sender: str = NO_ONE,
+    sender: str = inputs.NO_ONE,
     self_id: Annotated[str, Parameter(name="--self", show_default=False)] = "",
     balance: Annotated[int | None, Parameter(show_default=False)] = None,
     epoch: int = 0,
@@ -223,13 +214,13 @@ def run(
     cycles
         The most cycles to pay for. The contract's own limit holds too.
     """
-    contract = load_contract(file)
-    before = read_state(state)
-    context = context_of(contract, self_id, sender, epoch, balance)
-    call = Call(function, local_arguments(contract, function, arg), cycles)
+    contract = inputs.load_contract(file)
+    before = inputs.read_state(state)
+    context = inputs.context_of(contract, self_id, sender, epoch, balance)
+    call = Call(function, inputs.local_arguments(contract, function, arg), cycles)
     outcome = reference.run(contract, call, before, context)
     if outcome.status == "ok" and state is not None and outcome.changes:
-        write_file(state, before.updated(outcome.changes).encode())
+        inputs.write_file(state, before.updated(outcome.changes).encode())
     value = outcome_value(outcome, before)
     if output.json:
         render.say_json(outcome_as_data(value))

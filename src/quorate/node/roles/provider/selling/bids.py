@@ -85,7 +85,9 @@ class Answers:
         return any(self.given(entry.offer) for entry in roster.entries if entry.provider == self._node.node_id)
 
     def _asked(self, message: Message, turn: Turn) -> None:
-        node, ask, key = self._node, decode(message.body, Ask), body_digest("ask", message.body)
+        node = self._node
+        ask = decode(message.body, Ask)
+        key = body_digest("ask", message.body)
         if (ask.node, ask.network) != (message.sender, node.network):
             return
         if self.machines.get(key) is not None:

@@ -17,6 +17,7 @@ from quorate.jobs.requester.state import JobState, Matched, Unmatched
 from quorate.market.asks.award import foreseen
 from quorate.market.discovery import Wanted
 from quorate.market.experience import STRANGER
+from quorate.market.load_balancing import expected_members, spread
 from quorate.market.matching import Match, MatchRequest, Scores, match, seats_free
 from quorate.market.offer_book import Book, Listing
 from quorate.model.agreement import Agreement
@@ -31,11 +32,44 @@ from quorate.model.submission import QuoteRequest
 from quorate.model.transaction import AskStanding, Standing
 from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.model.views import Quote
-from quorate.node.roles.requester.buying.load_balancer import LoadBalancer
+from quorate.verify.methods import method_of
 
 ASK_EVERY_MS = 1_000
 WEIGH_EVERY_MS = 200
 ASK_SOON_MS = 100
+COUNT_EVERY_MS = 200
+FEW_PLACES = 16
+"""Up to so many, the places are counted anew for each job. In a large batch that would cost too much."""
+
+
+class LoadBalancer:
+    """Gives favourites to the jobs of one node. `book` has the offers of all providers in a roster. Counts the
+    unfinished places of this node's jobs at each provider, for `market/load_balancing.py`."""
+
+    def __init__(self, book: Book) -> None:
+        self._book = book
+        self._places: Counter[NodeId] = Counter()
+        self._counted_ms = 0
+
+    def spread(self, found: Match, state: JobState, jobs: Iterable[JobState], now_ms: Millis) -> Match:
+        core = state.value.core
+        if core.call or method_of(core.proof).places > 1:
+            return found
+        if now_ms >= self._counted_ms + COUNT_EVERY_MS or self._places.total() <= FEW_PLACES:
+            self._places = Counter(member for other in jobs if other is not state for member in _members(other))
+            self._counted_ms = now_ms
+        return spread(found, self._places, self._offer_of, state.audit_seed)
+
+    def _offer_of(self, provider: NodeId) -> Offer:
+        listing = self._book.get(provider)
+        assert listing is not None
+        return listing.offer
+
+
+def _members(state: JobState) -> Iterable[NodeId]:
+    if state.stage == "round":
+        return (slot.member for slot in state.current.live if slot.commit is None)
+    return expected_members(state.roster) if state.roster and state.stage in ("escrow", "wraps") else ()
 
 
 class MarketState:

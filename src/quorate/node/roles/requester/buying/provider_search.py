@@ -167,7 +167,9 @@ class Finder:
         answered: set[NodeId] = set()
         waiting: list[DiscoveryReply] = []
         last: list[DiscoveryReply] = []
-        questions, taken, need = self._questions(wanted, search, lambda: len(last)), 0, lacking() or WANTED
+        questions = self._questions(wanted, search, lambda: len(last))
+        taken = 0
+        need = lacking() or WANTED
         while need and taken < TAKEN_MAX:
             while 2 * len(waiting) < 3 * need and (pattern := next(questions, "")):
                 last = [

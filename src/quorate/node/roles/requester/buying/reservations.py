@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Literal
 
 import msgspec
@@ -17,9 +17,11 @@ from msgspec.structs import replace
 
 from quorate.crypto.digests import body_digest
 from quorate.errors import InvalidField, NoDeal, UnknownReservation
+from quorate.jobs.requester.state import Unmatched
 from quorate.market import discovery, reservations
 from quorate.market.asks.buyer import DECLINED
 from quorate.market.channel import Close, Pay
+from quorate.market.offer_book import Listing
 from quorate.messaging.envelopes import Message
 from quorate.model.ask import Ask, AskedWork
 from quorate.model.buying import Hold
@@ -43,6 +45,7 @@ ENDED_DAYS = 30
 ANSWER_MS, OFFER_HOLDS_MS = 3_000, 60_000
 BOOKING_MS, BOOK_AGAIN_MS, KEEP_AGAIN_MS = 20_000, 500, 20_000
 OFFERED_MAX = 64
+NO_RESERVATION = "you have no reservation with these times and machines; fix: quorate reservation list"
 
 
 class Reservation(msgspec.Struct, frozen=True):
@@ -242,3 +245,19 @@ def _no_offer(hold: Hold, refusals: list[str]) -> Exception:
         return reservations.above_capacity(hold.machines, max(free))
     said = f"; one says: {refusals[0][:120]!a}" if refusals else ""
     return NoDeal(f"no provider keeps such machines{said}", field="buy", fix="try again, or name another time")
+
+
+def sellers(
+    core: JobCore, listings: tuple[Listing, ...], reservations: ReservationHandler, friends: Collection[NodeId]
+) -> tuple[Listing, ...] | Unmatched:
+    """Says whom a job asks if only some providers can sell it: the one with its reserved machines, or friends.
+    `friends` have said that this node is their friend. Until one has, a job asks everybody."""
+    way = core.buy.way if core.buy else ""
+    if way == "friend":
+        return tuple(one for one in listings if one.offer.provider in friends) or listings
+    if way != "reserved":
+        return listings
+    provider = reservations.provider_of(core)
+    if provider is None:
+        return Unmatched("UnknownReservation", NO_RESERVATION, is_final=True)
+    return tuple(one for one in listings if one.offer.provider == provider)

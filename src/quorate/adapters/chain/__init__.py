@@ -1,1 +1,0 @@
-"""Ways to the ledger, one file for each kind of ledger."""

@@ -1,0 +1,182 @@
+"""The three sides of a job on shares: its owner, a member, and everybody else."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from hmac import compare_digest
+from itertools import combinations
+
+import msgspec
+from msgspec.structs import replace
+
+from quorate.crypto.digests import KEY_BYTES, blob_digest, remembered_digest
+from quorate.crypto.sealing import SALT_BYTES, InputSecret, log_tag, result_tag, seal_to, sealed_bytes
+from quorate.crypto.signing import RandomBytes
+from quorate.errors import BadCommitment, BadPlan, BadSeal, ContradictoryOptions, InvalidField
+from quorate.execute.engine import Execution
+from quorate.model.codec import decode, encode
+from quorate.model.job import PARTS, Job, JobCore
+from quorate.model.mpc_owners import has_owners, plan_in
+from quorate.model.mpc_plan import Plan, PlanInput, PlanStep
+from quorate.model.mpc_session import PLACES, SessionRecord
+from quorate.model.output import Output
+from quorate.model.units import DIGEST_BYTES, Digest
+from quorate.model.views import SessionQuote
+from quorate.model.wording import SHOWN, Wording
+from quorate.privacy.claims import FUEL_BUCKET_MIN, bucket, claim, plain_outcome
+from quorate.privacy.tier import Dealing, JobKeys, OpenedInput, Place, PlanInputs, Sealed
+from quorate.privacy.tiers.sealed import HiddenInput, SealedMember, SealedOwner, SealedPublic, output_info
+from quorate.privacy.tiers.shares import parts
+
+RESULTS = 2
+
+
+class SharesOwner(SealedOwner):
+    """The client splits the input, seals each part under a key of its own, and gives each key to one place."""
+
+    def hide(self, plaintext: bytes, core: Digest, draw: RandomBytes) -> HiddenInput:
+        """Each call deals fresh shares, so the shares of two attempts never fit together."""
+        secret = InputSecret(draw(KEY_BYTES), draw(SALT_BYTES))
+        given = msgspec.msgpack.decode(plaintext, type=PlanInputs)
+        dealt = _dealt(given, parts.deal_seed(secret.content_key))
+        sealed = (parts.seal_part(secret.content_key, number, part, core) for number, part in enumerate(dealt, 1))
+        named, blobs = zip(*sealed, strict=True)
+        if given.of_owners:
+            blobs = tuple(others + own for others, own in zip(given.of_owners, blobs, strict=True))
+            pairs = zip(named, blobs, strict=True)
+            named = tuple(replace(part, digest=blob_digest(blob), size_bytes=len(blob)) for part, blob in pairs)
+        return HiddenInput(secret, parts.parts_digest(named), blobs, named)
+
+    def secret_for(self, keys: JobKeys, number: int) -> bytes:
+        return parts.member_secret(keys.secret.content_key, number)
+
+    def dealing(self, keys: JobKeys, blobs: Sequence[bytes] = ()) -> Dealing:
+        key = keys.secret.content_key
+        seeds = {pair: parts.pair_seed(key, *pair) for pair in combinations(PLACES, 2)}
+        opened = (parts.opened_with(keys.job, at, self.secret_for(keys, at), blob) for at, blob in enumerate(blobs, 1))
+        return Dealing(parts.deal_seed(key), seeds, tuple(part.plaintext for part in opened))
+
+    def share_in(self, keys: JobKeys, number: int, output: Output) -> bytes:
+        proof, share = output.stdout[:DIGEST_BYTES], output.stdout[DIGEST_BYTES:]
+        part_key = self.secret_for(keys, number)[:KEY_BYTES]
+        if not compare_digest(proof, parts.share_proof(part_key, output.status, share)):
+            raise BadSeal(f"place {number} has not made it", field="result")
+        return share
+
+
+def _dealt(given: PlanInputs, seed: bytes) -> Sequence[bytes]:
+    # Every node imports the tiers, and only a client that deals needs numpy.
+    import numpy as np
+
+    from quorate.mpc.dealer import deal, deal_key
+
+    plan = decode(given.plan, Plan)
+    if given.of_owners:
+        return deal_key(plan, seed)
+    pairs = zip(given.arrays, plan.inputs, strict=True)
+    return deal(plan, [np.frombuffer(data, "<i8").reshape(named.shape) for data, named in pairs], seed)
+
+
+def _for_a_proposer(execution: Execution, record: SessionRecord) -> Execution:
+    """A single owner gets more, because all data is its own. With one operator, a proposer could read other owners'
+    numbers from an unchecked share of a false product, and test guesses at them against the digests of messages."""
+    share = execution.output if execution.opened else b""
+    log = encode(msgspec.structs.replace(record, lines=()))
+    return msgspec.structs.replace(execution, output=share, log=log)
+
+
+class SharesMember(SealedMember):
+    """A provider's side of a job on shares, before and after the session."""
+
+    def open(self, job: Job, place: Place, wrapped: bytes, blob: bytes) -> OpenedInput:
+        if not has_owners(job.core):
+            return parts.open_part(job, place, wrapped, blob)
+        from quorate.privacy.tiers.shares.owners import open_parts
+
+        return open_parts(job, place, wrapped, blob)
+
+    def seal(self, job: Job, place: Place, opened: OpenedInput, execution: Execution, draw: RandomBytes) -> Sealed:
+        """Each member has another share and another record. So they vote on what they have in common: the plan, and
+        all that was opened. The nonces are left out, because a liar can tell each peer another one. The bytes that a
+        member has sent follow from the plan, and need no rounding."""
+        assert opened.secret is not None
+        record = decode(execution.log, SessionRecord)
+        if has_owners(job.core):
+            execution = _for_a_proposer(execution, record)
+        common = job.core.program.digest + execution.opened
+        context = opened.tag_key, remembered_digest(job), place.agreement
+        proof = parts.share_proof(opened.secret.content_key, str(execution.status), execution.output)
+        output, log = plain_outcome(msgspec.structs.replace(execution, output=proof + execution.output))
+        blobs = (
+            seal_to(job.core.result_key, output, output_info(job, place.agreement, place.member, "result"), draw),
+            seal_to(job.core.result_key, log, output_info(job, place.agreement, place.member, "log"), draw),
+        )
+        body = claim(execution, (result_tag(*context, common), log_tag(*context, b"")), blobs)
+        return Sealed(msgspec.structs.replace(body, out_bucket_bytes=record.sent_bytes), *blobs)
+
+    def self_test(self, draw: RandomBytes) -> bool:
+        """Three parties in this process square a secret number."""
+        try:
+            import numpy as np
+
+            from quorate.mpc import dealer, local_parties, party
+        except ImportError:
+            return False
+        plan, seed = Plan((PlanInput((1,), 0, 7),), (), (PlanStep("multiply", (0, 0), ()),), (1,)), draw(32)
+        secrets = {pair: draw(32) for pair in ((1, 2), (1, 3), (2, 3))}
+        ends = local_parties.run_three(plan, dealer.deal(plan, [np.array([7])], seed), secrets)
+        results = {place: end.result for place, end in ends.items() if isinstance(end, party.Finished)}
+        return len(results) == len(ends) and int(dealer.join(plan, seed, results).outputs[0][0]) == 7 * 7
+
+
+class SharesPublic(SealedPublic):
+    """What nodes and readers of a receipt check of a job on shares. They need neither keys nor numpy."""
+
+    def require_options(self, core: JobCore) -> None:
+        if core.program.kind != "plan":
+            what = f"a {core.program.kind} program needs its input in plaintext, and cannot run on shares"
+            raise ContradictoryOptions(what, field="privacy", fix="write it as a function with @qs.program")
+        if (core.proof.method, core.proof.replicas, core.proof.threshold) != ("quorum", PARTS, RESULTS):
+            limit = f"a quorum of {RESULTS} among {PARTS}"
+            raise ContradictoryOptions("shares have their own", field="proof", limit=limit, fix="leave it out")
+        if core.is_array or core.data:
+            raise ContradictoryOptions("shares take no array and no data set", field="privacy", fix="give one table")
+
+    def verify(self, job: Job) -> None:
+        self.require_options(job.core)
+        if len(job.parts) != PARTS or len(set(job.inputs)) != PARTS:
+            raise BadCommitment(f"they are not {PARTS} different ones", field="parts")
+        if (job.input_digest, job.input_bytes) != (
+            parts.parts_digest(job.parts),
+            max(one.size_bytes for one in job.parts),
+        ):
+            raise BadCommitment("they are not those that the ownership proof covers", field="parts")
+        super().verify(job)
+
+    def session(self, core: JobCore, program: bytes) -> SessionQuote:
+        # Imported here, so that a node that never sees a plan starts without the checker.
+        from quorate.mpc.plans.checker import check
+        from quorate.mpc.plans.cost import cost_of
+
+        if (blob_digest(program), len(program)) != (core.program.digest, core.program.size_bytes):
+            raise BadPlan("these bytes are not the plan of the job", field="program", fix="send the plan with it")
+        circuit = check(decode(plan_in(core, program), Plan))
+        cost = cost_of(circuit)
+        if core.limits.fuel != (fuel := bucket(cost.fuel, FUEL_BUCKET_MIN)):
+            raise BadPlan(str(core.limits.fuel), field="fuel", limit=f"{fuel}, by the plan", fix="leave it out")
+        part_bytes = sealed_bytes(cost.part_bytes)
+        first_bytes = part_bytes if self.owners(core, program) else sealed_bytes(KEY_BYTES)
+        return SessionQuote(cost.rounds, cost.sent_bytes, first_bytes + 2 * part_bytes)
+
+    def owners(
+        self, core: JobCore, program: bytes, wraps: Sequence[bytes] = (), wording: Wording = SHOWN
+    ) -> tuple[str, ...]:
+        """Raises a QuorateError unless each owner that is said to have signed has done so."""
+        if not has_owners(core):
+            return ()
+        from quorate.privacy.tiers.shares.owners import checked_gathering, owners_lines
+
+        return owners_lines(checked_gathering(core, program), wraps, wording)
+
+    def result_tag(self, job: Job, agreement: Digest, output: bytes, disclosed: bytes) -> Digest:
+        raise InvalidField("no operator saw it, so none has voted on it", field="output", fix="leave it out")
