@@ -131,14 +131,7 @@ class Node:
         self.sweeper.needs.append(self.transactions.needs)
         self._next_sweep = self.alarm("sweep", self._begin_sweep)
         self._dates = self.alarm("dates", self._save_dates)
-        self._readers: dict[str, list[MessageHandler]] = {
-            type_tag(Hello): [self._greeted],
-            type_tag(Goodbye): [self._parted],
-            type_tag(Obligations): [self.drain.answered],
-            type_tag(Answer): [self.transactions.answered],
-            type_tag(MemberNews): [self.members.heard],
-            type_tag(Proven): [self._proven],
-        }
+        self._readers = self._own_handlers()
         self._inbox = Inbox()
         self.telemetry = Telemetry({"quorate_inbox_items": lambda: len(self._inbox)})
         self.pacing = Pacing(self.now)
@@ -158,6 +151,16 @@ class Node:
         self._lacked_ms = self._lack_told_ms = Millis(0)
         self._closing = False
         self._failed: BaseException | None = None
+
+    def _own_handlers(self) -> dict[str, list[MessageHandler]]:
+        return {
+            type_tag(Hello): [self._greeted],
+            type_tag(Goodbye): [self._parted],
+            type_tag(Obligations): [self.drain.answered],
+            type_tag(Answer): [self.transactions.answered],
+            type_tag(MemberNews): [self.members.heard],
+            type_tag(Proven): [self._proven],
+        }
 
     # Roles
 
