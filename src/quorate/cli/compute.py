@@ -40,7 +40,7 @@ from quorate.cli.progress import ending, follow, progress_display
 from quorate.cli.results import RECEIPT_PAGE, RESULT_PAGE, receipt, result
 from quorate.cli.run import QUOTE_PAGE, RUN_PAGE, SUBMIT_PAGE, quote, run, submit
 from quorate.cli.summary import operators_line
-from quorate.cli.times import now_ms
+from quorate.client.clock import now_ms
 from quorate.client.formatting.run_endings import failed
 from quorate.market.amounts import in_credits
 

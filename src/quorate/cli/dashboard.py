@@ -65,10 +65,10 @@ async def _serve(client: Client, port: int, output: OutputOptions) -> int:
     from quorate.dashboard.app import dashboard_of
     from quorate.node.deployment.tcp_listener import listen_tcp
 
-    keeper = BrowserSession()
+    session = BrowserSession()
 
     def say_address() -> None:
-        url = f"http://127.0.0.1:{listener.getsockname()[1]}/#{keeper.new_code()}"
+        url = f"http://127.0.0.1:{listener.getsockname()[1]}/#{session.new_code()}"
         if output.json:
             render.say_json_line({"url": url, "valid_s": CODE_S})
         else:
@@ -78,7 +78,7 @@ async def _serve(client: Client, port: int, output: OutputOptions) -> int:
         foreground.on_interruption("the dashboard has ended; your jobs go on")
         say_address()
         _on_enter(say_address)
-        await answer_on(listener, dashboard_of(client, keeper))
+        await answer_on(listener, dashboard_of(client, session))
     return 0
 
 

@@ -87,34 +87,21 @@ def take(grant: str, name: str, /, *, output: OutputOptions = PLAIN) -> int:
     name
         Your name for it, for --data.
     """
-
-    async def work(client: Client) -> int:
-        view = await client.take_data(grant, name)
-        if output.json:
-            render.say_json(view)
-        else:
-            render.say(f"{name}: {_files(view)} ({render.file_size(view.size_bytes)}), from {view.source[:24]}")
-            render.note_field("use", f"quorate run PROGRAM --data {name}")
-        return 0
-
-    return foreground.with_client(work)
+    view = foreground.with_client(lambda client: client.take_data(grant, name))
+    if output.json:
+        render.say_json(view)
+    else:
+        render.say(f"{name}: {_files(view)} ({render.file_size(view.size_bytes)}), from {view.source[:24]}")
+        render.note_field("use", f"quorate run PROGRAM --data {name}")
+    return 0
 
 
 @app.command(name="list", help_epilogue=epilogue("quorate data list", *WORLD))
 def listing(*, output: OutputOptions = PLAIN) -> int:
     """Show your data sets."""
-
-    async def work(client: Client) -> int:
-        views = await client.list_data()
-        if output.json:
-            render.say_json({"data": views})
-        elif views:
-            render.say_table(("name", "size", "files", "digest", "state"), map(_row, views))
-        else:
-            render.say("no data sets; quorate data add PATH makes one")
-        return 0
-
-    return foreground.with_client(work)
+    views = foreground.with_client(lambda client: client.list_data())
+    titles = ("name", "size", "files", "digest", "state")
+    return output.table({"data": views}, titles, map(_row, views), "no data sets; quorate data add PATH makes one")
 
 
 @app.command(help_epilogue=epilogue("quorate data remove trips", errors.UnknownData, *WORLD))

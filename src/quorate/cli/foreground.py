@@ -72,12 +72,13 @@ def ask(endpoint: Endpoint[Q, T], request: Q, wait_ms: int = 0, process: str = "
     return run(inside)
 
 
-def with_client(work: Callable[[Client], Awaitable[int]]) -> int:
-    """Runs `work` with a client of the network under QUORATE_HOME."""
+def with_client(work: Callable[[Client], Awaitable[T]], user: str = "") -> T:
+    """Runs `work` with a client of the network under QUORATE_HOME. `user` names another folder of keys."""
     from quorate.client.client import aconnect
+    from quorate.client.keyring import USER
 
-    async def inside() -> int:
-        async with await aconnect() as client:
+    async def inside() -> T:
+        async with await aconnect(user=user or USER) as client:
             return await work(client)
 
     return run(inside)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Annotated
 
@@ -26,6 +27,13 @@ class OutputOptions:
             render.say_json(data)
         else:
             render.say("\n".join(lines))
+        return 0
+
+    def table(self, data: object, titles: Sequence[str], rows: Iterable[Sequence[object]], if_empty: str) -> int:
+        """Like `answer`, but people get a table, or the line `if_empty`."""
+        if self.json or not (listed := list(rows)):
+            return self.answer(data, if_empty)
+        render.say_table(titles, listed)
         return 0
 
 

@@ -84,13 +84,8 @@ def listing(*, output: OutputOptions = PLAIN) -> int:
             (one.id[:12], one.kind, _thing(one), _short(one.owner, own), _short(one.to, own), _until(one))
             for one in views
         ]
-        if output.json:
-            render.say_json({"grants": views})
-        elif rows:
-            render.say_table(("grant", "kind", "of", "from", "to", "until"), rows)
-        else:
-            render.say("no grants; quorate grant add makes one")
-        return 0
+        titles = ("grant", "kind", "of", "from", "to", "until")
+        return output.table({"grants": views}, titles, rows, "no grants; quorate grant add makes one")
 
     return foreground.with_client(work)
 
@@ -104,12 +99,8 @@ def remove(grant: str, /, *, output: OutputOptions = PLAIN) -> int:
     grant
         Its id from `quorate grant list`.
     """
-
-    async def work(client: Client) -> int:
-        view = await client.grants.remove(grant)
-        return output.answer(view, f"grant {view.id[:12]} has ended. {STAYS}")
-
-    return foreground.with_client(work)
+    view = foreground.with_client(lambda client: client.grants.remove(grant))
+    return output.answer(view, f"grant {view.id[:12]} has ended. {STAYS}")
 
 
 def _short(did: str, own: str = "") -> str:

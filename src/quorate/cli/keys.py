@@ -12,7 +12,6 @@ from quorate import errors
 from quorate.cli import foreground, key_recovery, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
-from quorate.client.client import Client
 from quorate.client.keyring import SHARED_MARK, keyring_of
 from quorate.client.pseudonyms import ALLOWANCE_MICRO, fund_pseudonym, identities, new_pseudonym
 from quorate.node.config import home_folder
@@ -89,12 +88,8 @@ def listing(*, output: OutputOptions = PLAIN) -> int:
 @app.command(help_epilogue=epilogue("quorate key show\nquorate key show --as clinic", errors.MissingKey, *WORLD))
 def show(*, output: OutputOptions = PLAIN) -> int:
     """Print the name to which others can grant. It leaves your public key for grants at the node."""
-
-    async def work(client: Client) -> int:
-        did = await client.grants.address()
-        return output.answer({"did": did}, did)
-
-    return foreground.with_client(work)
+    did = foreground.with_client(lambda client: client.grants.address())
+    return output.answer({"did": did}, did)
 
 
 @app.command(help_epilogue=epilogue("quorate key rotate\nquorate key rotate --as clinic", errors.MissingKey))

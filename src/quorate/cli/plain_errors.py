@@ -20,7 +20,7 @@ _WITHOUT_SUBJECT = re.compile(r"(it|its|is|has|not|given|must)\b|\S*$")
 
 def for_people(error: QuorateError, given: Sequence[str]) -> str:
     """The error in one line. `given` are the words of the command."""
-    at = _place_of_verb(given)
+    at = _place_of_command(given)
     if at is None:
         return sentence_of(error) if isinstance(error, JobError) and error.field == "job" else str(error)
     if isinstance(error, NoNetwork) and error.field == "QUORATE_HOME" and ";" not in error.fix:
@@ -45,7 +45,7 @@ def sentence_of(error: QuorateError, typed: Sequence[str] = ()) -> str:
     return str(QuorateError(message, field=field, limit=error.limit, fix=error.fix))
 
 
-def _place_of_verb(given: Sequence[str]) -> int | None:
+def _place_of_command(given: Sequence[str]) -> int | None:
     """Where the command says `run`, `submit` or `quote`. None for any other command."""
     at = 0
     while at < len(given) and (given[at] == "compute" or given[at].startswith("-")):
@@ -58,10 +58,10 @@ def _options_in(words: Sequence[str]) -> list[str]:
     return [word.partition("=")[0] for word in own if word.startswith("--")]
 
 
-def _here_or(fix: str, before: Sequence[str], verb: str, after: Sequence[str]) -> str:
+def _here_or(fix: str, before: Sequence[str], name: str, after: Sequence[str]) -> str:
     """Puts the user's own command with `--here` before the ways to get a network."""
     typed = _options_in(after)
-    if "--data" in typed or (verb == "run" and "--here" in typed):  # data sets are kept by a node
+    if "--data" in typed or (name == "run" and "--here" in typed):  # data sets are kept by a node
         return fix
     refused = {f"--{name.rstrip('_').replace('_', '-')}" for name in FOR_NETWORKS}
     refused |= {"--key", "--privacy", "--colluders", "--details"}

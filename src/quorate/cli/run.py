@@ -200,11 +200,10 @@ def _draft(options: JobOptions, words: tuple[str, ...], key: str, output: Output
         from quorate.cli.split import SplitCall
 
         return SplitCall(options, words).draft(key, output)
-    if options.resume:
-        from quorate.cli.market.preemptible import resumed_draft
-
-        return resumed_draft(draft_of(options, words), options.resume)
-    return draft_of(options, words)
+    draft = draft_of(options, words)
+    if job := options.resume:
+        return with_client(lambda client: client.resumed(draft, job))
+    return draft
 
 
 async def finished(client: Client, job: str, output: OutputOptions, shown: ProgressDisplay, live: LiveLog) -> JobView:

@@ -24,6 +24,7 @@ from quorate.cli.result_output import (
     stdout_of,
 )
 from quorate.cli.streamed_output import PassingOn
+from quorate.client.client import Client
 from quorate.client.draft import Draft
 from quorate.client.local_run import Kept, RanHere, arun_here
 from quorate.client.result_files import save_files
@@ -77,15 +78,12 @@ def forced_here(options: JobOptions, key: str) -> JobOptions:
 def is_for_node(draft: Draft) -> bool:
     """Whether the node on this machine is up and can run the draft."""
 
-    async def ask() -> bool:
-        from quorate.client.client import aconnect
-
-        async with await aconnect() as client:
-            return client.placer.may_ask and bool(await client.quote(draft))
+    async def ask(client: Client) -> bool:
+        return client.placer.may_ask and bool(await client.quote(draft))
 
     try:
         config = load_config(home_folder() / "node" / "config.json")
-        return (config.runs_jobs or "provider" in config.roles) and foreground.run(ask)
+        return (config.runs_jobs or "provider" in config.roles) and foreground.with_client(ask)
     except (UserError, WorldError):
         return False
 

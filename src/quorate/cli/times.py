@@ -1,8 +1,7 @@
-"""Times at the prompt: one that a person has typed, and the present."""
+"""Reads a time that a person has typed."""
 
 from __future__ import annotations
 
-import time
 from datetime import UTC, datetime
 
 from quorate.errors import InvalidField
@@ -18,7 +17,3 @@ def typed_time_ms(text: str, field: str) -> int:
         pass
     fix = "write it like 2027-03-01 or 2027-03-01T12:00"
     raise InvalidField(f"{text[:40]!a} is no time", field=field, limit="the years 1970 to 5999", fix=fix)
-
-
-def now_ms() -> int:
-    return time.time_ns() // 1_000_000

@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Self
 
 from msgspec.structs import replace
 
+from quorate import errors
 from quorate.api import endpoints
 from quorate.api.endpoints import (
     JobName,
@@ -59,16 +60,6 @@ from quorate.client.spot_checks import SpotChecks
 from quorate.client.submitter import ClientParts, Submitter
 from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.crypto.digests import body_digest
-from quorate.errors import (
-    BadCommitment,
-    InvalidField,
-    MissingKey,
-    NoNetwork,
-    NotServing,
-    ProofTooLong,
-    QuorateError,
-    WorldError,
-)
 from quorate.language.state import EMPTY_STATE
 from quorate.model.admission_views import (
     USUAL_MINUTES,
@@ -139,7 +130,7 @@ async def aconnect(home: Home = None, user: str = USER) -> Client:
     if user == USER and spans_machines(str(folder)) and not (folder / USER).exists():
         fix = "under another QUORATE_HOME: quorate node join INVITATION --role requester, or both"
         said = f"the node under {folder} has not joined as a requester, so it cannot buy"
-        raise MissingKey(said, field="QUORATE_HOME", fix=fix)
+        raise errors.MissingKey(said, field="QUORATE_HOME", fix=fix)
     keyring = keyring_of(folder, user)
     draw_verifier = DrawVerifier(keyring.identity(), genesis, secrets.token_bytes)
     api = api_client_for(folder, user)
@@ -271,7 +262,7 @@ class Client(ProductNamespaces):
         if is_stoppable(draft):
             return await run_legs(self, await self.lanes.chosen(draft), submitted)
         if attempts < 1:
-            raise InvalidField(str(attempts), field="attempts", limit="at least 1", fix="leave it out")
+            raise errors.InvalidField(str(attempts), field="attempts", limit="at least 1", fix="leave it out")
         if hook := self._job_hook(draft.tier):
             return await hook.run(self, draft, attempts, submitted)
         job = await self.submit(draft)
@@ -301,7 +292,7 @@ class Client(ProductNamespaces):
         try:
             keys = await self._keys(view)
             cause, fix = await cause_and_fix(await self.receipt(view.job), keys, self.api.get)
-        except QuorateError:
+        except errors.QuorateError:
             return view
         # A provider's text must not pass for the fix.
         return replace(view, detail=f"{DISAGREE}: {cause.replace('; fix:', ', fix:')}; fix: {fix}")
@@ -336,7 +327,7 @@ class Client(ProductNamespaces):
                 changes = self.api.changes(monitoring.events, monitoring.JobEventPlace(_named(job).job))
                 async for view in (change.job async for change in changes if change.job):
                     yield await self._explained(view)
-            except NoNetwork:
+            except errors.NoNetwork:
                 await self.api.wait_for_return()
 
     async def live(self, job: str) -> Live:
@@ -348,7 +339,7 @@ class Client(ProductNamespaces):
         of a run is only in its result and its `logs`. If the node restarts, this goes on where it was."""
         try:
             reader = await self._live_reader(job)
-        except NoNetwork:
+        except errors.NoNetwork:
             await self.api.wait_for_return()
             reader = await self._live_reader(job)
         async for seen in reader.follow():
@@ -426,7 +417,7 @@ class Client(ProductNamespaces):
                 await self._submitter.wrap_when_drawn([job_id])
             left_ms = _left_ms(until)
             if left_ms < 0:
-                raise WorldError(
+                raise errors.WorldError(
                     f"job {view.job[:16]} is still {view.doing}",
                     field="timeout",
                     limit=f"{timeout_s} s",
@@ -449,7 +440,7 @@ class Client(ProductNamespaces):
         while True:
             try:
                 return await self.api.ask(endpoints.wait, request, request.wait_ms)
-            except NoNetwork:
+            except errors.NoNetwork:
                 await self.api.wait_for_return()
 
     async def result(self, job: str) -> Result:
@@ -493,10 +484,10 @@ class Client(ProductNamespaces):
             if is_own_model or view.output_media == TENSORS:
                 return await self._model_result(found, output)
             return Result(found, output)
-        except WorldError:
+        except errors.WorldError:
             raise
-        except QuorateError as fault:
-            if self._job_keys.is_proved(_id(view.job)) and not isinstance(fault, ProofTooLong):
+        except errors.QuorateError as fault:
+            if self._job_keys.is_proved(_id(view.job)) and not isinstance(fault, errors.ProofTooLong):
                 raise  # a result that is not proved must never look ok
             return Result(found, fault)
 
@@ -562,7 +553,7 @@ class Client(ProductNamespaces):
         answer = await self.api.ask(endpoint, named)
         require_job(answer.job.hex(), named.job)
         if refuted != (answer.statement is None):
-            raise BadCommitment("the node answered another question", field="statement", fix="check your node")
+            raise errors.BadCommitment("the node answered another question", field="statement", fix="check your node")
         history = ValidatorHistory(self.genesis, answer.handovers)
         return evm_receipt_of(history, answer.job, answer.statement, answer.stdout, answer.signatures)
 
@@ -583,7 +574,7 @@ class Client(ProductNamespaces):
         named = _named(job)
         case = (await self.api.ask(disputes.case, named)).case
         if case is None or not body_digest("job", case.job).hex().startswith(named.job):
-            raise BadCommitment("the node has shown another job", field="job")
+            raise errors.BadCommitment("the node has shown another job", field="job")
         return case
 
     async def scores(self) -> dict[str, int]:
@@ -776,7 +767,7 @@ class Client(ProductNamespaces):
         """Whether your node takes work."""
         try:
             await self.api.ask(operations.readiness, None)
-        except NotServing:
+        except errors.NotServing:
             return False
         return True
 

@@ -11,17 +11,13 @@ def file_size(count: int) -> str:
     return plural(count, "byte")
 
 
-def plural(count: int, type_tag: str) -> str:
+def plural(count: int, noun: str) -> str:
     """`3 jobs`, `1 job`, `4 processes`, `2 copies`."""
     if count == 1:
-        return f"1 {type_tag}"
-    if type_tag.endswith("s"):
-        return f"{count:,} {type_tag}es"
-    return (
-        f"{count:,} {type_tag[:-1]}ies"
-        if type_tag.endswith("y") and type_tag[-2:-1] not in "aeou"
-        else f"{count:,} {type_tag}s"
-    )
+        return f"1 {noun}"
+    if noun.endswith("s"):
+        return f"{count:,} {noun}es"
+    return f"{count:,} {noun[:-1]}ies" if noun.endswith("y") and noun[-2:-1] not in "aeou" else f"{count:,} {noun}s"
 
 
 def printable(text: str) -> str:

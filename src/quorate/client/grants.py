@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Awaitable, Callable
 from typing import get_args
 
@@ -12,6 +11,7 @@ from quorate.api.endpoints import grants
 from quorate.api.endpoints.registry import HEX
 from quorate.client.api_client import ApiClient
 from quorate.client.blocking_methods import Blocking, blocking
+from quorate.client.clock import now_ms
 from quorate.client.drafting.contract_calls import function_named
 from quorate.client.granted_data import wrapped_data
 from quorate.client.job_keys import KeyFinder, grantee_of, wrapped_for
@@ -90,7 +90,7 @@ class GrantsClient:
             if kind == "result" and not view.is_public:
                 sealed = await self._wrapped(JobId(thing), recipient, public)
         network, owner, node = self._parties
-        until = Millis(time.time_ns() // 1_000_000 + days * DAY_MS)
+        until = Millis(now_ms() + days * DAY_MS)
         grant = AccessGrant(
             network, node, owner, recipient, kind, thing, function, sealed, until, self._draw(DIGEST_BYTES)
         )

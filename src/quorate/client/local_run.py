@@ -4,7 +4,6 @@ paid."""
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
@@ -14,6 +13,7 @@ from typing import Any, NamedTuple, TypeAlias, TypeVar
 
 from quorate.client.address import api_client_for
 from quorate.client.array_elements import Element, element_of
+from quorate.client.clock import now_ms
 from quorate.client.datasets import blocks_at_node
 from quorate.client.draft import Draft
 from quorate.client.drafting.lane_choice import LaneChoice, LanePlace, open_lanes, prepare_machine
@@ -109,7 +109,7 @@ async def arun_here(
     """Raises a UserError, or a JobError for an end that would be no vote. Only data sets need a node: the one under
     `home` keeps their chunks."""
     draft = _runnable_here(await _in_lane(draft))
-    core, kind = quoted_core(draft, _NOBODY, Millis(time.time_ns() // 1_000_000)), kind_of(draft.program)
+    core, kind = quoted_core(draft, _NOBODY, Millis(now_ms())), kind_of(draft.program)
     kind.admit(core)
     guest = guest_of(core, draft.input, tuple(Module(*module) for module in draft.modules.items()), {})
     slots = min(draft.elements, slots_default())

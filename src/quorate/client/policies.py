@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import time
 from collections.abc import Callable, Collection, Sequence
 from functools import lru_cache, partial
 from pathlib import Path
@@ -16,6 +15,7 @@ from typing import NamedTuple
 
 from quorate.api.endpoints import policies
 from quorate.client.api_client import ApiClient
+from quorate.client.clock import now_ms
 from quorate.client.draw_verifier import Drawn, offer_of
 from quorate.client.keyring import POLICIES_FILE
 from quorate.credentials.verify import IssuersClaims, ProvedClaims, TrustFiles, claims_of, holding
@@ -76,7 +76,7 @@ class OwnPolicies:
 
     def check(self, text: SignedText) -> tuple[str, ...]:
         """Raises BadText, StaleText, TooFewSignatures or BadSignature unless the text may stand."""
-        return self.book().checked(text, _now_ms(), self.trust().resolver(_now_ms()))
+        return self.book().checked(text, now_ms(), self.trust().resolver(now_ms()))
 
     async def adopt(self, text: SignedText) -> PolicyView:
         """Lets a policy or an order stand here, and at the user's own node. A tenant's holds for its client only."""
@@ -121,11 +121,7 @@ class OwnPolicies:
         return claims_of(self._held(own, self.trust(), issuers).values(), "node") if own else {}
 
     def _held(self, shown: ShownOffer, trust: TrustFiles, issuers: Collection[str]) -> dict[str, ProvedClaims]:
-        return holding(shown.presentations, did_of(offer_of(shown.offer).provider), trust, issuers, _now_ms())
+        return holding(shown.presentations, did_of(offer_of(shown.offer).provider), trust, issuers, now_ms())
 
     def trust(self) -> TrustFiles:
         return self._trust_store.trust()
-
-
-def _now_ms() -> int:
-    return time.time_ns() // 1_000_000

@@ -59,7 +59,9 @@ async def run_legs(client: RunsLegs, draft: Draft, submitted: OnSubmitted | None
 async def last_leg(draft: Draft, job: str, wait: Wait, leg: Leg, stopped: OnStop | None = None) -> str:
     """Waits for `job`, and lets `leg` start the next job after each stop. All legs share the budget of `draft`. Returns
     the job that was not stopped. Raises JobStopped, and the errors of `wait`."""
-    fresh_starts, tries, following = 0, ROOM_TRIES, draft
+    fresh_starts = 0
+    tries = ROOM_TRIES
+    following = draft
     while True:
         try:
             job = job or await leg(following)

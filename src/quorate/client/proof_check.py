@@ -42,5 +42,7 @@ async def proved_result(found: Result, receipt: Receipt, api: ApiClient, network
     if report.seal != SEAL or report.job != found.job:
         raise BadProof(report.line, field="proof", fix="check your node")
     check_result(receipt, found.canonical())
-    found.proved, found.is_checked, found.check_line = receipt.proved, True, CHECK_LINE
+    found.proved = receipt.proved
+    found.is_checked = True
+    found.check_line = CHECK_LINE
     return found

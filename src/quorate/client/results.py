@@ -11,22 +11,9 @@ from collections.abc import Awaitable, Callable
 from hmac import compare_digest
 from typing import Any
 
+from quorate import errors
 from quorate.client.array_elements import Element, by_path, elements_of, joined_legs
 from quorate.crypto.digests import EMPTY_BLOB
-from quorate.errors import (
-    BadCommitment,
-    BadSeal,
-    EvidenceRefused,
-    InvalidField,
-    JobFailed,
-    MalformedBytes,
-    NotFinished,
-    PeerError,
-    QuorateError,
-    UnknownBlob,
-    WrongKey,
-    WrongResult,
-)
 from quorate.model.codec import decode, encode
 from quorate.model.contract_call import CallOutcome
 from quorate.model.demands import SIMULATED
@@ -59,7 +46,7 @@ class Result:
     proved: StarkStatement | None = None
     """What the proof of the run says (proof stark). This client has checked it."""
 
-    def __init__(self, outcome: Outcome, opened: Output | ArrayOutcome | QuorateError) -> None:
+    def __init__(self, outcome: Outcome, opened: Output | ArrayOutcome | errors.QuorateError) -> None:
         self.outcome = outcome
         self.job = outcome.job.hex()
         # The tag covers the status in the output. The one in the vote is the node's word.
@@ -85,7 +72,7 @@ class Result:
             for leg in reversed(earlier):
                 opened = joined_legs(leg._any_output(), opened)
             whole = Result(self.outcome, opened)
-        except QuorateError as fault:
+        except errors.QuorateError as fault:
             whole = Result(self.outcome, fault)
         whole.earlier, whole._own = earlier, self
         return whole
@@ -93,12 +80,12 @@ class Result:
     @property
     def opens(self) -> bool:
         """Whether its output can be read."""
-        return not isinstance(self._opened, QuorateError)
+        return not isinstance(self._opened, errors.QuorateError)
 
     @property
     def is_wrong(self) -> bool:
         """Whether a second run has refuted it. To read it then raises WrongResult."""
-        return isinstance(self._opened, WrongResult)
+        return isinstance(self._opened, errors.WrongResult)
 
     @property
     def simulated(self) -> tuple[str, ...]:
@@ -133,8 +120,8 @@ class Result:
         """The outputs of a plan, as numpy arrays of integers. Raises the errors of `decrypt`."""
         self._any_output()
         if self.status != "success":
-            raise JobFailed(f"the program ended with {self.status.replace('_', ' ')}", field="job")
-        raise InvalidField("the job is no model and did not run on shares", field="result", fix="use decrypt()")
+            raise errors.JobFailed(f"the program ended with {self.status.replace('_', ' ')}", field="job")
+        raise errors.InvalidField("the job is no model and did not run on shares", field="result", fix="use decrypt()")
 
     def value(self) -> Any:
         """What the function of a job on shares has returned. Raises the errors of `arrays`."""
@@ -156,11 +143,13 @@ class Result:
     def _output(self) -> Output:
         opened = self._any_output()
         if isinstance(opened, ArrayOutcome):
-            raise InvalidField(f"an array of {len(opened.outcomes)} elements", field="result", fix="use elements()")
+            raise errors.InvalidField(
+                f"an array of {len(opened.outcomes)} elements", field="result", fix="use elements()"
+            )
         return opened
 
     def _any_output(self) -> Output | ArrayOutcome:
-        if isinstance(self._opened, QuorateError):
+        if isinstance(self._opened, errors.QuorateError):
             raise self._opened
         return self._opened
 
@@ -189,13 +178,15 @@ async def read_array_log(outcome: Outcome, keys: JobKeys | None, fetch: FetchBlo
 
 def _require_all(found: int, elements: int) -> None:
     if found != elements:
-        raise MalformedBytes(f"the members agreed on {found} elements", field="result", limit=f"{elements} elements")
+        raise errors.MalformedBytes(
+            f"the members agreed on {found} elements", field="result", limit=f"{elements} elements"
+        )
 
 
 async def _first_good(outcome: Outcome, part: OutputPart, keys: JobKeys | None, fetch: FetchBlob) -> bytes:
     open_copy = tier_of_keys(keys).owner.opener(outcome, keys)
     agreed = outcome.accepted.tag if part == "result" else outcome.accepted.log_tag
-    faults: list[QuorateError] = []
+    faults: list[errors.QuorateError] = []
     for copy in outcome.delivered:
         try:
             if keys and tier_of_keys(keys).enclave:
@@ -207,12 +198,12 @@ async def _first_good(outcome: Outcome, part: OutputPart, keys: JobKeys | None, 
             plain, tag = open_copy(part, copy.member, blob)
             _refuse_other_tag(tag, agreed, copy)
             return plain
-        except (PeerError, UnknownBlob, EvidenceRefused) as fault:
+        except (errors.PeerError, errors.UnknownBlob, errors.EvidenceRefused) as fault:
             faults.append(fault)
     if not faults:
-        raise NotFinished(f"no {part} was delivered", field="job")
-    if all(isinstance(fault, BadSeal) for fault in faults):
-        raise WrongKey(
+        raise errors.NotFinished(f"no {part} was delivered", field="job")
+    if all(isinstance(fault, errors.BadSeal) for fault in faults):
+        raise errors.WrongKey(
             f"the key of this job opens none of the {len(faults)} copies",
             field="key",
             fix="use the key it was submitted with; if it is that key, every copy was altered: see the receipt",
@@ -222,4 +213,4 @@ async def _first_good(outcome: Outcome, part: OutputPart, keys: JobKeys | None, 
 
 def _refuse_other_tag(tag: bytes, agreed: bytes, copy: Delivered) -> None:
     if not compare_digest(tag, agreed):
-        raise BadCommitment(f"the copy of member {copy.member.hex()[:8]} is not what was agreed on", field="tag")
+        raise errors.BadCommitment(f"the copy of member {copy.member.hex()[:8]} is not what was agreed on", field="tag")

@@ -43,12 +43,12 @@ def with_signatures(path: Path, payload_type: str, data: bytes) -> SignedText:
     return kept if kept and is_same else SignedText(payload_type, data)
 
 
-def signed_at(path: Path, payload_type: str, type_tag: str = "clause") -> SignedText:
+def signed_at(path: Path, payload_type: str, group: str = "clause") -> SignedText:
     """What is to be published. Raises TooFewSignatures if nobody has signed the file as it is now."""
     text = with_signatures(path, payload_type, text_at(path))
     if not text.signatures:
         said = "has changed since it was signed" if signatures_path(path).exists() else "is not signed"
-        raise TooFewSignatures(said, field=str(path), fix=f"quorate {type_tag} sign {path} --as AUTHORITY")
+        raise TooFewSignatures(said, field=str(path), fix=f"quorate {group} sign {path} --as AUTHORITY")
     return text
 
 

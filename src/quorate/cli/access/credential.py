@@ -179,13 +179,8 @@ def show(
         raise errors.ContradictoryOptions("only for one credential", field="issuer" if issuer else "at", fix="name it")
     views = list({one.id: one for one in (*store.issued(), *store.held())}.values())
     rows = [(one.id, one.kind, one.subject.rpartition(":")[2][:12], _said(one), one.fault or "holds") for one in views]
-    if output.json:
-        render.say_json({"credentials": views})
-    elif rows:
-        render.say_table(("credential", "kind", "subject", "claims", "now"), rows)
-    else:
-        render.say("no credentials; quorate credential issue makes one")
-    return 0
+    titles = ("credential", "kind", "subject", "claims", "now")
+    return output.table({"credentials": views}, titles, rows, "no credentials; quorate credential issue makes one")
 
 
 @app.command(help_epilogue=epilogue("quorate credential present ID --claim region", *REFUSED))
@@ -212,13 +207,10 @@ def present(
 
 def _changed(published: IssuerPapers, said: str, out: Path | None, output: OutputOptions) -> int:
     _write(out, published.status_list, secret=False)
-    if output.json:
-        render.say_json(published)
-        return 0
-    render.say(f"{said} on this machine")
     how = f"quorate credential add {out}" if out else "quorate credential issuer --status-list FILE writes it"
-    render.say(f"Other machines learn it from the new status list: {how}")
-    return 0
+    return output.answer(
+        published, f"{said} on this machine", f"Other machines learn it from the new status list: {how}"
+    )
 
 
 @app.command(help_epilogue=epilogue("quorate credential revoke ID -o status.jwt", *REFUSED))

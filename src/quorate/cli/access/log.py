@@ -42,13 +42,8 @@ def log(*, limit: int | None = None, refused: bool = False, export: bool = False
         return 0
     lines: list[AccessLine] = []
     foreground.run(lambda: _read(lines.append, limit or SHOWN, refused=refused))
-    if output.json:
-        render.say_json({"lines": lines})
-    elif lines:
-        render.say_table(("UTC", "tenant", "caller", "via", "verb", "about", "outcome"), map(_row, lines))
-    else:
-        render.say("no such lines")
-    return 0
+    titles = ("UTC", "tenant", "caller", "via", "verb", "about", "outcome")
+    return output.table({"lines": lines}, titles, map(_row, lines), "no such lines")
 
 
 async def _read(take: Callable[[AccessLine], None], limit: int | None, *, refused: bool) -> None:

@@ -17,7 +17,6 @@ from quorate.model.access_views import INVITATION_DAYS, NEWCOMER_MICRO, Quotas, 
 
 if TYPE_CHECKING:
     from quorate.client.access import Access
-    from quorate.client.client import Client
 
 T = TypeVar("T")
 Number = Annotated[int | None, Parameter(converter=whole_number)]
@@ -123,18 +122,14 @@ def join(invitation: str, /, *, output: OutputOptions = PLAIN) -> int:
 
     foreground.on_interruption("interrupted; run the same command again within ten minutes")
     session = foreground.run(lambda: join_tenant(invitation))
-
-    async def say(client: Client) -> int:
-        has = await client.account()
-        if output.json:
-            about = {"tenant": session.tenant, "role": session.role}
-            render.say_json(about | {"account": has.account, "balance_micro": has.balance_micro})
-        else:
-            render.say(f"joined {render.printable(session.tenant)} as {session.role}")
-            render.say(f"your account {render.short(has.account)} has {render.money(has.balance_micro)}")
-        return 0
-
-    return foreground.with_client(say)
+    has = foreground.with_client(lambda client: client.account())
+    if output.json:
+        about = {"tenant": session.tenant, "role": session.role}
+        render.say_json(about | {"account": has.account, "balance_micro": has.balance_micro})
+    else:
+        render.say(f"joined {render.printable(session.tenant)} as {session.role}")
+        render.say(f"your account {render.short(has.account)} has {render.money(has.balance_micro)}")
+    return 0
 
 
 @app.command(name="list", help_epilogue=epilogue("quorate tenant list\nquorate tenant list research", *REFUSALS))
@@ -181,12 +176,10 @@ def resume(name: Name, /, *, output: OutputOptions = PLAIN) -> int:
 
 
 def _done(output: OutputOptions, ask: Callable[[Access], Awaitable[T]], say: Callable[[T], None]) -> int:
-    async def work(client: Client) -> int:
-        (render.say_json if output.json else say)(await ask(client.access))
-        return 0
-
     foreground.on_interruption("interrupted; quorate tenant list shows what has happened")
-    return foreground.with_client(work)
+    found = foreground.with_client(lambda client: ask(client.access))
+    (render.say_json if output.json else say)(found)
+    return 0
 
 
 def _use(view: TenantView) -> tuple[str, str, str]:

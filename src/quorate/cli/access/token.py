@@ -9,8 +9,8 @@ from quorate.api.endpoints import access
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
-from quorate.cli.times import now_ms
 from quorate.client.access import in_range, token_named
+from quorate.client.clock import now_ms
 from quorate.model.access_views import TOKEN_DAYS, TokenOrder, TokenView
 
 REFUSALS = (errors.InvalidField, errors.NotSignedIn, errors.NotAllowed, errors.UnknownAccess, *WORLD)
@@ -53,13 +53,8 @@ def new(
 def listing(*, output: OutputOptions = PLAIN) -> int:
     """Show the valid tokens, without their secrets."""
     views = foreground.ask(access.tokens, None)
-    if output.json:
-        render.say_json({"tokens": views})
-    elif views:
-        render.say_table(("id", "name", "tenant", "scopes", "ends in"), map(_row, views))
-    else:
-        render.say("no tokens; quorate token new makes one")
-    return 0
+    titles = ("id", "name", "tenant", "scopes", "ends in")
+    return output.table({"tokens": views}, titles, map(_row, views), "no tokens; quorate token new makes one")
 
 
 def _row(view: TokenView) -> tuple[str, ...]:

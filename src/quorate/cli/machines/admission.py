@@ -14,7 +14,7 @@ from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.machines.network_upgrade import asked_releases, release_cells, say_protocol
-from quorate.cli.times import now_ms
+from quorate.client.clock import now_ms
 from quorate.model.admission_views import (
     USUAL_MINUTES,
     InvitationOrder,
@@ -90,13 +90,10 @@ def say_invitation(made: NewInvitation, minutes: int = USUAL_MINUTES) -> None:
 def invitations(*, output: OutputOptions = PLAIN) -> int:
     """Show the invitations, without their secrets. Run it on the founder's machine."""
     views = foreground.ask(admission.invitations, None)
-    if output.json:
-        render.say_json({"invitations": views})
-    elif views:
-        render.say_table(("id", "operator", "neighbourhood", "role", "used", "state"), map(_row, views))
-    else:
-        render.say("no invitations; quorate network invite makes one")
-    return 0
+    titles = ("id", "operator", "neighbourhood", "role", "used", "state")
+    return output.table(
+        {"invitations": views}, titles, map(_row, views), "no invitations; quorate network invite makes one"
+    )
 
 
 def _row(view: InvitationView) -> tuple[str, ...]:

@@ -16,8 +16,7 @@ from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.job_ids import member_names, named
 from quorate.cli.job_options import whole_number
-from quorate.cli.machines.scores import show_scores
-from quorate.client.client import Client, aconnect
+from quorate.client.client import Client
 from quorate.client.keyring import USER
 from quorate.market.amounts import in_credits
 from quorate.model.money import AccountView
@@ -86,7 +85,25 @@ def scores(*, recompute: bool = False, of: Owner = "", output: OutputOptions = P
     recompute
         Work them out from the ledger's events, and compare.
     """
-    return show_scores(lambda: aconnect(user=folder_of(of)), output, recompute=recompute)
+
+    async def fetch(client: Client) -> dict[str, int]:
+        if not recompute:
+            return await client.scores()
+        found, page = await client.recomputed_scores()
+        if wrong := sorted(name for name, _ in found.items() ^ (page.scores or {}).items()):
+            raise errors.BadCommitment(f"the score of {wrong[0]} does not follow from the events", field="scores")
+        return found
+
+    by_operator = foreground.with_client(fetch, user=folder_of(of))
+    if output.json:
+        render.say_json({"scores": by_operator, "recomputed": recompute})
+        return 0
+    if by_operator:
+        ranked = sorted(by_operator, key=lambda name: (-by_operator[name], name))
+        render.say_table(("operator", "score"), [(name, by_operator[name]) for name in ranked])
+    checked = "; recomputed from the ledger's events" if recompute else ""
+    render.say(f"all {'other ' if by_operator else ''}operators have 500 of 10,000{checked}")
+    return 0
 
 
 @stake.command(help_epilogue=epilogue("quorate stake add 100000", errors.TooFewCredits, *WORLD))
@@ -116,15 +133,14 @@ def _done(
 ) -> int:
     """Asks, and shows the account. A command that moves money has a `headline`."""
 
-    async def asked() -> tuple[AccountView, dict[str, str]]:
-        async with await aconnect(user=folder_of(of)) as client:
-            if headline:
-                foreground.on_interruption("interrupted; quorate account shows whether the money has moved")
-            view = await ask(client)
-            others = () if headline or output.json else (moved.other for moved in view.movements)
-            return view, await member_names(client, others)
+    async def asked(client: Client) -> tuple[AccountView, dict[str, str]]:
+        if headline:
+            foreground.on_interruption("interrupted; quorate account shows whether the money has moved")
+        view = await ask(client)
+        others = () if headline or output.json else (moved.other for moved in view.movements)
+        return view, await member_names(client, others)
 
-    view, names = foreground.run(asked)
+    view, names = foreground.with_client(asked, user=folder_of(of))
     if output.json:
         render.say_json(view)
         return 0

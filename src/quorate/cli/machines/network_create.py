@@ -14,10 +14,7 @@ from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.cli.listener_options import ListenerOptions, listener_json, say_listener
-from quorate.cli.localnet import (
-    rules_of,
-    up_to,
-)
+from quorate.cli.localnet import rules_of, up_to
 from quorate.cli.machines.admission import say_invitation
 from quorate.cli.machines.node_control import BUCKET_SEES
 from quorate.model.admission_views import InvitationOrder

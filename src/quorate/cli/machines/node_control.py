@@ -11,20 +11,11 @@ from msgspec import structs
 
 from quorate import errors
 from quorate.api.error_codes import exit_code
-from quorate.cli import render
+from quorate.cli import localnet, render
 from quorate.cli.foreground import on_interruption
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.cli.listener_options import listener_json
-from quorate.cli.localnet import (
-    NONE_GIVEN,
-    KeptOptions,
-    endings,
-    plain_process,
-    process_row,
-    require_containers,
-    stop_deployment,
-)
 from quorate.model.device_profiles import profile_named
 from quorate.model.offer import RAY_WEAKENS
 from quorate.model.unreachable import NAT_ADVICE
@@ -65,7 +56,9 @@ stop_app = App(
 
 
 @start_app.default
-def start(*, foreground: bool = False, kept: KeptOptions = NONE_GIVEN, output: OutputOptions = PLAIN) -> int:
+def start(
+    *, foreground: bool = False, kept: localnet.KeptOptions = localnet.NONE_GIVEN, output: OutputOptions = PLAIN
+) -> int:
     """Start the processes of this machine, with the keys and ports that they had.
 
     They keep running when you close the terminal. If one ends, it is started again. The home of an earlier release is
@@ -85,7 +78,7 @@ def start(*, foreground: bool = False, kept: KeptOptions = NONE_GIVEN, output: O
         raise errors.ContradictoryOptions("only a new local network takes them", field="operators", fix=fix)
     os.environ.pop(INVITATION_VARIABLE, None)
     if kept.containers:
-        require_containers()
+        localnet.require_containers()
     home, switches = _own_site(), kept.switches()
     if foreground:
         control.serve_here(home, switches, render.note)
@@ -109,8 +102,8 @@ def status(*, output: OutputOptions = PLAIN) -> int:
     view, processes = control.node_view(home), control.status(home)
     say_node(home, view, output)
     if not output.json:
-        render.say_table(("process", "role", "state", "pid", "port", "memory"), map(process_row, processes))
-        for line in endings(processes):
+        render.say_table(("process", "role", "state", "pid", "port", "memory"), map(localnet.process_row, processes))
+        for line in localnet.endings(processes):
             render.say_wrapped(line)
         if line := control.other_release_runs(home):
             render.note(line)
@@ -138,7 +131,7 @@ def stop(*, purge: bool = False, yes: bool = False, output: OutputOptions = PLAI
         _confirm_end(home)
     on_interruption("interrupted; run quorate node stop again")
     farewell = f"removed keys and stores under {home}" if purge else "quorate node start starts it again"
-    return stop_deployment(home, farewell, purge=purge, as_json=output.json)
+    return localnet.stop_deployment(home, farewell, purge=purge, as_json=output.json)
 
 
 def _own_site() -> Path:
@@ -169,7 +162,7 @@ def say_node(home: Path, view: NodeView | None, output: OutputOptions) -> None:
     config = load_config(home / "node" / "config.json")
     listen = config.listen
     if output.json:
-        processes = [plain_process(process) for process in control.status(home)]
+        processes = [localnet.plain_process(process) for process in control.status(home)]
         site = {"home": str(home), "listen": listen, "supervised": control.is_supervised(home), "processes": processes}
         site["profile"] = config.device_profile
         render.say_json({**(structs.asdict(view) if view else {}), **site, **listener_json(home)})

@@ -9,7 +9,6 @@ from pathlib import Path
 from cyclopts import App
 
 from quorate import errors
-from quorate.cli import render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.node.config import home_folder, load_genesis
@@ -59,10 +58,6 @@ def install(*, to: Path | None = None, system: bool = False, output: OutputOptio
         steps += [f"sudo cp {whole} /etc/systemd/system/", f"sudo systemctl enable --now {name}"]
     else:
         steps += [f"systemctl --user enable --now {whole if to else name}", "loginctl enable-linger"]
-    if output.json:
-        render.say_json({"unit": str(path), "next": steps})
-        return 0
-    render.say(f"wrote {path}; to turn it on:")
-    for step in steps:
-        render.say(f"  {step}")
-    return 0
+    return output.answer(
+        {"unit": str(path), "next": steps}, f"wrote {path}; to turn it on:", *(f"  {step}" for step in steps)
+    )

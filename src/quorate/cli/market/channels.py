@@ -13,7 +13,7 @@ from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.machines.money import Amount, Owner, folder_of
-from quorate.client.client import aconnect
+from quorate.client.client import Client
 from quorate.model.channel import ChannelView
 
 OfProvider = Annotated[str, Parameter(help="A provider of a local network, such as provider-1.")]
@@ -40,12 +40,11 @@ def open_(provider: str, amount: Amount, /, *, of: Owner = "", output: OutputOpt
         A name or an id from `quorate network members`.
     """
 
-    async def opened() -> ChannelView:
-        async with await aconnect(user=folder_of(of)) as client:
-            foreground.on_interruption("interrupted; quorate channel list shows whether the channel is open")
-            return await client.channels.open(provider, amount)
+    async def opened(client: Client) -> ChannelView:
+        foreground.on_interruption("interrupted; quorate channel list shows whether the channel is open")
+        return await client.channels.open(provider, amount)
 
-    view = foreground.run(opened)
+    view = foreground.with_client(opened, user=folder_of(of))
     return output.answer(view, f"channel {_id(view)} holds {render.money(view.amount_micro)} for {_payee(view)}")
 
 
@@ -53,13 +52,10 @@ def open_(provider: str, amount: Amount, /, *, of: Owner = "", output: OutputOpt
 def list_(*, of: OfProvider = "", output: OutputOptions = PLAIN) -> int:
     """Show the channels that have not ended. On a provider's machine, those that pay it."""
     views = foreground.ask(channels, None, process=of).channels
-    if output.json:
-        render.say_json({"channels": views})
-    elif views:
-        render.say_table(("channel", "with", "paid", "left", "state"), [_row(view) for view in views])
-    else:
-        render.say("no channels; quorate channel open PROVIDER AMOUNT opens one")
-    return 0
+    titles = ("channel", "with", "paid", "left", "state")
+    return output.table(
+        {"channels": views}, titles, map(_row, views), "no channels; quorate channel open PROVIDER AMOUNT opens one"
+    )
 
 
 @app.command(help_epilogue=epilogue("quorate channel close 91ab77e0", errors.UnknownChannel, *WORLD))
@@ -83,14 +79,10 @@ def close(channel: str, /, *, of: OfProvider = "", output: OutputOptions = PLAIN
     while view.stage != "ended" and view.jobs_open:
         render.note_field("waiting", f"for {render.plural(view.jobs_open, 'job')} of the channel")
         view = foreground.ask(close_channel, ChannelName(view.channel), process=of)
-    if output.json:
-        render.say_json(view)
-    elif view.stage == "ended":
+    if view.stage == "ended":
         shares = f"{_payee(view)} got {render.money(view.paid_micro)}, {view.left_micro:,} went back"
-        render.say(f"channel {_id(view)} has ended: {shares}")
-    else:
-        render.say(f"channel {_id(view)} is {_state(view)}; the node goes on by itself")
-    return 0
+        return output.answer(view, f"channel {_id(view)} has ended: {shares}")
+    return output.answer(view, f"channel {_id(view)} is {_state(view)}; the node goes on by itself")
 
 
 def _id(view: ChannelView) -> str:

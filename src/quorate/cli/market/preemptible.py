@@ -13,7 +13,7 @@ from quorate.cli.live_log import LiveLog
 from quorate.cli.market.reservations import reserved_lines
 from quorate.cli.progress import ProgressDisplay, transient_display
 from quorate.cli.quote import fitted_soon
-from quorate.client.client import Client, aconnect
+from quorate.client.client import Client
 from quorate.client.preemption import last_leg
 from quorate.market.amounts import in_credits
 
@@ -61,11 +61,3 @@ async def on_reserved(client: Client, draft: Draft, key: str, output: OutputOpti
             render.note_field(name, text)
 
     return await client.reservations.for_job(draft, key, told)
-
-
-def resumed_draft(draft: Draft, job: str) -> Draft:
-    async def asked() -> Draft:
-        async with await aconnect() as client:
-            return await client.resumed(draft, job)
-
-    return foreground.run(asked)

@@ -79,22 +79,12 @@ def add(
 @app.command(name="list", help_epilogue=epilogue("quorate reservation list", *WORLD))
 def listing(*, output: OutputOptions = PLAIN) -> int:
     """Show your reservations, and what is paid for them."""
-
-    async def work(client: Client) -> int:
-        views = await client.reservations.list()
-        if output.json:
-            render.say_json({"reservations": views})
-        elif not views:
-            render.say("no reservations")
-        else:
-            rows = [
-                (render.short(one.reservation), _what(one), f"{one.paid_micro:,} of {one.total_micro:,}", _state(one))
-                for one in views
-            ]
-            render.say_table(("id", "what", "paid", "state"), rows)
-        return 0
-
-    return with_client(work)
+    views = with_client(lambda client: client.reservations.list())
+    rows = (
+        (render.short(one.reservation), _what(one), f"{one.paid_micro:,} of {one.total_micro:,}", _state(one))
+        for one in views
+    )
+    return output.table({"reservations": views}, ("id", "what", "paid", "state"), rows, "no reservations")
 
 
 @app.command(help_epilogue=epilogue("quorate reservation end 91ab", errors.UnknownReservation, *WORLD))
@@ -106,17 +96,11 @@ def end(reservation: str, /, *, output: OutputOptions = PLAIN) -> int:
     reservation
         Its id, or the beginning of it.
     """
-
-    async def work(client: Client) -> int:
-        view = await client.reservations.end(reservation)
-        if output.json:
-            render.say_json(view)
-        else:
-            back = view.total_micro - view.paid_micro
-            render.say(f"ended; {render.money(view.paid_micro)} are paid, and {back:,} come back from its channel")
-        return 0
-
-    return with_client(work)
+    view = with_client(lambda client: client.reservations.end(reservation))
+    back = view.total_micro - view.paid_micro
+    return output.answer(
+        view, f"ended; {render.money(view.paid_micro)} are paid, and {back:,} come back from its channel"
+    )
 
 
 def reserved_lines(view: ReservationView, is_new: bool) -> list[tuple[str, str]]:

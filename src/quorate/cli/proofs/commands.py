@@ -259,12 +259,10 @@ def open_commitment(opening: Path, /, *, output: OutputOptions = PLAIN) -> int:
         A file of `quorate proof commit`.
     """
     opened = read_opening(opening)
-    if output.json:
-        render.say_json({"commitment": opened.commitment, "values": opened.plain_values()})
-    else:
-        values = ", ".join(argument_line(argument_of(name, value)) for name, value in opened.values.items())
-        render.say(f"{opened.commitment} opens as {values}")
-    return 0
+    values = ", ".join(argument_line(argument_of(name, value)) for name, value in opened.values.items())
+    return output.answer(
+        {"commitment": opened.commitment, "values": opened.plain_values()}, f"{opened.commitment} opens as {values}"
+    )
 
 
 @app.command(

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-import time
 from collections.abc import AsyncIterator, Callable
 from dataclasses import replace
 from typing import Literal
@@ -16,6 +15,7 @@ from typing import Literal
 import msgspec
 
 from quorate.client.client import Client
+from quorate.client.clock import now_ms
 from quorate.client.credentials.store import CredentialStore
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.lane_choice import in_webassembly
@@ -59,7 +59,7 @@ async def audit_node(client: Client, store: CredentialStore, work: Builder, node
     if not kind_of(draft.program).runs_in_client:
         raise InvalidField("this machine cannot run it", field="program", fix="give a module or a Python script")
     try:
-        draft = replace((await client.fit(draft)).draft, started_ms=Millis(time.time_ns() // 1_000_000))
+        draft = replace((await client.fit(draft)).draft, started_ms=Millis(now_ms()))
         known = (await arun_here(draft)).elements
         result = await client.wait(job := await client.submit(draft))
     except (JobError, CohortTooLarge) as fault:

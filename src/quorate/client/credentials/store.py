@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import hashlib
-import time
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
+from quorate.client.clock import now_ms
 from quorate.client.credentials.issuer import CredentialIssuer
 from quorate.client.keyring import USER, keyring_of
 from quorate.credentials import openvc
@@ -30,14 +30,10 @@ from quorate.node.trust_store import TrustStore
 ID_CHARS_MIN = 4
 
 
-def _wall_ms() -> int:
-    return time.time_ns() // 1_000_000
-
-
 class CredentialStore:
     """`user` is the folder of the keys that issue. Name a credential by its id, or by the beginning of it."""
 
-    def __init__(self, home: str | Path = "", user: str = USER, now_ms: Callable[[], int] = _wall_ms) -> None:
+    def __init__(self, home: str | Path = "", user: str = USER, now_ms: Callable[[], int] = now_ms) -> None:
         site = home_folder(str(home))
         self.folder = TrustStore(site)
         self._issuer = CredentialIssuer(keyring_of(site, user), self.folder)

@@ -6,13 +6,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple, TypeAlias
 
-from quorate.client.drafting.contract_calls import (
-    MEMORY_BYTES_MIN,
-    OUTPUT_BYTES,
-    function_named,
-    require_parameters,
-    usage,
-)
+from quorate.client.drafting import contract_calls
 from quorate.client.drafting.programs import is_command
 from quorate.client.drafting.proofs import unprovable
 from quorate.client.drafting.sources import is_contract, module_of
@@ -54,10 +48,10 @@ class AppliedFunction(NamedTuple):
         contract = self.contract
         fuel = named.get("fuel") or min(contract.cycles_by_default, CYCLES_MAX if is_proved else contract.max_cycles)
         return JobLimits(
-            memory_bytes=named.get("memory_bytes") or max(MEMORY_BYTES_MIN, contract.max_memory_bytes),
+            memory_bytes=named.get("memory_bytes") or max(contract_calls.MEMORY_BYTES_MIN, contract.max_memory_bytes),
             fuel=Fuel(min(fuel, contract.max_cycles)),
             run_ms=Millis(named.get("run_ms") or DEFAULT_LIMITS.run_ms),
-            output_bytes=named.get("output_bytes") or OUTPUT_BYTES,
+            output_bytes=named.get("output_bytes") or contract_calls.OUTPUT_BYTES,
         )
 
     def require_provable(self, fuel: int | None) -> None:
@@ -83,7 +77,7 @@ def applied(source: FileOrBytes, function: str, given: CallValues) -> AppliedFun
     loaded = program_of(source, function)
     contract = contract_of(loaded.binary)
     only = contract.functions[0].name if len(contract.functions) == 1 else ""
-    signature = function_named(contract.functions, function or only)
+    signature = contract_calls.function_named(contract.functions, function or only)
     arguments = _arguments(signature, given)
     place_arguments(arguments, loaded.contract.binary.reserved, loaded.contract.binary.max_memory)
     return AppliedFunction(loaded, contract, signature.name, encode(arguments_value(arguments)))
@@ -93,9 +87,9 @@ def _arguments(function: FunctionSignature, given: CallValues) -> tuple[Argument
     names = [parameter.name for parameter in function.parameters]
     if not isinstance(given, Mapping):
         if isinstance(given, str | bytes) or len(given) != len(names):
-            raise WrongArguments(f"not {len(names)} values", field="arguments", fix=usage(function))
+            raise WrongArguments(f"not {len(names)} values", field="arguments", fix=contract_calls.usage(function))
         given = dict(zip(names, given, strict=True))
-    require_parameters(function, given)
+    contract_calls.require_parameters(function, given)
     return tuple(value_for(one.name, given[one.name], takes_bytes=one.kind == "bytes") for one in function.parameters)
 
 

@@ -10,17 +10,9 @@ from typing import TYPE_CHECKING, Literal
 
 import msgspec
 
+from quorate import errors
 from quorate.client.drafting.sources import module_of
 from quorate.crypto.digests import blob_digest
-from quorate.errors import (
-    ContradictoryOptions,
-    InvalidField,
-    MalformedModule,
-    MissingEntry,
-    NotWasm,
-    TooLarge,
-    UserError,
-)
 from quorate.execute.wasm.compile_limits import DEFAULT, GuardLimits, inspect, inspect_together
 from quorate.execute.wasm.linking import foreign_imports, link_order
 from quorate.execute.wasm.policy import BUFFER_ENTRY, ENTRY_DEFAULT, check_program, given_for, takes_buffer
@@ -48,10 +40,10 @@ def outline_of(module: bytes, name: str, guard: GuardLimits = DEFAULT) -> Outlin
     the field `name`."""
     try:
         return _engine(guard).validate(module)
-    except (NotWasm, MalformedModule, TooLarge) as fault:
+    except (errors.NotWasm, errors.MalformedModule, errors.TooLarge) as fault:
         fault.field = name
         cut = "build it again, or copy it again if it was cut short"
-        fault.fix = fault.fix or (cut if isinstance(fault, MalformedModule) else "build a smaller module")
+        fault.fix = fault.fix or (cut if isinstance(fault, errors.MalformedModule) else "build a smaller module")
         raise
 
 
@@ -91,7 +83,7 @@ def has_function(path: Path, name: str) -> bool:
         return False
     try:
         outline = inspect(module_of(path, "program"))
-    except UserError:
+    except errors.UserError:
         return False  # whoever makes the job reads it again, and says what is wrong
     return _profile(outline) == "pure" and outline.function_named(name) is not None
 
@@ -110,22 +102,24 @@ def _profile(outline: Outline) -> Literal["pure", "command"]:
 def check_use(program: Program, outline: Outline, has_input: bool, arguments: tuple[str, ...], has_files: bool) -> None:
     """Raises a UserError if the program cannot take the input, the arguments or the files."""
     if program.profile == "pure" and has_files:
-        raise ContradictoryOptions(
+        raise errors.ContradictoryOptions(
             "a program without imports sees no files", field="files", fix="build the program as a WASI command"
         )
     if program.profile == "pure" and has_input and not takes_buffer(outline, program.entry):
-        raise InvalidField(
+        raise errors.InvalidField(
             f"{program.entry} takes no input", field="input", fix=f"export {program.entry} as {BUFFER_ENTRY}"
         )
     if program.profile == "pure" and arguments:
-        raise ContradictoryOptions(
+        raise errors.ContradictoryOptions(
             "the pure profile takes none", field="arguments", fix="build the program as a WASI command"
         )
     if len(arguments) > 64 or sum(len(item.encode()) for item in arguments) > ARGUMENT_BYTES_MAX:
-        raise InvalidField(
+        raise errors.InvalidField(
             "too many or too long", field="arguments", limit=f"64, {ARGUMENT_BYTES_MAX} bytes", fix="use the input"
         )
     if any("\0" in item for item in arguments):
-        raise InvalidField("an argument holds a NUL byte", field="arguments", fix="use the input")
+        raise errors.InvalidField("an argument holds a NUL byte", field="arguments", fix="use the input")
     if not program.entry or len(program.entry) > 128:
-        raise MissingEntry(f"{program.entry[:40]!r}", field="entry", limit="1 to 128 characters", fix="name an export")
+        raise errors.MissingEntry(
+            f"{program.entry[:40]!r}", field="entry", limit="1 to 128 characters", fix="name an export"
+        )

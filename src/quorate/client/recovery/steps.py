@@ -14,14 +14,15 @@ from __future__ import annotations
 
 import contextlib
 import shutil
-import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from quorate import errors
 from quorate.api.endpoints import keys
 from quorate.client.address import ADDRESS_FILE
 from quorate.client.api_client import ApiClient
+from quorate.client.clock import now_ms
 from quorate.client.keyring import PSEUDONYMS, SHARED_MARK, Keyring, owner_folder
 from quorate.client.money import VALID_MS
 from quorate.client.recovery import secret_shares
@@ -31,16 +32,6 @@ from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity, RandomBytes, node_id, verify
 from quorate.crypto.vault import Vault
 from quorate.crypto.wrapping import SealKey, seal_key_digest
-from quorate.errors import (
-    MissingKey,
-    NameTaken,
-    NotAllowed,
-    NotSignedIn,
-    PolicyRefused,
-    TooFewSignatures,
-    WrongKey,
-    WrongNetwork,
-)
 from quorate.files.keys import read_secret, write_secret
 from quorate.files.private import replace_file, sync_folder
 from quorate.messaging.signed_transactions import signed_order
@@ -82,7 +73,7 @@ class KeyRecovery:
         """Puts the key on the ledger for which others wrap their shares. Returns the id that they name."""
         identity, public = self._keyring.identity(), self._keyring.vault(self._draw).holder_key().public
         signature = identity.sign(HOLDER_DOMAIN, self._network, seal_key_digest(public))
-        await self._post(HoldShares(self._network, public, signature, Millis(_now_ms() + VALID_MS)))
+        await self._post(HoldShares(self._network, public, signature, Millis(now_ms() + VALID_MS)))
         return identity.node_id
 
     async def give(self, request: RecoveryRequest, code: str, owner: NodeId) -> GivenShare:
@@ -91,9 +82,11 @@ class KeyRecovery:
         secret_shares.require_code(request, code)
         if request.account != owner:
             fix = "give nothing: the caller asks for the identity of somebody else"
-            raise NotAllowed("is not the identity that this request asks for", field="id", fix=fix)
+            raise errors.NotAllowed("is not the identity that this request asks for", field="id", fix=fix)
         if request.network != self._network:
-            raise WrongNetwork("is of another network", field="request", fix="use the QUORATE_HOME of that network")
+            raise errors.WrongNetwork(
+                "is of another network", field="request", fix="use the QUORATE_HOME of that network"
+            )
         holder = self._keyring.identity().node_id
         plan = _plan_in(await keys_at(self._api, request.account))
         share = secret_shares.own_share(self._whose(request.account), plan, holder, self._keyring.vaults())
@@ -108,7 +101,7 @@ class KeyRecovery:
         if named := (await keys_at(self._api, account)).record.plan:
             said = f"has a recovery key, held by {', '.join(one.holder.hex()[:8] for one in named.shares)}"
             fix = "only they can change it: quorate key recover --help; if you never chose them, a thief has your keys"
-            raise NameTaken(said, field="identity", fix=fix)
+            raise errors.NameTaken(said, field="identity", fix=fix)
         self._keyring.vault(self._draw)
         plan = await self._new_plan(account, holders, needed, list(self._keyring.vaults()))
         await self._post(NameRecovery(self._network, plan))
@@ -145,18 +138,18 @@ class KeyRecovery:
     async def _keys_after(self, account: NodeId, tries: Sequence[Keyring]) -> AccountKeys:
         """An earlier try may have ended the keys that sign in. The node knows the keys of at most one try."""
         for one in tries:
-            with contextlib.suppress(WrongKey, NotSignedIn):
+            with contextlib.suppress(errors.WrongKey, errors.NotSignedIn):
                 return await keys_at(self._api, account)
             self._api.sign_in_with(one.identity())
         return await keys_at(self._api, account)
 
     def _asked_for(self, given: Sequence[GivenShare]) -> NodeId:
         if not given:
-            raise TooFewSignatures("none is given", field="shares", fix="name the files that the holders sent")
+            raise errors.TooFewSignatures("none is given", field="shares", fix="name the files that the holders sent")
         asked = (one.account for one in given if (self._folder(one.account) / "seal.key").exists())
         if (account := next(asked, None)) is None:
             fix = "use the device that made the request, or begin with quorate key recover --id ID"
-            raise MissingKey("this device has not asked for these shares", field="share", fix=fix)
+            raise errors.MissingKey("this device has not asked for these shares", field="share", fix=fix)
         return account
 
     def _regain(self, account: NodeId, plan: RecoveryPlan, given: Sequence[GivenShare]) -> tuple[Identity, Keyring]:
@@ -169,7 +162,7 @@ class KeyRecovery:
         new = Keyring(folder / recovery_key.node_id.hex())
         if not (path := new.folder / "identity.key").exists():
             new.add_vaults([*reversed(vaults), Vault.generate(self._draw)])
-            write_secret(path, Identity.generate(suite, self._draw, Millis(_now_ms())).for_account(account).to_bytes())
+            write_secret(path, Identity.generate(suite, self._draw, Millis(now_ms())).for_account(account).to_bytes())
         return recovery_key, new
 
     def _vaults_to_share(self, new: Keyring, *, is_chosen: bool) -> list[Vault]:
@@ -213,7 +206,7 @@ class KeyRecovery:
         found = await keys_at(self._api, holder)
         if (card := found.record.holding) is None:
             fix = "that person types: quorate key hold; or name others with --with"
-            raise MissingKey(f"{holder.hex()[:8]} has no key for shares", field="with", fix=fix)
+            raise errors.MissingKey(f"{holder.hex()[:8]} has no key for shares", field="with", fix=fix)
         check_keys_of(holder, found.bundle, found.proof, self._genesis)
         verify(holder, found.bundle, HOLDER_DOMAIN, self._network, seal_key_digest(card.seal_key), card.signature)
         return card.seal_key
@@ -232,7 +225,7 @@ class KeyRecovery:
 def _plan_in(found: AccountKeys) -> RecoveryPlan:
     if found.record.plan is None:
         fix = "nobody can recover it; while its keys are there: quorate key share"
-        raise PolicyRefused("has no recovery key", field="identity", fix=fix)
+        raise errors.PolicyRefused("has no recovery key", field="identity", fix=fix)
     return found.record.plan
 
 
@@ -246,7 +239,3 @@ def _kept(path: Path, make: Callable[[], bytes]) -> bytes:
     if not path.exists():
         write_secret(path, make())
     return read_secret(path)
-
-
-def _now_ms() -> int:
-    return time.time_ns() // 1_000_000

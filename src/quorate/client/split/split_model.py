@@ -226,7 +226,9 @@ class Split:
         return read.tensors
 
     def _builder(self, ran: messages.HeadRan, follows: bytes) -> Builder:
-        (middle, tail), outline, found = self._parts, self._answers[ModelOutline], self.found
+        middle, tail = self._parts
+        outline = self._answers[ModelOutline]
+        found = self.found
         terms = SplitTerms(
             mode="bottleneck" if self.epsilon_milli else "obfuscate",
             first=found.depths[0],

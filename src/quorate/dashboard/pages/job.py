@@ -5,21 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 
+from quorate import errors
 from quorate.client.drafting.excluded_files import some
 from quorate.client.formatting.units import short
 from quorate.client.proofs.files import PROOF_SUFFIX
 from quorate.dashboard import job_labels, results
 from quorate.dashboard.page import Download, Headline, Page, PageRequest, done, sentence
-from quorate.errors import (
-    DisputeTooLate,
-    InvalidField,
-    JuryTooSmall,
-    MissingKey,
-    NeverSettled,
-    NotDisputable,
-    QuorateError,
-    WorldError,
-)
 from quorate.model.mpc_owners import OWNERS_MEDIA
 from quorate.model.split import split_lines
 from quorate.model.views import JobView
@@ -73,9 +64,9 @@ async def _why_no_jury(request: PageRequest, job: JobView) -> str | None:
         return None
     try:
         await asyncio.wait_for(request.client.jury_terms(job.job), JURY_TERMS_S)
-    except (NotDisputable, NeverSettled, DisputeTooLate, JuryTooSmall) as fault:
+    except (errors.NotDisputable, errors.NeverSettled, errors.DisputeTooLate, errors.JuryTooSmall) as fault:
         return fault.message
-    except (QuorateError, TimeoutError):
+    except (errors.QuorateError, TimeoutError):
         return None
     return ""
 
@@ -111,7 +102,9 @@ async def save_result(request: PageRequest) -> Download:
         return Download(f"result-{short(job.job)}", await asyncio.to_thread(results.output_of, job, result))
     content = results.files_of(result).get(path)
     if content is None:
-        raise InvalidField("the result has none of this name", field="file", fix="choose one on the page of the job")
+        raise errors.InvalidField(
+            "the result has none of this name", field="file", fix="choose one on the page of the job"
+        )
     return Download(path.rpartition("/")[2], content)
 
 
@@ -137,8 +130,10 @@ async def dispute(request: PageRequest) -> Page:
 
 
 async def give_key(request: PageRequest) -> Page:
-    with contextlib.suppress(WorldError):  # whoever waits for a job first gives its key
+    with contextlib.suppress(errors.WorldError):  # whoever waits for a job first gives its key
         await request.client.wait_settled(request.text("job"), timeout_s=0)
     if (await request.client.status(request.text("job"))).needs_wraps:
-        raise MissingKey("this device cannot give it", field="key", fix="use the vault that sent the job, or cancel it")
+        raise errors.MissingKey(
+            "this device cannot give it", field="key", fix="use the vault that sent the job, or cancel it"
+        )
     return done("The job waits for no key any more")

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from pathlib import Path
 from typing import NamedTuple
 
+from quorate.client.clock import now_ms
 from quorate.client.formatting.units import money, plural
 from quorate.dashboard.page import Care, Headline, Page, PageRequest, Section, Tone, done, if_allowed, sentence
 from quorate.dashboard.results import end_of
@@ -52,7 +52,7 @@ def row_of(found: ServiceStanding, gateway: GatewayAddress | None) -> ListedServ
     record = found.record
     leader = record.seat_of(record.leader)
     url = gateway.url_of(record.name) if gateway else ""
-    spent = spent_today(record, time.time_ns() // 1_000_000)
+    spent = spent_today(record, now_ms())
     return ListedService(
         record, found.state, *_words(found), url, leader.operator if leader else "", spent, ends_ms(record)
     )

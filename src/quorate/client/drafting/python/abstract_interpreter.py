@@ -31,8 +31,16 @@ from quorate.client.drafting.python.abstract_values import (
     item_of,
     truth_of,
 )
-from quorate.client.drafting.python.file_calls import ANY, UNKNOWN, PathText, PathUse, is_known, text_of
-from quorate.client.drafting.python.resource_calls import RESOURCE_CALL, resource_of
+from quorate.client.drafting.python.file_calls import (
+    ANY,
+    RESOURCE_CALL,
+    UNKNOWN,
+    PathText,
+    PathUse,
+    is_known,
+    resource_of,
+    text_of,
+)
 from quorate.errors import BadScript
 
 STEPS_MAX = 30_000
@@ -363,7 +371,7 @@ class _Rehearsal:
             if isinstance(value, OwnFunction) and holder.is_class and not isinstance(value.node, ast.Lambda):
                 marks = [getattr(each, "id", "") for each in value.node.decorator_list]
                 is_bound = "classmethod" in marks or (holder is not owner and "staticmethod" not in marks)
-                return UNKNOWN if "property" in marks else value._replace(bound=(owner,) * is_bound)
+                return UNKNOWN if "property" in marks else value._replace(bound=(owner,) if is_bound else ())
             return Foreign(f".{name}", UNKNOWN) if value is UNKNOWN else value
         if isinstance(owner, Foreign) and owner.owner is None:
             known = {"sys.argv": self._argv, "os.environ": dict(self._stage.environment), "os.sep": "/"}

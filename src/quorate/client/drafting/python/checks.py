@@ -8,20 +8,13 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
+from quorate.client.drafting.python import unsupported_calls
 from quorate.client.drafting.python.source_analysis import PythonFile, Reach
-from quorate.client.drafting.python.unsupported_calls import (
-    JPEG,
-    NATIVE_OBSTACLES,
-    OBSTACLES,
-    WITHOUT_STARTER,
-    obstacle_named,
-    where_to_get,
-)
 from quorate.errors import BadScript, MissingPackage, UserError
 
 _JPEG_NAME = re.compile(r"(?i)(.*\.)?jpe?g")
 _OF_32_BITS = ("hash", "sys.getsizeof", "struct.calcsize")
-_PROCESSES = obstacle_named("subprocess.run")
+_PROCESSES = unsupported_calls.obstacle_named("subprocess.run")
 _C_LONG = re.compile(r"ctypes\.c_(u?long|s?size_t)")
 _TAKES_FORMAT = re.compile(r"array\.array|struct\.(Struct|(iter_)?(un)?pack(_from|_into)?)")
 _NATIVE_LONG = re.compile(r"(?=.*[lLnNP])@?[\d\s%{}xcbB?hHiIlLqQnNefdspP]+")
@@ -40,8 +33,8 @@ class ImportedModule(NamedTuple):
     reach: Reach
 
     def missing(self, runtime: str) -> ScriptFault:
-        obstacle = obstacle_named(self.name)
-        fix = f"{obstacle.what}: {obstacle.instead}" if obstacle else where_to_get(self.name)
+        obstacle = unsupported_calls.obstacle_named(self.name)
+        fix = f"{obstacle.what}: {obstacle.instead}" if obstacle else unsupported_calls.where_to_get(self.name)
         what = f"the runtime {runtime} has no module {self.name}"
         return ScriptFault(self.reach, MissingPackage(what, field=self.place, fix=fix))
 
@@ -49,7 +42,9 @@ class ImportedModule(NamedTuple):
 def problems_in(file: PythonFile, reach: Reach, sent: Iterable[str], is_alone: bool = False) -> Iterator[ScriptFault]:
     """`reach` says how surely the file is imported. `sent` has the paths of the job's files. A script that
     `is_alone` runs without the starter."""
-    obstacles = (*OBSTACLES, *WITHOUT_STARTER) if is_alone else OBSTACLES
+    obstacles = (
+        (*unsupported_calls.OBSTACLES, *unsupported_calls.WITHOUT_STARTER) if is_alone else unsupported_calls.OBSTACLES
+    )
     yield from _for_shares(file)
     has_jpeg = any(map(_JPEG_NAME.fullmatch, sent))
     has_pillow = any(name.startswith(("PIL", "matplotlib")) for name, _ in file.imports(""))
@@ -59,13 +54,13 @@ def problems_in(file: PythonFile, reach: Reach, sent: Iterable[str], is_alone: b
     caught = {node for attempt in tries for node in ast.walk(attempt)}
     for call in sorted((node for node in file.reach if isinstance(node, ast.Call)), key=lambda node: node.lineno):
         name, surely = file.dotted(call.func), min(reach, file.reach[call])
-        obstacle = obstacle_named(name, obstacles)
+        obstacle = unsupported_calls.obstacle_named(name, obstacles)
         if has_pillow and name.endswith(("Image.open", ".save", ".savefig", ".imread", ".imsave")):
             texts = [_end_of(given) for given in (*call.args, *(keyword.value for keyword in call.keywords))]
             if any(map(_JPEG_NAME.fullmatch, texts)):
-                obstacle = JPEG
+                obstacle = unsupported_calls.JPEG
             elif has_jpeg and name.endswith("open") and not any(texts):
-                obstacle = JPEG
+                obstacle = unsupported_calls.JPEG
                 surely = min(surely, Reach.PERHAPS)
         if obstacle is _PROCESSES and call in caught:  # the script would go on with its fallback
             surely = min(reach, Reach.PERHAPS)
@@ -83,7 +78,7 @@ def problems_in(file: PythonFile, reach: Reach, sent: Iterable[str], is_alone: b
 def native_problems_in(file: PythonFile, reach: Reach) -> Iterator[ScriptFault]:
     yield from _for_shares(file)
     for call in sorted((node for node in file.reach if isinstance(node, ast.Call)), key=lambda node: node.lineno):
-        if obstacle := obstacle_named(file.dotted(call.func), NATIVE_OBSTACLES):
+        if obstacle := unsupported_calls.obstacle_named(file.dotted(call.func), unsupported_calls.NATIVE_OBSTACLES):
             error = BadScript(obstacle.what, field=f"{file.path}, line {call.lineno}", fix=obstacle.instead)
             yield ScriptFault(min(reach, file.reach[call]), error)
 

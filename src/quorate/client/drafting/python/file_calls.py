@@ -9,7 +9,7 @@ import ast
 import posixpath
 import re
 import warnings
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Literal, NamedTuple
 
 from quorate.client.drafting.python.source_analysis import syntax_of
@@ -19,6 +19,7 @@ UP = "\4"
 """A step to the folder above that Python works out by itself. The file system never sees it, as it sees `..`."""
 UNKNOWN: Any = type("Unknown", (), {})()
 UseKind = Literal["read", "change", "check", "list", "write", "mkdir", "chdir"]
+RESOURCE_CALL = re.compile(r"importlib[._]resources\.(files|path|(read|open)_(text|binary))|pkgutil\.get_data")
 
 
 class PathText(str):
@@ -283,3 +284,17 @@ def entry_of(called: str, use: PathUse) -> Any:
         return UNKNOWN
     entry = joined(use.name, re.sub(r"[*?]|\[.*?\]", ANY, use.pattern))
     return PathText(entry) if called.startswith("Path.") else entry
+
+
+def resource_of(given: list[object], sources: Iterable[str], file_of: Callable[[str], str]) -> PathText | None:
+    """The data file of an own package that `importlib.resources` or `pkgutil.get_data` names. `given` has a module or
+    its name, and then the names below it. `sources` has the paths of the own modules."""
+    anchor = getattr(given[0], "path", given[0]) if given else None
+    if not isinstance(anchor, str):
+        return None
+    names = anchor.removesuffix(".py").removesuffix("/__init__").replace(".", "/").split("/")
+    for count in range(len(names), 0, -1):  # a folder of data needs no __init__.py
+        stem = "/".join(names[:count])
+        if found := [path for path in sources if f"/{path}".endswith((f"/{stem}/__init__.py", f"/{stem}.py"))]:
+            return PathText(joined(posixpath.dirname(file_of(min(found, key=len))), *names[count:], *given[1:]))
+    return None

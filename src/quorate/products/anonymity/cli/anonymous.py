@@ -6,7 +6,7 @@ from quorate.cli import foreground, render
 from quorate.cli.global_options import OutputOptions
 from quorate.cli.hooks import Work
 from quorate.cli.job_options import JobOptions
-from quorate.cli.times import now_ms
+from quorate.client.clock import now_ms
 from quorate.client.draft import Draft
 from quorate.products.anonymity.client.anonymous import (
     AnonymousClient,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, TypeVar
 
 from cyclopts import App, Parameter
 
@@ -16,7 +16,7 @@ from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.job_options import whole_number
 from quorate.cli.machines.money import Owner, folder_of
-from quorate.client.client import aconnect
+from quorate.client.client import Client
 from quorate.client.keyring import pseudonym_keyring
 from quorate.crypto.digests import value_digest
 from quorate.model.note import CROWD_ACCOUNTS_MIN, CROWD_NOTES_MIN, NOTE_FEE_MICRO
@@ -32,6 +32,7 @@ STATES = {
     "redeemed": "its money waits for your next anonymous job",
 }
 """Those that need a word."""
+T = TypeVar("T")
 
 app = App(
     name="note",
@@ -40,13 +41,12 @@ app = App(
 )
 
 
-def _with_notes(of: str, work: Callable[[Notes], Awaitable[int]], after_interruption: str = "run it again") -> int:
-    async def inside() -> int:
-        async with await aconnect(user=folder_of(of)) as client:
-            foreground.on_interruption(f"interrupted; no money is lost: {after_interruption}")
-            return await work(client.notes)
+def _with_notes(of: str, work: Callable[[Notes], Awaitable[T]], after_interruption: str = "run it again") -> T:
+    async def inside(client: Client) -> T:
+        foreground.on_interruption(f"interrupted; no money is lost: {after_interruption}")
+        return await work(client.notes)
 
-    return foreground.run(inside)
+    return foreground.with_client(inside, user=folder_of(of))
 
 
 @app.command(
@@ -119,22 +119,18 @@ def _crowd(view: OwnNoteView) -> str:
 @app.command(name="list", help_epilogue=epilogue("quorate note list", *WORLD))
 def listing(*, of: Owner = "", output: OutputOptions = PLAIN) -> int:
     """Show your notes, their crowds, and the jobs that they have paid. Equal notes share the line of the oldest."""
-
-    async def work(notes: Notes) -> int:
-        views = await notes.list()
-        if output.json:
-            render.say_json({"notes": views})
-        elif shown := [view for view in views if view.state not in ("spent", "unpaid")]:
-            counts, oldest = Counter(map(_row, shown)), {_row(view): view.name for view in reversed(shown)}
-            rows = ((oldest[row], count, *row) for row, count in counts.items())
-            render.say_table(("note", "count", "state", "worth", "crowd", "job"), rows)
-            for state in sorted(STATES.keys() & {view.state for view in shown}):
-                render.note(f"{state}: {STATES[state]}")
-        else:
-            render.say("you have no notes: quorate note add")
-        return 0
-
-    return _with_notes(of, work)
+    views = _with_notes(of, lambda notes: notes.list())
+    if output.json:
+        render.say_json({"notes": views})
+    elif shown := [view for view in views if view.state not in ("spent", "unpaid")]:
+        counts, oldest = Counter(map(_row, shown)), {_row(view): view.name for view in reversed(shown)}
+        rows = ((oldest[row], count, *row) for row, count in counts.items())
+        render.say_table(("note", "count", "state", "worth", "crowd", "job"), rows)
+        for state in sorted(STATES.keys() & {view.state for view in shown}):
+            render.note(f"{state}: {STATES[state]}")
+    else:
+        render.say("you have no notes: quorate note add")
+    return 0
 
 
 def _row(view: OwnNoteView) -> tuple[str, ...]:
@@ -177,13 +173,12 @@ def spend(note: str, /, *, to: str, out: Path | None = None, of: Owner = "", out
         if out:
             write_whole(out, data, secret=False)
         report = check_note_receipt(data, value_digest(receipt.genesis))
-        if output.json:
-            render.say_json(report)
-        else:
-            render.say(report.line.removeprefix("valid: "))
-            wrote = f"; wrote {out}" if out else ""
-            render.say(f"it was one of {report.notes} notes of {render.plural(report.accounts, 'account')}{wrote}")
-        return 0
+        wrote = f"; wrote {out}" if out else ""
+        return output.answer(
+            report,
+            report.line.removeprefix("valid: "),
+            f"it was one of {report.notes} notes of {render.plural(report.accounts, 'account')}{wrote}",
+        )
 
     return _with_notes(of, work)
 
@@ -200,10 +195,7 @@ def receiver_named(to: str) -> str:
 def renew(*, output: OutputOptions = PLAIN) -> int:
     """Turn the change of your anonymous jobs into notes. That links these jobs with each other, not with you."""
 
-    async def work(notes: Notes) -> int:
-        return _say_added(await notes.renew(), output)
-
-    return _with_notes("", work)
+    return _say_added(_with_notes("", lambda notes: notes.renew()), output)
 
 
 @app.command(help_epilogue=epilogue("quorate note refund", *WORLD))
@@ -213,8 +205,5 @@ def refund(*, of: Owner = "", output: OutputOptions = PLAIN) -> int:
     Each note needs a proof of its own, so many notes take a while.
     """
 
-    async def work(notes: Notes) -> int:
-        total = await notes.refund()
-        return output.answer({"refunded_micro": total}, f"your account got {render.money(total)} back")
-
-    return _with_notes(of, work)
+    total = _with_notes(of, lambda notes: notes.refund())
+    return output.answer({"refunded_micro": total}, f"your account got {render.money(total)} back")

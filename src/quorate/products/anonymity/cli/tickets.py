@@ -71,18 +71,10 @@ def _say_bought(views: Sequence[TicketView], output: OutputOptions, nothing: str
 @app.command(name="list", help_epilogue=epilogue("quorate ticket list", *WORLD))
 def listing(*, output: OutputOptions = PLAIN) -> int:
     """Show your tickets, their crowds, and the jobs that they have paid."""
-
-    async def work(client: Client) -> int:
-        views = await client.tickets.list()
-        if output.json:
-            render.say_json({"tickets": views})
-        elif shown := [view for view in views if view.jobs or view.state != "closed"]:
-            render.say_table(("ticket", "state", "amount", "crowd", "good until", "job"), map(_row, shown))
-        else:
-            render.say("you have no tickets: quorate ticket buy")
-        return 0
-
-    return foreground.with_client(work)
+    views = foreground.with_client(lambda client: client.tickets.list())
+    titles = ("ticket", "state", "amount", "crowd", "good until", "job")
+    rows = (_row(view) for view in views if view.jobs or view.state != "closed")
+    return output.table({"tickets": views}, titles, rows, "you have no tickets: quorate ticket buy")
 
 
 def _row(view: TicketView) -> tuple[object, ...]:

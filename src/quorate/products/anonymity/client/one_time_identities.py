@@ -13,7 +13,6 @@ A fresh identity never uses a connection or a session of its owner.
 from __future__ import annotations
 
 import contextlib
-import time
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Sequence
 from pathlib import Path
@@ -25,6 +24,7 @@ from quorate import errors
 from quorate.api import endpoints
 from quorate.api.endpoints import monitoring
 from quorate.client.api_client import ApiClient, SignInKey
+from quorate.client.clock import now_ms
 from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keyring import Keyring
 from quorate.client.money import VALID_MS
@@ -213,7 +213,3 @@ def folder_of_job(user: Path, beginning: str | None) -> Path | None:
 
 async def _balance_micro(identity: Identity, api: ApiClient) -> int:
     return (await api.ask(endpoints.account, endpoints.AccountName(identity.node_id.hex()))).balance_micro
-
-
-def now_ms() -> int:
-    return time.time_ns() // 1_000_000

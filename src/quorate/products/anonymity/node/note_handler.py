@@ -56,7 +56,9 @@ class NoteHandler:
     """Only a requester's node has `holders`."""
 
     def __init__(self, node: Node, ledger: LedgerClient, holders: HolderGate | None) -> None:
-        self._node, self._ledger_client, self._holders = node, ledger, holders
+        self._node = node
+        self._ledger_client = ledger
+        self._holders = holders
         self._proofs = FIFOCache[bytes, RecordProof](PROOFS_MAX)
         self._checking = asyncio.Lock()
         self._spending = WeakValueDictionary[bytes, asyncio.Lock]()
@@ -82,7 +84,9 @@ class NoteHandler:
 
     async def spend(self, asked: NoteSpending, caller: Caller) -> RecordProof:
         """The proof of the ledger's event. For a note that was spent before, it is the event of that spend."""
-        node, name, bits = self._node, value_digest(asked.spend), self._terms.puzzle_bits
+        node = self._node
+        name = value_digest(asked.spend)
+        bits = self._terms.puzzle_bits
         if not solves(ticket_puzzle(node.network, node.node_id), NodeId(name), asked.solution, bits):
             fix = "solve the puzzle that POST /v1/note-pages names"
             raise errors.InvalidField("does not solve the puzzle", field="solution", limit=f"{bits} bits", fix=fix)

@@ -155,7 +155,9 @@ class Issuer:
         return signed
 
     async def redeem(self, asked: Redemption) -> None:
-        node, tx, bits = self._node, read_transaction(asked.ticket), self.holders.terms.puzzle_bits
+        node = self._node
+        tx = read_transaction(asked.ticket)
+        bits = self.holders.terms.puzzle_bits
         if not solves(ticket_puzzle(node.network, node.node_id), tx.signer, asked.solution, bits):
             fix = "solve the puzzle that GET /v1/tickets names"
             raise errors.InvalidField("does not solve the puzzle", field="solution", limit=f"{bits} bits", fix=fix)

@@ -76,7 +76,9 @@ class AgentJournal:
             self._has_work.clear()
             if not self._rows:
                 continue
-            self._saving, size, self._rows = self._rows, self._next, {}
+            self._saving = self._rows
+            size = self._next
+            self._rows = {}
             self._turns_begun += 1
             await self._save([*self._saving.values(), Row(SIZE, b"size", _key(size))])
             self._saving = {}

@@ -28,7 +28,6 @@ from quorate.products.clauses.agent.drafts import run_builder
 from quorate.products.clauses.agent.read_access import withheld_from
 from quorate.products.clauses.agent.text_store import TextStore
 from quorate.products.clauses.api.audits import RerunHandler
-from quorate.products.clauses.audit.differences import first_difference
 from quorate.products.clauses.audit.export_check import ExportPins, check_export
 from quorate.products.clauses.audit.files import unsalted
 from quorate.products.clauses.audit.manifest import contents_of
@@ -202,3 +201,25 @@ def _like(draft: Draft, first: JobCore) -> Draft:
         raise RerunDiffers(said, field="runtime", fix="use the version that ran the case")
     terms = {name: getattr(first, name) for name in _SAME}
     return replace(same, program=first.program, choices=(), left_open=frozenset(), usual_proof=None, **terms)
+
+
+def first_difference(first: Output, again: Output) -> str:
+    """Where two outputs of one step begin to differ. It quotes neither, because they may be private."""
+    if (first.status, first.exit_code) != (again.status, again.exit_code):
+        ends = [f"{each.status} with exit code {each.exit_code}" for each in (first, again)]
+        return f"it ended as {ends[0]}, and now as {ends[1]}"
+    if first.stdout != again.stdout:
+        return f"standard output {_place(first.stdout, again.stdout)}"
+    old, new = ({file.path: file.content for file in each.files} for each in (first, again))
+    path = min(path for path in old.keys() | new.keys() if old.get(path) != new.get(path))
+    if path in old and path in new:
+        return f"the file {path!a} {_place(old[path], new[path])}"
+    return f"the file {path!a} is {'missing now' if path in old else 'new'}"
+
+
+def _place(old: bytes, new: bytes) -> str:
+    at = next(
+        (at for at, pair in enumerate(zip(old, new, strict=False)) if pair[0] != pair[1]), min(len(old), len(new))
+    )
+    line = old.count(b"\n", 0, at) + 1
+    return f"differs at byte {at:,}, in line {line:,} ({len(old):,} bytes then, {len(new):,} now)"

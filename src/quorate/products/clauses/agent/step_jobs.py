@@ -7,23 +7,10 @@ from typing import NamedTuple
 
 import msgspec
 
+from quorate import errors
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
 from quorate.client.results import Result
-from quorate.errors import (
-    BadCommitment,
-    CohortTooLarge,
-    JobError,
-    JobFailed,
-    PeerError,
-    QuorateError,
-    QuotaReached,
-    StateConflict,
-    UnaffordableJob,
-    UserError,
-    WorldError,
-    WrongArguments,
-)
 from quorate.model.cause import Cause
 from quorate.model.codec import encode
 from quorate.model.outcome import Receipt
@@ -50,7 +37,7 @@ class PreparedStep(NamedTuple):
 def _arguments(step: Step, files: CaseFiles) -> list[int | bytes]:
     values = arguments_of(step, files.event, files.seen)
     if isinstance(values, Fault):
-        raise WrongArguments(values.reason, field="arguments")
+        raise errors.WrongArguments(values.reason, field="arguments")
     return [value.encode() if isinstance(value, str) else value for value in values]
 
 
@@ -87,7 +74,7 @@ class StepJobs:
                 if quote.error:
                     return StepHeld(step.name, quote.detail)
             job = await self._submitted(draft, key)
-        except (CohortTooLarge, QuotaReached, UnaffordableJob) as lack:
+        except (errors.CohortTooLarge, errors.QuotaReached, errors.UnaffordableJob) as lack:
             return StepHeld(step.name, lack.message)
         keys = (
             await self._client.proposer.submitter.keys.unless_public(JobId(bytes.fromhex(job)))
@@ -107,7 +94,7 @@ class StepJobs:
     async def _submitted(self, draft: Draft, key: str) -> str:
         try:
             return await self._client.submit(draft, key)
-        except (JobError, UserError, PeerError):
+        except (errors.JobError, errors.UserError, errors.PeerError):
             # A job that has ended before its draw is the step's job too.
             if (job := self._client.proposer.keyring.submitted(key, draft.fingerprint)) is None:
                 raise
@@ -142,15 +129,15 @@ class StepJobs:
             receipt = await self._client.receipt(run.job)
             proof = await self._client.proof(run.job) if result.proved else None
             kept = await self._proven(step, result, receipt, proof)
-        except WorldError:
+        except errors.WorldError:
             if not (view := await self._client.status(run.job)).settled or view.has_result:
                 raise
-            fault = QuorateError(view.detail)
-        except QuorateError as error:
+            fault = errors.QuorateError(view.detail)
+        except errors.QuorateError as error:
             fault = error
         entry = self._entry(case, run, receipt or await self._any_receipt(run.job), kept, fault)
         if kept is None:
-            return Voted(entry, "again" if isinstance(fault, StateConflict) else "failed")
+            return Voted(entry, "again" if isinstance(fault, errors.StateConflict) else "failed")
         if proof:
             entry = msgspec.structs.replace(entry, proof=self._tools.files.put(proof))
         files = CaseFiles(self._tools, clause, case)
@@ -167,21 +154,21 @@ class StepJobs:
     async def _proven(self, step: Step, result: Result, receipt: Receipt, proof: bytes | None) -> KeptOutput:
         report = check(receipt, network=self._tools.network, proof=ProofAtHand(proof))
         if report.outcome != "valid" or not report.accepted:
-            raise BadCommitment(report.line, field="receipt")
+            raise errors.BadCommitment(report.line, field="receipt")
         keys = await self._client.proposer.submitter.keys.unless_public(JobId(bytes.fromhex(result.job)))
         kept = KeptOutput(keys.out_key if keys else b"", result.canonical())
         check_result(receipt, kept.canonical, kept.out_key)
         if not result.ok:
-            raise JobFailed(f"the program ended with {result.status.replace('_', ' ')}")
+            raise errors.JobFailed(f"the program ended with {result.status.replace('_', ' ')}")
         if step.kind == "call" and (status := result.call().status) != "ok":
-            raise JobFailed(f"the call ended as {status}")
+            raise errors.JobFailed(f"the call ended as {status}")
         return kept
 
     async def _any_receipt(self, job: str) -> Receipt | None:
         """A job that never had an agreement has none."""
         try:
             return await self._client.receipt(job)
-        except (UserError, JobError):
+        except (errors.UserError, errors.JobError):
             return None
 
     def _entry(
@@ -190,7 +177,7 @@ class StepJobs:
         run: StepRun,
         receipt: Receipt | None,
         kept: KeptOutput | None,
-        fault: QuorateError | None,
+        fault: errors.QuorateError | None,
     ) -> StepVoted:
         files = self._tools.files
         last = receipt.verdict.rounds[-1] if receipt and receipt.verdict.rounds else None

@@ -20,22 +20,14 @@ from quorate.products.clauses.agent.payments import Payer
 from quorate.products.clauses.agent.text_store import TextStore
 from quorate.products.clauses.api.witnesses import WitnessHandler
 from quorate.products.clauses.audit.signed_checkpoints import checked_head, cosigned_at_s
+from quorate.products.clauses.rules import witness_statements
 from quorate.products.clauses.rules.case_state import CaseState, Objected, StepRun
 from quorate.products.clauses.rules.clause import Clause
 from quorate.products.clauses.rules.cover import CoverTerms, steps_behind, steps_deciding
 from quorate.products.clauses.rules.log_entries import StepObjected, StepSubmitted
-from quorate.products.clauses.rules.witness_statements import (
-    AboutStep,
-    Approving,
-    Cosigning,
-    DisclosureWish,
-    Objection,
-    disclosure_context,
-    opened_testimony,
-)
 
 COSIGNED = "cosigned"
-_Said = TypeVar("_Said", bound=AboutStep)
+_Said = TypeVar("_Said", bound=witness_statements.AboutStep)
 
 
 class WitnessRequests(WitnessHandler):
@@ -58,7 +50,7 @@ class WitnessRequests(WitnessHandler):
     async def cosign(self, envelope: bytes) -> Heard:
         """Only the newest of each witness is kept, and it makes no entry. An entry would need the next cosignature."""
         log = self._log_writer.log
-        witness, said = opened_testimony(envelope, Cosigning, log.key)
+        witness, said = witness_statements.opened_testimony(envelope, witness_statements.Cosigning, log.key)
         if witness not in self._notes and not await self._is_witness_of_any(witness):
             raise _stranger(witness, "any clause of this agent")
         head = checked_head(said.note.encode(), log.key)
@@ -73,7 +65,7 @@ class WitnessRequests(WitnessHandler):
         return Heard(is_new=True)
 
     async def take_objection(self, envelope: bytes) -> Heard:
-        witness, said, terms, case = await self._heard(envelope, Objection)
+        witness, said, terms, case = await self._heard(envelope, witness_statements.Objection)
         self._text_store.clause(case.start.clause).step(said.step)
         if case.ended_ms or case.is_waiting or case.attempt != said.attempt or witness in case.objectors:
             return Heard(is_new=False)
@@ -85,14 +77,14 @@ class WitnessRequests(WitnessHandler):
 
     async def disclose(self, envelope: bytes) -> bytes:
         """Only what the payment rests on, only while it is owed, and only as far as the clause says."""
-        _, said, _, case = await self._heard(envelope, DisclosureWish)
+        _, said, _, case = await self._heard(envelope, witness_statements.DisclosureWish)
         if _owed(case, said) is None:
             raise NotFinished("this step owes nothing now", field="case", fix="ask when the log shows it as owed")
         files = [self._tools.files.get(name) for name in sorted(self._private_files(case))]
         if None in files:
             raise Gone("a private file of this case is no longer kept", field="case")
         draw = self._tools.client.proposer.draw
-        return seal_to(said.seal_key, msgspec.msgpack.encode(files), disclosure_context(said), draw)
+        return seal_to(said.seal_key, msgspec.msgpack.encode(files), witness_statements.disclosure_context(said), draw)
 
     def _private_files(self, case: CaseState) -> set[str]:
         clause = self._text_store.clause(case.start.clause)
@@ -106,7 +98,7 @@ class WitnessRequests(WitnessHandler):
         return names
 
     async def take_approval(self, envelope: bytes) -> Heard:
-        witness, said, _, case = await self._heard(envelope, Approving)
+        witness, said, _, case = await self._heard(envelope, witness_statements.Approving)
         if (run := _owed(case, said)) is None:
             return Heard(await self._payer.take_late(case, said.attempt, witness, decode(said.receipt, Receipt)))
         if witness in run.approvers:
@@ -116,7 +108,7 @@ class WitnessRequests(WitnessHandler):
 
     async def _heard(self, envelope: bytes, kind: type[_Said]) -> tuple[str, _Said, CoverTerms, CaseState]:
         """The case is as it stands after the last await. Raises NotAllowed unless the signer is its witness."""
-        witness, said = opened_testimony(envelope, kind, self._log_writer.log.key)
+        witness, said = witness_statements.opened_testimony(envelope, kind, self._log_writer.log.key)
         clause = self._text_store.clause(self._cases.named(said.case).start.clause)
         terms = await self._terms(clause)
         if terms is None or terms.seat_of(account_of(witness)) is None:
@@ -137,7 +129,7 @@ class WitnessRequests(WitnessHandler):
             return None
 
 
-def _owed(case: CaseState, said: AboutStep) -> StepRun | None:
+def _owed(case: CaseState, said: witness_statements.AboutStep) -> StepRun | None:
     run = case.run_of(said.step)
     return run if run and run.stage == "owed" and case.attempt == said.attempt else None
 

@@ -23,20 +23,12 @@ from quorate.model.anchor import AnchorProof
 from quorate.model.codec import decode, entry_in, type_tag_in
 from quorate.model.network import read_genesis
 from quorate.model.units import Digest
-from quorate.products.clauses.audit import long_term_signature
+from quorate.products.clauses.audit import long_term_signature, signed_checkpoints
 from quorate.products.clauses.audit.case_check import CaseCheck, CaseLink, CaseRecords, check_case, invalid
 from quorate.products.clauses.audit.export import ANCHOR, CHECKPOINT, GENESIS
 from quorate.products.clauses.audit.in_toto import STATEMENT_TYPE, statements_of
 from quorate.products.clauses.audit.manifest import MANIFEST, SEAL, Changed, Contents, contents_of, opened_envelope
 from quorate.products.clauses.audit.ownership import anchored_head, checked_anchor
-from quorate.products.clauses.audit.signed_checkpoints import (
-    TreeHead,
-    check_growth,
-    check_inclusion,
-    checked_head,
-    cosigned_at_s,
-    log_point,
-)
 from quorate.products.clauses.audit.zips import unzipped
 from quorate.products.clauses.rules.log_entries import LogOpened, entry_of
 from quorate.products.clauses.rules.witness_statements import Cosigning, opened_testimony
@@ -60,7 +52,7 @@ def check_export(data: bytes, pins: ExportPins) -> CaseCheck:
     wrong name or size, or with a file that is missing, doubled or added. Raises OtherVersion and MissingExtra if this
     program cannot judge it, and InvalidField for a `log_key` that is no key."""
     if pins.log_key:
-        log_point(pins.log_key)
+        signed_checkpoints.log_point(pins.log_key)
     try:
         reading = _Reading(contents_of(unzipped(data)), pins)
     except Changed as changed:
@@ -123,7 +115,7 @@ class _Reading:
         require(pins.log_key in ("", self._key), f"another log has signed it: {self._key}")
         require(pins.network in (None, network), f"it is of another network: {network.hex()}")
         sealed = tuple(self._sealed())
-        head = checked_head(self._take(CHECKPOINT), self._key)
+        head = signed_checkpoints.checked_head(self._take(CHECKPOINT), self._key)
         entries = self._entries(head)
         links = (self._anchored(head, entries, network), *sealed, *self._cosigned(head, max(entries)))
         told = documents_of(self._take(f"dids/{number}.json") for number in self._numbers("dids"))
@@ -135,15 +127,15 @@ class _Reading:
                 raise BadExport("has no part in the case", field=min(extra), fix="ask for a new export")
         return replace(report, links=(*links, *report.links))
 
-    def _entries(self, head: TreeHead) -> dict[int, bytes]:
+    def _entries(self, head: signed_checkpoints.TreeHead) -> dict[int, bytes]:
         entries: dict[int, bytes] = {}
         for number in self._numbers("entries"):
             path = self._hashes(f"entries/{number}.proof")
             entries[int(number)] = entry = self._take(f"entries/{number}.json")
-            check_inclusion(head, int(number), entry, path)
+            signed_checkpoints.check_inclusion(head, int(number), entry, path)
         return entries
 
-    def _anchored(self, head: TreeHead, entries: dict[int, bytes], network: Digest) -> CaseLink:
+    def _anchored(self, head: signed_checkpoints.TreeHead, entries: dict[int, bytes], network: Digest) -> CaseLink:
         """The ledger takes only anchors that continue one another. So this log has one history there."""
         opened = entry_of(self._take(f"entries/{0:012}.json"))
         if not isinstance(opened, LogOpened) or opened.key != self._key:
@@ -155,15 +147,15 @@ class _Reading:
         dated = f"on the ledger since {time_text(anchored.time_ms // 1000 * 1000)}"
         return CaseLink("log", "shown", f"{len(entries)} of its {head.size:,} entries are here; {dated}")
 
-    def _cosigned(self, head: TreeHead, last: int) -> Iterator[CaseLink]:
+    def _cosigned(self, head: signed_checkpoints.TreeHead, last: int) -> Iterator[CaseLink]:
         covering: dict[str, bool] = {}
         for number in self._numbers("cosigned"):
             proof = self._hashes(f"cosigned/{number}.proof")
             witness, said = opened_testimony(self._take(f"cosigned/{number}.json"), Cosigning, self._key)
-            seen = checked_head(said.note.encode(), self._key)
-            require(cosigned_at_s(said.note.encode(), said.key) is not None, "it has no cosignature")
+            seen = signed_checkpoints.checked_head(said.note.encode(), self._key)
+            require(signed_checkpoints.cosigned_at_s(said.note.encode(), said.key) is not None, "it has no cosignature")
             older, newer = sorted((head, seen), key=lambda one: one.size)
-            check_growth(older, newer, proof)
+            signed_checkpoints.check_growth(older, newer, proof)
             covering[witness] = seen.size > last
         if covering:
             who = ", ".join(

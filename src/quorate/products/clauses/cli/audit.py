@@ -115,12 +115,8 @@ def lineage(
 def reindex(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
     """Throw the search index away, and make it again from the log alone."""
     view = with_audits(agent, lambda audits: audits.reindex())
-    if output.json:
-        render.say_json(view)
-    else:
-        was = "the same as before" if view.digest == view.digest_before else "the old index was damaged"
-        render.say(f"{view.entries:,} entries indexed; digest {view.digest[:16]}, {was}")
-    return 0
+    was = "the same as before" if view.digest == view.digest_before else "the old index was damaged"
+    return output.answer(view, f"{view.entries:,} entries indexed; digest {view.digest[:16]}, {was}")
 
 
 @app.command(help_epilogue=epilogue("quorate audit check", errors.BrokenLog, *WORLD))
@@ -169,13 +165,8 @@ def delete(*, reason: str, case: str = "", file: str = "", agent: AgentName = ""
         The whole SHA-256 of one file, also a public one.
     """
     done = with_audits(agent, lambda audits: audits.delete(reason, file=file, case=case))
-    if output.json:
-        render.say_json(done)
-        return 0
-    render.say(f"deleted: {' '.join(map(_short, done.deleted)) or 'nothing'}")
-    for name in done.shared:
-        render.say(f"kept for a standing clause or another case: {name}")
-    return 0
+    kept = (f"kept for a standing clause or another case: {name}" for name in done.shared)
+    return output.answer(done, f"deleted: {' '.join(map(_short, done.deleted)) or 'nothing'}", *kept)
 
 
 def _short(name: str) -> str:

@@ -13,7 +13,7 @@ from quorate.cli import foreground, render
 from quorate.cli.files_out import write_whole
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
-from quorate.cli.times import now_ms
+from quorate.client.clock import now_ms
 from quorate.client.drafting.sources import content_of, module_of
 from quorate.client.formatting.units import plural
 from quorate.client.keyring import keyring_of

@@ -12,7 +12,7 @@ from quorate.cli import render
 from quorate.cli.files_out import write_whole
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
-from quorate.cli.times import now_ms
+from quorate.client.clock import now_ms
 from quorate.client.drafting.sources import content_of
 from quorate.client.keyring import keyring_of
 from quorate.client.signed_text_files import signatures_path
@@ -94,11 +94,10 @@ def sign(
     """
     out = out or signatures_path(file)
     write_whole(out, _envelope(file, did, takes_signed=False), secret=False)
-    if output.json:
-        render.say_json({"file": str(out)})
-    else:
-        render.say(f"wrote {out}; post it to {send_event.path} at the office's node, or: quorate event send {out}")
-    return 0
+    return output.answer(
+        {"file": str(out)},
+        f"wrote {out}; post it to {send_event.path} at the office's node, or: quorate event send {out}",
+    )
 
 
 def _envelope(file: Path, did: str, *, takes_signed: bool = True) -> bytes:

@@ -156,10 +156,10 @@ def _credentials(prompt: Prompt) -> None:
 
 def _texts(prompt: Prompt) -> None:
     prompt.narrator.step("Two of three authorities sign the clause and the policy")
-    for type_tag, file in (("clause", "flood.toml"), ("policy", "policy.toml")):
+    for group, file in (("clause", "flood.toml"), ("policy", "policy.toml")):
         for authority in ("office", "insurer"):
-            prompt.show(f"{type_tag} sign {file} --as {authority}")
-        prompt.show(f"{type_tag} publish {file}", expect="stands")
+            prompt.show(f"{group} sign {file} --as {authority}")
+        prompt.show(f"{group} publish {file}", expect="stands")
 
 
 @contextlib.contextmanager

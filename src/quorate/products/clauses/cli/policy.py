@@ -15,8 +15,7 @@ from quorate.cli import foreground, render
 from quorate.cli.files_out import write_whole
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
-from quorate.cli.times import now_ms
-from quorate.client.client import aconnect
+from quorate.client.clock import now_ms
 from quorate.client.formatting.units import plural
 from quorate.client.keyring import keyring_of
 from quorate.client.policies import rulebook_in
@@ -90,14 +89,10 @@ def dry_run(file: File, /, *facts: str, output: OutputOptions = PLAIN) -> int:
 
 
 def _live_question(policy: Policy, given: dict[str, Fields], facts: tuple[str, ...]) -> JobQuestion | None:
-    async def asked() -> JobQuestion:
-        async with await aconnect() as client:
-            return (await client.policies.question(given["job"], policy.issuers)).question
-
     named, home = {fact.partition(".")[0] for fact in facts}, home_path()
     if "offer" in named or has_no_user(home) or not (has_listener(home) or is_of_tenant(home)):
         return None
-    question = foreground.run(asked)
+    question = foreground.with_client(lambda client: client.policies.question(given["job"], policy.issuers)).question
     return replace(question, open=given["quota"]["open"]) if "quota" in named else question
 
 
@@ -165,12 +160,8 @@ def publish(file: TextFile, /, *, of: Of = "", agent: AgentName = "", output: Ou
 
 
 def _published_by_user(text: SignedText, agent: str) -> PolicyView:
-    async def for_client() -> PolicyView:
-        async with await aconnect() as client:
-            return await client.policies.adopt(text)
-
     if is_of_tenant(str(home := home_folder())):
-        return foreground.run(for_client)
+        return foreground.with_client(lambda client: client.policies.adopt(text))
     start_if_needed(agent)
     signed = text if text.signatures else text.signed_by(keyring_of(home).identity())
     with_agent(agent, lambda clauses: clauses.publish(signed.to_bytes()))

@@ -60,14 +60,9 @@ def publish(file: Path, /, *, agent: AgentName = "", output: OutputOptions = PLA
 def listing(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
     """Show the newest version of each clause, policy and order."""
     views = with_agent(agent, lambda clauses: clauses.texts())
-    if output.json:
-        render.say_json({"texts": views})
-    elif not views:
-        render.say("nothing is published: quorate clause publish FILE")
-    else:
-        rows = ((f"{one.name}@{one.version}", one.kind, one.state, _signed(one), one.waits_for) for one in views)
-        render.say_table(("name", "kind", "state", "signed", "waits for"), rows)
-    return 0
+    titles = ("name", "kind", "state", "signed", "waits for")
+    rows = ((f"{one.name}@{one.version}", one.kind, one.state, _signed(one), one.waits_for) for one in views)
+    return output.table({"texts": views}, titles, rows, "nothing is published: quorate clause publish FILE")
 
 
 def show(name: TextWord, /, *, kind: KindWord = "clause", agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
@@ -86,14 +81,10 @@ def withdraw(name: TextWord, /, *, agent: AgentName = "", output: OutputOptions 
 
 
 def say_text(view: TextView, output: OutputOptions) -> int:
-    if output.json:
-        render.say_json(view)
-    elif view.state != "stands":
-        render.say(f"{view.name}@{view.version} is {view.state}")
-    else:
-        waits = f"; it waits for {view.waits_for}" if view.waits_for else ""
-        render.say(f"{view.name}@{view.version} stands: {_signed(view)} authorities signed{waits}")
-    return 0
+    if view.state != "stands":
+        return output.answer(view, f"{view.name}@{view.version} is {view.state}")
+    waits = f"; it waits for {view.waits_for}" if view.waits_for else ""
+    return output.answer(view, f"{view.name}@{view.version} stands: {_signed(view)} authorities signed{waits}")
 
 
 def _signed(view: TextView) -> str:

@@ -9,7 +9,7 @@ from typing import Annotated
 from cyclopts import App, Parameter
 
 from quorate import errors
-from quorate.cli import foreground, render
+from quorate.cli import foreground
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.client.drafting.sources import content_of
@@ -54,10 +54,6 @@ def rerun(
 
         data = content_of(Path(case), "case", EXPORT_BYTES_MAX)
         view = foreground.run(lambda: rerun_export(data, step, attempt))
-    if output.json:
-        render.say_json(view)
-    else:
-        where = f"in job {view.job[:8]}" if view.job else "on this machine"
-        first = f"job {view.first_job[:8]} on {date_of(view.first_ms)[:10]}"
-        render.say(f"same: step {view.step} gives {view.digest[:16]} {where}, as in {first}")
-    return 0
+    where = f"in job {view.job[:8]}" if view.job else "on this machine"
+    first = f"job {view.first_job[:8]} on {date_of(view.first_ms)[:10]}"
+    return output.answer(view, f"same: step {view.step} gives {view.digest[:16]} {where}, as in {first}")

@@ -5,19 +5,10 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+from quorate import errors
 from quorate.client.client import Client
 from quorate.client.drafting.builder import Builder
 from quorate.client.keyring import USER, pseudonym_keyring
-from quorate.errors import (
-    BadContract,
-    InvalidField,
-    JobFailed,
-    MissingKey,
-    StateConflict,
-    StateUnresolved,
-    UnaffordableJob,
-    UnknownContract,
-)
 from quorate.files.private import make_private_folder, replace_file
 from quorate.language.state import ContractState
 from quorate.model.grant import account_of
@@ -40,17 +31,17 @@ async def fund_cover(client: Client, contract: str, amount_micro: int) -> None:
     await read_cover(client, contract)
     if amount_micro > (balance_micro := (await client.account()).balance_micro):
         said, limit = f"{amount_micro:,} micro-credits", f"your balance of {balance_micro:,}"
-        raise UnaffordableJob(said, field="amount", limit=limit, fix="put in less now, and the rest later")
+        raise errors.UnaffordableJob(said, field="amount", limit=limit, fix="put in less now, and the rest later")
     for tries_left in reversed(range(TRIES)):
         draft = Builder().call(await client.contract(contract), "fund", deposit_micro=amount_micro).build()
         try:
             outcome = (await client.wait(await client.submit(draft))).call()
-        except StateConflict:
+        except errors.StateConflict:
             if tries_left:
                 continue
             raise
         if outcome.status != "ok":
-            raise JobFailed(f"the call ended as {outcome.status}", field="fund", fix="try again")
+            raise errors.JobFailed(f"the call ended as {outcome.status}", field="fund", fix="try again")
         return
 
 
@@ -61,7 +52,7 @@ async def read_cover(client: Client, contract: str) -> CoverState:
     proof = head.deployment.proof
     if proof.replicas < 2:
         said = "one provider alone runs this cover, and could empty it"
-        raise BadContract(said, field="pay", fix="make one with quorate cover new")
+        raise errors.BadContract(said, field="pay", fix="make one with quorate cover new")
     return CoverState(terms, head.balance_micro, head.version, state)
 
 
@@ -71,7 +62,7 @@ async def _head_and_state(client: Client, contract: str) -> tuple[Head, dict[byt
         head = (await client.contract(contract)).head
         if head is not None and ContractState.of(state).key == head.state:
             return head, state
-    raise StateUnresolved("the cover changes faster than it is read", field="cover", fix="try again")
+    raise errors.StateUnresolved("the cover changes faster than it is read", field="cover", fix="try again")
 
 
 async def account_called(client: Client, home: Path, name: str) -> NodeId:
@@ -80,7 +71,7 @@ async def account_called(client: Client, home: Path, name: str) -> NodeId:
         return account_of(name)
     try:
         return pseudonym_keyring(home, name).identity().node_id
-    except (MissingKey, InvalidField):
+    except (errors.MissingKey, errors.InvalidField):
         return NodeId(bytes.fromhex((await client.account(name)).account))
 
 
@@ -97,10 +88,12 @@ def cover_called(home: Path, name: str) -> str:
     try:
         return name_file(home, name).read_text(encoding="ascii").strip()
     except (OSError, UnicodeDecodeError):
-        raise UnknownContract(f"no cover is called {name}", field="cover", fix=f"quorate cover new {name}") from None
+        raise errors.UnknownContract(
+            f"no cover is called {name}", field="cover", fix=f"quorate cover new {name}"
+        ) from None
 
 
 def name_file(home: Path, name: str) -> Path:
     if not _NAME.fullmatch(name):
-        raise InvalidField(ascii(name[:80]), field="cover", limit="1 to 48 of a-z, 0-9, `_` or `-`, or an id")
+        raise errors.InvalidField(ascii(name[:80]), field="cover", limit="1 to 48 of a-z, 0-9, `_` or `-`, or an id")
     return home / USER / FOLDER / name

@@ -17,6 +17,7 @@ from msgspec.structs import replace
 
 from quorate.errors import InvalidField, NotFinished
 from quorate.model.units import DAY_MS
+from quorate.products.clauses.rules import log_entries
 from quorate.products.clauses.rules.case_state import (
     CaseEnd,
     CaseEvent,
@@ -38,20 +39,6 @@ from quorate.products.clauses.rules.case_state import (
 )
 from quorate.products.clauses.rules.clause import Clause, Step
 from quorate.products.clauses.rules.events import Event
-from quorate.products.clauses.rules.log_entries import (
-    CaseEnded,
-    CaseRewound,
-    CaseStarted,
-    Entry,
-    FileName,
-    PaymentApproved,
-    PaymentAsked,
-    PaymentMade,
-    StepJudged,
-    StepLate,
-    StepSubmitted,
-    file_name,
-)
 from quorate.products.clauses.rules.triggers import start_ms
 
 PATIENCE_MS = DAY_MS
@@ -61,21 +48,23 @@ ATTEMPTS_MAX = 100
 AGEING_MS = 60_000
 """A waiting case gains one priority in this time."""
 
-CaseChange: TypeAlias = tuple[CaseState, tuple[Entry, ...]]
+CaseChange: TypeAlias = tuple[CaseState, tuple[log_entries.Entry, ...]]
 
 
 def case_id_of(clause_digest: str, source: str, event_id: str) -> str:
-    return file_name(msgspec.json.encode(["quorate case", clause_digest, source, event_id]))
+    return log_entries.file_name(msgspec.json.encode(["quorate case", clause_digest, source, event_id]))
 
 
-def begin(clause: Clause, event: Event, envelope: FileName, sealed: dict[str, FileName], now_ms: int) -> CaseState:
+def begin(
+    clause: Clause, event: Event, envelope: log_entries.FileName, sealed: dict[str, log_entries.FileName], now_ms: int
+) -> CaseState:
     """The case waits for its turn. Its first entry is its `start`."""
 
     def planned(each: Step) -> PlannedStep:
         called = each.contract if each.kind == "call" else ""
         return PlannedStep(each.name, clause.labels(each).model, each.within_ms or 0, each.kind == "pay", called)
 
-    start = CaseStarted(
+    start = log_entries.CaseStarted(
         at_ms=now_ms,
         labels=clause.labels(),
         case=case_id_of(clause.digest, event.source, event.id),
@@ -106,7 +95,7 @@ def step(case: CaseState, event: CaseEvent, now_ms: int) -> CaseChange:
     after, entries = _handled(timed, event)
     if after.end and not after.runs and not after.ended_ms:
         start, at_ms = after.start, after.last_ms
-        ended = CaseEnded(
+        ended = log_entries.CaseEnded(
             at_ms=at_ms, labels=start.labels, case=start.case, attempt=after.attempt, end=after.end, reason=after.reason
         )
         after, entries = replace(after, ended_ms=at_ms), (*entries, ended)
@@ -183,7 +172,7 @@ def _judged(case: CaseState, run: StepRun, event: Judged) -> CaseChange:
     return _with(case, run, stage=stage, permit=event.permit, waits_for=waits_for, decision=decision), entries
 
 
-def _gist(entry: StepJudged) -> StepJudged:
+def _gist(entry: log_entries.StepJudged) -> log_entries.StepJudged:
     return replace(entry, at_ms=0, question="")
 
 
@@ -199,7 +188,7 @@ def _given_up(case: CaseState, run: StepRun, event: StepGivenUp) -> CaseChange:
     return _left(case, run, end, f"step {run.step.name}: {event.reason}"), ()
 
 
-def _submitted(case: CaseState, run: StepRun, entry: StepSubmitted) -> CaseChange:
+def _submitted(case: CaseState, run: StepRun, entry: log_entries.StepSubmitted) -> CaseChange:
     stage = "cancelling" if case.end == "stopped" else "running"
     return _with(case, run, stage=stage, job=entry.job, waits_for=""), (entry,)
 
@@ -222,17 +211,17 @@ def _voted(case: CaseState, run: StepRun, event: Voted) -> CaseChange:
 # Money
 
 
-def _asked(case: CaseState, run: StepRun, entry: PaymentAsked) -> CaseChange:
+def _asked(case: CaseState, run: StepRun, entry: log_entries.PaymentAsked) -> CaseChange:
     return _with(case, run, stage="owed", asked=entry, waits_for=""), (entry,)
 
 
-def _approved(case: CaseState, run: StepRun, entry: PaymentApproved) -> CaseChange:
+def _approved(case: CaseState, run: StepRun, entry: log_entries.PaymentApproved) -> CaseChange:
     if entry.witness in run.approvers:
         return case, ()
     return _with(case, run, approvers=(*run.approvers, entry.witness)), (entry,)
 
 
-def _paid(case: CaseState, run: StepRun, entry: PaymentMade) -> CaseChange:
+def _paid(case: CaseState, run: StepRun, entry: log_entries.PaymentMade) -> CaseChange:
     case = replace(case, paid_micro=case.paid_micro + entry.amount_micro)
     return _left(case, run, "paid" if run.step == case.steps[-1] else None), (entry,)
 
@@ -249,12 +238,12 @@ def _due_ms(run: StepRun) -> int | None:
 
 def _ticked(case: CaseState) -> CaseChange:
     """A late job runs on, and a late payment stays owed. Only a step that still cannot start is given up."""
-    entries: list[Entry] = []
+    entries: list[log_entries.Entry] = []
     for run in case.runs:
         if (due_ms := _due_ms(run)) is None or due_ms > case.last_ms:
             continue
         if run.step.within_ms and not run.is_late:
-            entries.append(StepLate(**case.heading(run.step.name, case.last_ms), due_ms=due_ms))
+            entries.append(log_entries.StepLate(**case.heading(run.step.name, case.last_ms), due_ms=due_ms))
             case = _with(case, run, is_late=True)
             if case.late and not case.has_breach and case.end != "stopped":
                 case = _begun(case, case.late)
@@ -293,16 +282,16 @@ def _rewound(case: CaseState, event: Rewind) -> CaseChange:
     fresh = replace(fresh, attempt=case.attempt + 1, outputs=kept)
     fresh = replace(fresh, last_step=event.step, paid_micro=case.paid_micro, entries=case.entries)
     fresh = replace(fresh, witnesses=case.witnesses)
-    return fresh, (CaseRewound(**fresh.heading(event.step, case.last_ms), reason=event.reason),)
+    return fresh, (log_entries.CaseRewound(**fresh.heading(event.step, case.last_ms), reason=event.reason),)
 
 
 _TABLE: dict[type, tuple[tuple[StepStage, ...], Callable[[CaseState, StepRun, Any], CaseChange]]] = {
     Judged: (("judging",), _judged),
     StepHeld: (("judging", "starting", "asking", "owed"), _held),
     StepGivenUp: (("judging", "starting", "asking", "owed"), _given_up),
-    StepSubmitted: (("starting",), _submitted),
+    log_entries.StepSubmitted: (("starting",), _submitted),
     Voted: (("running", "cancelling"), _voted),
-    PaymentAsked: (("asking",), _asked),
-    PaymentApproved: (("owed",), _approved),
-    PaymentMade: (("owed",), _paid),
+    log_entries.PaymentAsked: (("asking",), _asked),
+    log_entries.PaymentApproved: (("owed",), _approved),
+    log_entries.PaymentMade: (("owed",), _paid),
 }

@@ -6,17 +6,7 @@ from typing import Any, Literal, TypeAlias
 
 import msgspec
 
-from quorate.products.clauses.rules.log_entries import (
-    CaseStarted,
-    FileName,
-    PaymentApproved,
-    PaymentAsked,
-    PaymentMade,
-    StepJudged,
-    StepObjected,
-    StepSubmitted,
-    StepVoted,
-)
+from quorate.products.clauses.rules import log_entries
 
 CaseEnd: TypeAlias = Literal["done", "paid", "not met", "denied", "stopped", "failed"]
 StepStage: TypeAlias = Literal["judging", "starting", "running", "cancelling", "asking", "owed"]
@@ -54,10 +44,10 @@ class StepRun(_Frozen, frozen=True):
     is_late: bool = False
     tries: int = 0
     waits_for: str = ""
-    decision: StepJudged | None = None
+    decision: log_entries.StepJudged | None = None
     permit: StepPermit = StepPermit()
     job: str = ""
-    asked: PaymentAsked | None = None
+    asked: log_entries.PaymentAsked | None = None
     approvers: tuple[str, ...] = ()
 
 
@@ -65,7 +55,7 @@ class StepOutput(_Frozen, frozen=True):
     """A verified result."""
 
     job: str
-    file: FileName
+    file: log_entries.FileName
     private: bool
 
 
@@ -75,13 +65,13 @@ class CaseState(_Frozen, frozen=True):
     time that it has seen. It waits at least until `due_ms`. `sealed` has the private files of this attempt.
     The agent fills `entries` with their indexes in the log."""
 
-    start: CaseStarted
+    start: log_entries.CaseStarted
     steps: tuple[PlannedStep, ...]
     late: PlannedStep | None
     priority: int
     last_ms: int
     due_ms: int = 0
-    sealed: dict[str, FileName] = {}
+    sealed: dict[str, log_entries.FileName] = {}
     witnesses: int = 0
     attempt: int = 1
     is_waiting: bool = True
@@ -132,7 +122,7 @@ class CaseTick(_Frozen, frozen=True):
 class Judged(_Frozen, frozen=True):
     """If the step is allowed but `waits_for` something, such as providers, it is judged again later."""
 
-    entry: StepJudged
+    entry: log_entries.StepJudged
     permit: StepPermit
     waits_for: str = ""
 
@@ -140,7 +130,7 @@ class Judged(_Frozen, frozen=True):
 class Voted(_Frozen, frozen=True):
     """`verdict` is what the step's result means for the case."""
 
-    entry: StepVoted
+    entry: log_entries.StepVoted
     verdict: Literal["go on", "not met", "failed", "again"]
     private: bool = False
     reason: str = ""
@@ -164,7 +154,7 @@ class StepGivenUp(_Frozen, frozen=True):
 class Objected(_Frozen, frozen=True):
     """So many different witnesses as `needed` stop the case."""
 
-    entry: StepObjected
+    entry: log_entries.StepObjected
     needed: int
 
 
@@ -177,8 +167,8 @@ class WitnessesCounted(_Frozen, frozen=True):
 class PaidLate(_Frozen, frozen=True):
     """The receipt of a transfer has come after its attempt was rewound or had ended."""
 
-    approval: PaymentApproved
-    payment: PaymentMade
+    approval: log_entries.PaymentApproved
+    payment: log_entries.PaymentMade
 
 
 class Rewind(_Frozen, frozen=True):
@@ -186,21 +176,21 @@ class Rewind(_Frozen, frozen=True):
 
     step: str
     reason: str
-    sealed: dict[str, FileName] = {}
+    sealed: dict[str, log_entries.FileName] = {}
 
 
 CaseEvent: TypeAlias = (
     CaseOpened
     | CaseTick
     | Judged
-    | StepSubmitted
+    | log_entries.StepSubmitted
     | Voted
     | StepHeld
     | StepGivenUp
     | Objected
-    | PaymentAsked
-    | PaymentApproved
-    | PaymentMade
+    | log_entries.PaymentAsked
+    | log_entries.PaymentApproved
+    | log_entries.PaymentMade
     | WitnessesCounted
     | PaidLate
     | Rewind

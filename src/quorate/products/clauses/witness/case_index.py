@@ -6,44 +6,34 @@ from collections.abc import Collection
 from typing import NamedTuple
 
 from quorate.errors import BrokenLog
-from quorate.products.clauses.rules.log_entries import (
-    CaseEnded,
-    CaseRewound,
-    CaseStarted,
-    Entry,
-    LogOpened,
-    PaymentApproved,
-    PaymentAsked,
-    PaymentMade,
-    StepJudged,
-    StepObjected,
-    TextPublished,
-    TextWithdrawn,
-    entry_of,
-)
+from quorate.products.clauses.rules import log_entries
 
 
 class SeenCase(NamedTuple):
     """`entries` are by their index in the log."""
 
-    start: CaseStarted
-    entries: dict[int, Entry]
+    start: log_entries.CaseStarted
+    entries: dict[int, log_entries.Entry]
 
     @property
-    def present(self) -> list[Entry]:
+    def present(self) -> list[log_entries.Entry]:
         """The entries of the last attempt."""
         entries = list(self.entries.values())
-        return entries[max(at for at, one in enumerate(entries) if at == 0 or isinstance(one, CaseRewound)) :]
+        return entries[
+            max(at for at, one in enumerate(entries) if at == 0 or isinstance(one, log_entries.CaseRewound)) :
+        ]
 
-    def decisions(self) -> list[StepJudged]:
+    def decisions(self) -> list[log_entries.StepJudged]:
         """The last decision about each step that the office has let begin."""
-        return list({one.step: one for one in self.present if isinstance(one, StepJudged) and one.allowed}.values())
+        return list(
+            {one.step: one for one in self.present if isinstance(one, log_entries.StepJudged) and one.allowed}.values()
+        )
 
     def has_word_of(self, witness: str) -> bool:
         """Whether the log has an objection or an approval of this witness, in the last attempt."""
         first, *later = self.present
-        assert isinstance(first, CaseStarted | CaseRewound)
-        words = (one for one in later if isinstance(one, StepObjected | PaymentApproved))
+        assert isinstance(first, log_entries.CaseStarted | log_entries.CaseRewound)
+        words = (one for one in later if isinstance(one, log_entries.StepObjected | log_entries.PaymentApproved))
         return any((one.witness, one.attempt) == (witness, first.attempt) for one in words)
 
 
@@ -66,30 +56,30 @@ class CaseIndex:
         """Takes the next entry. Says what is odd about it, if anything."""
         index, self.size = self.size, self.size + 1
         try:
-            entry = entry_of(data)
+            entry = log_entries.entry_of(data)
         except BrokenLog as fault:
             return f"entry {index} {fault.message}"
-        if isinstance(entry, LogOpened | TextPublished | TextWithdrawn):
+        if isinstance(entry, log_entries.LogOpened | log_entries.TextPublished | log_entries.TextWithdrawn):
             self.texts.append(index)
-        if isinstance(entry, TextPublished):
+        if isinstance(entry, log_entries.TextPublished):
             self.envelopes[entry.digest] = entry.envelope
             if entry.text == "clause" and entry.digest not in self._accepted:
                 return f"{entry.name}@{entry.version} is not a text that this witness accepts"
-        if isinstance(entry, CaseStarted) and entry.clause in self._accepted:
+        if isinstance(entry, log_entries.CaseStarted) and entry.clause in self._accepted:
             self.places.setdefault(entry.case, [])
         if (case := getattr(entry, "case", "")) in self.places:
             self._note(case, index, entry)
         return ""
 
-    def _note(self, case: str, index: int, entry: Entry) -> None:
+    def _note(self, case: str, index: int, entry: log_entries.Entry) -> None:
         self.places[case].append(index)
-        if isinstance(entry, CaseStarted | CaseRewound):
+        if isinstance(entry, log_entries.CaseStarted | log_entries.CaseRewound):
             self.open[case] = None
-        if isinstance(entry, CaseEnded):
+        if isinstance(entry, log_entries.CaseEnded):
             self.open.pop(case, None)
-        if isinstance(entry, CaseEnded | CaseRewound):
+        if isinstance(entry, log_entries.CaseEnded | log_entries.CaseRewound):
             self.owing.pop(case, None)
-        if isinstance(entry, PaymentAsked):
+        if isinstance(entry, log_entries.PaymentAsked):
             self.owing[case] = self.unproven[case, entry.attempt] = index
-        if isinstance(entry, PaymentMade):
+        if isinstance(entry, log_entries.PaymentMade):
             self.unproven.pop((case, entry.attempt), None)

@@ -245,7 +245,9 @@ class Witness:
 
     async def _answer(self, case: SeenCase, index: int) -> Deed:
         """A call that has begun is finished first, because the office needs its receipt also after the payment."""
-        asked, name, tools = case.entries[index], case.start.case, self._tools
+        asked = case.entries[index]
+        name = case.start.case
+        tools = self._tools
         assert isinstance(asked, PaymentAsked)
         if not self._approver.has_begun(asked):
             if index not in self._checked:

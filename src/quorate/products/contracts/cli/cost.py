@@ -24,7 +24,6 @@ from quorate.products.contracts.cli.inputs import NO_ONE, context_of, load_or_co
 from quorate.products.contracts.cli.prices import Tariff, prices_of, tariff, tariffs_of_network
 
 if TYPE_CHECKING:
-    from quorate.client.client import Client
     from quorate.language.verify import VerifiedContract
 PRICE_MAX = 10**15
 
@@ -116,14 +115,7 @@ def _tariffs(base: int, per_mega_cycle: int | None) -> list[Tariff]:
 
 
 def _tariffs_of_network(contract: VerifiedContract) -> list[Tariff]:
-    found: list[Tariff] = []
-
-    async def work(client: Client) -> int:
-        found.extend(await tariffs_of_network(client, contract_of(encode(contract.binary))))
-        return error_codes.OK
-
-    with_client(work)
-    return found
+    return with_client(lambda client: tariffs_of_network(client, contract_of(encode(contract.binary))))
 
 
 def _say_all(contract: VerifiedContract, tariffs: list[Tariff], output: OutputOptions) -> None:

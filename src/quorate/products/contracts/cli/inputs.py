@@ -7,14 +7,7 @@ from pathlib import Path
 
 from quorate.cli.files_out import write_whole
 from quorate.client.drafting.contract_calls import function_named, require_parameters, usage
-from quorate.errors import (
-    BadContract,
-    InvalidField,
-    MalformedBytes,
-    TooLarge,
-    UnreadableFile,
-    WrongArguments,
-)
+from quorate.errors import BadContract, InvalidField, MalformedBytes, TooLarge, UnreadableFile, WrongArguments
 from quorate.execute.contract_declaration import WASM_MAGIC
 from quorate.language.binary import MAGIC
 from quorate.language.declaration import signatures_of

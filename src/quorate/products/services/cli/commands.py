@@ -40,13 +40,7 @@ app = App(
 
 
 def _ask(work: Callable[[Services], Awaitable[T]]) -> T:
-    from quorate.client.client import aconnect
-
-    async def inside() -> T:
-        async with await aconnect() as client:
-            return await work(client.services)
-
-    return foreground.run(inside)
+    return foreground.with_client(lambda client: work(client.services))
 
 
 def _change(name: str, work: Callable[[Services], Awaitable[T]]) -> T:
@@ -62,17 +56,13 @@ def _done(record: ServiceRecord, sentence: str, output: OutputOptions) -> int:
 def list_(*, output: OutputOptions = PLAIN) -> int:
     """Show your services. One is running only if enough of its members answer now, and its money lets them work."""
     found = _ask(lambda services: services.standings())
-    if output.json:
-        render.say_json({"services": [lines.plain_standing(one) for one in found]})
-    elif found:
-        rows = [
-            (one.record.name, lines.standing(one), lines.operators(one.record), f"{one.record.balance_micro:,}")
-            for one in found
-        ]
-        render.say_table(("service", "state", "runs on", "micro-credits"), rows)
-    else:
-        render.say("no services; quorate serve app.py --name NAME puts one up")
-    return 0
+    data = {"services": [lines.plain_standing(one) for one in found]}
+    titles = ("service", "state", "runs on", "micro-credits")
+    rows = (
+        (one.record.name, lines.standing(one), lines.operators(one.record), f"{one.record.balance_micro:,}")
+        for one in found
+    )
+    return output.table(data, titles, rows, "no services; quorate serve app.py --name NAME puts one up")
 
 
 @app.command(help_epilogue=epilogue("quorate service show book", *CALLED))

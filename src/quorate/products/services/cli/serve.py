@@ -20,6 +20,7 @@ from quorate.products.services.cli import output as lines
 from quorate.products.services.cli.output import SpendDay
 
 if TYPE_CHECKING:
+    from quorate.client.client import Client
     from quorate.products.services.client.hosting_options import HostingWish, Serving
     from quorate.products.services.client.release_builder import PackOptions
 
@@ -151,21 +152,19 @@ def serve(
         raise errors.ContradictoryOptions("is for --here", field="port", fix="for another port: quorate gateway")
     if not name:
         raise errors.InvalidField("missing", field="name", fix=f"quorate serve {target} --name NAME, or --here")
-    from quorate.client.client import aconnect
     from quorate.products.services.client.hosting_options import require_service_name
     from quorate.products.services.client.release_builder import packed
 
     require_service_name(name)
     wish, options = hosting.wish(), version.packing()
 
-    async def served() -> tuple[Serving, str]:
-        async with await aconnect() as client:
-            release = packed(target, options)
-            foreground.on_interruption("interrupted; the same command goes on from here, and pays nothing twice")
-            serving = await client.services.serve(release, name, wish, render.note)
-            return serving, await lines.address(client.services, name)
+    async def served(client: Client) -> tuple[Serving, str]:
+        release = packed(target, options)
+        foreground.on_interruption("interrupted; the same command goes on from here, and pays nothing twice")
+        serving = await client.services.serve(release, name, wish, render.note)
+        return serving, await lines.address(client.services, name)
 
-    serving, url = foreground.run(served)
+    serving, url = foreground.with_client(served)
     if output.json:
         render.say_json({**lines.plain_serving(serving, url), "is_new_version": serving.is_new_version})
     else:

@@ -37,7 +37,9 @@ def halt_on_ledger(record: ServiceRecord, now_ms: int) -> Halt | None:
 
 async def standing_at(members: ServiceMembers, now_ms: int) -> ServiceStanding:
     """It runs if so many members could take a message as must sign its answer."""
-    record, said, faults = members.record, Counter[StandingCode](), list[QuorateError]()
+    record = members.record
+    said = Counter[StandingCode]()
+    faults = list[QuorateError]()
     with contextlib.suppress(TimeoutError):
         async with members.at_once(lambda seat: members.ask(seat, AskHead(), HeadShown)) as tasks:
             async with asyncio.timeout(STANDING_S):

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import secrets
-import time
 from collections.abc import Callable, Mapping
 
+from quorate.client.clock import now_ms
 from quorate.crypto.digests import value_digest
 from quorate.errors import BadScript, CannotRunHere
 from quorate.hosting.chain import message_id
@@ -68,11 +68,11 @@ class HereService:
             async with self._turn:
                 self._moved.clear()
                 due_ms = tick_due_ms(self._store.head, self._program.release(self._store.head))
-                if due_ms is not None and due_ms <= _now_ms():
+                if due_ms is not None and due_ms <= now_ms():
                     await self._applied(tick_after(value_digest(self._store.head)))
                     continue
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._moved.wait(), None if due_ms is None else (due_ms - _now_ms()) / 1000)
+                await asyncio.wait_for(self._moved.wait(), None if due_ms is None else (due_ms - now_ms()) / 1000)
 
     async def read(self, name: str, request: WebRequest, mark: str) -> Served:
         if name != self._name:
@@ -82,12 +82,12 @@ class HereService:
             if (release := self._program.release(head)) and release.kind == "site":
                 served = site_served(self._store, release.files, request)
             else:
-                end = await self._program.read(head, request, _now_ms(), secrets.token_bytes(DIGEST_BYTES))
+                end = await self._program.read(head, request, now_ms(), secrets.token_bytes(DIGEST_BYTES))
                 served, log = Served(end.reply), end.log.decode(errors="replace")
                 if end.wrote and not self._has_warned:
                     self._has_warned, log = True, f"{log}{WROTE}\n"
         self._report(
-            MessageLine(None, _now_ms(), "visitor", f"{request.method} {request.target}", served.reply.status, log)
+            MessageLine(None, now_ms(), "visitor", f"{request.method} {request.target}", served.reply.status, log)
         )
         return served
 
@@ -106,7 +106,7 @@ class HereService:
     async def _applied(self, message: ServiceMessage) -> MessageOutcome:
         head = self._store.head
         slot = MessageSlot(
-            head.service, head.count, value_digest(head), Millis(max(_now_ms(), head.time_ms)), (message,)
+            head.service, head.count, value_digest(head), Millis(max(now_ms(), head.time_ms)), (message,)
         )
         entry = await self._program.apply(head, slot)
         self._store.keep(entry)
@@ -116,7 +116,3 @@ class HereService:
         for line in lines_of(entry) if message.origin != "owner" else ():
             self._report(line)
         return entry.outcomes[0]
-
-
-def _now_ms() -> int:
-    return time.time_ns() // 1_000_000

@@ -16,25 +16,12 @@ from os import PathLike
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from quorate import errors
 from quorate.client.api_client import CONNECTIONS_MAX, ApiClient
 from quorate.client.blocking_methods import Blocking, blocking
 from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keyring import Keyring
 from quorate.client.money import VALID_MS, checked_amount, order_of
-from quorate.errors import (
-    BadSignature,
-    InvalidField,
-    MissingKey,
-    NameTaken,
-    NotAllowed,
-    NotServing,
-    PortTaken,
-    QuorateError,
-    TooFewCredits,
-    UnknownContract,
-    UserError,
-    WorldError,
-)
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.merkle_dag import put_release
 from quorate.hosting.money import why_halted
@@ -114,10 +101,10 @@ class Services:
         require_service_name(name)
         try:
             record = await self.record(name)
-        except UnknownContract:
+        except errors.UnknownContract:
             record = await self._drawn(name, app, wish, progress)
         if record.owner != self._draw_verifier.identity.node_id:
-            raise NameTaken(f"{name} is the service of another account", field="name", fix="choose another")
+            raise errors.NameTaken(f"{name} is the service of another account", field="name", fix="choose another")
         wish.require_fit(record, app.needs)
         members, release = self._members(record), put_release(app.pieces, app.release)
         await asyncio.gather(*map(members.give_key, (*record.seats, *record.copies)))
@@ -133,7 +120,7 @@ class Services:
                 progress(f"starting it on {', '.join(sorted(seat.operator for seat in record.seats))}")
                 await rollout.prepare(members, release, app.pieces, rollout.upload_counter(progress))
             record = await self._funded(record, wish, is_new=is_new)
-        except UserError:
+        except errors.UserError:
             if is_new:
                 await self._changed(record, status="ended")
             raise
@@ -153,12 +140,12 @@ class Services:
         """A service that refuses visitors also refuses a new version."""
         if reason := why_halted(record, head, self._now_ms()):
             if record.status != "running":
-                raise NotServing(reason, field="service", fix=f"quorate service start {record.name}")
+                raise errors.NotServing(reason, field="service", fix=f"quorate service start {record.name}")
             if not head.version:
                 said = f"{record.terms.spend_day_micro:,} micro-credits do not pay its members for one minute"
-                raise TooFewCredits(said, field="spend-day", fix="give more, or leave it out")
+                raise errors.TooFewCredits(said, field="spend-day", fix="give more, or leave it out")
             fix = "give quorate serve or quorate service pay more --days, or a higher --spend-day"
-            raise TooFewCredits(reason, field="service", fix=fix)
+            raise errors.TooFewCredits(reason, field="service", fix=fix)
 
     async def _drawn(
         self, name: str, app: PackedRelease, wish: HostingWish, progress: Callable[[str], None]
@@ -177,7 +164,9 @@ class Services:
                 progress(f"no answer from {', '.join(sorted(seat.operator for seat in lacking))}; drawing again")
             await self._changed(record, status="ended")
         said = f"no answer from {', '.join(sorted(set(silent.values())))}, and {DRAWS_MAX} draws found too few others"
-        raise NotServing(said, field="members", fix="repeat this when quorate network members shows more of them")
+        raise errors.NotServing(
+            said, field="members", fix="repeat this when quorate network members shows more of them"
+        )
 
     async def _opened(self, name: str, app: PackedRelease, wish: HostingWish, nonce: bytes) -> ServiceRecord:
         """With one micro-credit: the prices are known only when the ledger has drawn the members."""
@@ -185,7 +174,7 @@ class Services:
         key = ServiceKey(self._keyring.vault(self._draw).service_secret(network, nonce))
         terms, until = wish.first_terms(), Millis(self._now_ms() + VALID_MS)
         opening = OpenService(network, name, wish.seats, app.needs, terms, key.check, OPENING_MICRO, until, nonce)
-        with contextlib.suppress(NameTaken):  # perhaps by an earlier try of this user, which was interrupted
+        with contextlib.suppress(errors.NameTaken):  # perhaps by an earlier try of this user, which was interrupted
             await self._api.ask(endpoints.post_service, order_of(self._draw_verifier, opening))
         return await self.record(name)
 
@@ -200,7 +189,9 @@ class Services:
         """Orders the former program as the next version. The state stays as it is."""
         members = self._members(await self.record(name))
         if (former := (head := await members.head()).former) is None:
-            raise InvalidField(f"{name} has no former version", field="service", fix="quorate serve gives it a new one")
+            raise errors.InvalidField(
+                f"{name} has no former version", field="service", fix="quorate serve gives it a new one"
+            )
         self._require_open(members.record, head)
         await rollout.prepare(members, former, {}, _silent)
         head = await self._ordered(members, head, former)
@@ -230,7 +221,7 @@ class Services:
         try:
             # A call may give the key to a seat, so the seats must be those that the ledger proves.
             members = self._members(await self.record(record.name))
-        except (UserError, WorldError):
+        except (errors.UserError, errors.WorldError):
             return ServiceStanding(record, "unknown")
         return await standing_at(members, self._now_ms())
 
@@ -238,7 +229,7 @@ class Services:
         """Opens the gateway of your node. None for a tenant, whose node is on another machine."""
         try:
             return await self._api.ask(open_gateway, None)
-        except (NotAllowed, PortTaken):
+        except (errors.NotAllowed, errors.PortTaken):
             return None
 
     async def record(self, name: str) -> ServiceRecord:
@@ -249,7 +240,7 @@ class Services:
         require_service_name(name)
         proof = await self._api.ask(endpoints.service_record, endpoints.ServiceName(name))
         if (record := proven_record(self._draw_verifier.genesis, proof)).name != name:
-            raise BadSignature("the node shows the record of another service", field="service")
+            raise errors.BadSignature("the node shows the record of another service", field="service")
         return record, proof
 
     async def show(self, name: str) -> Serving:
@@ -316,7 +307,7 @@ class Services:
                     for line in (one for one in noted if one.request not in said):
                         yield line
                     said.update(one.request for one in noted)
-            except NotServing:
+            except errors.NotServing:
                 members = self._members(await self.record(name))
             await asyncio.sleep(FOLLOW_S)
 
@@ -357,7 +348,7 @@ class Services:
     def _require_owner(self, record: ServiceRecord) -> None:
         if record.owner != self._draw_verifier.identity.node_id:
             said = f"{record.name} is the service of another account"
-            raise NotAllowed(said, field="service", fix="quorate service list shows yours")
+            raise errors.NotAllowed(said, field="service", fix="quorate service list shows yours")
 
     def _members(self, record: ServiceRecord) -> ServiceMembers:
         self._require_owner(record)
@@ -377,14 +368,14 @@ class Services:
                     record, key, CallingTools(self._api, self._draw_verifier.genesis, permit, self._draw)
                 )
         fix = f"restore the vault file with which you opened it to {self._keyring.folder}"
-        raise MissingKey(f"no vault here gives the key of {record.name}", field="key", fix=fix)
+        raise errors.MissingKey(f"no vault here gives the key of {record.name}", field="key", fix=fix)
 
 
 async def _require_message(members: ServiceMembers, number: int) -> int:
     """Returns how many there are."""
     if not 0 <= number < (count := await members.count()):
         said, fix = f"{members.record.name} has no message {number}", "quorate service logs shows the numbers"
-        raise InvalidField(said, field="number", limit=f"0 to {count - 1}" if count else "", fix=fix)
+        raise errors.InvalidField(said, field="number", limit=f"0 to {count - 1}" if count else "", fix=fix)
     return count
 
 
@@ -393,7 +384,7 @@ async def _read_lines(members: ServiceMembers) -> list[MessageLine]:
     notes: list[ReadNote] = []
 
     async def ask(seat: ServiceSeat) -> None:
-        with contextlib.suppress(QuorateError, TimeoutError):
+        with contextlib.suppress(errors.QuorateError, TimeoutError):
             async with asyncio.timeout(NOTES_S):
                 notes.extend((await members.ask(seat, AskReadNotes(), ReadNotes)).notes)
 

@@ -6,26 +6,13 @@ import re
 from urllib.parse import unquote_to_bytes
 
 from quorate.execute.wasm.wasi.meter import GuestStopped
+from quorate.model import web
 from quorate.model.trap import RunStatus
-from quorate.model.web import (
-    HEADERS_BYTES_MAX,
-    HEADERS_MAX,
-    HOP_HEADERS,
-    LINE_CHARACTERS_MAX,
-    MESSAGE_REPLY_BYTES_MAX,
-    READ_REPLY_BYTES_MAX,
-    TICKS_HEADER,
-    WebHeader,
-    WebReply,
-    WebRequest,
-    header_of,
-    sentence,
-)
 from quorate.products.services.runtime.runner import AppCall
 
 NO_WEBSOCKET = "a service has no WebSocket; take messages by POST, and write events to /out/stream/NAME"
 OWN_HEADERS = "quorate-"
-_NOT_PASSED = ("content-length", "proxy", *HOP_HEADERS)
+_NOT_PASSED = ("content-length", "proxy", *web.HOP_HEADERS)
 """`Proxy` would become HTTP_PROXY, which libraries take for a setting."""
 _PASSED_NAME = re.compile(r"[a-z0-9-]+")
 """With `_`, a visitor could write a name that has the same variable as one of ours."""
@@ -34,13 +21,13 @@ _HEADER = re.compile(r"([!#$%&'*+.^_`|~0-9A-Za-z-]{1,64}):([\t\x20-\x7e\x80-\xff
 _STATUS = re.compile(r"([2-5][0-9][0-9])(?: .*)?")
 
 
-def refusal_of(request: WebRequest) -> WebReply | None:
+def refusal_of(request: web.WebRequest) -> web.WebReply | None:
     """The reply to a request that no app gets."""
-    if "websocket" in header_of(request, "upgrade").lower():
-        return sentence(500, NO_WEBSOCKET)
+    if "websocket" in web.header_of(request, "upgrade").lower():
+        return web.sentence(500, NO_WEBSOCKET)
     text = "".join((request.method, request.target, *(header.value for header in request.headers)))
     if "\0" in text or max(text, default="") > "\xff" or "%00" in request.target.partition("?")[0]:
-        return sentence(400, "the request has a NUL byte, or a character that is no byte")
+        return web.sentence(400, "the request has a NUL byte, or a character that is no byte")
     return None
 
 
@@ -54,8 +41,8 @@ def variables_of(call: AppCall) -> dict[str, str]:
             joint = "; " if header.name == "cookie" else ", "
             passed[name] = passed[name] + joint + header.value if name in passed else header.value
     path, _, query = request.target.partition("?")
-    is_secure = header_of(request, "x-forwarded-proto") == "https"
-    host, _, port = header_of(request, "host").partition(":")
+    is_secure = web.header_of(request, "x-forwarded-proto") == "https"
+    host, _, port = web.header_of(request, "host").partition(":")
     return passed | {
         "GATEWAY_INTERFACE": "CGI/1.1",
         "SERVER_PROTOCOL": "HTTP/1.1",
@@ -76,14 +63,14 @@ def variables_of(call: AppCall) -> dict[str, str]:
 
 
 def body_bytes_max(call: AppCall) -> int:
-    return READ_REPLY_BYTES_MAX if call.is_read else MESSAGE_REPLY_BYTES_MAX
+    return web.READ_REPLY_BYTES_MAX if call.is_read else web.MESSAGE_REPLY_BYTES_MAX
 
 
-def reply_of(output: bytes, call: AppCall) -> WebReply:
+def reply_of(output: bytes, call: AppCall) -> web.WebReply:
     """Raises GuestStopped with what is wrong."""
-    end = _HEAD_END.search(output, 0, HEADERS_BYTES_MAX)
+    end = _HEAD_END.search(output, 0, web.HEADERS_BYTES_MAX)
     if end is None:
-        raise _wrong(f"must begin with up to {HEADERS_BYTES_MAX:,} bytes of headers and an empty line, as in CGI")
+        raise _wrong(f"must begin with up to {web.HEADERS_BYTES_MAX:,} bytes of headers and an empty line, as in CGI")
     if len(output) - end.end() > body_bytes_max(call):
         raise GuestStopped(RunStatus.OUTPUT_LIMIT)
     headers = [_header(line) for line in output[: end.start()].decode("latin-1").split("\n")]
@@ -93,19 +80,19 @@ def reply_of(output: bytes, call: AppCall) -> WebReply:
         raise GuestStopped(RunStatus.NONZERO_EXIT, NO_WEBSOCKET)
     if not (status := _STATUS.fullmatch(stated)):
         raise _wrong("must have a status from 200 to 599")
-    dropped = ("status", *HOP_HEADERS, *(() if call.request.method == "HEAD" else ("content-length",)))
+    dropped = ("status", *web.HOP_HEADERS, *(() if call.request.method == "HEAD" else ("content-length",)))
     kept = [one for one in headers if one.name not in dropped]
-    kept = [one for one in kept if one.name == TICKS_HEADER or not one.name.startswith(OWN_HEADERS)]
-    if len(kept) > HEADERS_MAX:
-        raise _wrong(f"may have {HEADERS_MAX} headers, and has {len(kept)}")
-    return WebReply(int(status[1]), tuple(kept), output[end.end() :])
+    kept = [one for one in kept if one.name == web.TICKS_HEADER or not one.name.startswith(OWN_HEADERS)]
+    if len(kept) > web.HEADERS_MAX:
+        raise _wrong(f"may have {web.HEADERS_MAX} headers, and has {len(kept)}")
+    return web.WebReply(int(status[1]), tuple(kept), output[end.end() :])
 
 
-def _header(line: str) -> WebHeader:
+def _header(line: str) -> web.WebHeader:
     found = _HEADER.fullmatch(line)
-    if found is None or len(value := found[2].strip(" \t")) > LINE_CHARACTERS_MAX:
-        raise _wrong(f"has a header that is not `Name: value` in one line of up to {LINE_CHARACTERS_MAX:,} bytes")
-    return WebHeader(found[1].lower(), value)
+    if found is None or len(value := found[2].strip(" \t")) > web.LINE_CHARACTERS_MAX:
+        raise _wrong(f"has a header that is not `Name: value` in one line of up to {web.LINE_CHARACTERS_MAX:,} bytes")
+    return web.WebHeader(found[1].lower(), value)
 
 
 def _wrong(what: str) -> GuestStopped:

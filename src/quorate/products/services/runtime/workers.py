@@ -227,7 +227,7 @@ class JailedApps:
             unused = [other for other, one in self.workers.items() if not one.users]
             for other in unused[: max(0, len(self.workers) + 1 - WORKERS_MAX)]:
                 self._taken(other).end()
-            niceness = settings.niceness + READ_NICENESS * is_read
+            niceness = settings.niceness + (READ_NICENESS if is_read else 0)
             worker = self.workers[key] = AppWorker(release, settings._replace(niceness=niceness), self._store.forker)
         worker.users += 1
         if worker.idle is not None:

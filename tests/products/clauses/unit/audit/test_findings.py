@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from quorate.errors import BrokenLog, InvalidField
 from quorate.model.output import Output
 from quorate.model.workspace import RunFile
-from quorate.products.clauses.audit.differences import first_difference
+from quorate.products.clauses.agent.rerun import first_difference
 from quorate.products.clauses.audit.index import FileUse
 from quorate.products.clauses.audit.lineage import links_of, links_through
 from quorate.products.clauses.audit.orphans import OrphanSearch

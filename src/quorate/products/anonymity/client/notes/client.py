@@ -11,6 +11,7 @@ from quorate import errors
 from quorate.api import endpoints
 from quorate.client.api_client import ApiClient
 from quorate.client.blocking_methods import Blocking, blocking
+from quorate.client.clock import now_ms
 from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keyring import Keyring
 from quorate.client.money import VALID_MS, account_named
@@ -48,13 +49,7 @@ from quorate.products.anonymity.client.notes.trees import (
     tree_with,
 )
 from quorate.products.anonymity.client.notes.views import OwnNoteView, view_of
-from quorate.products.anonymity.client.one_time_identities import (
-    HolderFolder,
-    Holding,
-    TakenHolder,
-    folder_of_job,
-    now_ms,
-)
+from quorate.products.anonymity.client.one_time_identities import HolderFolder, Holding, TakenHolder, folder_of_job
 from quorate.products.anonymity.client.tickets.wallet import Wallet
 from quorate.receipt.events import recorded
 from quorate.verify.stark import notes

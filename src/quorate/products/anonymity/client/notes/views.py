@@ -6,11 +6,11 @@ from typing import Literal
 
 import msgspec
 
+from quorate.client.clock import now_ms
 from quorate.client.money import VALID_MS
 from quorate.model.units import CLOCK_SKEW_MS_MAX
 from quorate.products.anonymity.client.notes.files import NoteFolder
 from quorate.products.anonymity.client.notes.trees import LoadedTree
-from quorate.products.anonymity.client.one_time_identities import now_ms
 
 NoteState = Literal["waiting", "unpaid", "ready", "named", "redeemed", "used", "spent"]
 

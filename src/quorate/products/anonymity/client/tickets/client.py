@@ -14,6 +14,7 @@ import msgspec
 from quorate import errors
 from quorate.client.api_client import ApiClient
 from quorate.client.blocking_methods import Blocking, blocking
+from quorate.client.clock import now_ms
 from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keyring import Keyring
 from quorate.client.money import VALID_MS
@@ -38,7 +39,7 @@ from quorate.model.ticket import (
 from quorate.model.units import AMOUNT_MAX, Millis
 from quorate.node.admission.proof_of_work import search, ticket_puzzle
 from quorate.products.anonymity.api import tickets as endpoints
-from quorate.products.anonymity.client.one_time_identities import Holding, TakenHolder, now_ms
+from quorate.products.anonymity.client.one_time_identities import Holding, TakenHolder
 from quorate.products.anonymity.client.tickets.wallet import Ticket, TicketFolder, TicketOrder, TicketState, Wallet
 
 BUYERS_MIN = 2

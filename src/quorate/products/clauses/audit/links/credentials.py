@@ -33,9 +33,9 @@ class HeldCredentials(NamedTuple):
 
     def ended_by(self, story: Story, at_ms: int) -> Iterator[str]:
         """The ids of those that hold no longer at this time."""
-        for held, dossier in zip(self.credentials, self.dossiers, strict=True):
-            trust = _trust(story, dossier, at_ms)
-            if not holding([dossier.presentation], held.subject, trust, [held.issuer], at_ms):
+        for held, bundle in zip(self.credentials, self.dossiers, strict=True):
+            trust = _trust(story, bundle, at_ms)
+            if not holding([bundle.presentation], held.subject, trust, [held.issuer], at_ms):
                 yield held.id
 
 
@@ -62,9 +62,9 @@ def check_credentials(story: Story, step: Step, entry: StepJudged, book: Ruleboo
     return HeldCredentials(found, dossiers=tuple(dossiers))
 
 
-def _trust(story: Story, dossier: EvidenceBundle, at_ms: int) -> TrustFiles:
+def _trust(story: Story, bundle: EvidenceBundle, at_ms: int) -> TrustFiles:
     """The reader's own lists count too, since the office may show one from before a revocation."""
     own = story.records.trust
-    documents = documents_of([dossier.document.encode()] if dossier.document else [])
+    documents = documents_of([bundle.document.encode()] if bundle.document else [])
     lists = [one for one in own.lists if one.fields.issued_ms <= at_ms]
-    return TrustFiles({**documents, **own.documents}, (read_list(dossier.status_list), *lists))
+    return TrustFiles({**documents, **own.documents}, (read_list(bundle.status_list), *lists))

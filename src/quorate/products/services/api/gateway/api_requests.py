@@ -5,37 +5,27 @@ from __future__ import annotations
 import contextlib
 
 from quorate.errors import InvalidField
+from quorate.model import web
 from quorate.model.service_api import ServiceVisit
-from quorate.model.web import (
-    HEADERS_MAX,
-    OWN_PATHS,
-    READ_REPLY_BYTES_MAX,
-    READING_METHODS,
-    WebHeader,
-    WebReply,
-    header_of,
-    is_own_path,
-    sentence,
-)
 from quorate.products.services.api.gateway.http_filter import message_of, refusal_of, request_of
 from quorate.products.services.rules.backend import Backend
 
 NUMBER_HEADER = "quorate-message"
 
 
-async def reply_to(backend: Backend, visit: ServiceVisit) -> WebReply:
+async def reply_to(backend: Backend, visit: ServiceVisit) -> web.WebReply:
     """The whole reply. If the request was a message, a header has its number."""
     asked = visit.request
     if not asked.target.isascii() or not asked.target.isprintable() or " " in asked.target:
         raise InvalidField(ascii(asked.target[:70]), field="path", limit="ASCII without spaces", fix="write %20")
     headers = [(one.name.encode(), one.value.encode()) for one in asked.headers]
-    headers += [] if header_of(asked, "host") else [(b"host", f"{visit.name}.localhost".encode())]
+    headers += [] if web.header_of(asked, "host") else [(b"host", f"{visit.name}.localhost".encode())]
     if refusal := refusal_of(asked.method, asked.target, headers):
         return refusal
-    if is_own_path(asked.target):
-        return sentence(404, f"{OWN_PATHS} belongs to the gateway")
+    if web.is_own_path(asked.target):
+        return web.sentence(404, f"{web.OWN_PATHS} belongs to the gateway")
     request, mark = request_of(asked.method, asked.target, headers, asked.body, "http")
-    if request.method in READING_METHODS:
+    if request.method in web.READING_METHODS:
         served = await backend.read(visit.name, request, mark)
     else:
         served = await backend.send(visit.name, message_of(request, visit.nonce))
@@ -44,8 +34,10 @@ async def reply_to(backend: Backend, visit: ServiceVisit) -> WebReply:
         async with contextlib.aclosing(served.rest) as parts:
             async for part in parts:
                 body += part
-                if len(body) > READ_REPLY_BYTES_MAX:
-                    return sentence(502, f"the file has more than {READ_REPLY_BYTES_MAX:,} bytes: ask a gateway for it")
-    kept = [one for one in served.reply.headers if not one.name.lower().startswith("quorate-")][: HEADERS_MAX - 1]
-    kept += [] if served.number is None else [WebHeader(NUMBER_HEADER, str(served.number))]
-    return WebReply(served.reply.status, tuple(kept), bytes(body))
+                if len(body) > web.READ_REPLY_BYTES_MAX:
+                    return web.sentence(
+                        502, f"the file has more than {web.READ_REPLY_BYTES_MAX:,} bytes: ask a gateway for it"
+                    )
+    kept = [one for one in served.reply.headers if not one.name.lower().startswith("quorate-")][: web.HEADERS_MAX - 1]
+    kept += [] if served.number is None else [web.WebHeader(NUMBER_HEADER, str(served.number))]
+    return web.WebReply(served.reply.status, tuple(kept), bytes(body))

@@ -24,15 +24,8 @@ from quorate.errors import QuorateError, TooFast, TooLarge
 from quorate.model.service import is_service_name
 from quorate.model.units import DIGEST_BYTES, MIB
 from quorate.model.web import OWN_PATHS, READING_METHODS, REQUEST_BYTES_MAX, is_own_path, sentence, steps_of
+from quorate.products.services.api.gateway import http_filter
 from quorate.products.services.api.gateway.address_limits import AddressLimits, visitor_of
-from quorate.products.services.api.gateway.http_filter import (
-    has_body,
-    headers_for_visitor,
-    is_opened_from_outside,
-    message_of,
-    refusal_of,
-    request_of,
-)
 from quorate.products.services.rules.backend import Backend, Served
 
 log = logging.getLogger("quorate.gateway")
@@ -62,7 +55,9 @@ class Gateway:
     def __init__(
         self, backend: Backend, domain: str, limits: ConnectionLimits, others: NameOfHost | None = None
     ) -> None:
-        self._backend, self._domain, self._others = backend, domain, others
+        self._backend = backend
+        self._domain = domain
+        self._others = others
         # Streams never give way to a newcomer, so they get only a part of the places.
         self._streams, self._streams_max = 0, limits.connections * 3 // 4
         self._address_limits = AddressLimits(limits.per_address)
@@ -78,9 +73,9 @@ class Gateway:
                 return
             except QuorateError as fault:
                 served = Served(sentence(_STATUS.get(type(fault), 503), str(fault)))
-            headers = headers_for_visitor(served, scope["method"], scope["scheme"])
+            headers = http_filter.headers_for_visitor(served, scope["method"], scope["scheme"])
             await send({"type": "http.response.start", "status": served.reply.status, "headers": headers})
-            if not has_body(served.reply.status, scope["method"]):
+            if not http_filter.has_body(served.reply.status, scope["method"]):
                 await send({"type": "http.response.body"})
             elif served.rest is None:
                 await _send_whole(served.reply.body, send)
@@ -95,24 +90,28 @@ class Gateway:
         if (name := await self._name_at(asked.headers.get("host", ""))) is None:
             return Served(sentence(421, f"this gateway does not know that Host: a service is at NAME.{self._domain}"))
         # Browsers and tools for developers trust pages of localhost, and any stranger's service is one here.
-        if self._domain == LOCAL_DOMAIN and is_opened_from_outside(scope["headers"]):
+        if self._domain == LOCAL_DOMAIN and http_filter.is_opened_from_outside(scope["headers"]):
             return Served(sentence(403, "a page of another site has led you here: if you trust it, type the address"))
-        if refusal := refusal_of(method, target, scope["headers"]):
+        if refusal := http_filter.refusal_of(method, target, scope["headers"]):
             return Served(refusal)
         if is_own_path(target):
             return await self._listened(visitor, name, asked, steps_of(target)[1:], held)
         return await self._answered(visitor, name, asked, target, held)
 
     async def _answered(self, visitor: str, name: str, asked: Request, target: str, held: ExitStack) -> Served:
-        scope, address_limits, is_read = asked.scope, self._address_limits, asked.method in READING_METHODS
+        scope = asked.scope
+        address_limits = self._address_limits
+        is_read = asked.method in READING_METHODS
         if (size := declared_size(asked)) is None or FREE_BYTES < size <= REQUEST_BYTES_MAX:
             address_limits.bodies.take(visitor, held, size=size or REQUEST_BYTES_MAX)
         body = await whole_body(asked, REQUEST_BYTES_MAX, self._room, name.encode(), held)
-        request, mark = request_of(asked.method, target, scope["headers"], body, scope["scheme"])
+        request, mark = http_filter.request_of(asked.method, target, scope["headers"], body, scope["scheme"])
         if is_read:
             forward = partial(self._backend.read, name, request, mark)
         else:
-            forward = partial(self._backend.send, name, message_of(request, secrets.token_bytes(DIGEST_BYTES)))
+            forward = partial(
+                self._backend.send, name, http_filter.message_of(request, secrets.token_bytes(DIGEST_BYTES))
+            )
         served = await address_limits.visit(visitor, name, forward)
         if (size := len(served.reply.body)) <= FREE_BYTES:
             return served

@@ -86,7 +86,9 @@ class ServiceBills(Asker):
         self._tick_later()
 
     def _check(self, handler: _BillHandler, turn: Turn) -> None:
-        watch, own, now = handler.watch, self._node.node_id, self._civil()
+        watch = handler.watch
+        own = self._node.node_id
+        now = self._civil()
         record, head, stored_bytes = watch.record, handler.head, handler.stored_bytes
         if own not in record.members:
             return

@@ -92,7 +92,9 @@ class ServiceHistory:
         return entry if entry and number < entry.head.count else None
 
     def part(self, ask: AskHistory) -> HistoryPart:
-        bodies, size_bytes, number = list[bytes](), 0, ask.number
+        bodies = list[bytes]()
+        size_bytes = 0
+        number = ask.number
         while len(bodies) < CALL_PIECES_MAX // 4 and (entry := self.entry_of(number)):
             body = encode(entry)
             if not bodies and (ask.offset or len(body) > CALL_BYTES_MAX):

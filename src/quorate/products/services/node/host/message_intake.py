@@ -41,7 +41,9 @@ class MessageIntake:
 
     def why_halted(self) -> str:
         """Every message and every read asks. The answer looks a minute ahead, so it holds for a second."""
-        record, head, now_ms = self._place.record, self._replica.head, self._place.node.ports.clock.now_ms()
+        record = self._place.record
+        head = self._replica.head
+        now_ms = self._place.node.ports.clock.now_ms()
         if (case := (record, head, now_ms // 1000)) != self._halted[0]:
             self._halted = case, why_halted(record, head, now_ms)
         return self._halted[1]

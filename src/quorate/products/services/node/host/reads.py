@@ -144,7 +144,9 @@ class MemberReading:
 
     def _note_site(self, hosted: HostedService) -> None:
         """Ends the time of former sites. The pieces of a site are listed when the first of them is asked for."""
-        reads, now, present = self._of(hosted), self._node.now(), _site_of(hosted, hosted.head)
+        reads = self._of(hosted)
+        now = self._node.now()
+        present = _site_of(hosted, hosted.head)
         reads.sites = {
             site: (pieces, None if site == present else until or now + FORMER_SITE_MS)
             for site, (pieces, until) in reads.sites.items()
@@ -155,7 +157,9 @@ class MemberReading:
         if hosted.why_halted():
             return ReadPassed(ask.nonce, "halted")
         self._note_site(hosted)
-        sites, chunks, present = self._of(hosted).sites, hosted.program.pieces, _site_of(hosted, hosted.head)
+        sites = self._of(hosted).sites
+        chunks = hosted.program.pieces
+        present = _site_of(hosted, hosted.head)
         if present is not None and present not in sites:
             sites[present] = frozenset(reached(chunks, [Branch(present, FOLDER)], chunks.has)), None
         found, size_bytes = list[bytes](), 0
@@ -212,7 +216,9 @@ class MemberReading:
         return "busy"
 
     async def _read(self, hosted: HostedService, ask: AskRead) -> ReadServed | PassReason:
-        node, reads, time_ms = self._node, self._of(hosted), self._node.ports.clock.now_ms()
+        node = self._node
+        reads = self._of(hosted)
+        time_ms = self._node.ports.clock.now_ms()
         head = _head_of(hosted, ask.again, time_ms) if ask.again else hosted.head
         if isinstance(head, str):
             return head

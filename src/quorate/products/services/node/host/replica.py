@@ -52,7 +52,6 @@ class ServiceReplica:
     ) -> None:
         self._node = node
         self._rows = rows
-        self._record = record
         self._make_progress = make_progress
         self.chunks, self.history = ChunkStore(rows), ServiceHistory(rows)
         self.program = ServiceProgram(rows.key, runner, self.chunks)

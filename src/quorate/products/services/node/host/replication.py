@@ -124,7 +124,9 @@ class SlotOrder:
             self._beat([sender], turn)
 
     def slot_ran(self, sender: NodeId, ran: SlotRan, turn: Turn) -> None:
-        record, result, before = self._place.record, ran.result, self._rans.get(sender)
+        record = self._place.record
+        result = ran.result
+        before = self._rans.get(sender)
         if ran == before and result.after.count <= self.state.base.count:
             self._beat([sender], turn)  # it repeats itself, so it has missed the signatures of others
         if (result.service, result.term, result.slot) != (record.service, record.term, ran.signed.lead.slot):

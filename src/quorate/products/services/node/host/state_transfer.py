@@ -116,7 +116,9 @@ class StateTransfer:
 
     async def _fill(self, gap: HistoryGap, member: NodeId) -> None:
         """After a while it is the next member's turn."""
-        history, count, until_ms = self._history, 0, self._node.now() + TURN_MS
+        history = self._history
+        count = 0
+        until_ms = self._node.now() + TURN_MS
         async for sent in entries_from(partial(self._ask, member, HistoryPart), gap.end - 1, backwards=True):
             entry = self._checked(sent, gap.head)
             await self.pieces([Branch(one, RELEASE) for one in releases_in(entry)])

@@ -33,7 +33,10 @@ class ServiceUploads:
         self._node.disk.require_room()
         if (hour := self._node.now() // HOUR_MS) != self._hour:
             self.is_due |= bool(self._older)
-            self._hour, self._size_bytes, self._older, self._newer = hour, 0, self._newer, set()
+            self._hour = hour
+            self._size_bytes = 0
+            self._older = self._newer
+            self._newer = set()
         self._size_bytes += sum(UPLOAD_OVERHEAD_BYTES + len(piece) for piece in pieces)
         if self._size_bytes > UPLOAD_BYTES_MAX:
             raise TooLarge(f"more than {UPLOAD_BYTES_MAX // MIB} MiB of files in an hour; try later", field="files")

@@ -23,7 +23,9 @@ CHECK_ONE_IN = 20
 async def read_app(upstream: Upstream, request: WebRequest, least: int) -> WebReply | set[PassReason]:
     """The reply, or why the members have passed."""
     node, ask = upstream.node, AskRead(upstream.record.service, upstream.nonce(), request, least, None)
-    began, reasons, found = node.now(), Counter[PassReason](), list[tuple[NodeId, ReadServed]]()
+    began = node.now()
+    reasons = Counter[PassReason]()
+    found = list[tuple[NodeId, ReadServed]]()
     queued = {member: upstream.gauges[member].asked for member in upstream.record.members}
 
     def takes(member: NodeId, answer: Value) -> bool:
@@ -56,7 +58,9 @@ def _is_signed(upstream: Upstream, member: NodeId, ask: AskRead, served: ReadSer
 
 async def _check(upstream: Upstream, ask: AskRead, reader: NodeId, served: ReadServed) -> None:
     """Asks seats until more of them say one thing than can lie. Who has signed something else is a liar."""
-    record, given, unknown = upstream.record, {reader: served}, list[NodeId]()
+    record = upstream.record
+    given = {reader: served}
+    unknown = list[NodeId]()
 
     def true_reply() -> WebReply | None:
         votes = Counter(one.reply for member, one in given.items() if record.seat_of(member))

@@ -119,7 +119,9 @@ class Upstream:
     def shown(self, member: NodeId, shown: OutlookShown) -> None:
         if member not in self.record.members or shown.nonce not in self._polls:
             return
-        now, gauge, (asked_ms, answered) = self.node.now(), self.gauges[member], self._polls[shown.nonce]
+        now = self.node.now()
+        gauge = self.gauges[member]
+        asked_ms, answered = self._polls[shown.nonce]
         if member not in answered:
             answered.add(member)
             gauge.trip_ms = smoothed(gauge.trip_ms, now - asked_ms)

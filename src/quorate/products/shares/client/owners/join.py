@@ -15,25 +15,13 @@ from typing import Any
 import msgspec
 import numpy as np
 
+from quorate import errors
 from quorate.client.draw_verifier import Drawn, DrawVerifier
 from quorate.client.gaussian_noise import gaussian
 from quorate.client.keyring import Keyring, owner_folder
 from quorate.client.policies import require_members, rulebook_in
 from quorate.crypto.digests import KEY_BYTES, blob_digest, body_digest, value_digest
 from quorate.crypto.signing import RandomBytes
-from quorate.errors import (
-    BadCommitment,
-    BadProposal,
-    BudgetSpent,
-    InvalidField,
-    KeysGiven,
-    NotAsProposed,
-    OwnerWithdrew,
-    QuorateError,
-    RevealingPlan,
-    RowsNotAligned,
-    WrongArguments,
-)
 from quorate.model.codec import decode, encode
 from quorate.model.job import Job
 from quorate.model.mpc_owners import CONSENT_DOMAIN, Consent, Gathering, SignedConsent, has_owners
@@ -70,7 +58,7 @@ def require_aligned(papers: ProposalFolder, consents: Collection[Consent]) -> No
     if len({consent.rows for consent in consents}) > 1:
         who = " and ".join(papers.names[consent.owner] for consent in consents)
         said, fix = f"{who} do not have the same values in it", "agree on the rows first, and spell their keys alike"
-        raise RowsNotAligned(said, field=f"column {papers.sheet.key}", fix=fix)
+        raise errors.RowsNotAligned(said, field=f"column {papers.sheet.key}", fix=fix)
 
 
 class Joiner:
@@ -87,7 +75,7 @@ class Joiner:
         self._draw = draw
         if (position := papers.position(draw_verifier.identity.node_id)) is None:
             said = f"it does not name your key {draw_verifier.identity.node_id.hex()[:16]}"
-            raise BadProposal(
+            raise errors.BadProposal(
                 said, field="proposal", fix="send the proposer your id from quorate key show, or use --as"
             )
         self.work = ProposedWork(papers)
@@ -106,17 +94,21 @@ class Joiner:
     def join(self, source: Any, allow: Collection[str] = ()) -> None:
         """Seals shares of the table or vector, and signs the proposal. Afterwards `source` may be None."""
         for word in sorted(set(allow) - {REPEATED}):
-            raise InvalidField(f"{word[:40]!r} means nothing here", field="allow", limit=REPEATED, fix="leave it out")
+            raise errors.InvalidField(
+                f"{word[:40]!r} means nothing here", field="allow", limit=REPEATED, fix="leave it out"
+            )
         self._require_staying()
         if source is None and not self.has_joined:
-            raise WrongArguments(f"{self.name} has given none yet", field="table", fix="name its file")
+            raise errors.WrongArguments(f"{self.name} has given none yet", field="table", fix="name its file")
         numbers = None if source is None else numbers_of(self.work, self.position, source)
         if numbers and not self.has_joined:
             self.papers.require_open()
             self._keyring.keep_paper(self.papers.id, "joined", self._sealed(numbers, allow))
         kept = self._kept()
         if numbers and numbers.prints != kept.prints:
-            raise InvalidField("you have joined with other numbers", field="table", fix="leave it out, or withdraw")
+            raise errors.InvalidField(
+                "you have joined with other numbers", field="table", fix="leave it out, or withdraw"
+            )
         put(self.papers.folder, f"{self.name}.joined", kept.file)
 
     def _kept(self) -> _KeptJoin:
@@ -135,7 +127,7 @@ class Joiner:
         consent = Consent(papers.id, self.position, named, numbers.rows)
         for at in range(len(papers.names)) if papers.sheet.key else ():
             other = None
-            with contextlib.suppress(QuorateError):  # the proposer reports a damaged file
+            with contextlib.suppress(errors.QuorateError):  # the proposer reports a damaged file
                 other = papers.joined(at)
             require_aligned(papers, [consent, other.signed.consent] if other else [])
         identity.require_first_keys("a consent")
@@ -172,7 +164,7 @@ class Joiner:
             if not round(after, 3) <= self.epsilon_budget:
                 said = f"with this average you would have spent {after:.3g}"
                 fix = "stay out, or raise it with --epsilon-budget"
-                raise BudgetSpent(said, field="epsilon", limit=f"{self.epsilon_budget:g}", fix=fix)
+                raise errors.BudgetSpent(said, field="epsilon", limit=f"{self.epsilon_budget:g}", fix=fix)
             self._keyring.keep_paper(self.papers.id, "epsilon", b"%d" % epsilon_milli)
         finally:
             lock.release()
@@ -182,7 +174,7 @@ class Joiner:
             for earlier in () if REPEATED in allow else self._standing(mark):
                 if earlier != self.papers.id:
                     said = f"you gave these numbers to proposal {earlier.hex()[:12]}, and answers can be subtracted"
-                    raise RevealingPlan(said, field="table", fix=f"if you accept that: --allow {REPEATED}")
+                    raise errors.RevealingPlan(said, field="table", fix=f"if you accept that: --allow {REPEATED}")
             self._keyring.keep_paper(self.papers.id, mark, b"1")
 
     async def keys_when_drawn(self, wait_s: float, waiting: Callable[[], None] = lambda: None) -> str:
@@ -206,14 +198,14 @@ class Joiner:
         kept = self._kept()
         try:
             job, job_id, drawn = self._checked(decode(kept.file, JoinedFile).signed.consent)
-        except QuorateError as fault:
+        except errors.QuorateError as fault:
             said, fix = f"{fault.field}: {fault.message}".removeprefix(": "), "no key was given; tell the proposer"
-            raise NotAsProposed(said, field="job", fix=fix) from None
+            raise errors.NotAsProposed(said, field="job", fix=fix) from None
         require_members(rulebook_in(owner_folder(self._keyring.folder).parent), lambda offer: {}, job, drawn)
         if self._keyring.keep_paper(self.papers.id, "decided", job_id + drawn.agreement) != job_id + drawn.agreement:
             self._require_staying()
             said = "you have given your keys to another job or draw of this proposal, and answers can be subtracted"
-            raise KeysGiven(said, field="job", fix="ask the proposer why")
+            raise errors.KeysGiven(said, field="job", fix="ask the proposer why")
         self._say(
             "keys", owner_wraps(job, drawn.agreement, self._draw_verifier.identity.node_id, kept.key, drawn.offers)
         )
@@ -224,18 +216,18 @@ class Joiner:
         job, job_id = decode(file.job, Job), JobId(body_digest("job", file.job))
         core, tier = job.core, tier_named("private", ("shares",))
         if tier_of(core) is not tier or not has_owners(core) or core.program.digest != blob_digest(file.program):
-            raise BadCommitment("it is not the proposal on shares", field="program")
+            raise errors.BadCommitment("it is not the proposal on shares", field="program")
         gathering = decode(file.program, Gathering)
         consents = [signed.consent for signed in gathering.consents]
         if gathering.proposal != self.papers.proposal:
-            raise BadCommitment("it is not the one that you signed", field="proposal")
+            raise errors.BadCommitment("it is not the one that you signed", field="proposal")
         if own not in consents or len(consents) < gathering.proposal.least:
-            raise BadCommitment("yours is missing, or they are too few", field="consents")
+            raise errors.BadCommitment("yours is missing, or they are too few", field="consents")
         tier.public.verify(job)
         tier.public.session(core, file.program)  # the signatures, the requester and the operators
         require_aligned(self.papers, consents)
         if len(file.draws.draws) != 1:
-            raise BadCommitment("it is not one", field="draw")
+            raise errors.BadCommitment("it is not one", field="draw")
         return (
             job,
             job_id,
@@ -246,12 +238,14 @@ class Joiner:
         """From now on this owner gives no keys, so its parts stay noise. Raises KeysGiven if it is too late."""
         if (decided := self._keyring.keep_paper(self.papers.id, "decided", WITHDRAWN)) != WITHDRAWN:
             said = f"job {decided.hex()[:12]} has your keys, and they cannot be taken back"
-            raise KeysGiven(said, field="proposal", fix="ask the proposer to cancel it")
+            raise errors.KeysGiven(said, field="proposal", fix="ask the proposer to cancel it")
         self._say("withdrawn", ())
 
     def _require_staying(self) -> None:
         if self._keyring.paper(self.papers.id, "decided") == WITHDRAWN:
-            raise OwnerWithdrew("you have withdrawn from it", field="proposal", fix="ask the proposer for a new one")
+            raise errors.OwnerWithdrew(
+                "you have withdrawn from it", field="proposal", fix="ask the proposer for a new one"
+            )
 
     def _say(self, suffix: str, wraps: tuple[bytes, ...]) -> None:
         word = LastWord(self.papers.id, wraps)

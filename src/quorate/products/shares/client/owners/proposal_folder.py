@@ -12,10 +12,10 @@ from __future__ import annotations
 
 import contextlib
 import os
-import time
 from pathlib import Path
 from typing import TypeVar
 
+from quorate.client.clock import now_ms
 from quorate.client.drafting.sources import content_of
 from quorate.crypto.digests import blob_digest, value_digest
 from quorate.crypto.signing import Identity, node_id, verify
@@ -33,10 +33,6 @@ FolderName = str | os.PathLike[str]
 PROPOSAL, JOB = "proposal", "job"
 LOOK_S = 0.2
 """How often somebody who waits looks into the folder."""
-
-
-def now_ms() -> int:
-    return time.time_ns() // 1_000_000
 
 
 def require_time(amount: float, field: str, least: float = 0) -> None:

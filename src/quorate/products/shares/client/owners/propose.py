@@ -17,6 +17,7 @@ import numpy as np
 
 from quorate.api.error_codes import error_named
 from quorate.client.client import Client
+from quorate.client.clock import now_ms
 from quorate.client.money import account_named
 from quorate.crypto.digests import KEY_BYTES, value_digest
 from quorate.errors import BadEpsilon, InvalidField, NameTaken, UnknownAccount, WrongArguments
@@ -34,14 +35,7 @@ from quorate.mpc.plans.owned import owned_plan, require_closed, sum_plan
 from quorate.products.shares.client.drafts import plan_draft
 from quorate.products.shares.client.functions import whole_number
 from quorate.products.shares.client.owners.noise import DEVIATIONS_OF_ROOM, own_deviation
-from quorate.products.shares.client.owners.proposal_folder import (
-    PROPOSAL,
-    FolderName,
-    ProposalFolder,
-    now_ms,
-    put,
-    signed_by,
-)
+from quorate.products.shares.client.owners.proposal_folder import PROPOSAL, FolderName, ProposalFolder, put, signed_by
 from quorate.products.shares.client.owners.proposal_summary import ProposedWork
 from quorate.products.shares.client.program import SharesProgram
 from quorate.products.shares.client.sessions.postprocessing import Earlier, packed

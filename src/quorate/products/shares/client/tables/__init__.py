@@ -10,16 +10,16 @@ from pathlib import Path
 from typing import Any
 
 from quorate.client.drafting.sources import content_of
-from quorate.errors import BadTable, InvalidField
+from quorate.errors import BadTable, InvalidField, MissingExtra
 from quorate.model.units import MIB
 from quorate.products.shares.client.tables.columns import Column, array_of, categories_of, column_of, require_present
 from quorate.products.shares.client.tables.csv_files import Sheet
-from quorate.products.shares.client.tables.parquet_files import MAGIC, parquet_columns
 
 __all__ = ["Column", "DataTable", "column_of", "folded", "table"]
 
 FILE_BYTES_MAX = 256 * MIB
 Stated = Mapping[str, Sequence[Any]]
+PARQUET_MAGIC = b"PAR1"
 
 
 class _Arrays:
@@ -151,9 +151,9 @@ def table(
     columns = [columns] if isinstance(columns, str) else columns
     if isinstance(source, str | os.PathLike):
         data, name = content_of(Path(source), "table", FILE_BYTES_MAX), Path(source).name
-        is_parquet = data.startswith(MAGIC) and b"\0" in data
+        is_parquet = data.startswith(PARQUET_MAGIC) and b"\0" in data
         found = DataTable(
-            _Arrays(parquet_columns(data, name)) if is_parquet else Sheet(data, name, decimal), name, columns
+            _Arrays(_parquet_columns(data, name)) if is_parquet else Sheet(data, name, decimal), name, columns
         )
     else:
         found = DataTable(_Arrays(_named(source, columns)), "the table", columns)
@@ -179,3 +179,20 @@ def _named(source: Any, columns: Sequence[str] | None) -> list[tuple[Any, Any]]:
 
 def folded(name: object) -> str:
     return unicodedata.normalize("NFKC", str(name)).casefold()
+
+
+def _parquet_columns(data: bytes, name: str) -> list[tuple[str, Any]]:
+    try:
+        import pyarrow
+        import pyarrow.parquet
+    except ImportError:
+        raise MissingExtra("pyarrow", "parquet") from None
+    try:
+        found = pyarrow.parquet.ParquetFile(pyarrow.BufferReader(data)).read(use_threads=False)
+    except (pyarrow.ArrowException, OSError) as fault:
+        raise BadTable(f"is a damaged Parquet file: {str(fault)[:100]}", field=name, fix="write it again") from None
+    # As an array, a column would show NaN in place of a missing cell.
+    return [
+        (title, cells.to_pylist() if cells.null_count else cells)
+        for title, cells in zip(found.column_names, found.columns, strict=True)
+    ]
