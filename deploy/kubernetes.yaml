@@ -1,4 +1,4 @@
-# Providers of one operator: see "Hosting a node" in docs/machines.md.
+# Providers of one operator: see docs/guides/machines/hosting.md.
 # A StatefulSet, because keys and store must follow their pod, and no two pods may ever share them.
 apiVersion: apps/v1
 kind: StatefulSet
