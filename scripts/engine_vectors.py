@@ -25,7 +25,7 @@ from quorate.execute.engine import COMMAND, CONTRACT
 from quorate.execute.kinds.contract import empty_world
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
-from quorate.execute.wasm.behaviour import EngineVector, EngineVectors, ends_on
+from quorate.execute.wasm.engine_fingerprint import EngineVector, EngineVectors, ends_on
 from quorate.execute.wasm.wasi.abi import CALL_SIGNATURES, MODULE
 from quorate.execute.wasm.wasmtime_engine import validate_alone
 from quorate.language.state import ContractState

@@ -22,7 +22,7 @@ from pathlib import Path
 from quorate.client.proofs.endorsements import issuer_at
 from quorate.errors import QuorateError
 from quorate.node.build_manifest import LIST_NAME
-from quorate.texts.file_list import FILE_LIST_TYPE, list_text
+from quorate.texts.release_manifest import FILE_LIST_TYPE, list_text
 from quorate.texts.signed import sign
 
 ROOT = Path(__file__).resolve().parent.parent

@@ -41,8 +41,8 @@ RUNS = {
     "alone": PYTEST,
 }
 CACHE = ROOT / ".pytest_cache"
-FAILED, NONE_SELECTED = 1, 5
-"""Exit codes of pytest. Any other but 0 means that it could not run."""
+FAILED = 1
+"""What pytest returns when it ran and a test failed; anything higher means that it could not run."""
 
 
 def markers_of(file: Path) -> set[str]:
@@ -89,7 +89,7 @@ def run_all(commands: dict[str, list[str]], folder: Path) -> int:
 
 def worst(*statuses: int) -> int:
     """A run that a signal ended has a negative status. It counts as in a shell."""
-    return max((128 - status if status < 0 else status for status in statuses if status != NONE_SELECTED), default=0)
+    return max(128 - status if status < 0 else status for status in statuses)
 
 
 def follow(run: subprocess.Popen[bytes], report: Path) -> None:

@@ -22,8 +22,8 @@ from quorate.model import contract
 from quorate.model.frozen_sentences import SENTENCES
 from quorate.model.program import TIER_LIMITS
 from quorate.model.protocols import NEWEST, OLDEST
+from quorate.model.sentence_wording import CARRIED
 from quorate.model.trap import VOTABLE
-from quorate.model.wording import CARRIED
 from quorate.mpc.plans import cost, schedule
 from quorate.privacy.tiers import TIERS
 from quorate.receipt import channel, service

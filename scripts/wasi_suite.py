@@ -14,7 +14,7 @@ import msgspec
 
 from quorate.crypto.digests import blob_digest
 from quorate.execute.engine import COMMAND, FULL, Task
-from quorate.execute.wasm.policy import given_for
+from quorate.execute.wasm.import_policy import given_for
 from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine
 from quorate.model.trap import RunStatus
 from quorate.model.workspace import NO_WORKSPACE, RunFile

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
-from quorate.model.consensus import Agreed, Extension, Proposal, SnapshotOffer
+from quorate.model.consensus_port_types import Agreed, Extension, Proposal, SnapshotOffer
 from quorate.model.units import Digest, Millis, NodeId
 
 

@@ -16,7 +16,7 @@ from tests.support.memory_store import MemoryStore
 from tests.support.meshes import until
 
 from quorate.adapters.blobs import BLOB_KIND, RANGE_BYTES_MAX, ROW_BLOB_BYTES_MAX, FileBlobs
-from quorate.adapters.copies.copied import CopiedBlobs
+from quorate.adapters.copies.mirrored_blobs import CopiedBlobs
 from quorate.adapters.copies.s3 import Bucket
 from quorate.adapters.storage.sqlite import SqliteStore
 from quorate.errors import InvalidField, TooLarge, WorldError

@@ -21,9 +21,9 @@ from tests.support.certificates import lifetime
 from tests.support.mesh_fixtures import Process
 from tests.support.meshes import NETWORK_ID, Receiver, ZenohMesh, framed, node, own_software, started, until
 
+from quorate.adapters.transport.blob_ranges import HEAD_BYTES
 from quorate.adapters.transport.key_names import Channel, KeyNames
 from quorate.adapters.transport.mesh_settings import Credentials
-from quorate.adapters.transport.ranges import HEAD_BYTES
 from quorate.adapters.transport.session_options import peer_options
 from quorate.adapters.transport.zenoh import ZenohTransport
 from quorate.crypto.wrapping import SealKey

@@ -15,8 +15,8 @@ from tests.support.bytecode_vectors.form import reference
 from tests.support.contract_programs import Seen, request, seen_by
 from tests.support.long_mode import sample
 
+from quorate.execute.contracts.c_interpreter import MachineEngine
 from quorate.execute.contracts.engines import CallRequest
-from quorate.execute.contracts.machine import MachineEngine
 from quorate.language.host import CallEnd
 
 COUNT = int(os.environ.get("QUORATE_DIFFERENTIAL_PROGRAMS", sample(2_000, large=10_000)))

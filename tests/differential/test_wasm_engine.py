@@ -14,8 +14,8 @@ from tests.support.contract_programs import churn
 from tests.support.repository import ROOT
 
 from quorate.errors import TooLarge, WrongArguments
+from quorate.execute.contracts.c_interpreter import AREA_BYTES_FIRST, KEPT_BYTES_MAX, MODULE, MachineEngine
 from quorate.execute.contracts.engines import machine_engine
-from quorate.execute.contracts.machine import AREA_BYTES_FIRST, KEPT_BYTES_MAX, MODULE, MachineEngine
 from quorate.execute.contracts.vectors import observe
 from quorate.language import flat
 from quorate.language.assembler import assemble

@@ -35,7 +35,7 @@ from tests.support.runtimes import runtimes_visible
 from tests.support.sites import homes
 
 from quorate.errors import NoNetwork
-from quorate.execute.wasm.artefacts import cache_folder
+from quorate.execute.wasm.code_cache import cache_folder
 from quorate.node.deployment import control
 
 pytestmark = pytest.mark.processes

@@ -25,11 +25,11 @@ from quorate.api.bodies import send_paced
 from quorate.api.uvicorn_server import STEP_BYTES, ConnectionLimits, address_group, answer_on
 from quorate.errors import ContradictoryOptions, InvalidField, PortTaken
 from quorate.model.units import MIB
-from quorate.node.config import TcpDoor
+from quorate.node.config import TcpListener
 from quorate.node.deployment.tcp_listener import open_tcp_listener
 
 PATIENT = ConnectionLimits(tick_s=0.01, head_ticks=10**6, step_ticks=10**6)
-PLAIN = TcpDoor("127.0.0.1:0")
+PLAIN = TcpListener("127.0.0.1:0")
 WAIT_S = 120
 
 
@@ -40,7 +40,7 @@ def head(path: str, length: int = 0) -> bytes:
 class Served:
     """Callers may connect before `start`, so that no clock runs while a test sets its scene."""
 
-    def __init__(self, door: TcpDoor, held: contextlib.ExitStack) -> None:
+    def __init__(self, door: TcpListener, held: contextlib.ExitStack) -> None:
         self.door, self._held = open_tcp_listener(door), held
         self.begun = self.ended = 0
         held.enter_context(self.door.listener)
@@ -91,7 +91,7 @@ def served(held: contextlib.ExitStack) -> Served:
 
 
 @pytest.fixture
-def secured(tmp_path: Path) -> TcpDoor:
+def secured(tmp_path: Path) -> TcpListener:
     certificate, key = api_certificate(tmp_path)
     return replace(PLAIN, certificate=certificate, key=key)
 
@@ -154,7 +154,7 @@ def test_one_subscriber_of_ipv6_is_one_address() -> None:
     assert address_group("2001:db8::1") == address_group("2001:db8::2") != address_group("2001:db8:0:1::1")
 
 
-def test_tls_answers_under_the_name_of_its_certificate(secured: TcpDoor, held: contextlib.ExitStack) -> None:
+def test_tls_answers_under_the_name_of_its_certificate(secured: TcpListener, held: contextlib.ExitStack) -> None:
     served = Served(secured, held)
     clear, halves = served.call(head("/")), [served.call(b"\x16\x03\x01") for _ in range(3)]
     served.start(connections=4)
@@ -165,12 +165,12 @@ def test_tls_answers_under_the_name_of_its_certificate(secured: TcpDoor, held: c
     assert (len(answer.content), served.begun, all_of(halves[0])) == (32 * MIB, 1, b"")
 
 
-def test_settings_that_are_refused(served: Served, secured: TcpDoor) -> None:
+def test_settings_that_are_refused(served: Served, secured: TcpListener) -> None:
     for door, error, words in (
-        (TcpDoor("0.0.0.0:7070"), ContradictoryOptions, "in the clear"),
-        (TcpDoor("[::]:7070"), ContradictoryOptions, "in the clear"),
-        (TcpDoor("7070"), InvalidField, "no address"),
-        (TcpDoor(str(served.door.endpoint)), PortTaken, "in use"),
+        (TcpListener("0.0.0.0:7070"), ContradictoryOptions, "in the clear"),
+        (TcpListener("[::]:7070"), ContradictoryOptions, "in the clear"),
+        (TcpListener("7070"), InvalidField, "no address"),
+        (TcpListener(str(served.door.endpoint)), PortTaken, "in use"),
         (replace(PLAIN, origins=("*",)), InvalidField, "door-origin"),
         (replace(secured, key=""), ContradictoryOptions, "two files"),
         (replace(secured, certificate=secured.key), InvalidField, "door-certificate"),

@@ -23,12 +23,12 @@ from quorate.errors import InvalidField
 from quorate.execute import landlock
 from quorate.execute.containers.engine import Containers, lack_of_containers
 from quorate.execute.containers.packing import oci_archive
-from quorate.execute.containers.roots import ImageRoots
+from quorate.execute.containers.rootfs_cache import ImageRoots
 from quorate.execute.containers.task import ContainerTask
 from quorate.execute.engine import Execution, Limits
 from quorate.execute.jail import machine_name
 from quorate.execute.sandbox.command import LAYERS, PROCESSES_MAX
-from quorate.execute.sandbox.probe import probe_walls
+from quorate.execute.sandbox.selftest import probe_walls
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.units import MIB
 from quorate.model.workspace import NO_WORKSPACE, RunFile

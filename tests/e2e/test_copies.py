@@ -21,7 +21,7 @@ from tests.support.network import until
 from tests.support.sites import COMMAND_S, answer, homes, unused_address
 
 from quorate import connect
-from quorate.adapters.copies.copied import REMOVAL_KIND, CopiedBlobs
+from quorate.adapters.copies.mirrored_blobs import REMOVAL_KIND, CopiedBlobs
 from quorate.client.drafting.defaults import TRUST
 from quorate.errors import InvalidField, MissingExtra
 from quorate.node.deployment import control

@@ -31,7 +31,7 @@ from quorate.model.addresses import parse_endpoint
 from quorate.node.admission.invitation import Invitation
 from quorate.node.config import load_config
 from quorate.node.deployment import control
-from quorate.node.deployment.join import Wishes, join
+from quorate.node.deployment.join import JoinSettings, join
 from quorate.node.deployment.processes import recorded
 
 EXAMPLE = ROOT / "examples" / "aggregation"
@@ -110,29 +110,29 @@ def test_a_provider_has_a_door_of_its_owner_and_takes_no_jobs_there(sites: Path)
 
 def test_a_refused_second_try_as_a_requester_leaves_no_user(sites: Path) -> None:
     home, fresh = sites / "twice", Invitation.parse(invitation(sites / "a"))
-    join(home, fresh, Wishes())
+    join(home, fresh, JoinSettings())
     (home / "network.cbor").unlink()
     with pytest.raises(AlreadyJoined, match="--role provider"):
-        join(home, fresh, Wishes(role="requester"))
+        join(home, fresh, JoinSettings(role="requester"))
     assert not (home / "client").exists()
-    assert join(home, fresh, Wishes()).role == "provider"
+    assert join(home, fresh, JoinSettings()).role == "provider"
 
 
 def test_a_refused_join_leaves_nothing_and_spends_nothing(sites: Path) -> None:
     home, fresh = sites / "x", Invitation.parse(invitation(sites / "a"))
     used = Invitation.parse((sites / "used").read_text())
     for error, invited, wishes in (
-        (InvitationRefused, used, Wishes()),
-        (NameTaken, fresh, Wishes(name="b")),
-        (PortTaken, fresh, Wishes(listen=fresh.address)),
-        (ContradictoryOptions, fresh, Wishes(hub=True)),
-        (ContradictoryOptions, fresh, Wishes(name="x", hub=True, listen=unused_address())),
+        (InvitationRefused, used, JoinSettings()),
+        (NameTaken, fresh, JoinSettings(name="b")),
+        (PortTaken, fresh, JoinSettings(listen=fresh.address)),
+        (ContradictoryOptions, fresh, JoinSettings(hub=True)),
+        (ContradictoryOptions, fresh, JoinSettings(name="x", hub=True, listen=unused_address())),
     ):
         with pytest.raises(error):
             join(home, invited, wishes)
         assert not home.exists()
     is_refused(quorate(sites / "b", "node", "join", str(fresh)), "AlreadyJoined", "quorate node start")
-    assert join(home, fresh, Wishes(name="x")).name == "x"
+    assert join(home, fresh, JoinSettings(name="x")).name == "x"
 
 
 def test_a_join_that_is_interrupted_after_the_admission_is_finished_by_the_same_line(sites: Path) -> None:
@@ -147,10 +147,10 @@ def test_a_join_that_is_interrupted_after_the_admission_is_finished_by_the_same_
     done = subprocess.run(command, input=line, capture_output=True, text=True)
     assert (done.returncode, "the same command finishes" in done.stderr) == (128 + signal.SIGINT, True), done.stderr
     with pytest.raises(InvitationRefused):
-        join(sites / "other", Invitation.parse(line), Wishes())
+        join(sites / "other", Invitation.parse(line), JoinSettings())
     with pytest.raises(NoNetwork, match="the same quorate node join"):
         control.start(home)
-    assert join(home, Invitation.parse(line), Wishes(name="i")).name == "i"
+    assert join(home, Invitation.parse(line), JoinSettings(name="i")).name == "i"
 
 
 def test_the_founder_comes_back_on_its_ports_and_nobody_else_restarts(sites: Path) -> None:

@@ -19,7 +19,7 @@ from tests.support.runtimes import needs_runtime, runtimes_visible
 import quorate.shares as qs
 from quorate import Job, Quorate, job
 from quorate.errors import WrongKey
-from quorate.execute.models.probe import SQUARE
+from quorate.execute.models.selftest import SQUARE
 from quorate.model.outcome import Receipt
 from quorate.node.deployment.configs import Switches
 from quorate.privacy.tiers import tier_called

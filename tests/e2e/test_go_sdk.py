@@ -30,7 +30,7 @@ from quorate.execute.contract_wasm.from_bytecode.module import contract_module
 from quorate.language.assembler import assemble
 from quorate.language.verify import load
 from quorate.model.access_views import Quotas
-from quorate.node.config import TcpDoor, api_url
+from quorate.node.config import TcpListener, api_url
 from quorate.node.deployment.configs import Switches
 from quorate.receipt.verify import check_json
 
@@ -69,7 +69,7 @@ def test_at_a_real_node(tmp_path: Path) -> None:
     files["counter.wasm"] = contract_module(load(files["counter.mhb"]))
     for name, content in files.items():
         (tmp_path / name).write_bytes(content)
-    switches = Switches(door=TcpDoor("127.0.0.1:0"))
+    switches = Switches(door=TcpListener("127.0.0.1:0"))
     with runtimes_visible("python-small"), running(4, switches=switches, windows=QUICK_REFUNDS) as network:
         home, client, guest = network.home, network.client(), new_pseudonym("guest", network.home)
         client.access.add_tenant("guests")

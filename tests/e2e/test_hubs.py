@@ -13,7 +13,7 @@ from quorate import connect
 from quorate.errors import ContradictoryOptions
 from quorate.node.admission.invitation import Invitation
 from quorate.node.config import load_config
-from quorate.node.deployment.join import Wishes, join
+from quorate.node.deployment.join import JoinSettings, join
 
 
 @pytest.mark.slow
@@ -23,7 +23,7 @@ def test_a_private_job_runs_between_providers_that_cannot_dial_each_other() -> N
         answer(founder, "network", "create", "--listen", unused_address(), "--hubs")
         line = invitation(founder)
         with pytest.raises(ContradictoryOptions, match="only hubs listen"):  # spends neither the line nor the name
-            join(sites / "x", Invitation.parse(line), Wishes(name="b", listen=unused_address()))
+            join(sites / "x", Invitation.parse(line), JoinSettings(name="b", listen=unused_address()))
         answer(sites / "b", "node", "join", line, "--name", "b", "--hub", "--listen", unused_address())
         for name in "cd":
             answer(sites / name, "node", "join", invitation(founder), "--name", name)

@@ -26,7 +26,7 @@ from tests.support.wheels import needing
 from quorate import Draft, connect
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import AskedLimits
-from quorate.client.packages import from_peers
+from quorate.client.package_download import from_peers
 from quorate.client.tenant_join import join_tenant
 from quorate.errors import QuorateError
 from quorate.execute.native.program import NO_WHEELS, entry, native_program
@@ -34,7 +34,7 @@ from quorate.execute.native.root import root_packages
 from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.files import PackageFiles
 from quorate.model.wheel_lock import Wheel, WheelLock
-from quorate.node.config import TcpDoor
+from quorate.node.config import TcpListener
 from quorate.node.deployment.agents import stop_agents
 from quorate.node.deployment.configs import Switches
 from quorate.node.range_requests import PAUSE_S
@@ -77,7 +77,7 @@ def network(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Network]:
         patch = held.enter_context(pytest.MonkeyPatch.context())
         patch.setenv("QUORATE_RUNTIMES", "runtimes")
         patch.chdir(tmp_path_factory.mktemp("user"))
-        switches = Switches(door=TcpDoor("localhost:0", *api_certificate(Path.cwd())))
+        switches = Switches(door=TcpListener("localhost:0", *api_certificate(Path.cwd())))
         with patch.context() as of_nodes:
             of_nodes.delenv("PIP_INDEX_URL")
             of_nodes.setenv("PIP_CONFIG_FILE", "pip.conf")

@@ -17,7 +17,7 @@ from quorate.node.deployment import localnet
 from quorate.node.deployment.configs import Switches, configure, first_config, save_config
 from quorate.node.deployment.external_services import Extras
 from quorate.node.deployment.resource_caps import NodeCaps
-from quorate.node.roles.provider.memory import within_caps
+from quorate.node.roles.provider.available_memory import within_caps
 
 SPIN = '(module (func (export "run") (loop (br 0))))'
 SMALL = Switches(caps=NodeCaps(("pi-zero-2w",)))

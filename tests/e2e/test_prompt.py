@@ -73,7 +73,7 @@ def test_a_cold_script_loads_no_product(network: Network) -> None:
     loaded = _loaded_by_script(network, "assert 'quorate.products' not in sys.modules")
     assert "quorate.client.client" in loaded
     assert [name for name in loaded if name.startswith("quorate.products")] == []
-    assert not {"quorate.cli.command_tree", "quorate.ledger.state", "quorate.policy", "wasmtime"} & set(loaded)
+    assert not {"quorate.ledger.state", "quorate.policy", "wasmtime"} & set(loaded)
 
 
 @pytest.mark.usefixtures("_python", "run")

@@ -15,7 +15,7 @@ from tests.support.network import Network, running, until
 from quorate import Draft, Job, Quorate
 from quorate.client.drafting.builder import Builder
 from quorate.node.roles.provider.capacity import cores_usable
-from quorate.receipt.trust import RESOURCES
+from quorate.receipt.trust_assumptions import RESOURCES
 from quorate.receipt.verify import check
 
 STATED = 1_000_000

@@ -153,7 +153,7 @@ def test_rejected_with_every_vote_attached_and_attempts_paid(
 def test_colluders_with_the_threshold_are_not_caught_by_a_quorum(
     network: Network, client: Quorate, set_ways: Callable[..., None]
 ) -> None:
-    """What docs/attacks.md says of a cohort in one hand, shown: it is a matter of odds, not of detection."""
+    """What docs/security/limits.md says of a cohort in one hand, shown: it is a matter of odds, not of detection."""
     set_ways("colluder", "colluder")
     draft = private(3).proof("quorum", threshold=2).build()
     view = drawn_first(network, client, draft, ROGUE, SECOND)

@@ -50,7 +50,7 @@ def test_each_process_has_its_own_name_folder_session_and_log(network: Network) 
         assert ((place / "cwd").resolve(), (place / "fd" / "2").resolve()) == (folder, folder / "log.txt")
         assert os.getsid(one.pid) == one.pid
         assert "SigBlk:\t0000000000000000" in (place / "status").read_text()
-    assert b"site.supervisor" in Path(f"/proc/{supervisor(network.home)}/cmdline").read_bytes()
+    assert b"deployment.supervisor" in Path(f"/proc/{supervisor(network.home)}/cmdline").read_bytes()
 
 
 @pytest.mark.slow

@@ -25,7 +25,7 @@ from quorate import Job, connect
 from quorate.access.caller import KNOWN, ROLES
 from quorate.api.endpoints import access
 from quorate.api.products import ENDPOINTS
-from quorate.client.address import api_client_for
+from quorate.client.node_address import api_client_for
 from quorate.crypto.digests import blob_digest
 from quorate.errors import NotSignedIn
 from quorate.model.access_views import Quotas

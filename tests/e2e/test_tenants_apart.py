@@ -18,7 +18,7 @@ from quorate import Job, errors
 from quorate.access.invitations import read_line
 from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.client.tenant_join import join_tenant
-from quorate.node.config import TcpDoor
+from quorate.node.config import TcpListener
 from quorate.node.deployment.configs import Switches
 
 pytestmark = pytest.mark.slow
@@ -40,7 +40,7 @@ SHOWS_MEMORY = """(module (memory (export "memory") 1)
 
 @pytest.fixture(scope="module")
 def network(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Network]:
-    door = TcpDoor("localhost:0", *api_certificate(tmp_path_factory.mktemp("door")))
+    door = TcpListener("localhost:0", *api_certificate(tmp_path_factory.mktemp("door")))
     with runtimes_visible("python-small"), running(1, switches=Switches(door=door)) as started:
         yield started
 

@@ -37,7 +37,7 @@ from quorate.execute.kinds.contract import CALLED, CALLED_WASM
 from quorate.language.assembler import assemble
 from quorate.model.codec import decode, encode
 from quorate.model.job import JobCore
-from quorate.node.config import TcpDoor, api_url
+from quorate.node.config import TcpListener, api_url
 from quorate.node.deployment.configs import Switches
 from quorate.receipt.verify import check_json
 
@@ -62,7 +62,7 @@ def origin() -> Iterator[str]:
 
 @pytest.fixture(scope="module")
 def network(origin: str) -> Iterator[Network]:
-    with running(switches=Switches(door=TcpDoor("127.0.0.1:0", origins=(origin,)))) as started:
+    with running(switches=Switches(door=TcpListener("127.0.0.1:0", origins=(origin,)))) as started:
         yield started
 
 
@@ -254,7 +254,7 @@ def test_a_python_script_with_files_and_a_log_over_tls(tmp_path: Path) -> None:
     key, certificate = str(tmp_path / "key.pem"), str(tmp_path / "door.pem")
     names = ("-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost,IP:127.0.0.1")
     run("openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", *names, "-keyout", key, "-out", certificate)
-    switches = Switches(door=TcpDoor("127.0.0.1:0", certificate, key))
+    switches = Switches(door=TcpListener("127.0.0.1:0", certificate, key))
     with runtimes_visible("python-small"), running(1, switches=switches) as network:
         home = joined(network, "remote")
         assert in_node("stories", "script", {"home": home}) == ["123", "done\n", True]

@@ -21,7 +21,7 @@ from quorate.messaging.batch_signatures import BatchSignatures
 from quorate.messaging.envelopes import EnvelopeCodec, Outgoing
 from quorate.messaging.evidence_verifier import Directory
 from quorate.model.codec import Value, decode
-from quorate.model.evidence import Envelope, Signed, quoted
+from quorate.model.signed_statements import Envelope, Signed, quoted
 from quorate.model.units import NodeId
 
 LATEST_S = 2.0

@@ -42,9 +42,9 @@ from quorate.products.services.rules.backend import Served
 from quorate.products.services.rules.owner_signatures import order_in
 from quorate.products.services.rules.static_sites import page_of
 from quorate.products.services.runtime import cgi
-from quorate.products.services.runtime.runner import AppCall
+from quorate.products.services.runtime.runner_interface import AppCall
 from quorate.receipt.verify import check
-from quorate.texts.file_list import FILE_LIST_TYPE, list_text, listed_files
+from quorate.texts.release_manifest import FILE_LIST_TYPE, list_text, listed_files
 from quorate.texts.signed import read_signed, sign, signers_of
 
 KEY = ServiceKey(bytes(32))

@@ -12,9 +12,9 @@ from quorate.messaging.batch_signatures import BatchSignatures
 from quorate.messaging.envelopes import EnvelopeCodec, Outgoing
 from quorate.messaging.evidence_verifier import Directory
 from quorate.model.codec import Value, decode, encode
-from quorate.model.evidence import Envelope
 from quorate.model.identity import Suite
 from quorate.model.signature import Stamp
+from quorate.model.signed_statements import Envelope
 from quorate.model.units import Digest, NodeId
 
 

@@ -27,7 +27,7 @@ from quorate.crypto.batch import _stamp, leaf_digest
 from quorate.crypto.digests import body_digest
 from quorate.crypto.wrapping import SealKey
 from quorate.errors import InvalidField, JobError
-from quorate.jobs.bodies import job_of
+from quorate.jobs.decoded_bodies import job_of
 from quorate.jobs.member.state import LeaseState, brief_of
 from quorate.messaging import batch_signatures
 from quorate.messaging import envelopes as envelope_codec
@@ -36,14 +36,14 @@ from quorate.model.assignment import Ack, Brief, CancelOrder
 from quorate.model.claim import Commit, DeliveryAck, RoundClose
 from quorate.model.codec import Value, decode, encode
 from quorate.model.effects import Effect, Send
-from quorate.model.evidence import Proven, Signed
 from quorate.model.job import Job
 from quorate.model.signature import Stamp
+from quorate.model.signed_statements import Proven, Signed
 from quorate.model.submission import Order
 from quorate.model.transaction import Expire
 from quorate.model.units import MIB, Digest, JobId, Millis
 from quorate.node.loop_turn import Turn
-from quorate.node.roles.provider.briefs import BRIEF_BYTES_MAX, WAITS_MS
+from quorate.node.roles.provider.pending_briefs import BRIEF_BYTES_MAX, WAITS_MS
 from quorate.node.roles.requester.job_handler import CHECKED_AT_ONCE, JobHandler
 
 SMALL_ORDER = bytes(32)

@@ -14,7 +14,7 @@ import pytest
 import wasmtime
 from tests.support import confined
 
-from quorate.execute.contracts.machine import MODULE
+from quorate.execute.contracts.c_interpreter import MODULE
 from quorate.language.opcodes import Trap
 
 COUNT = int(os.environ.get("QUORATE_CONFINED_CONTRACTS", "1000000"))

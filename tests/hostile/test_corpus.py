@@ -9,7 +9,7 @@ import pytest
 from tests.hostile.growing import CORPUS, fault_of, grow, inputs_of
 from tests.hostile.readers import READERS, Reader
 
-from quorate.texts.file_list import listed_files
+from quorate.texts.release_manifest import listed_files
 
 
 @pytest.mark.parametrize("name", READERS)

@@ -12,7 +12,7 @@ from tests.support.wasi_guest import ANSWER, BOTH, BUFFER, MEMORY_BYTES, ROOT, V
 
 from quorate.execute.engine import Limits
 from quorate.execute.wasm.wasi.abi import CALL_NEEDS, CALL_SIGNATURES, SOCKETS, CallRefused, Errno, Right
-from quorate.execute.wasm.wasi.content import HeldContent
+from quorate.execute.wasm.wasi.file_content import HeldContent
 from quorate.execute.wasm.wasi.inodes import FolderInode
 from quorate.execute.wasm.wasi.meter import ENTRY_BYTES
 from quorate.execute.wasm.wasi.paths import CREATE

@@ -27,8 +27,8 @@ from quorate.ledger.rule import BlockContext
 from quorate.ledger.state import State
 from quorate.ledger.transactions import read_transaction
 from quorate.model.codec import Value, decode, encode, type_tag
-from quorate.model.evidence import Signed
 from quorate.model.network import Genesis
+from quorate.model.signed_statements import Signed
 
 VARIANTS = 12
 """Of each transaction."""

@@ -23,11 +23,11 @@ from quorate.messaging.batch_signatures import BatchSignatures
 from quorate.messaging.envelopes import EnvelopeCodec
 from quorate.messaging.evidence_verifier import Directory
 from quorate.model.codec import Value
-from quorate.model.evidence import quoted
 from quorate.model.outcome import Receipt
+from quorate.model.signed_statements import quoted
 from quorate.model.units import Digest
 from quorate.receipt.parsed_receipt import StepFailed
-from quorate.receipt.trust import simulated_list, trust_list
+from quorate.receipt.trust_assumptions import simulated_list, trust_list
 from quorate.receipt.verify import check, check_json, from_json, to_json
 
 FORGERIES = 400

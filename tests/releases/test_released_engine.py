@@ -12,7 +12,7 @@ from tests.support.runtimes import runtime_pool
 
 from quorate.execute.engine import RELEASED_ENGINE, UNRELEASED
 from quorate.execute.pool.placement import PoolSettings
-from quorate.execute.wasm import behaviour
+from quorate.execute.wasm import engine_fingerprint
 
 pytestmark = pytest.mark.processes
 
@@ -24,17 +24,17 @@ from quorate.execute.wasm.wasi import meter
 runpy.run_module("quorate.execute.worker", run_name="__main__")"""
 
 
-async def behaviour_after(change: str) -> behaviour.Behaviour:
+async def behaviour_after(change: str) -> engine_fingerprint.Behaviour:
     """Of workers that are built otherwise."""
     command = (sys.executable, "-I", "-B", "-c", WORKER.format(change))
     async with runtime_pool(PoolSettings(slots=1, command=command)) as pool:
-        return await behaviour.behaviour_of(pool)
+        return await engine_fingerprint.behaviour_of(pool)
 
 
 def test_the_vectors_are_those_of_the_release() -> None:
-    found = hashlib.sha256(behaviour.FILE.read_bytes()).hexdigest()
+    found = hashlib.sha256(engine_fingerprint.FILE.read_bytes()).hexdigest()
     assert found == "8ccffd90340a25101ff226e0e0355ded0bce950722886ae6aec5be96bcaaa72c", "they are never written again"
-    assert behaviour.released_vectors().engine == RELEASED_ENGINE == PINNED["engine"]
+    assert engine_fingerprint.released_vectors().engine == RELEASED_ENGINE == PINNED["engine"]
 
 
 @pytest.mark.parametrize(

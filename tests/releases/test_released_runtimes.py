@@ -18,7 +18,7 @@ from quorate.execute.runtimes import published
 from quorate.execute.runtimes.install import script_task
 from quorate.execute.runtimes.store import PASSED, RuntimeStore, mark_of, parts_of
 from quorate.execute.wasm import settings
-from quorate.execute.wasm.artefacts import ArtefactStore
+from quorate.execute.wasm.code_cache import ArtefactStore
 from quorate.execute.wasm.sections import Outline
 from quorate.model.units import MIB
 from quorate.node.roles.provider.runtime_recompiler import prepare_again

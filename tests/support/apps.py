@@ -15,7 +15,7 @@ from quorate.model.units import MIB, Fuel, Millis
 from quorate.model.web import WebHeader, WebRequest
 from quorate.products.services.runtime.machine import AppMachine
 from quorate.products.services.runtime.messages import release_fault
-from quorate.products.services.runtime.runner import AppCall, AppEnd, AppState
+from quorate.products.services.runtime.runner_interface import AppCall, AppEnd, AppState
 from quorate.products.services.runtime.workers import FIRST_CALL
 
 NO_STATE = AppState(EMPTY_FOLDER, 0)

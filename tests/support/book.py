@@ -16,7 +16,7 @@ import cbor2
 from quorate.crypto.digests import value_digest
 from quorate.ledger.blocks import Block, replay
 from quorate.ledger.invariants import check
-from quorate.ledger.signers import Signers
+from quorate.ledger.signature_checks import Signers
 from quorate.ledger.state import State
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import decode

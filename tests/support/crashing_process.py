@@ -27,7 +27,7 @@ from quorate.api import node_process
 from quorate.errors import QuorateError
 from quorate.execute.pool.pool import WorkerPool
 from quorate.model.codec import decode
-from quorate.model.evidence import Envelope
+from quorate.model.signed_statements import Envelope
 
 ARMED, SEEN, HIT = "crash.armed", "crash.seen", "crash.hit"
 ENTRY = str(Path(__file__))

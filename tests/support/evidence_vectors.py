@@ -18,7 +18,7 @@ from tests.unit.attestation.test_genuine import with_a_changed_bit
 from tests.unit.attestation.test_vendors import GOOD, REFUSED
 
 from quorate.attestation import families, snp
-from quorate.attestation.chains import fingerprint
+from quorate.attestation.certificate_chains import fingerprint
 from quorate.attestation.policy import EvidencePolicy
 from quorate.attestation.simulated_chip import SimulatedChip
 from quorate.errors import EvidenceRefused

@@ -10,8 +10,8 @@ from tests.support.job_town import Play
 from quorate.jobs.requester.statements import own_statements
 from quorate.model.claim import Opening
 from quorate.model.codec import decode
-from quorate.model.evidence import Proven, Signed
 from quorate.model.ledger_events import WindowsOpened
+from quorate.model.signed_statements import Proven, Signed
 from quorate.model.transaction import CloseForced, ForceCommit, ForceReveal, ForceRound
 from quorate.model.units import NodeId
 

@@ -10,7 +10,7 @@ import pytest
 from tests.support.repository import ROOT
 
 from quorate.attestation.cca import anchor_of
-from quorate.attestation.chains import unwrapped
+from quorate.attestation.certificate_chains import unwrapped
 from quorate.attestation.families import family_of, verify
 from quorate.attestation.policy import EvidencePolicy, Measured
 from quorate.model.attestation import Attestation

@@ -18,7 +18,7 @@ from quorate.model.claim import Commit, Delivery, Opening
 from quorate.model.codec import encode
 from quorate.model.demands import Timeouts
 from quorate.model.effects import Post
-from quorate.model.evidence import Proven, Signed
+from quorate.model.signed_statements import Proven, Signed
 from quorate.model.transaction import OpenEscrow
 from quorate.model.units import Millis, NodeId
 

@@ -31,14 +31,13 @@ from quorate.execute.kind import guest_of
 from quorate.jobs.explain import explain
 from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.state import JobState, Round, Slot, Wrap, note, with_round
-from quorate.ledger.journal import Journal
+from quorate.ledger.event_log import Journal
 from quorate.messaging.batch_signatures import BatchSignatures
 from quorate.messaging.envelopes import EnvelopeCodec
 from quorate.messaging.evidence_verifier import Directory
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
 from quorate.model.claim import Commit
 from quorate.model.codec import decode, encode
-from quorate.model.evidence import Proven, Signed
 from quorate.model.identity import KeyBundle, Suite
 from quorate.model.job import Job, JobLimits
 from quorate.model.live_log import StreamName
@@ -48,6 +47,7 @@ from quorate.model.offer import Offer, prices_of
 from quorate.model.outcome import Delivered, Outcome, Receipt, ending_of
 from quorate.model.protocols import NEWEST
 from quorate.model.signature import Stamp
+from quorate.model.signed_statements import Proven, Signed
 from quorate.model.submission import Accepted, Await, Draws, JobIds, QuoteRequest, Submission, Wraps
 from quorate.model.submission import Draw as DrawOfOne
 from quorate.model.transaction import Standing, StandingEntry

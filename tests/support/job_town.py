@@ -20,7 +20,7 @@ from quorate.cohort.selection import wrapped_members
 from quorate.crypto.batch import Verifier, sign_bodies
 from quorate.crypto.commitments import commit_input, input_opening
 from quorate.crypto.digests import blob_digest, digest, value_digest
-from quorate.crypto.ownership import OwnershipKey, OwnershipStatement, prove
+from quorate.crypto.ownership_proof import OwnershipKey, OwnershipStatement, prove
 from quorate.crypto.sealing import log_tag, out_key, public_log_tag, public_result_tag, result_tag, seal_input
 from quorate.crypto.signing import Identity
 from quorate.crypto.wrapping import SealKey, wrap
@@ -32,8 +32,8 @@ from quorate.jobs.requester.receipt import receipt as concluded
 from quorate.jobs.requester.state import CancelAsked, JobEvent, JobState, Matched, Opened, Stored, Tick, Wrap, Wrapped
 from quorate.jobs.requester.statements import own_statements
 from quorate.ledger.blocks import Reply, next_context, produce
+from quorate.ledger.event_log import Journal
 from quorate.ledger.genesis import genesis_state
-from quorate.ledger.journal import Journal
 from quorate.ledger.reputation import score_of
 from quorate.ledger.state import State
 from quorate.ledger.transactions import read_transaction
@@ -45,7 +45,6 @@ from quorate.model.claim import ClaimBody, Commit, Delivery, Opening, RoundClose
 from quorate.model.codec import Value, decode, encode, type_tag
 from quorate.model.demands import Proof, Timeouts
 from quorate.model.effects import Effect, Fetch, Post, Send
-from quorate.model.evidence import Proven, Signed
 from quorate.model.identity import Suite
 from quorate.model.job import Job, JobCore, JobLimits
 from quorate.model.network import Caps, Genesis, Joining, Windows
@@ -57,6 +56,7 @@ from quorate.model.protocols import NEWEST
 from quorate.model.resources import PLAIN
 from quorate.model.settlement import Settlement
 from quorate.model.signature import SALT_BYTES
+from quorate.model.signed_statements import Proven, Signed
 from quorate.model.transaction import CloseForced, OpenEscrow, PostOffer
 from quorate.model.units import MIB, Digest, JobId, Millis, NodeId
 from quorate.privacy.tiers.sealed import input_info

@@ -16,7 +16,7 @@ from quorate.crypto.signing import Identity
 from quorate.ledger.channels import channel_id
 from quorate.model.channel import ChannelDrawn, DrawChannel, OpenChannel, Voucher
 from quorate.model.codec import Value, decode
-from quorate.model.evidence import Signed
+from quorate.model.signed_statements import Signed
 
 _NONCES = count()
 

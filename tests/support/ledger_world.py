@@ -24,9 +24,9 @@ from quorate.errors import BadSignature
 from quorate.ledger.archive import Archive, put_away, rows
 from quorate.ledger.ballots import JudgedTerms, Verify
 from quorate.ledger.blocks import Block, Produced, Reply, encode_block, next_context, produce, replay
+from quorate.ledger.event_log import Journal
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.immutable_map import Table
-from quorate.ledger.journal import Journal
 from quorate.ledger.reputation import score_of
 from quorate.ledger.rule import AuthenticatedTx
 from quorate.ledger.snapshot import opened, packed, read_head, signed_head
@@ -38,7 +38,6 @@ from quorate.model.assignment import Assignment, CancelAck
 from quorate.model.claim import ClaimBody, Commit, DeliveryAck, Opening, RoundAbort, RoundClose, Vote
 from quorate.model.codec import Value, decode, encode, type_tag
 from quorate.model.demands import Proof, Timeouts
-from quorate.model.evidence import Signed
 from quorate.model.identity import Suite
 from quorate.model.job import Job, JobCore, JobLimits
 from quorate.model.network import Caps, Genesis, Joining, Windows
@@ -47,6 +46,7 @@ from quorate.model.program import Program
 from quorate.model.protocols import NEWEST
 from quorate.model.resources import PLAIN
 from quorate.model.signature import SALT_BYTES, Stamp
+from quorate.model.signed_statements import Signed
 from quorate.model.transaction import Cancel, ForceCommit, ForceReveal, ForceRound, OpenEscrow, PostOffer, Settle
 from quorate.model.units import Digest, MicroCredits, NodeId
 from quorate.verify.claims import commit_digest

@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from quorate.attestation import cca, der, nvidia, snp
-from quorate.attestation.chains import certificate_of, fingerprint, moment
+from quorate.attestation.certificate_chains import certificate_of, fingerprint, moment
 from quorate.attestation.intel import verifier
 from quorate.attestation.policy import EvidencePolicy, Measured
 from quorate.model.attestation import Attestation

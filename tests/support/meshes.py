@@ -17,7 +17,7 @@ from tests.support.ports import free_ports
 from tests.world.wire import Wire
 
 from quorate.adapters.transport.mesh_settings import MeshSettings
-from quorate.adapters.transport.stream import NAME_BYTES, Stream
+from quorate.adapters.transport.reliable_stream import NAME_BYTES, Stream
 from quorate.adapters.transport.zenoh import ZenohTransport
 from quorate.crypto.signing import Identity
 from quorate.model.identity import DEFAULT_SUITE

@@ -178,7 +178,7 @@ class Network:
     def draw_evenly(self) -> None:
         """For tests that need a bad provider drawn again and again. The requester's node would leave it out by its own
         experience, and the scores of the others would outgrow its score."""
-        changes = "quorate.market.experience:GATE=0", f"quorate.market.matching:SCORE_MAX={SCORE_AT_START}"
+        changes = "quorate.market.local_reputation:GATE=0", f"quorate.market.matching:SCORE_MAX={SCORE_AT_START}"
         self.kill("node")
         self.respawn("node", (patched_process.ENTRY, *changes))
 

@@ -15,7 +15,7 @@ from tests.support.receipt_forge import Forge
 
 from quorate.crypto.commitments import commit_input, input_opening
 from quorate.crypto.digests import blob_digest, value_digest
-from quorate.crypto.ownership import OwnershipKey, OwnershipStatement, prove
+from quorate.crypto.ownership_proof import OwnershipKey, OwnershipStatement, prove
 from quorate.crypto.signing import Identity
 from quorate.model.codec import decode, encode
 from quorate.model.identity import Suite

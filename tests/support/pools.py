@@ -8,7 +8,7 @@ from pathlib import Path
 
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
-from quorate.execute.wasm.artefacts import ArtefactStore
+from quorate.execute.wasm.code_cache import ArtefactStore
 
 MakePool = Callable[..., Awaitable[WorkerPool]]
 

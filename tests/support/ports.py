@@ -7,7 +7,7 @@ import socket
 from collections.abc import Iterable, Iterator
 
 from quorate.model.addresses import parse_endpoint
-from quorate.node.addresses import LOOPBACK, kept_or_free
+from quorate.node.listen_addresses import LOOPBACK, kept_or_free
 
 
 def free_ports(count: int) -> list[int]:

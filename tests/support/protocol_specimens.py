@@ -19,10 +19,10 @@ from tests.world.world import World, play
 from quorate.crypto.batch import sign_bodies
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import Identity
-from quorate.model.evidence import Signed
 from quorate.model.identity import Suite
 from quorate.model.outcome import Receipt
 from quorate.model.protocols import NEWEST, OLDEST
+from quorate.model.signed_statements import Signed
 from quorate.model.upgrade_views import UpgradeOrder
 from quorate.node.releases import Releases
 from quorate.receipt.verify import to_json

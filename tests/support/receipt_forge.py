@@ -15,11 +15,11 @@ from tests.support.values import TRUST, quorum, rerun
 
 from quorate.crypto import merkle
 from quorate.crypto.signing import Identity, node_id
-from quorate.ledger.journal import event_leaf
+from quorate.ledger.event_log import event_leaf
 from quorate.model.codec import Value, decode, encode
-from quorate.model.evidence import Proven, Signed
 from quorate.model.network import Checkpoint
 from quorate.model.outcome import Receipt, RoundRecord
+from quorate.model.signed_statements import Proven, Signed
 from quorate.receipt.parsed_receipt import signed_parts
 
 V = TypeVar("V", bound=Value)

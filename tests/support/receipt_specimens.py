@@ -31,7 +31,7 @@ from tests.world.test_validators import private_job, seated
 from tests.world.world import World, play
 
 from quorate import Job
-from quorate.client.drafting.functions import voted_on
+from quorate.client.drafting.sold_functions import voted_on
 from quorate.cohort.selection import panel_order
 from quorate.crypto import edwards25519 as curve
 from quorate.crypto.batch import _size_and_root, sign_bodies
@@ -40,17 +40,17 @@ from quorate.crypto.signing import _statement
 from quorate.errors import QuorateError
 from quorate.execute.functions.task import function_program
 from quorate.language.assembler import assemble
-from quorate.model.cause import Cause, JobLabels
 from quorate.model.channel import Voucher
 from quorate.model.codec import decode, encode
 from quorate.model.dataset import DataUse
 from quorate.model.demands import ProofMethod
-from quorate.model.evidence import Signed
 from quorate.model.identity import Suite
+from quorate.model.job_labels import Cause, JobLabels
+from quorate.model.key_recovery import KeysReplaced
 from quorate.model.offer import ON_RAY, FunctionOffer, TierPrice, prices_of
 from quorate.model.outcome import Receipt
-from quorate.model.recovery import KeysReplaced
 from quorate.model.resources import asked
+from quorate.model.signed_statements import Signed
 from quorate.model.split import READABLE, SplitTerms, split_lines
 from quorate.model.tensors import TENSORS
 from quorate.model.transaction import Expire

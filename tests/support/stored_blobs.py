@@ -8,7 +8,7 @@ from pathlib import Path
 from tests.support.capture import read_wire_log
 from tests.support.network import Network
 
-from quorate.adapters.transport.ranges import HEAD_BYTES, RANGE
+from quorate.adapters.transport.blob_ranges import HEAD_BYTES, RANGE
 from quorate.crypto.digests import blob_digest
 from quorate.node.blob_fetcher import RANGE_BYTES
 

@@ -21,7 +21,6 @@ from tests.support.byte_surgery import canonical
 
 import quorate
 from quorate.crypto.signing import Identity
-from quorate.model.cause import Cause
 from quorate.model.cbor_layout import described
 from quorate.model.codec import VERSION, Value, type_tag
 from quorate.model.contract import Contract, FunctionSignature, Parameter
@@ -31,6 +30,7 @@ from quorate.model.dataset import CHUNK_BYTES, ChunkList, DataFile, DataSet
 from quorate.model.demands import Proof
 from quorate.model.identity import KeyBundle, Suite
 from quorate.model.job import ARRAY_FUEL_MAX, ARRAY_OUTPUT_BYTES_MAX, ELEMENTS_MAX, InputPart, Job, JobCore
+from quorate.model.job_labels import Cause
 from quorate.model.mpc_owners import Consent, DataOwner, OwnersProposal
 from quorate.model.network import Genesis
 from quorate.model.offer import PRICED_ROWS, Prices

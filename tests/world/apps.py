@@ -16,7 +16,7 @@ from quorate.hosting.merkle_dag import Pieces, files_under, put_folder, read_fil
 from quorate.model.service_release import Release
 from quorate.model.units import Digest
 from quorate.model.web import WebHeader, WebReply, sentence
-from quorate.products.services.runtime.runner import AppCall, AppEnd, AppState
+from quorate.products.services.runtime.runner_interface import AppCall, AppEnd, AppState
 
 FUEL = 1_000_000
 

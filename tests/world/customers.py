@@ -8,11 +8,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from importlib import import_module
-from importlib.util import find_spec
 from pathlib import Path
 from random import Random
-from types import ModuleType, SimpleNamespace
+from types import SimpleNamespace
 from unittest.mock import patch
 
 from starlette.types import ASGIApp, Message
@@ -20,17 +18,15 @@ from tests.world.clock import VirtualTime
 from tests.world.computers import Computer
 
 from quorate.api import routes
-from quorate.client import client, disputes, grants, policies, submitter
+from quorate.client import client, clock, disputes, submitter
 from quorate.client.api_client import ApiClient, SignInKey
 from quorate.client.client import Client
 from quorate.client.connection import Broken, HttpAnswer
 from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keyring import Keyring
-from quorate.client.recovery import steps
 from quorate.client.sealing import Parties
 from quorate.crypto.signing import Identity
 from quorate.model.network import Genesis
-from quorate.products.anonymity.client import one_time_identities
 
 
 class InnerDoor(ApiClient):
@@ -106,18 +102,14 @@ def customer(
     """The client of one user at the API of the requester's node on `computer`."""
     draw_verifier = DrawVerifier(identity, genesis, dice.randbytes)
     parties = Parties(draw_verifier.network, identity.node_id, computer.node_id)
-    with patch.object(client, "secrets", SimpleNamespace(token_bytes=dice.randbytes)):
+    with patch.object(submitter, "secrets", SimpleNamespace(token_bytes=dice.randbytes)):
         return Client(parties, draw_verifier, Keyring(folder), door or InnerDoor(computer))
-
-
-def _with_numpy() -> list[ModuleType]:
-    return [import_module("quorate.products.shares.client.owners.proposal_folder")] if find_spec("numpy") else []
 
 
 @contextmanager
 def virtual_time() -> Iterator[None]:
     """Clients read the time of the loop."""
     with ExitStack() as patches:
-        for module in (client, disputes, grants, policies, steps, submitter, one_time_identities, *_with_numpy()):
+        for module in (client, clock, disputes, submitter):
             patches.enter_context(patch.object(module, "time", VirtualTime))
         yield

@@ -20,8 +20,8 @@ from quorate.enclave.launcher import Launcher
 from quorate.enclave.measurement import PACKAGE
 from quorate.errors import WorldError
 from quorate.execute.engine import Execution, Task
-from quorate.execute.models.probe import SQUARE
-from quorate.execute.models.split.messages import TailNeeds
+from quorate.execute.models.selftest import SQUARE
+from quorate.execute.models.split.worker_messages import TailNeeds
 from quorate.execute.models.task import RUNS_MODELS
 from quorate.model.codec import encode
 from quorate.model.demands import ProofMethod

@@ -34,10 +34,10 @@ from quorate.model.case_views import RewindOrder, TextOrder
 from quorate.model.credential_views import CredentialCheck, CredentialOrder, PresentationOrder, StatusOrder
 from quorate.model.enclave import EvidenceOrder
 from quorate.model.friends import FriendOrder, Repayment
+from quorate.model.key_recovery import HoldShares, RecoveryPlan, ReplaceKeys
 from quorate.model.money import MoneyOrder
 from quorate.model.policy_views import FactsWanted, PolicyText, PolicyTrial
 from quorate.model.preemption import ReservationOrder, ReservationWish
-from quorate.model.recovery import HoldShares, RecoveryPlan, ReplaceKeys
 from quorate.model.submission import Await, JobIds
 from quorate.model.ticket import TicketTerms
 from quorate.model.units import HOUR_MS

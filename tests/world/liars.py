@@ -20,7 +20,7 @@ from quorate.jobs.member.statements import claim
 from quorate.model.claim import Commit, Delivery, Opening
 from quorate.model.codec import Value, encode
 from quorate.model.effects import Effect, Post, Send
-from quorate.model.evidence import Signed
+from quorate.model.signed_statements import Signed
 from quorate.model.transaction import AskOffer, Equivocation, ForceCommit, ForceReveal, ForceRound
 from quorate.model.trap import RunStatus
 from quorate.model.units import NodeId

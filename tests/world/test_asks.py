@@ -22,11 +22,11 @@ from quorate.market.asks.bidder import Show
 from quorate.market.pricing import price_at_most
 from quorate.model.ask import Ask, Bid
 from quorate.model.codec import decode
-from quorate.model.evidence import Envelope
 from quorate.model.offer import Offer, prices_of
 from quorate.model.price_views import PriceOrder
+from quorate.model.signed_statements import Envelope
 from quorate.model.units import JobId, NodeId
-from quorate.receipt.trust import AUCTION, trust_list
+from quorate.receipt.trust_assumptions import AUCTION, trust_list
 
 
 def bought(world: World, way: str, *, private: bool = True, proof: str = "quorum of 3", **terms: Any) -> Draft:
@@ -278,7 +278,7 @@ def test_a_provider_from_a_backup_does_not_work_under_its_old_answers() -> None:
 
 
 def test_colluders_who_bid_least_get_every_place() -> None:
-    """docs/attacks.md. By chance, these three of nine would decide about one job in 84."""
+    """docs/security/limits.md. By chance, these three of nine would decide about one job in 84."""
 
     async def story(world: World) -> None:
         client = world.customers[0]

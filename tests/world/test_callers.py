@@ -168,7 +168,9 @@ def test_no_answer_to_another_tenant_names_anything_of_anns(table: Table) -> Non
 
 
 def test_no_door_reaches_a_desk_past_the_call() -> None:
-    doors = ROOT / "src/quorate/doors"
-    for path in {*doors.rglob("*.py")} - {*doors.glob("verbs/*.py"), doors / "desks.py", doors / "process.py"}:
-        reached = set(re.findall(r"desks(?:\[ACCESS\]|\[.*?\]\.?\w*|\.get\b)|\._function\b", path.read_text()))
-        assert reached <= {"desks[ACCESS]", "desks[EVERY_NODE].genesis"}, path
+    api = ROOT / "src/quorate/api"
+    builders = {api / "handlers.py", api / "node_process.py", *api.glob("endpoints/*.py")}
+    files = {*api.rglob("*.py"), *api.parent.glob("products/*/api/gateway/*.py")} - builders
+    lookup = r"handlers(?:\[ACCESS\]|\[.*?\]\.?\w*|\.get\b)|\._function\b"
+    reached = {found for path in files for found in re.findall(lookup, path.read_text())}
+    assert reached == {"handlers[ACCESS]", "handlers[EVERY_NODE].genesis"}

@@ -28,9 +28,9 @@ from quorate.market.channel import DRAW_AFTER_MS, DRAW_MICRO, ChannelState
 from quorate.market.offer_book import Listing
 from quorate.model.channel import DrawChannel, Voucher
 from quorate.model.codec import decode, encode
-from quorate.model.evidence import Envelope
 from quorate.model.offer import prices_of
 from quorate.model.preemption import ReservationWish
+from quorate.model.signed_statements import Envelope
 from quorate.model.units import NodeId
 from quorate.receipt.verify import check
 

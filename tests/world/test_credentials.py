@@ -11,7 +11,7 @@ from tests.world.tenants import join, key_of, later, person, raw, restart
 from tests.world.world import World, play
 
 from quorate import errors
-from quorate.access.credentials import CHALLENGE_MS, SESSION_MS, signed_in
+from quorate.access.tokens import CHALLENGE_MS, SESSION_MS, signed_in
 from quorate.api import endpoints
 from quorate.api.endpoints import access, monitoring
 from quorate.api.endpoints.drain import drain

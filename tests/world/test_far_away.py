@@ -16,7 +16,7 @@ from tests.world.world import Habits, World, play
 from quorate.errors import CohortTooLarge
 from quorate.model.claim import Opening
 from quorate.model.codec import decode, encode
-from quorate.model.evidence import Envelope
+from quorate.model.signed_statements import Envelope
 from quorate.model.units import NodeId
 from quorate.receipt.verify import check
 

@@ -12,7 +12,7 @@ from tests.world.world import World, play
 
 from quorate.cli.global_options import PLAIN
 from quorate.cli.quote import print_quote_of
-from quorate.cli.summary import announce
+from quorate.cli.run_summary import announce
 from quorate.errors import ContradictoryOptions, InvalidField, JobRejected, NoDeal, UnknownAccount, UnknownFriend
 
 JOB = job_of(b"abc", "friend")

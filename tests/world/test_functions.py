@@ -16,7 +16,7 @@ from quorate import Job
 from quorate.cli.market.function import usual_prices
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import AskedLimits
-from quorate.client.drafting.functions import voted_on
+from quorate.client.drafting.sold_functions import voted_on
 from quorate.crypto.digests import value_digest
 from quorate.errors import ContradictoryOptions, InexactFunction, NoSuchFunction
 from quorate.execute.functions.task import function_program

@@ -15,7 +15,7 @@ from quorate import Job, ResourceLimits, errors
 from quorate.cli.job_ids import member_names, named
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
 from quorate.model.codec import decode
-from quorate.model.scores import NEWEST
+from quorate.model.score_feed import NEWEST
 from quorate.model.settlement import Settlement
 from quorate.model.units import DAY_MS
 from quorate.node.roles.ledger.history_settings import USUAL_PACE

@@ -15,7 +15,7 @@ from tests.world.world import World, play
 from quorate.client.client import Client
 from quorate.errors import JobsUnderWay, NoNetwork, NotServing, PolicyRefused, TooFewCredits
 from quorate.model.codec import decode
-from quorate.model.evidence import Envelope
+from quorate.model.signed_statements import Envelope
 from quorate.model.units import NodeId
 
 

@@ -15,7 +15,7 @@ from tests.world.world import World, play
 from quorate import Job
 from quorate.client.draft import Draft, ResourceLimits
 from quorate.jobs.requester.timeouts import PATIENCE_MS, SILENCE_MS
-from quorate.model.evidence import INLINE_BLOB_BYTES_MAX
+from quorate.model.signed_statements import INLINE_BLOB_BYTES_MAX
 
 RUN_S = 600
 LOSSY = Weather(drop_per_mille=50, duplicate_per_mille=20, reorder_per_mille=50, delay_ms_max=30)

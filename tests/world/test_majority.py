@@ -20,7 +20,7 @@ from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, PAIR, QUORUM
 from quorate.errors import CohortTooLarge
 from quorate.execute.contract_declaration import contract_of
 from quorate.execute.engine import RELEASED_ENGINE
-from quorate.market.amounts import in_credits
+from quorate.market.amount_formatting import in_credits
 from quorate.model.offer import Prices
 
 POOL, FRIENDS = 12, 4

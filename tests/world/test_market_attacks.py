@@ -17,7 +17,7 @@ from tests.world.world import World, play
 
 from quorate.access.caller import OWNER
 from quorate.errors import CannotRunHere, NoDeal, PolicyRefused, QuorateError
-from quorate.market.discovery import ANY, card_of
+from quorate.market.offer_search import ANY, card_of
 from quorate.model.codec import Value
 from quorate.model.dispute import AskCase
 from quorate.model.friends import Tab

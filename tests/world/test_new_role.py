@@ -11,7 +11,7 @@ from tests.world.world import World, play
 
 from quorate.messaging.envelopes import Message
 from quorate.model.codec import Value, decode
-from quorate.model.evidence import Hello
+from quorate.model.signed_statements import Hello
 from quorate.model.units import Millis, NodeId
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node

@@ -20,7 +20,7 @@ from quorate.jobs.member import lease
 from quorate.jobs.member.state import LeaseState
 from quorate.jobs.requester import endings, lifecycle, rounds
 from quorate.jobs.requester.state import JobState
-from quorate.ledger import escrow_close, settle
+from quorate.ledger import escrow_close, payouts
 from quorate.model.effects import Run
 from quorate.node.disk_space import Disk
 from quorate.verify import verdicts
@@ -68,7 +68,7 @@ Patch = Callable[[pytest.MonkeyPatch], None]
 
 
 def failures_as_votes(patch: pytest.MonkeyPatch) -> None:
-    for module in (verdicts, rounds, endings, settle, lease):
+    for module in (verdicts, rounds, endings, payouts, lease):
         if hasattr(module, "vote_of"):
             patch.setattr(module, "vote_of", lambda opening: opening.body.vote)
 
@@ -120,8 +120,8 @@ def claims_are_not_kept(patch: pytest.MonkeyPatch) -> None:
 
 
 def paid_twice(patch: pytest.MonkeyPatch) -> None:
-    true = settle._prices
-    patch.setattr(settle, "_prices", lambda *given: [*true(*given), *true(*given)])
+    true = payouts._prices
+    patch.setattr(payouts, "_prices", lambda *given: [*true(*given), *true(*given)])
 
 
 def bond_kept(patch: pytest.MonkeyPatch) -> None:
@@ -144,7 +144,7 @@ def settled_twice(patch: pytest.MonkeyPatch) -> None:
 
 def dissent_is_slashed(patch: pytest.MonkeyPatch) -> None:
     """Every member of a settled agreement that did not agree is taken for one that withheld."""
-    true = settle.judged
+    true = payouts.judged
 
     def judged(terms: Any, ballots: Any, pay_commits: bool = False) -> Any:
         ruling = true(terms, ballots, pay_commits)
@@ -152,7 +152,7 @@ def dissent_is_slashed(patch: pytest.MonkeyPatch) -> None:
         others = tuple(seat.member for ballot in ballots.rounds for seat in ballot.seats if seat.member not in agreed)
         return ruling._replace(unopened=others)
 
-    for module in (settle, escrow_close):
+    for module in (payouts, escrow_close):
         patch.setattr(module, "judged", judged)
 
 

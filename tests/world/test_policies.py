@@ -29,8 +29,8 @@ from quorate.crypto.digests import blob_digest
 from quorate.crypto.vault import Vault
 from quorate.errors import BadText, JobError, NotAllowed, PolicyRefused, QuorateError, QuotaReached
 from quorate.model.audit_views import RerunOrder
-from quorate.model.cause import labels_of
 from quorate.model.grant import did_of
+from quorate.model.job_labels import labels_of
 from quorate.model.policy_views import PolicyText, PolicyTrial
 from quorate.model.submission import Await
 from quorate.node.trust_store import TrustStore

@@ -26,7 +26,7 @@ from quorate.crypto.vault import Vault
 from quorate.crypto.wrapping import SealKey
 from quorate.messaging.signed_transactions import signed_order
 from quorate.model.codec import decode, encode
-from quorate.model.recovery import KeysReplaced
+from quorate.model.key_recovery import KeysReplaced
 from quorate.model.transaction import TransferCredits
 from quorate.receipt.verify import check
 from quorate.texts import signed

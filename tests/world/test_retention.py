@@ -19,7 +19,7 @@ from quorate.errors import NoNetwork, ResultGone, UnknownJob
 from quorate.jobs import admission
 from quorate.language.assembler import assemble
 from quorate.ledger import contracts
-from quorate.model.listing import JobFilter
+from quorate.model.job_listing import JobFilter
 from quorate.model.units import JobId, NodeId
 from quorate.node.retention import expiry_index
 from quorate.receipt.verify import check

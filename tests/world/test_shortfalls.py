@@ -13,8 +13,8 @@ from tests.world.world import World, play
 from quorate.client.draft import Draft
 from quorate.errors import TooFewCredits, UnaffordableJob
 from quorate.jobs.ledger_refusals import clock_behind, clock_leapt, refusal_line
-from quorate.ledger.status import DETAIL_CHARS_MAX, Status
-from quorate.market.amounts import in_credits
+from quorate.ledger.status_codes import DETAIL_CHARS_MAX, Status
+from quorate.market.amount_formatting import in_credits
 from quorate.model.units import DAY_MS
 
 

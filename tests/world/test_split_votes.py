@@ -26,7 +26,7 @@ from quorate.execute.engine import Execution, Task
 from quorate.execute.native.program import NO_WHEELS, native_program
 from quorate.jobs.requester.state import JobState, Matched
 from quorate.ledger.reputation import score_of
-from quorate.market.experience import GATE
+from quorate.market.local_reputation import GATE
 from quorate.market.pricing import price
 from quorate.model.claim import FUEL_PER_CPU_MS
 from quorate.model.codec import encode

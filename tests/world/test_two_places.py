@@ -21,7 +21,7 @@ from quorate.crypto.digests import value_digest
 from quorate.errors import BadSeal, PolicyRefused, SessionFailed
 from quorate.jobs.requester.state import Matched
 from quorate.ledger import escrow
-from quorate.ledger.status import refuse_if
+from quorate.ledger.status_codes import refuse_if
 from quorate.model.agreement import Agreement, Roster
 from quorate.model.codec import encode
 from quorate.mpc.dealer import read_part

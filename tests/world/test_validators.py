@@ -24,10 +24,10 @@ from quorate.ledger.transactions import TRANSACTIONS, Row
 from quorate.ledger.validator_set import vote_address
 from quorate.messaging.envelopes import Outgoing
 from quorate.model.codec import Value, decode, encode
-from quorate.model.consensus import Proposal
-from quorate.model.evidence import Envelope, Plain, Proven
-from quorate.model.members import MemberNews, Removed
+from quorate.model.consensus_port_types import Proposal
+from quorate.model.network_membership import MemberNews, Removed
 from quorate.model.outcome import Receipt
+from quorate.model.signed_statements import Envelope, Plain, Proven
 from quorate.model.transaction import Answer, PostOffer, Remove, Standing, WithdrawOffer
 from quorate.model.units import DAY_MS, NodeId
 from quorate.node.roles.ledger.history_settings import HistorySettings

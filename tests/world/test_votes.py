@@ -18,7 +18,7 @@ from quorate.crypto.digests import digest
 from quorate.crypto.threshold_coin import Holders, public_key
 from quorate.ledger.beacon import VotedBlock
 from quorate.ledger.validator_set import vote_address
-from quorate.model.consensus import Extension, Proposal
+from quorate.model.consensus_port_types import Extension, Proposal
 
 
 def test_the_beacon_of_a_job_comes_from_the_shares_in_the_votes() -> None:

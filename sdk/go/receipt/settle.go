@@ -9,7 +9,7 @@ import (
 	"quorate/values"
 )
 
-// The ledger's rules of settlement (src/quorate/ledger/settle.py), for evidence that has passed the step of the ballots.
+// The ledger's rules of settlement (src/quorate/ledger/payouts.py), for evidence that has passed the step of the ballots.
 
 const cohortMax, byProcessorTime, fuelPerCPUMs = 64, 1, 5_000_000
 

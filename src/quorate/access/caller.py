@@ -10,7 +10,7 @@ import msgspec
 
 from quorate.errors import InvalidField, NotAllowed, NotSignedIn
 from quorate.model.access_views import RoleName, Via
-from quorate.model.evidence import Signed
+from quorate.model.signed_statements import Signed
 from quorate.model.units import NodeId
 
 SIGN_IN = "sign in, or send the header `Authorization: Bearer TOKEN` with a token of `quorate token new`"

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from quorate.adapters.blob_folder import BlobFolder, Put
-from quorate.adapters.group_writer import GroupWriter
+from quorate.adapters.group_commit import GroupWriter
 from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField, TooLarge, WorldError
 from quorate.model.units import DIGEST_BYTES, MIB, Digest

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from quorate.api.endpoints.registry import ACCESS, REQUESTER, Handlers
 from quorate.errors import NetworkRunning, WorldError
 from quorate.model.access import DoorAddress
-from quorate.node.config import API_URL, TcpDoor, api_url, check_socket_path
+from quorate.node.config import API_URL, TcpListener, api_url, check_socket_path
 
 if TYPE_CHECKING:
     from quorate.node.deployment.tcp_listener import OpenListener
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 OTHERS = 0o177
 
 
-async def serve(handlers: Handlers, socket_path: Path, tcp: TcpDoor | None = None) -> None:
+async def serve(handlers: Handlers, socket_path: Path, tcp: TcpListener | None = None) -> None:
     """Serves until it is cancelled. Removes the socket at the end.
 
     Raises PathTooLong, NetworkRunning if another process answers there, WorldError, or the errors of
@@ -55,7 +55,7 @@ async def serve(handlers: Handlers, socket_path: Path, tcp: TcpDoor | None = Non
                 )
 
 
-def _open_tcp(handlers: Handlers, folder: Path, tcp: TcpDoor | None, held: ExitStack) -> OpenListener | None:
+def _open_tcp(handlers: Handlers, folder: Path, tcp: TcpListener | None, held: ExitStack) -> OpenListener | None:
     """Also tells invitations and commands where the listener is."""
     if not (tcp and tcp.address):
         (folder / API_URL).unlink(missing_ok=True)

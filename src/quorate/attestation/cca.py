@@ -15,7 +15,7 @@ from typing import Any, NamedTuple, TypeVar
 import cbor2
 import msgspec
 
-from quorate.attestation.chains import fingerprint, unwrapped
+from quorate.attestation.certificate_chains import fingerprint, unwrapped
 from quorate.attestation.policy import EvidencePolicy, Measured
 from quorate.attestation.signatures import is_ecdsa_key, key_of_point, pair_fits
 from quorate.errors import (

@@ -1,7 +1,7 @@
 """Published attacks on the hardware of enclaves. The list is short, and only as new as this program.
 
 No report shows whether its machine was attacked in one of these ways. So every result names the breaks of its family,
-and a reader who fears one refuses that family (`rules.py`).
+and a reader who fears one refuses that family (`deny_list.py`).
 """
 
 from __future__ import annotations

@@ -9,7 +9,7 @@ from __future__ import annotations
 from hashlib import sha384
 
 from quorate.attestation import der
-from quorate.attestation.chains import Roots, chain_of, fingerprint
+from quorate.attestation.certificate_chains import Roots, chain_of, fingerprint
 from quorate.attestation.cursor import ReportCursor
 from quorate.attestation.policy import EvidencePolicy, Measured
 from quorate.attestation.signatures import pair_fits

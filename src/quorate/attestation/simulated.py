@@ -11,7 +11,7 @@ from hashlib import sha256
 import msgspec
 
 from quorate.attestation import snp
-from quorate.attestation.chains import Roots
+from quorate.attestation.certificate_chains import Roots
 from quorate.attestation.policy import SIMULATED, EvidencePolicy, Measured
 from quorate.errors import MalformedEvidence
 from quorate.model.attestation import Attestation

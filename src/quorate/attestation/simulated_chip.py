@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from quorate.attestation import snp
-from quorate.attestation.chains import LAST_MS
+from quorate.attestation.certificate_chains import LAST_MS
 from quorate.attestation.policy import SIMULATED
 from quorate.attestation.simulated import MAGIC, ROOT_NAME, ROOT_SEED
 from quorate.errors import InvalidField

@@ -7,7 +7,7 @@ of the firmware, so its extensions must agree with the report.
 from __future__ import annotations
 
 from quorate.attestation import der
-from quorate.attestation.chains import Roots, VendorCertificate, chain_of, check_revocations, fingerprint
+from quorate.attestation.certificate_chains import Roots, VendorCertificate, chain_of, check_revocations, fingerprint
 from quorate.attestation.cursor import little
 from quorate.attestation.policy import EvidencePolicy, Measured
 from quorate.attestation.signatures import pair_fits

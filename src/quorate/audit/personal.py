@@ -1,6 +1,6 @@
-"""The import path of release 0.2.0 for `quorate.products.clauses.audit.personal_data`."""
+"""The import path of release 0.2.0 for `quorate.products.clauses.audit.data_subject_rights`."""
 
-from quorate.products.clauses.audit.personal_data import (
+from quorate.products.clauses.audit.data_subject_rights import (
     AccessExport,
     Consents,
     DataUsed,

@@ -9,7 +9,7 @@ from quorate.cli.job_options import JobOptions
 from quorate.cli.proofs.arguments import named_values
 from quorate.client.drafting import bytecode
 from quorate.client.drafting.builder import Builder
-from quorate.client.drafting.proofs import unprovable
+from quorate.client.drafting.proof_choice import unprovable
 from quorate.client.drafting.run import is_function
 from quorate.errors import ContradictoryOptions, WrongArguments
 from quorate.verify.methods import method_named

@@ -44,7 +44,7 @@ COMMANDS: dict[str, list[Command]] = {
         Command("proof", "cli.proofs.commands", "Prove the result of a function, also with hidden inputs."),
         Command("dispute", "cli.market.dispute", "Have a public result judged by a jury."),
     ],
-    "Privacy": [Command("model", "cli.model", "Test what a provider could learn from a split model.")],
+    "Privacy": [Command("model", "cli.model_command", "Test what a provider could learn from a split model.")],
     "Services and contracts": [],
     "Clauses": [],
     "Market and money": [
@@ -60,10 +60,16 @@ COMMANDS: dict[str, list[Command]] = {
     ],
     "Machines": [
         Command(
-            "network", "cli.machines.groups:network", "Create a network for many machines; invite and remove members."
+            "network",
+            "cli.machines.command_groups:network",
+            "Create a network for many machines; invite and remove members.",
         ),
-        Command("node", "cli.machines.groups:node", "Join a network with this machine; start, show and stop its node."),
-        Command("ledger", "cli.machines.groups:ledger", "Let several organisations order the ledger."),
+        Command(
+            "node",
+            "cli.machines.command_groups:node",
+            "Join a network with this machine; start, show and stop its node.",
+        ),
+        Command("ledger", "cli.machines.command_groups:ledger", "Let several organisations order the ledger."),
     ],
     "Access": [
         Command("key", "cli.keys", "Show, share or recover your keys, or make a pseudonym."),

@@ -39,10 +39,10 @@ from quorate.cli.option_cache import PreparedApp
 from quorate.cli.progress import ending, follow, progress_display
 from quorate.cli.results import RECEIPT_PAGE, RESULT_PAGE, receipt, result
 from quorate.cli.run import QUOTE_PAGE, RUN_PAGE, SUBMIT_PAGE, quote, run, submit
-from quorate.cli.summary import operators_line
+from quorate.cli.run_summary import operators_line
 from quorate.client.clock import now_ms
 from quorate.client.formatting.run_endings import failed
-from quorate.market.amounts import in_credits
+from quorate.market.amount_formatting import in_credits
 
 if TYPE_CHECKING:
     from quorate.client.client import Client

@@ -17,11 +17,11 @@ from quorate import errors
 from quorate.api.error_codes import INVALID, UNAUTHENTICATED, exit_code
 from quorate.cli import foreground, render
 from quorate.cli.explain_output import print_tiers
-from quorate.cli.files_out import write_whole
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.cli.installed_files import NO_FILES, FilesOptions, check_files
 from quorate.cli.localnet import endings, plain_process
+from quorate.cli.output_files import write_whole
 from quorate.cli.status import load_features
 from quorate.execute.engine import FULL
 from quorate.model.offer import SIM_ENCLAVE
@@ -194,10 +194,10 @@ def container_facts(home: Path) -> dict[str, str]:
 
 def native_facts() -> dict[str, Any]:
     """Whether the self-test of the native lane has just passed, and the walls that it saw. `cure` is for a shell."""
-    from quorate.execute.native import machine
+    from quorate.execute.native import requirements as machine
     from quorate.execute.native.selftest import self_test
     from quorate.execute.native.store import NativeStore
-    from quorate.execute.sandbox.machine import APPARMOR, apparmor_cure, lack_of_namespaces
+    from quorate.execute.sandbox.requirements import APPARMOR, apparmor_cure, lack_of_namespaces
     from quorate.execute.sandbox.supervisors import JailSupervisors
 
     store = NativeStore()
@@ -214,7 +214,7 @@ def native_facts() -> dict[str, Any]:
 
 
 def model_facts() -> dict[str, str]:
-    from quorate.execute.models.probe import lack_of_models
+    from quorate.execute.models.selftest import lack_of_models
     from quorate.execute.pool.placement import PoolSettings
 
     lack = lack_of_models(PoolSettings())

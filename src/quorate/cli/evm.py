@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from quorate.cli import render
-from quorate.cli.files_out import require_place, write_whole
 from quorate.cli.global_options import OutputOptions
+from quorate.cli.output_files import require_place, write_whole
 from quorate.errors import InvalidField
 from quorate.model.evm import EvmReceipt, EvmStatement
 from quorate.receipt.evm import CONTRACT_FILE, contract_source

@@ -8,11 +8,11 @@ from datetime import datetime
 
 from quorate.api.error_codes import error_named
 from quorate.cli import render
-from quorate.cli.summary import favour_line
+from quorate.cli.run_summary import favour_line
 from quorate.client.formatting.units import odds
 from quorate.errors import QuorateError
-from quorate.market.amounts import in_credits
-from quorate.model.unreachable import NO_PROVIDERS
+from quorate.market.amount_formatting import in_credits
+from quorate.model.unreachable_advice import NO_PROVIDERS
 from quorate.model.views import Explanation, Member, OfferLine, Quote, RankedNode, Risk, TierLine, WayLine
 from quorate.verify.methods import method_named
 

@@ -59,7 +59,7 @@ def run(work: Callable[[], Awaitable[T]]) -> T:
 def ask(endpoint: Endpoint[Q, T], request: Q, wait_ms: int = 0, process: str = "") -> T:
     """Calls an endpoint of the node under QUORATE_HOME. This needs no key of a user, which a provider lacks.
     `process` names another process of a local network."""
-    from quorate.client.address import api_client_for, api_client_of_process
+    from quorate.client.node_address import api_client_for, api_client_of_process
     from quorate.node.config import home_folder
 
     async def inside() -> T:

@@ -13,9 +13,9 @@ from quorate import errors
 from quorate.api import error_codes
 from quorate.cli import render
 from quorate.cli.global_options import OutputOptions
-from quorate.client.installation import FileDifference, differences
+from quorate.client.installation_check import FileDifference, differences
 from quorate.model.grant import account_of, did_of
-from quorate.texts.file_list import listed_files
+from quorate.texts.release_manifest import listed_files
 from quorate.texts.signed import SignedText, signers_of
 
 SHOWN_MAX = 8

@@ -19,7 +19,7 @@ import msgspec
 from quorate.cli import confirmation, standard_input
 from quorate.cli.job_options import FOR_SHARES, FOR_SPLIT, JobOptions
 from quorate.cli.market.buy_options import give_way_to_buy
-from quorate.cli.summary import FewNotes
+from quorate.cli.run_summary import FewNotes
 from quorate.cli.usage_errors import WrongUsage
 from quorate.client.array_elements import lines_of
 from quorate.client.draft import Draft
@@ -30,9 +30,9 @@ from quorate.client.drafting.run import RunRequest, builder_of, is_function, is_
 from quorate.client.drafting.sources import content_of, is_contract
 from quorate.errors import ContradictoryOptions, InvalidField, UserError
 from quorate.execute.wasm.compile_limits import inspect
-from quorate.model.cause import labels_of
 from quorate.model.demands import allowed_parts, operators_named
 from quorate.model.job import INPUT_BYTES_MAX
+from quorate.model.job_labels import labels_of
 from quorate.model.units import AMOUNT_MAX, HOUR_MS, KIB, MIB
 from quorate.model.workspace import path_fault
 from quorate.privacy.tier import Tier
@@ -64,7 +64,7 @@ def _applies_function(options: JobOptions, program: Path, words: Sequence[str]) 
         return False
     if len(words) != 1 or options.profile:
         return is_contract(program)
-    from quorate.client.drafting.programs import has_function
+    from quorate.client.drafting.wasm_programs import has_function
 
     return is_contract(program) or has_function(program, words[0])
 
@@ -386,7 +386,7 @@ def _in_profile(draft: Draft, profile: Literal["pure", "command"] | None) -> Dra
     """The draft in the profile asked for. Raises ForbiddenImport or MissingEntry when the module does not fit it."""
     if profile is None or profile == draft.program.profile:
         return draft
-    from quorate.execute.wasm.policy import ENTRY_DEFAULT, check_program
+    from quorate.execute.wasm.import_policy import ENTRY_DEFAULT, check_program
 
     check_program(inspect(draft.module), profile, "")
     program = msgspec.structs.replace(draft.program, profile=profile, entry=ENTRY_DEFAULT[profile])

@@ -11,15 +11,15 @@ from cyclopts import Parameter
 
 from quorate import errors
 from quorate.cli import foreground, render
-from quorate.cli.files_out import require_place, write_whole
 from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.client.address import api_client_for
+from quorate.cli.output_files import require_place, write_whole
 from quorate.client.keyring import keyring_of
+from quorate.client.node_address import api_client_for
 from quorate.client.recovery.secret_shares import code_of
 from quorate.client.recovery.steps import KeyRecovery
 from quorate.model.codec import V, decode, encode
 from quorate.model.grant import account_of, did_of
-from quorate.model.recovery import GivenShare, RecoveryPlan, RecoveryRequest
+from quorate.model.key_recovery import GivenShare, RecoveryPlan, RecoveryRequest
 from quorate.model.units import NodeId
 from quorate.node.config import home_folder, load_genesis
 

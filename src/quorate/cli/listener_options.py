@@ -10,7 +10,7 @@ from cyclopts import Parameter
 
 from quorate.cli import render
 from quorate.errors import ContradictoryOptions
-from quorate.node.config import TcpDoor, api_url
+from quorate.node.config import TcpListener, api_url
 
 
 @Parameter(name="*")
@@ -27,14 +27,14 @@ class ListenerOptions:
     door_origin: tuple[str, ...] = ()
     """A site whose pages may use that API, such as https://app.example.org."""
 
-    def tcp_listener(self) -> TcpDoor | None:
+    def tcp_listener(self) -> TcpListener | None:
         """None if nothing was asked for."""
         files = [os.path.abspath(path) if path else "" for path in (self.door_certificate, self.door_key)]
         if self.door and self.door != "none":
-            return TcpDoor(self.door, files[0], files[1], self.door_origin)
+            return TcpListener(self.door, files[0], files[1], self.door_origin)
         if any(files) or self.door_origin:
             raise ContradictoryOptions("its other options need an address", field="door", fix="add --door HOST:PORT")
-        return None if self.door is None else TcpDoor()
+        return None if self.door is None else TcpListener()
 
 
 def listener_json(home: Path) -> dict[str, str]:

@@ -15,8 +15,8 @@ from quorate.api.error_codes import exit_code
 from quorate.cli import render
 from quorate.cli.explain_output import print_quote, print_short_quote, refusal
 from quorate.cli.global_options import OutputOptions
-from quorate.cli.summary import announce_packages, is_favour
-from quorate.market.amounts import in_credits
+from quorate.cli.run_summary import announce_packages, is_favour
+from quorate.market.amount_formatting import in_credits
 from quorate.verify.methods import method_of
 
 if TYPE_CHECKING:
@@ -45,7 +45,7 @@ async def _await_provers(client: Client, draft: Draft) -> None:
     until_s = client.genesis.created_ms / 1000 + FIRST_PROOF_S
     has_said = False
     while method_of(draft.proof).is_proved and 0 < until_s - time.time() <= FIRST_PROOF_S:
-        from quorate.market.shortage import NO_PROVER
+        from quorate.market.shortage_report import NO_PROVER
 
         if not (await client.quote(draft)).detail.startswith(NO_PROVER):
             return

@@ -12,10 +12,10 @@ from msgspec.structs import replace
 
 from quorate import errors
 from quorate.api.error_codes import exit_code
-from quorate.cli import products, render, summary
+from quorate.cli import products, render, run_summary
 from quorate.cli.bytecode_output import shown_call
-from quorate.cli.files_out import require_place, write_whole
 from quorate.cli.global_options import OutputOptions
+from quorate.cli.output_files import require_place, write_whole
 from quorate.cli.plain_errors import sentence_of
 from quorate.client.formatting.run_endings import RunTerms, limit_reached, program_error, stopped
 from quorate.client.models.results import ModelResult
@@ -132,9 +132,9 @@ async def write_result(
 
         render.note_field("privacy", privacy_line(found.terms, found.left_milli))
     if ran and error is None:
-        render.note_field("done", summary.end_line(view, saved, check_line))
+        render.note_field("done", run_summary.end_line(view, saved, check_line))
     elif saved:
-        render.note_field("saved", "; ".join(summary.files_parts(saved)))
+        render.note_field("saved", "; ".join(run_summary.files_parts(saved)))
     if check_line and not ran and error is None:
         render.note_field("result", check_line)
     return ended(error, parts, where, output)

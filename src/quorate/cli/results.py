@@ -10,11 +10,11 @@ from cyclopts import Parameter
 
 from quorate import errors
 from quorate.cli import render
-from quorate.cli.files_out import require_place, write_whole
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import ENDED, FOUND, WORLD, epilogue
 from quorate.cli.job_ids import JobArgument, OfPrivacy, job_named, with_sender
 from quorate.cli.job_options import ResultOptions
+from quorate.cli.output_files import require_place, write_whole
 
 if TYPE_CHECKING:
     from quorate.client.client import Client

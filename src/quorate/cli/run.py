@@ -22,10 +22,10 @@ from quorate.cli.progress import ProgressDisplay, ending, follow, transient_disp
 from quorate.cli.quote import fitted_soon, print_quote_of, unused_channel
 from quorate.cli.result_output import Destination, destination, write_result
 from quorate.cli.results import AS_USUAL
-from quorate.cli.summary import announce
+from quorate.cli.run_summary import announce
 from quorate.client.formatting.run_endings import blame_hold
-from quorate.client.reruns import PRICE_WAIT_S, RunAllowance
-from quorate.market.amounts import in_credits
+from quorate.client.missing_file_reruns import PRICE_WAIT_S, RunAllowance
+from quorate.market.amount_formatting import in_credits
 from quorate.node.home import has_no_user, home_path
 
 if TYPE_CHECKING:
@@ -197,7 +197,7 @@ def _draft(options: JobOptions, words: tuple[str, ...], key: str, output: Output
     from quorate.cli.job_draft import draft_of, tier_asked
 
     if tier_asked(options).is_split:
-        from quorate.cli.split import SplitCall
+        from quorate.cli.split_run import SplitCall
 
         return SplitCall(options, words).draft(key, output)
     draft = draft_of(options, words)
@@ -310,7 +310,7 @@ def quote(
     if runner := products.job_runner(tier_asked(options)):
         return runner.quote(options, words, colluders, details, output)
     if tier_asked(options).follows_shares:
-        from quorate.cli.split import SplitCall
+        from quorate.cli.split_run import SplitCall
 
         return SplitCall(options, words).quote_both(per_mille(colluders), details, output)
     share, draft = per_mille(colluders), _draft(options, words, "", output)

@@ -8,11 +8,11 @@ import dataclasses
 import time
 from typing import Any, NamedTuple
 
-from quorate.cli import foreground, render, summary
+from quorate.cli import foreground, render, run_summary
 from quorate.cli.bytecode_output import shown_call
-from quorate.cli.files_out import write_whole
 from quorate.cli.global_options import OutputOptions
 from quorate.cli.job_options import FOR_NETWORKS, JobOptions
+from quorate.cli.output_files import write_whole
 from quorate.cli.result_output import (
     Destination,
     bad_end,
@@ -111,7 +111,7 @@ def passing_on(draft: Draft, where: Destination) -> PassingOn:
 
 def stand_in(draft: Draft, where: Destination, output: OutputOptions, live: PassingOn) -> int:
     if not output.json:
-        summary.announce_packages(draft)
+        run_summary.announce_packages(draft)
     began = time.monotonic()
     parts, logs, fuel = _run_shown(draft, None if output.json else live)
     elapsed_ms = int(1000 * (time.monotonic() - began))
@@ -142,7 +142,7 @@ def stand_in(draft: Draft, where: Destination, output: OutputOptions, live: Pass
         render.note_field("note", line)
     if error is not None:
         if saved:
-            render.note_field("saved", "; ".join(summary.files_parts(saved)))
+            render.note_field("saved", "; ".join(run_summary.files_parts(saved)))
         return ended(error, parts, where, output)
-    render.note_field("done", "; ".join((summary.done_here(elapsed_ms), *summary.files_parts(saved))))
+    render.note_field("done", "; ".join((run_summary.done_here(elapsed_ms), *run_summary.files_parts(saved))))
     return 0

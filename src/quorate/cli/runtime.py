@@ -59,12 +59,12 @@ def add(
     wheel
         Take the runtime's package from this file, and download nothing. For native, the folder of its packages.
     """
-    from quorate.client.packages import from_peers
+    from quorate.client.package_download import from_peers
     from quorate.execute.native.install import add_native
     from quorate.execute.native.program import NO_WHEELS, native_program
     from quorate.execute.native.store import NativeStore
     from quorate.execute.runtimes.install import Installer
-    from quorate.node.roles.provider.memory import memory_available
+    from quorate.node.roles.provider.available_memory import memory_available
 
     if name == NATIVE:
         asyncio.run(add_native(NativeStore(), render.note, wheel, from_peers))

@@ -7,7 +7,7 @@ from typing import Any
 
 from quorate.api import endpoints
 from quorate.cli.job_ids import client_of_job
-from quorate.client.address import api_client_for
+from quorate.client.node_address import api_client_for
 from quorate.model.outcome import Delivered
 from quorate.node.config import home_folder
 from quorate.node.home import FIRST_JOBS

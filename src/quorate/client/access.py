@@ -8,8 +8,8 @@ from typing import TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from quorate.access.credentials import bearer_in
 from quorate.access.tenants import is_paid
+from quorate.access.tokens import bearer_in
 from quorate.api import endpoints
 from quorate.api.endpoints import access
 from quorate.api.endpoints.registry import HEX
@@ -32,7 +32,7 @@ from quorate.model.access_views import (
     TokenOrder,
     TokenView,
 )
-from quorate.model.members import check_name, is_name
+from quorate.model.network_membership import check_name, is_name
 from quorate.model.units import NodeId
 
 T = TypeVar("T")

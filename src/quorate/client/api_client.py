@@ -18,7 +18,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from quorate.access.credentials import OWN_SOCKET, signed_in
+from quorate.access.tokens import OWN_SOCKET, signed_in
 from quorate.api import endpoints
 from quorate.api.body_formats import BODY, JobChanges, Parameters, form_of
 from quorate.api.endpoints import BlobName, Endpoint, access

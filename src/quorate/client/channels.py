@@ -14,7 +14,7 @@ from quorate.client.money import VALID_MS, checked_amount, order_of
 from quorate.client.sealing import Parties
 from quorate.errors import UnknownAccount
 from quorate.model.channel import ChannelView, OpenChannel
-from quorate.model.members import ID_DIGITS_MIN
+from quorate.model.network_membership import ID_DIGITS_MIN
 from quorate.model.units import DIGEST_BYTES, Millis, NodeId
 
 NAMED_MAX = 8

@@ -37,20 +37,20 @@ from quorate.api.endpoints import (
     operations,
     require_job_id,
 )
-from quorate.client.address import api_client_for
 from quorate.client.api_client import ApiClient
-from quorate.client.balances import affordable, may_shrink
+from quorate.client.budget_fit import affordable, may_shrink
 from quorate.client.draft import Draft
 from quorate.client.draft_origin import Origin
 from quorate.client.drafting.defaults import Fitted, best_offered, least_demanding, within_caps, within_offers
-from quorate.client.drafting.functions import as_sold
 from quorate.client.drafting.lane_choice import in_webassembly
+from quorate.client.drafting.sold_functions import as_sold
 from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.friends import node_named
 from quorate.client.job_hook import ATTEMPTS, OnSubmitted
 from quorate.client.keyring import USER, Keyring, keyring_of
 from quorate.client.money import VALID_MS, account_named, checked_amount, order_of
 from quorate.client.network_lanes import NetworkLanes
+from quorate.client.node_address import api_client_for
 from quorate.client.preemption import is_stoppable, resumed, run_legs
 from quorate.client.products import ProductNamespaces
 from quorate.client.response_checks import error_without_result, node_behind, require_job, status_of
@@ -81,7 +81,7 @@ from quorate.model.money import AccountView, Move
 from quorate.model.monitoring_views import BackupView, Counts, JobChange, Period, ProviderList, Timeline
 from quorate.model.outcome import Outcome, Receipt
 from quorate.model.output import Output
-from quorate.model.scores import NEWEST, ScoreFeed
+from quorate.model.score_feed import NEWEST, ScoreFeed
 from quorate.model.submission import Await
 from quorate.model.tensors import TENSORS
 from quorate.model.transaction import ContractHead, DepositStake, TakeStake, TransferCredits
@@ -164,9 +164,9 @@ class Client(ProductNamespaces):
         self._keyring = keyring
         self.api = api
         self._draw_verifier = draw_verifier
-        self._draw = secrets.token_bytes
         self._now_ms = lambda: time.time_ns() // 1_000_000
-        self._submitter = Submitter(parties, draw_verifier, keyring, api, self._draw, self._job_hook, home)
+        self._submitter = Submitter(parties, draw_verifier, keyring, api, self._job_hook, home)
+        self._draw = self._submitter.draw
         self._job_keys = self._submitter.keys
         self.placer = self._submitter.placer
         self.lanes = NetworkLanes(self._submitter, keyring, self.genesis.caps.limits)

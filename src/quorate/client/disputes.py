@@ -23,7 +23,7 @@ from quorate.model.dispute import Case
 from quorate.model.job import DEFAULT_LIMITS, Job
 from quorate.model.network import SCORE_AT_START, Genesis
 from quorate.model.program import TIER_LIMITS
-from quorate.model.scores import ScoreFeed
+from quorate.model.score_feed import ScoreFeed
 from quorate.model.submission import Order, Submission
 from quorate.model.units import DAY_MS, JobId, MicroCredits, Millis
 

@@ -14,15 +14,15 @@ from quorate.client.legacy_policy import FirstDemands
 from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.execute.kinds import kind_of
-from quorate.execute.models.split.messages import TailNeeds
+from quorate.execute.models.split.worker_messages import TailNeeds
 from quorate.model import job as model
 from quorate.model.buying import Buy
-from quorate.model.cause import UNLABELLED, Cause, JobLabels, require_labels
 from quorate.model.codec import decode, encode
 from quorate.model.contract_call import ContractCall
 from quorate.model.dataset import DataUse
 from quorate.model.demands import Demands, Proof, Timeouts
-from quorate.model.listing import checked_name
+from quorate.model.job_labels import UNLABELLED, Cause, JobLabels, require_labels
+from quorate.model.job_listing import checked_name
 from quorate.model.program import Program
 from quorate.model.resources import Resources
 from quorate.model.split import SplitTerms

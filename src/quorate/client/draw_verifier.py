@@ -42,11 +42,11 @@ from quorate.model.channel import ChannelOpened, Funding
 from quorate.model.codec import decode
 from quorate.model.demands import OWN_SEQUENCER, Demands
 from quorate.model.enclave import MemberEvidence
-from quorate.model.evidence import Signed
 from quorate.model.job import Job
 from quorate.model.network import Genesis
 from quorate.model.offer import Offer
 from quorate.model.signature import Stamp
+from quorate.model.signed_statements import Signed
 from quorate.model.submission import Draw, Draws
 from quorate.model.ticket import TicketSales, TicketsSold
 from quorate.model.units import Digest, JobId, NodeId

@@ -13,7 +13,7 @@ import msgspec
 
 from quorate.attestation import families
 from quorate.attestation.cca import anchor_of
-from quorate.attestation.chains import moment, unwrapped
+from quorate.attestation.certificate_chains import moment, unwrapped
 from quorate.attestation.known_attacks import AS_OF, breaks_of
 from quorate.attestation.policy import DEBUG, SIMULATED, WEAK_STATUSES, EvidencePolicy, Measured
 from quorate.errors import EvidenceRefused, InvalidField, MalformedEvidence, TooLarge, UnreadableFile

@@ -53,7 +53,7 @@ from quorate.files.private import ProcessLock, make_private_folder, replace_file
 from quorate.model.codec import Value, decode, encode
 from quorate.model.dataset import DataSet
 from quorate.model.job import JobLimits
-from quorate.model.members import is_name
+from quorate.model.network_membership import is_name
 from quorate.model.units import KIB, MIB, Bytes32, Digest, Hash, Job32, JobId, Node
 from quorate.privacy.tier import JobKeys
 

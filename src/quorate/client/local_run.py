@@ -11,12 +11,12 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
-from quorate.client.address import api_client_for
 from quorate.client.array_elements import Element, element_of
 from quorate.client.clock import now_ms
 from quorate.client.datasets import blocks_at_node
 from quorate.client.draft import Draft
 from quorate.client.drafting.lane_choice import LaneChoice, LanePlace, open_lanes, prepare_machine
+from quorate.client.node_address import api_client_for
 from quorate.client.sealing import Parties, quoted_core
 from quorate.errors import AboveCap, InvalidField, JobFailed, RunTimeout
 from quorate.execute.arrays import Arrays

@@ -12,8 +12,8 @@ from quorate.errors import InvalidField
 from quorate.model.channel import OpenChannel
 from quorate.model.codec import encode, type_tag
 from quorate.model.grant import DID
-from quorate.model.members import is_name
 from quorate.model.money import MoneyOrder, Move
+from quorate.model.network_membership import is_name
 from quorate.model.units import AMOUNT_MAX, CLOCK_SKEW_MS_MAX, MicroCredits, NodeId
 
 if TYPE_CHECKING:

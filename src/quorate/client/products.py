@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from quorate.client.job_keys import KeyFinder
     from quorate.client.keyring import Keyring
     from quorate.client.sealing import Parties
-    from quorate.execute.models.split.messages import FirstLayers
+    from quorate.execute.models.split.worker_messages import FirstLayers
     from quorate.model.views import Quote
     from quorate.mpc.blame import Blame
     from quorate.privacy.tier import Tier

@@ -17,7 +17,7 @@ from pathlib import Path
 from quorate.client.array_elements import Element
 from quorate.client.draft_origin import OnUnsent, Origin, Unsent
 from quorate.client.drafting.excluded_files import Sieve, some
-from quorate.client.drafting.needed_files import OPTIONS_MAX
+from quorate.client.drafting.file_consent import OPTIONS_MAX
 from quorate.client.formatting.units import printable
 from quorate.client.job_paths import JobFolders, name_of
 from quorate.client.result_files import MayReplace

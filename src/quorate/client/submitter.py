@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import secrets
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
@@ -68,7 +69,6 @@ class Submitter:
         draw_verifier: DrawVerifier,
         keyring: Keyring,
         api: ApiClient,
-        draw: Callable[[int], bytes],
         hook_for: Callable[[Tier], JobHook | None],
         home: Path | None,
     ) -> None:
@@ -76,7 +76,7 @@ class Submitter:
         self._draw_verifier = draw_verifier
         self._keyring = keyring
         self._api = api
-        self._draw = draw
+        self.draw = secrets.token_bytes
         self._hook_for = hook_for
         self.home = home or owner_folder(keyring.folder).parent
         """Where the rules for enclaves and the policies are."""
@@ -279,9 +279,9 @@ class Submitter:
         return accepted
 
     def _seal_all(self, drafts: Sequence[Draft]) -> list[SealedJob]:
-        vault = self._keyring.vault(self._draw) if any(draft.tier.wraps_keys for draft in drafts) else None
+        vault = self._keyring.vault(self.draw) if any(draft.tier.wraps_keys for draft in drafts) else None
         now = Millis(time.time_ns() // 1_000_000)
-        sealed = [seal(self._prepared(draft), self._parties, now, self._draw, vault) for draft in drafts]
+        sealed = [seal(self._prepared(draft), self._parties, now, self.draw, vault) for draft in drafts]
         for each, draft in zip(sealed, drafts, strict=True):
             if draft.split:
                 self.splits.begin(each.job_id, draft.split)
@@ -393,7 +393,7 @@ class Submitter:
         if unattested:
             from quorate.client.enclave_checks import EVIDENCE_WAIT_MS, attested
 
-            order = EvidenceOrder(tuple(unattested), self._draw(KEY_BYTES), EVIDENCE_WAIT_MS)
+            order = EvidenceOrder(tuple(unattested), self.draw(KEY_BYTES), EVIDENCE_WAIT_MS)
             gathered = await self._api.ask(endpoints.evidence, order, EVIDENCE_WAIT_MS)
             for job in (job for job in unattested if job in gathered.waiting):
                 try:

@@ -13,11 +13,11 @@ from quorate.crypto.signing import check_bundle, node_id, verify
 from quorate.errors import BadSignature
 from quorate.model.agreement import LedgerTrust
 from quorate.model.codec import decode
-from quorate.model.evidence import Proven, Signed
 from quorate.model.network import Checkpoint, Genesis
+from quorate.model.sentence_wording import SHOWN, Wording
+from quorate.model.signed_statements import Proven, Signed
 from quorate.model.units import NodeId
 from quorate.model.validators import EVM_KEY_BYTES, Handover, ValidatorSeat, ValidatorSet
-from quorate.model.wording import SHOWN, Wording
 
 HANDOVER_DOMAIN = "validator handover"
 POWER_MICRO = 1_000

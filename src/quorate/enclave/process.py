@@ -18,7 +18,7 @@ from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.runtimes.store import RuntimeStore
 from quorate.execute.warm_workers.engine import WithWarmWorkers
-from quorate.execute.wasm.artefacts import ArtefactStore
+from quorate.execute.wasm.code_cache import ArtefactStore
 
 
 def main(parent: int) -> None:

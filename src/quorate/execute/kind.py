@@ -19,8 +19,8 @@ from quorate.model.job import JobCore
 from quorate.model.output import ArrayInput, ElementOutcome
 from quorate.model.program import Program
 from quorate.model.resources import Resources
+from quorate.model.sentence_wording import Wording
 from quorate.model.units import MIB, Digest
-from quorate.model.wording import Wording
 from quorate.model.workspace import NO_WORKSPACE, RUN_INPUT, RunInput, Workspace
 
 if TYPE_CHECKING:

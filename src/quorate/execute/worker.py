@@ -36,8 +36,8 @@ from quorate.execute.shared_buffer import SharedBuffer
 from quorate.execute.wasm.linking import import_name
 from quorate.execute.wasm.machine_code import CODE
 from quorate.execute.wasm.settings import ensure_stack
-from quorate.execute.wasm.wasi.content import Mount
-from quorate.execute.wasm.wasi.data import RecentBlocks
+from quorate.execute.wasm.wasi.data_sets import RecentBlocks
+from quorate.execute.wasm.wasi.file_content import Mount
 from quorate.execute.wasm.wasmtime_engine import CompiledProgram, GuestWorld, HostFault, WasmtimeEngine, wat_to_wasm
 from quorate.model.trap import FAILURES
 from quorate.model.units import Digest

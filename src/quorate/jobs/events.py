@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgspec
 
 from quorate.model.codec import Value
-from quorate.model.evidence import Proven, Signed
 from quorate.model.settlement import Settlement
+from quorate.model.signed_statements import Proven, Signed
 from quorate.model.units import NodeId
 
 

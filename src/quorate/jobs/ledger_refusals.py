@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from quorate import errors
-from quorate.ledger.status import Status
+from quorate.ledger.status_codes import Status
 from quorate.model.transaction import NOT_NOW
 from quorate.model.units import DAY_MS, HOUR_MS
 

@@ -30,7 +30,7 @@ from quorate.model.views import OfferLine, Quote, Risk, Setting, WayLine
 from quorate.model.workspace import RUN_INPUT
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.mpc_session import collusion
-from quorate.receipt.trust import OPERATORS, TLS, clusters, data_sets, machine
+from quorate.receipt.trust_assumptions import OPERATORS, TLS, clusters, data_sets, machine
 from quorate.verify import methods
 from quorate.verify.methods import method_of
 from quorate.verify.odds import panel_odds

@@ -22,8 +22,8 @@ from quorate.execute.engine import Execution
 from quorate.jobs import admission
 from quorate.jobs.requester.state import audit_seed, cohort_salt
 from quorate.ledger.ballots import Ballot, Ballots, JudgedTerms, Seat, terms_of
+from quorate.ledger.payouts import judged, payments, settlement_value, tallied
 from quorate.ledger.rule import BlockContext
-from quorate.ledger.settle import judged, payments, settlement_value, tallied
 from quorate.market import matching
 from quorate.market.offer_book import Listing
 from quorate.market.pricing import meter_of, prices_for, spend_at_most

@@ -5,19 +5,19 @@ from __future__ import annotations
 from quorate.crypto.digests import body_digest
 from quorate.crypto.wrapping import check_seal_public
 from quorate.errors import PeerError
+from quorate.ledger.account_history import movement, noted
 from quorate.ledger.ballots import check_signatures
 from quorate.ledger.expiry import freed
-from quorate.ledger.movements import movement, noted
-from quorate.ledger.quotas import MOVES, OFFERS, used
+from quorate.ledger.rate_limits import MOVES, OFFERS, used
 from quorate.ledger.reputation import score_of
 from quorate.ledger.rule import BlockContext, Done, Incoming
 from quorate.ledger.stakes import seats_of, sent_back
 from quorate.ledger.state import RETAIN_MS, State, credited, replace, with_account, withdrawn
-from quorate.ledger.status import Refusal, Status, refuse_if
-from quorate.ledger.uptime import observed
+from quorate.ledger.status_codes import Refusal, Status, refuse_if
+from quorate.ledger.uptime_penalties import observed
 from quorate.model.codec import decode
-from quorate.model.members import UNINVITED
 from quorate.model.money import MACHINES_MAX, Earnings, Holdings
+from quorate.model.network_membership import UNINVITED
 from quorate.model.offer import Offer
 from quorate.model.transaction import DepositStake, PostOffer, TakeStake, TransferCredits, WithdrawOffer
 from quorate.model.units import DAY_MS, HOUR_MS, MicroCredits, NodeId

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from quorate.crypto.merkle import SHA256, has_grown
-from quorate.ledger.quotas import ANCHORS, FREE_ANCHORS, used
+from quorate.ledger.rate_limits import ANCHORS, FREE_ANCHORS, used
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import AnchorRecord, State, with_account
-from quorate.ledger.status import Status, refuse_if
+from quorate.ledger.status_codes import Status, refuse_if
 from quorate.model.anchor import LOGS_MAX, Anchor, Anchored
 from quorate.model.units import Digest, Millis, NodeId
 

@@ -18,14 +18,14 @@ from typing import NamedTuple
 import msgspec
 
 from quorate.crypto.digests import digest
-from quorate.ledger import cohort_draw, escrow, escrow_close, services, uptime, validator_changes
+from quorate.ledger import cohort_draw, escrow, escrow_close, services, uptime_penalties, validator_changes
 from quorate.ledger.ballots import Verify
 from quorate.ledger.expiry import advanced
-from quorate.ledger.quotas import FALSE_NOTES, REFUSALS, UNRUN_JOBS, given_back, used, used_up
+from quorate.ledger.rate_limits import FALSE_NOTES, REFUSALS, UNRUN_JOBS, given_back, used, used_up
 from quorate.ledger.rewards import shared
 from quorate.ledger.rule import AuthenticatedTx, BlockContext, Done, Incoming
 from quorate.ledger.state import RETAIN_MS, Answered, State, Told, replace, with_escrow
-from quorate.ledger.status import NOT_YET, Refusal, Status
+from quorate.ledger.status_codes import NOT_YET, Refusal, Status
 from quorate.ledger.transactions import TRANSACTIONS
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import Value, encode, reading_as, type_tag
@@ -110,7 +110,7 @@ def _ruled(state: State, tx: AuthenticatedTx, block: BlockContext, verify: Verif
     if row.is_closed_to_removed and state.accounts[tx.signer].removed:
         raise Refusal(Status.REMOVED)
     done = row.rule(state, Incoming(value, tx.id, tx.signer, block, verify))
-    return done if done.state is state else uptime.reckoned(done, value, tx.signer)
+    return done if done.state is state else uptime_penalties.reckoned(done, value, tx.signer)
 
 
 def _unrecorded(state: State, key: bytes, refusal: Refusal) -> Applied:

@@ -22,7 +22,7 @@ from typing import Any, Literal, NamedTuple
 import msgspec
 
 from quorate.errors import MalformedBytes
-from quorate.ledger.journal import Tile
+from quorate.ledger.event_log import Tile
 from quorate.ledger.state import Escrow, State, Taken, replace
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import Value

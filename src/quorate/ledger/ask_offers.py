@@ -9,12 +9,12 @@ from __future__ import annotations
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.errors import PeerError
 from quorate.ledger.state import AskUse, State, replace
-from quorate.ledger.status import Refusal, Status, refuse_if
+from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.market.asks.buyer import wanted_of
 from quorate.model.codec import decode
-from quorate.model.evidence import Signed
 from quorate.model.job import JobCore
 from quorate.model.offer import Offer
+from quorate.model.signed_statements import Signed
 from quorate.model.transaction import OpenEscrow
 from quorate.model.units import DAY_MS, Digest
 

@@ -18,14 +18,14 @@ import msgspec
 from quorate.cohort.selection import agreed_order, draw_seed, wrapped_members
 from quorate.crypto.digests import body_digest, digest
 from quorate.errors import PeerError
-from quorate.ledger.status import PRECEDENCE, Refusal, Status, refuse_if
+from quorate.ledger.status_codes import PRECEDENCE, Refusal, Status, refuse_if
 from quorate.market.pricing import NO_METER, Meter
 from quorate.model.agreement import Agreement, Roster
 from quorate.model.assignment import Assignment, CancelAck
 from quorate.model.claim import Commit, DeliveryAck, Opening, RoundAbort, RoundClose
 from quorate.model.codec import V, decode
-from quorate.model.evidence import Signed
 from quorate.model.offer import Prices
+from quorate.model.signed_statements import Signed
 from quorate.model.units import Digest, NodeId
 from quorate.verify.claims import opens
 from quorate.verify.methods import method_of

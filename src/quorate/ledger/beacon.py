@@ -16,7 +16,7 @@ from quorate.crypto.threshold_coin import Coin, Complaint, Holders, public_key
 from quorate.errors import BadSignature, PeerError
 from quorate.ledger.validator_set import Council
 from quorate.model.codec import decode, encode
-from quorate.model.consensus import Extension
+from quorate.model.consensus_port_types import Extension
 from quorate.model.units import Digest, NodeId
 from quorate.model.validators import DRAW_SHARE_BYTES_MAX, DrawShares
 

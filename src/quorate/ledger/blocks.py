@@ -23,20 +23,20 @@ from quorate.errors import MalformedBytes
 from quorate.ledger.apply import Applied, Begun, apply, begin
 from quorate.ledger.archive import Archive, Final, final, put_away
 from quorate.ledger.ballots import Verify
+from quorate.ledger.event_log import Journal
 from quorate.ledger.genesis import genesis_state
-from quorate.ledger.journal import Journal
 from quorate.ledger.rule import AuthenticatedTx, BlockContext
-from quorate.ledger.signers import Signers
+from quorate.ledger.signature_checks import Signers
 from quorate.ledger.state import State
 from quorate.ledger.transactions import read_transaction
 from quorate.ledger.validator_changes import reviewed
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import Part, Value, decode, encode
-from quorate.model.evidence import Proven, Signed
 from quorate.model.ledger_events import WindowsOpened
 from quorate.model.network import Checkpoint, Genesis
 from quorate.model.settlement import Settlement
 from quorate.model.signature import Stamp
+from quorate.model.signed_statements import Proven, Signed
 from quorate.model.transaction import Answer, CloseForced, Expire
 from quorate.model.units import DIGEST_BYTES, MIB, Bytes32, Count, Digest, Hash, Members, Millis, Ms, NodeId, Word
 

@@ -12,16 +12,16 @@ from __future__ import annotations
 import msgspec
 
 from quorate.crypto.digests import digest
+from quorate.ledger.account_history import movement, noted
 from quorate.ledger.accounts import refuse_out_of_term
 from quorate.ledger.ballots import check_signatures, read_statement
-from quorate.ledger.movements import movement, noted
-from quorate.ledger.quotas import MOVES, used
+from quorate.ledger.rate_limits import MOVES, used
 from quorate.ledger.rewards import with_fee
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import ChannelRecord, State, credited, replace, with_account
-from quorate.ledger.status import Refusal, Status, refuse_if
+from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.model.channel import CHANNELS_MAX, ChannelDrawn, ChannelOpened, DrawChannel, OpenChannel, Voucher
-from quorate.model.evidence import Signed
+from quorate.model.signed_statements import Signed
 from quorate.model.units import Digest, MicroCredits, Millis, NodeId
 
 

@@ -21,7 +21,7 @@ from quorate.ledger.jury import seated
 from quorate.ledger.rule import BlockContext, Done
 from quorate.ledger.services import opened
 from quorate.ledger.state import Answered, Escrow, State, Undrawn, credited, replace, with_escrow
-from quorate.ledger.status import Refusal
+from quorate.ledger.status_codes import Refusal
 from quorate.market.pricing import term_ms_least
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import Value

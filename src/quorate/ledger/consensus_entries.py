@@ -11,13 +11,13 @@ from cachetools import FIFOCache
 from quorate.crypto.digests import blob_digest, value_digest
 from quorate.errors import BadSignature, MalformedBytes
 from quorate.ledger.rule import AuthenticatedTx
-from quorate.ledger.signers import Signers
+from quorate.ledger.signature_checks import Signers
 from quorate.ledger.state import State
 from quorate.ledger.transactions import read_transaction
 from quorate.model.codec import decode, encode, reading_as
-from quorate.model.evidence import Signed, quoted
 from quorate.model.identity import KeyBundle
 from quorate.model.signature import Stamp
+from quorate.model.signed_statements import Signed, quoted
 from quorate.model.units import Digest, NodeId
 from quorate.model.upgrade import Upgrade
 from quorate.model.validators import BlockEntry

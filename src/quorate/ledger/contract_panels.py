@@ -16,9 +16,9 @@ from quorate.crypto.digests import digest
 from quorate.execute.kinds import agreed_engine
 from quorate.ledger.rule import BlockContext, Done, Incoming
 from quorate.ledger.state import Account, ContractRecord, Escrow, PanelRecord, State, replace, with_contract
-from quorate.ledger.status import Refusal, Status, refuse_if
-from quorate.market.majority import common_engine, dear_above, no_common_engine
+from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.market.offer_fit import unfit_for
+from quorate.market.outlier_filter import common_engine, dear_above, no_common_engine
 from quorate.market.pricing import call_cost
 from quorate.model.agreement import PanelMembers, Roster
 from quorate.model.contract import Contract

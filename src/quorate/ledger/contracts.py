@@ -18,13 +18,13 @@ import msgspec
 from quorate.crypto.digests import body_digest
 from quorate.crypto.sealing import public_result_tag
 from quorate.errors import PeerError
+from quorate.ledger.account_history import movement, noted
 from quorate.ledger.ballots import check_signatures, read_statement
 from quorate.ledger.contract_panels import panel_of
-from quorate.ledger.movements import movement, noted
+from quorate.ledger.payouts import Judgement
 from quorate.ledger.rule import Done, Incoming, checked_method
-from quorate.ledger.settle import Judgement
 from quorate.ledger.state import ContractRecord, Escrow, State, credited, replace, with_contract
-from quorate.ledger.status import Refusal, Status, refuse_if
+from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.market.pricing import storage_price
 from quorate.model.codec import decode
 from quorate.model.contract import ID_BYTES, Deployment

@@ -26,10 +26,10 @@ from quorate.ledger.ballots import check_signatures, read_statement
 from quorate.ledger.cohort_draw import NEXT_BLOCK_DRAWS, drawn
 from quorate.ledger.contract_panels import least_of, members_of, shown
 from quorate.ledger.contracts import check_call
-from quorate.ledger.quotas import UNRUN_JOBS, used
+from quorate.ledger.rate_limits import UNRUN_JOBS, used
 from quorate.ledger.rule import Done, Incoming, checked_method
 from quorate.ledger.state import Escrow, RosterRecord, State, Taken, Undrawn, credited, replace
-from quorate.ledger.status import Refusal, Status, refuse_if
+from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.market.offer_fit import broken_terms, lacks_function
 from quorate.market.pricing import escrow_micro, job_price_at_most, meter_of, priced, spend_at_most, term_ms_least
 from quorate.model.agreement import Agreement, Roster, RosterEntry

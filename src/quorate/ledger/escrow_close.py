@@ -18,19 +18,19 @@ from __future__ import annotations
 
 import msgspec
 
+from quorate.ledger.account_history import noted_settlement
 from quorate.ledger.ballots import NOTHING, Ballots, JudgedTerms, gathered, merged
 from quorate.ledger.cohort_draw import NEXT_BLOCK_DRAWS
 from quorate.ledger.contract_panels import with_divided_panel
 from quorate.ledger.contracts import agreed_output, effect_of, moved
-from quorate.ledger.movements import noted_settlement
+from quorate.ledger.payouts import Judgement, SettleCause, examined, judged, payments, settlement_value
 from quorate.ledger.refutations import ruled
 from quorate.ledger.reputation import with_reputation
 from quorate.ledger.rewards import with_fee
 from quorate.ledger.rule import BlockContext, Done, Incoming
-from quorate.ledger.settle import Judgement, SettleCause, examined, judged, payments, settlement_value
 from quorate.ledger.slashing import noted_bonds, slash_stake
 from quorate.ledger.state import Escrow, OpenWindows, State, credited, with_escrow
-from quorate.ledger.status import Refusal, Status, refuse_if
+from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.model.ledger_events import WindowsOpened
 from quorate.model.settlement import Payment, ReputationEvent
 from quorate.model.transaction import Cancel, CloseForced, Expire, Settle

@@ -9,8 +9,8 @@ import msgspec
 
 from quorate.errors import InvalidField
 from quorate.hosting.money import ends_ms
+from quorate.ledger.account_history import movement, noted
 from quorate.ledger.immutable_map import K, Table, V
-from quorate.ledger.movements import movement, noted
 from quorate.ledger.state import RETAIN_MS, ServiceRow, State, credited, replace, with_account, with_service
 from quorate.model.offer import Offer
 from quorate.model.ticket import valid_until_ms

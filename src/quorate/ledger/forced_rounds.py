@@ -27,7 +27,7 @@ from quorate.ledger.ballots import NOTHING, Ballot, Ballots, Seat, gathered, mer
 from quorate.ledger.escrow_close import may_continue, open_escrow_of
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import Escrow, OpenWindows, State, with_escrow
-from quorate.ledger.status import Refusal, Status, refuse_if
+from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.model.ledger_events import WindowsOpened
 from quorate.model.transaction import ForceCommit, ForceReveal, ForceRound
 from quorate.model.units import ROUNDS_MAX, Millis, NodeId

@@ -18,14 +18,14 @@ from quorate.cohort.selection import panel_order
 from quorate.crypto.digests import digest
 from quorate.errors import InvalidField
 from quorate.execute.kinds import agreed_engine, kind_of
+from quorate.ledger.account_history import movement, noted
 from quorate.ledger.contract_panels import is_absent
-from quorate.ledger.movements import movement, noted
 from quorate.ledger.rule import BlockContext
 from quorate.ledger.state import RETAIN_MS, CaseRecord, Escrow, State, Undrawn, credited, replace
-from quorate.ledger.status import Refusal, Status, refuse_if
+from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.market.juries import copy_fault, jury_proof, pledge_micro, without_wishes
-from quorate.market.majority import dear_above
 from quorate.market.offer_fit import misfit
+from quorate.market.outlier_filter import dear_above
 from quorate.market.pricing import price_at_most
 from quorate.model.agreement import Agreement, PanelMembers, Roster
 from quorate.model.buying import FIRM

@@ -12,7 +12,7 @@ from __future__ import annotations
 from quorate.ledger.escrow_close import open_escrow_of
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import KeptEvent, State, replace, with_account
-from quorate.ledger.status import Status, refuse_if
+from quorate.ledger.status_codes import Status, refuse_if
 from quorate.model.codec import Value, encode
 from quorate.model.ledger_events import WindowsOpened
 from quorate.model.transaction import CallRoll, Present

@@ -10,13 +10,13 @@ from __future__ import annotations
 from msgspec.structs import replace as changed
 
 from quorate.crypto.digests import body_digest, value_digest
+from quorate.ledger.account_history import movement, noted
 from quorate.ledger.accounts import refuse_out_of_term
 from quorate.ledger.evm import is_refuted
-from quorate.ledger.movements import movement, noted
-from quorate.ledger.quotas import FALSE_NOTES, MOVES, refuse_if_used_up, used
+from quorate.ledger.rate_limits import FALSE_NOTES, MOVES, refuse_if_used_up, used
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import KeptEvent, NoteRow, NoteTree, State, credited, replace, with_account
-from quorate.ledger.status import Status, refuse_if
+from quorate.ledger.status_codes import Status, refuse_if
 from quorate.model.codec import decode, encode
 from quorate.model.job import Job
 from quorate.model.note import NOTE_FEE_MICRO, PAGE_LEAVES, AddNote, NoteAdded, NoteKind, NoteSpent, SpendNote

@@ -12,12 +12,12 @@ from __future__ import annotations
 import msgspec
 
 from quorate.ledger.ballots import gathered, short
-from quorate.ledger.quotas import ACCUSATIONS, OWN_PROOFS, used
+from quorate.ledger.rate_limits import ACCUSATIONS, OWN_PROOFS, used
 from quorate.ledger.reputation import with_reputation
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.slashing import noted_bonds, slash_stake
 from quorate.ledger.state import Escrow, State, with_escrow
-from quorate.ledger.status import Refusal, Status, refuse_if
+from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.model.ledger_events import Slashed
 from quorate.model.settlement import ReputationEvent
 from quorate.model.transaction import CheckProof

@@ -14,8 +14,8 @@ from typing import NamedTuple
 
 import msgspec
 
+from quorate.ledger.account_history import movement, noted
 from quorate.ledger.contract_panels import with_divided_panel
-from quorate.ledger.movements import movement, noted
 from quorate.ledger.reputation import score_of, with_refutation, withdraw_unbacked, without_refutation
 from quorate.ledger.stakes import forfeited
 from quorate.ledger.state import Escrow, KeptEvent, State, credited, replace, with_escrow

@@ -8,18 +8,18 @@ from __future__ import annotations
 
 from quorate.crypto.signing import check_bundle, node_id
 from quorate.errors import PeerError
-from quorate.ledger.quotas import REGISTRATIONS, used
+from quorate.ledger.rate_limits import REGISTRATIONS, used
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.stakes import seats_of, sent_back, stake_due_ms
 from quorate.ledger.state import Account, KeptEvent, State, credited, key_parts, replace, with_account, withdrawn
-from quorate.ledger.status import Refusal, Status, refuse_if
+from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.ledger.validator_changes import is_indispensable
 from quorate.model.codec import encode
 from quorate.model.contract import ID_BYTES
 from quorate.model.identity import KeyBundle
+from quorate.model.key_recovery import KeysReplaced
 from quorate.model.ledger_events import Registered
-from quorate.model.members import UNINVITED, Joined, Removed, is_name
-from quorate.model.recovery import KeysReplaced
+from quorate.model.network_membership import UNINVITED, Joined, Removed, is_name
 from quorate.model.transaction import Register, Remove
 from quorate.model.units import AMOUNT_MAX, MicroCredits, Millis, NodeId
 from quorate.model.upgrade import Upgraded

@@ -22,8 +22,8 @@ from quorate.ledger.state import NO_UPTIME, LostScore, State, replace, with_acco
 from quorate.model.codec import type_tag
 from quorate.model.dispute import Refuted
 from quorate.model.ledger_events import Absent, Slashed
-from quorate.model.members import UNINVITED
 from quorate.model.network import SCORE_AT_START
+from quorate.model.network_membership import UNINVITED
 from quorate.model.settlement import ReputationEvent, Settlement
 from quorate.model.units import JobId, NodeId
 

@@ -7,8 +7,8 @@ rounding leaves stays for the hour after. Each share follows from the totals alo
 
 from __future__ import annotations
 
+from quorate.ledger.account_history import movement, noted
 from quorate.ledger.immutable_map import Table
-from quorate.ledger.movements import movement, noted
 from quorate.ledger.reputation import score_of
 from quorate.ledger.state import State, credited, replace
 from quorate.model.units import AMOUNT_MAX, NodeId

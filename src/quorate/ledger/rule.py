@@ -8,10 +8,10 @@ from typing import Generic, NamedTuple, Protocol, TypeVar, cast
 from quorate.errors import InvalidField
 from quorate.ledger.ballots import Verify
 from quorate.ledger.state import State
-from quorate.ledger.status import Refusal, Status
+from quorate.ledger.status_codes import Refusal, Status
 from quorate.model.codec import Value
 from quorate.model.demands import Proof
-from quorate.model.evidence import Signed
+from quorate.model.signed_statements import Signed
 from quorate.model.units import Digest, NodeId
 from quorate.verify.method import Method
 from quorate.verify.methods import method_of

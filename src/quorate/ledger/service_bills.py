@@ -14,14 +14,14 @@ from msgspec.structs import replace
 
 from quorate.hosting.chain import enough_signed
 from quorate.hosting.money import ServiceUse, costs_of, left_today, spent_today
+from quorate.ledger.account_history import movement, noted
 from quorate.ledger.expiry import refunded
-from quorate.ledger.movements import movement, noted
-from quorate.ledger.quotas import BILLS, used
+from quorate.ledger.rate_limits import BILLS, used
 from quorate.ledger.rewards import with_fee
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.services import changed, published, with_copies
 from quorate.ledger.state import ServiceRow, State, credited
-from quorate.ledger.status import Refusal, Status, refuse_if
+from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.model.service_bill import PostBill, ServiceBill
 from quorate.model.units import AMOUNT_MAX, DAY_MS, MINUTE_MS, MicroCredits, Millis, NodeId
 

@@ -14,7 +14,7 @@ from quorate.crypto.digests import digest
 from quorate.ledger.contract_panels import is_absent
 from quorate.ledger.rule import BlockContext
 from quorate.ledger.state import ServiceRow, State
-from quorate.market.majority import common_engine, dear_above
+from quorate.market.outlier_filter import common_engine, dear_above
 from quorate.model.offer import HostingOffer, Offer
 from quorate.model.service import SERVICES_MAX, ServiceSeat
 from quorate.model.units import Digest, NodeId

@@ -17,15 +17,15 @@ from quorate.crypto.digests import digest
 from quorate.hosting.chain import first_head, milestone_of
 from quorate.hosting.money import can_work, with_idleness
 from quorate.hosting.takeover import is_valid_vow, next_start
+from quorate.ledger.account_history import movement, noted
 from quorate.ledger.accounts import refuse_out_of_term
-from quorate.ledger.movements import movement, noted
-from quorate.ledger.quotas import MOVES, TERMS, used
+from quorate.ledger.rate_limits import MOVES, TERMS, used
 from quorate.ledger.reputation import with_reputation, withdraw_unbacked
 from quorate.ledger.rule import BlockContext, Done, Incoming
 from quorate.ledger.service_hosts import RESERVE_MAX, drawn_seats, newcomers
 from quorate.ledger.stakes import forfeited
 from quorate.ledger.state import ServiceRow, State, credited, replace, with_service
-from quorate.ledger.status import Refusal, Status, refuse_if
+from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.model.codec import Value
 from quorate.model.ledger_events import Slashed
 from quorate.model.service import (

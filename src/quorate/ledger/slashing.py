@@ -21,17 +21,17 @@ from typing import NamedTuple
 
 import msgspec
 
+from quorate.ledger.account_history import movement, noted
 from quorate.ledger.ballots import check_signatures, read_statement
-from quorate.ledger.movements import movement, noted
 from quorate.ledger.reputation import with_reputation, withdraw_unbacked
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.stakes import forfeited
 from quorate.ledger.state import Escrow, State, credited, with_escrow
-from quorate.ledger.status import Refusal, Status, refuse_if
+from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.model.claim import Commit, DeliveryAck, RoundAbort, RoundClose
-from quorate.model.evidence import Signed
 from quorate.model.ledger_events import Slashed
 from quorate.model.settlement import Payment, ReputationEvent
+from quorate.model.signed_statements import Signed
 from quorate.model.transaction import Equivocation
 from quorate.model.units import MicroCredits, Millis, NodeId
 

@@ -21,7 +21,7 @@ import msgspec
 
 from quorate.ledger.ballots import Ballots, JudgedTerms
 from quorate.ledger.immutable_map import Table
-from quorate.ledger.status import Status
+from quorate.ledger.status_codes import Status
 from quorate.ledger.validator_set import Council
 from quorate.market.pricing import NO_METER, Meter
 from quorate.model.agreement import Agreement, EscrowOpened, PanelMembers, Roster
@@ -32,12 +32,12 @@ from quorate.model.contract import Deployment
 from quorate.model.contract_call import ContractCall
 from quorate.model.dispute import Dispute
 from quorate.model.identity import KeyBundle
+from quorate.model.key_recovery import NO_KEY_RECORD, KeyRecord
 from quorate.model.money import LeavingStake, Movement
 from quorate.model.network import Genesis
 from quorate.model.note import NOTE_FEE_MICRO, NoteAdded
 from quorate.model.offer import Offer, Prices
 from quorate.model.protocols import RULES, Rules
-from quorate.model.recovery import NO_KEY_RECORD, KeyRecord
 from quorate.model.service import OpenService, ServiceRecord, ServiceSeat
 from quorate.model.settlement import Settlement
 from quorate.model.ticket import TicketKey, TicketsSold

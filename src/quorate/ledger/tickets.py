@@ -12,12 +12,12 @@ import msgspec
 
 from quorate.crypto import blind_rsa
 from quorate.crypto.digests import digest
+from quorate.ledger.account_history import movement, noted
 from quorate.ledger.accounts import refuse_out_of_term
-from quorate.ledger.movements import movement, noted
-from quorate.ledger.quotas import MOVES, used
+from quorate.ledger.rate_limits import MOVES, used
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import Purchase, State, TicketFund, credited, replace, with_account
-from quorate.ledger.status import Refusal, Status, refuse_if
+from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.model.ticket import (
     AMOUNTS_MICRO,
     ANONYMOUS,

@@ -19,7 +19,7 @@ from quorate.ledger import (
     escrow,
     escrow_close,
     forced_rounds,
-    keys,
+    key_recovery,
     liveness_challenges,
     notes,
     proofs,
@@ -37,11 +37,11 @@ from quorate.model import transaction
 from quorate.model.anchor import Anchor
 from quorate.model.channel import DrawChannel, OpenChannel
 from quorate.model.codec import Value, decode, type_tag
-from quorate.model.evidence import Signed
+from quorate.model.key_recovery import HoldShares, NameRecovery, ReplaceKeys
 from quorate.model.note import AddNote, SpendNote
-from quorate.model.recovery import HoldShares, NameRecovery, ReplaceKeys
 from quorate.model.service import ChangeService, NameLeader, OpenService
 from quorate.model.service_bill import PostBill
+from quorate.model.signed_statements import Signed
 from quorate.model.ticket import BuyTicket, RedeemTicket, SignTicket, TicketKey
 from quorate.model.upgrade import Upgrade
 from quorate.model.validators import Endorse, TakeSeat
@@ -67,9 +67,9 @@ class Row(NamedTuple, Generic[T]):
 _ROWS: tuple[Row[Any], ...] = (
     Row(transaction.Register, registry.register, is_new_work=True, is_open_to_strangers=True),
     Row(transaction.Remove, registry.remove),
-    Row(HoldShares, keys.hold_shares, is_new_work=True),
-    Row(NameRecovery, keys.name_recovery, is_new_work=True),
-    Row(ReplaceKeys, keys.replace_keys),
+    Row(HoldShares, key_recovery.hold_shares, is_new_work=True),
+    Row(NameRecovery, key_recovery.name_recovery, is_new_work=True),
+    Row(ReplaceKeys, key_recovery.replace_keys),
     Row(transaction.TransferCredits, accounts.transfer, is_new_work=True),
     Row(transaction.DepositStake, accounts.deposit, is_new_work=True, is_closed_to_removed=True),
     Row(transaction.TakeStake, accounts.take_stake, is_new_work=True),

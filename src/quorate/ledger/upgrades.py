@@ -11,10 +11,10 @@ from quorate.ledger.ballots import check_signatures
 from quorate.ledger.registry import changed
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import State, replace, withdrawn
-from quorate.ledger.status import Refusal, Status, refuse_if
+from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.model.codec import decode, type_tag
-from quorate.model.evidence import Signed
 from quorate.model.protocols import NEWEST, require_spoken
+from quorate.model.signed_statements import Signed
 from quorate.model.units import Millis
 from quorate.model.upgrade import REPORT_AGE_MS_MAX, ReleaseReport, Upgrade, Upgraded
 

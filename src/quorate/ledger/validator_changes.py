@@ -21,7 +21,7 @@ from quorate.errors import PeerError
 from quorate.ledger.rule import BlockContext, Done, Incoming
 from quorate.ledger.stakes import forfeited
 from quorate.ledger.state import State, replace
-from quorate.ledger.status import Refusal, Status, refuse_if
+from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.ledger.validator_set import VALIDATOR
 from quorate.model.units import AMOUNT_MAX, DAY_MS, LEDGER_KEYS_MAX, MicroCredits, Millis, NodeId
 from quorate.model.validators import (

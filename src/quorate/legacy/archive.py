@@ -28,7 +28,7 @@ from quorate.legacy.stores import STORE, OldStore, damaged, reading
 from quorate.legacy.trust import simulated_list, trust_list
 from quorate.legacy.values import Assignment, DeliveryAck, Genesis, Receipt, RoundRecord, Signed, node_id
 from quorate.model.codec import Value, decode, encode, type_tag
-from quorate.model.listing import JobFilter
+from quorate.model.job_listing import JobFilter
 from quorate.model.signature import Stamp
 from quorate.model.units import Digest
 

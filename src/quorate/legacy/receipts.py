@@ -15,8 +15,8 @@ import msgspec
 
 from quorate.crypto import merkle
 from quorate.crypto.digests import body_digest, digest, value_digest
-from quorate.crypto.ownership import OwnershipStatement
-from quorate.crypto.ownership import verify as verify_ownership
+from quorate.crypto.ownership_proof import OwnershipStatement
+from quorate.crypto.ownership_proof import verify as verify_ownership
 from quorate.crypto.sealing import check_out_key, public_result_tag, result_tag
 from quorate.crypto.signing import check_bundle
 from quorate.errors import BadCommitment, MalformedBytes, PeerError, QuorateError

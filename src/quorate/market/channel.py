@@ -26,7 +26,7 @@ from quorate.model.channel import (
     Voucher,
 )
 from quorate.model.effects import Send
-from quorate.model.evidence import Proven, Signed
+from quorate.model.signed_statements import Proven, Signed
 from quorate.model.units import CLOCK_SKEW_MS_MAX, MicroCredits, Millis
 
 Side = Literal["payer", "payee"]

@@ -25,14 +25,14 @@ from quorate.crypto.digests import digest, remembered_digest
 from quorate.crypto.signing import node_id
 from quorate.execute.engine import RELEASED_ENGINE, UNRELEASED
 from quorate.execute.kinds import agreed_engine
-from quorate.market.amounts import above_budget, in_credits
-from quorate.market.discovery import Seats, distance
-from quorate.market.experience import GATE, STRANGER, left_out
-from quorate.market.majority import TOO_DEAR, common_engine, dear_above, no_common_engine
+from quorate.market.amount_formatting import above_budget, in_credits
+from quorate.market.local_reputation import GATE, STRANGER, left_out
 from quorate.market.offer_book import Listing
 from quorate.market.offer_fit import misfit, unwanted
+from quorate.market.offer_search import Seats, distance
+from quorate.market.outlier_filter import TOO_DEAR, common_engine, dear_above, no_common_engine
 from quorate.market.pricing import job_price_at_most, meter_of, pays_split_vote, price_at_most, priced, term_ms_least
-from quorate.market.shortage import absent_operator, too_few
+from quorate.market.shortage_report import absent_operator, too_few
 from quorate.model.agreement import Agreement, Roster, RosterEntry
 from quorate.model.demands import Timeouts
 from quorate.model.identity import POST_QUANTUM, Suite
@@ -40,7 +40,7 @@ from quorate.model.job import Job, JobCore
 from quorate.model.network import Genesis, Windows
 from quorate.model.offer import Prices
 from quorate.model.units import ROUNDS_MAX, Digest, JobId, MicroCredits, Millis, NodeId
-from quorate.model.unreachable import NO_PROVIDERS, UNREACHABLE
+from quorate.model.unreachable_advice import NO_PROVIDERS, UNREACHABLE
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 

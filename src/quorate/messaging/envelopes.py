@@ -22,9 +22,9 @@ from quorate.messaging.evidence_verifier import Directory, EvidenceVerifier
 from quorate.messaging.registry import PLAIN
 from quorate.model.assignment import Brief
 from quorate.model.codec import Value, decode, encode, type_tag
-from quorate.model.evidence import Envelope, Hello, Leaf, Plain, Signed, quoted
 from quorate.model.identity import KeyBundle
 from quorate.model.signature import BATCH_MAX, Signature, Stamp
+from quorate.model.signed_statements import Envelope, Hello, Leaf, Plain, Signed, quoted
 from quorate.model.transaction import Register
 from quorate.model.units import Digest, NodeId
 

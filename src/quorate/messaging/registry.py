@@ -17,22 +17,22 @@ from quorate.model.codec import Value, type_tag, type_tag_in
 from quorate.model.departure import AskObligations, Goodbye, Obligations
 from quorate.model.dispute import AskCase, AskExhibits, CaseNews, Refuted
 from quorate.model.enclave import EnclaveChallenge, MemberEvidence
-from quorate.model.evidence import Hello, Proven
 from quorate.model.evm import AskEvmSignature, EvmSignatureGiven
 from quorate.model.friends import Tab, Vouched
+from quorate.model.key_recovery import AskChange, AskKeys, KeyNews, KeysReplaced
 from quorate.model.ledger_events import Deployed, PanelDrawn, Registered, WindowsOpened
 from quorate.model.live_log import AskLog, LogPart, Pulse
-from quorate.model.members import AskMembers, Joined, MemberNews, Removed
 from quorate.model.money import AccountNews, AskAccount
+from quorate.model.network_membership import AskMembers, Joined, MemberNews, Removed
 from quorate.model.note import AskNotes, NoteNews
 from quorate.model.preemption import KeepMachines, MachinesKept, Stopping
-from quorate.model.recovery import AskChange, AskKeys, KeyNews, KeysReplaced
-from quorate.model.scores import AskScores, ScoreNews
+from quorate.model.score_feed import AskScores, ScoreNews
 from quorate.model.service import AskServices, ServiceChanged, ServiceNews
 from quorate.model.service_admin_calls import SealedCall, SealedReply
 from quorate.model.service_bill import BillSigned, MemberTally
 from quorate.model.service_release import AskServiceKey, GiveServiceKey
 from quorate.model.settlement import Settlement
+from quorate.model.signed_statements import Hello, Proven
 from quorate.model.ticket import AskTickets, TicketNews
 from quorate.model.transaction import Answer, AskContract, AskOffer, AskStanding, ContractHead, Standing
 from quorate.model.upgrade import Upgraded

@@ -5,9 +5,9 @@ from typing import Annotated
 import msgspec
 
 from quorate.model.codec import Value
-from quorate.model.evidence import Signed
 from quorate.model.identity import KeyBundle
 from quorate.model.signature import Stamp
+from quorate.model.signed_statements import Signed
 from quorate.model.units import KIB, Bytes32, Hash, Ms, Node
 
 

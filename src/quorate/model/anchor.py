@@ -5,8 +5,8 @@ from typing import Annotated
 import msgspec
 
 from quorate.model.codec import Value
-from quorate.model.evidence import Path, Proven
 from quorate.model.signature import Stamp
+from quorate.model.signed_statements import Path, Proven
 from quorate.model.units import LEDGER_KEYS_MAX, MIB, Bytes32, Count, Hash, Ms, Node
 from quorate.model.validators import Handovers
 

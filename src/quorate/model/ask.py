@@ -12,8 +12,8 @@ import msgspec
 
 from quorate.model.buying import Hold, Jobs, Way
 from quorate.model.codec import Part, Value
-from quorate.model.evidence import Signed
 from quorate.model.offer import Words
+from quorate.model.signed_statements import Signed
 from quorate.model.units import COHORT_MAX, Bytes32, Count, FuelAmount, Hash, Micro, Ms, Node, Word
 
 BIDS_MAX = 256

@@ -3,9 +3,9 @@ messages around it (protocol message 5)."""
 
 from quorate.model.agreement import Roster
 from quorate.model.codec import Value
-from quorate.model.evidence import Proven, Signed
 from quorate.model.mpc_owners import WrapBytes
 from quorate.model.offer import Offer
+from quorate.model.signed_statements import Proven, Signed
 from quorate.model.units import Count, Hash, Node, Word
 
 

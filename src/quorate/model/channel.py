@@ -6,7 +6,7 @@ import msgspec
 
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import Part, Value
-from quorate.model.evidence import Signed
+from quorate.model.signed_statements import Signed
 from quorate.model.units import DIGEST_BYTES, Bytes32, Count, Hash, Micro, Ms, Node, Small
 
 CHANNELS_MAX = 64

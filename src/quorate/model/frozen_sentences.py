@@ -1,7 +1,7 @@
 """The sentences that receipts, verdicts and logs carry, and that a check compares letter by letter.
 
 This is the table of protocols 9 and 10. Never change an entry: every receipt that has it would become invalid. To show
-people other words, use `model/wording.py`. The SDKs get this table from `scripts/sdk_types.py`.
+people other words, use `model/sentence_wording.py`. The SDKs get this table from `scripts/sdk_types.py`.
 """
 
 SENTENCES = {

@@ -11,12 +11,12 @@ import msgspec
 
 from quorate.errors import InvalidField
 from quorate.model.buying import Buy
-from quorate.model.cause import Cause, JobLabels, require_labels
 from quorate.model.codec import Part, Value
 from quorate.model.contract_call import ContractCall
 from quorate.model.dataset import JOB_SETS_MAX, DataUse, stored_bytes
 from quorate.model.demands import Demands, Level, Proof, Timeouts
 from quorate.model.dispute import Dispute
+from quorate.model.job_labels import Cause, JobLabels, require_labels
 from quorate.model.media_types import Media, require_media
 from quorate.model.program import Program
 from quorate.model.resources import PLAIN, Resources

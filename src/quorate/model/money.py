@@ -7,9 +7,9 @@ from typing import Annotated, TypeAlias
 import msgspec
 
 from quorate.model.codec import Part, Value
-from quorate.model.evidence import Signed
 from quorate.model.identity import KeyBundle
 from quorate.model.signature import Stamp
+from quorate.model.signed_statements import Signed
 from quorate.model.transaction import DepositStake, TakeStake, TransferCredits
 from quorate.model.units import AMOUNT_MAX, DIGEST_BYTES, Bytes32, Count, Hash, Micro, Ms, Node, Small, Word
 

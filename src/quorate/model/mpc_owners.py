@@ -12,8 +12,8 @@ from quorate.errors import InvalidField
 from quorate.model.codec import Part, Value, decode
 from quorate.model.identity import KeyBundle
 from quorate.model.job import PARTS, InputPart, JobCore
-from quorate.model.members import check_name
 from quorate.model.mpc_plan import INPUTS_MAX, PLAN_BYTES_MAX
+from quorate.model.network_membership import check_name
 from quorate.model.signature import SignatureBytes
 from quorate.model.units import KIB, MIB, Count, Hash, KeyBytes, Ms, Node, Word
 

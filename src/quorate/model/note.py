@@ -5,10 +5,10 @@ from typing import Annotated, Final
 import msgspec
 
 from quorate.model.codec import Value
-from quorate.model.evidence import Body
 from quorate.model.money import MoneyOrder
 from quorate.model.network import Genesis
 from quorate.model.service_receipt import RecordProof
+from quorate.model.signed_statements import Body
 from quorate.model.ticket import PuzzleBits
 from quorate.model.units import DIGEST_BYTES, KIB, MIB, Bytes32, Count, Hash, Micro, Ms, Node
 

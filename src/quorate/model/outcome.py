@@ -12,11 +12,11 @@ from quorate.model.agreement import Roster
 from quorate.model.claim import Opening, Vote
 from quorate.model.codec import Part, Value
 from quorate.model.enclave import MemberEvidence
-from quorate.model.evidence import Proven, Signed
 from quorate.model.identity import KeyBundle
 from quorate.model.network import Genesis
 from quorate.model.program import ShownProgram
 from quorate.model.signature import Stamp
+from quorate.model.signed_statements import Proven, Signed
 from quorate.model.stark import StarkStatement
 from quorate.model.transaction import POSTED_RESULT_BYTES_MAX
 from quorate.model.trap import RunStatus

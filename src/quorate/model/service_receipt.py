@@ -7,11 +7,11 @@ from typing import Annotated
 import msgspec
 
 from quorate.model.codec import Part, Value
-from quorate.model.evidence import Proven, Signed
 from quorate.model.identity import KeyBundle
 from quorate.model.network import Genesis
 from quorate.model.service_slot import SEATS_MAX
 from quorate.model.signature import Stamp
+from quorate.model.signed_statements import Proven, Signed
 from quorate.model.units import LEDGER_KEYS_MAX, MIB, Count
 from quorate.model.validators import Handovers
 from quorate.model.web import WebReply, WebRequest

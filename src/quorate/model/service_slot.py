@@ -11,7 +11,7 @@ from typing import Annotated, Literal, TypeAlias
 import msgspec
 
 from quorate.model.codec import Part, Value
-from quorate.model.evidence import Path
+from quorate.model.signed_statements import Path
 from quorate.model.units import KIB, MIB, Bytes32, Count, FuelAmount, Hash, Ms, Node, Word
 from quorate.model.web import WebReply, WebRequest
 

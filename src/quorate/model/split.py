@@ -6,8 +6,8 @@ import msgspec
 
 from quorate.errors import InvalidField
 from quorate.model.codec import Part
+from quorate.model.sentence_wording import SHOWN, Wording
 from quorate.model.units import DIGEST_BYTES, Small
-from quorate.model.wording import SHOWN, Wording
 
 READABLE = "readable-activations"
 """A job with this word in `demands.allow` may send activations from which the input can be recovered."""

@@ -8,13 +8,13 @@ import msgspec
 from quorate.model.agreement import Roster
 from quorate.model.codec import Part, Value
 from quorate.model.enclave import MemberEvidence
-from quorate.model.evidence import Proven, Signed
 from quorate.model.identity import KeyBundle
 from quorate.model.job import JobCore
-from quorate.model.listing import NAME_CHARACTERS_MAX
+from quorate.model.job_listing import NAME_CHARACTERS_MAX
 from quorate.model.mpc_owners import WrapBytes
 from quorate.model.program import ShownProgram
 from quorate.model.signature import Stamp
+from quorate.model.signed_statements import Proven, Signed
 from quorate.model.units import MIB, Count, Job32, KeyBytes, Node
 from quorate.model.validators import Handovers
 

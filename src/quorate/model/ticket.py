@@ -5,9 +5,9 @@ from typing import Annotated
 import msgspec
 
 from quorate.model.codec import Value
-from quorate.model.evidence import Proven, Signed
 from quorate.model.identity import KeyBundle
 from quorate.model.signature import Stamp
+from quorate.model.signed_statements import Proven, Signed
 from quorate.model.units import DAY_MS, KIB, MIB, Bytes32, Count, Hash, Micro, Ms, Node
 from quorate.model.validators import Handovers
 

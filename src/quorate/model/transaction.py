@@ -12,9 +12,9 @@ from quorate.model.contract import BYTECODE_BYTES_MAX, Deployment
 from quorate.model.contract_call import BALANCES_MAX, Balance, Id
 from quorate.model.discovery import KNOWN_MAX
 from quorate.model.dispute import JOB_BYTES_MAX
-from quorate.model.evidence import Signed
 from quorate.model.identity import KeyBundle
 from quorate.model.offer import Prices
+from quorate.model.signed_statements import Signed
 from quorate.model.units import COHORT_MAX, KIB, ROUNDS_MAX, Bytes32, Count, Hash, Members, Micro, Ms, Node, Word
 
 POSTED_RESULT_BYTES_MAX = 256 << 10

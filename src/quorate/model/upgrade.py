@@ -13,7 +13,7 @@ from typing import Annotated
 import msgspec
 
 from quorate.model.codec import Value
-from quorate.model.evidence import Signed
+from quorate.model.signed_statements import Signed
 from quorate.model.units import HOUR_MS, LEDGER_KEYS_MAX, Count, Hash, Ms, Node, Small, Word
 
 REPORT_AGE_MS_MAX = HOUR_MS

@@ -8,9 +8,9 @@ from typing import Annotated
 import msgspec
 
 from quorate.model.codec import Part, Value
-from quorate.model.evidence import Signed
 from quorate.model.identity import KeyBundle
 from quorate.model.signature import SignatureBytes, Stamp
+from quorate.model.signed_statements import Signed
 from quorate.model.units import KIB, LEDGER_KEYS_MAX, MIB, Bytes32, Count, Hash, KeyBytes, Micro, Ms, Node, Word
 
 ERAS_MAX = 4096

@@ -12,7 +12,7 @@ import numpy as np
 
 from quorate.model.mpc_session import PLACES
 from quorate.mpc import field
-from quorate.mpc.check import check
+from quorate.mpc.cheat_detection import check
 from quorate.mpc.field import Residues
 from quorate.mpc.plans.circuit import PRIMES
 from quorate.mpc.rounds import Factors, MaskedValue, Peers, PendingShare, shifted

@@ -10,7 +10,7 @@ import numpy as np
 from quorate.model.mpc_plan import Plan
 from quorate.model.units import Digest
 from quorate.mpc import field
-from quorate.mpc.check import check, check_part
+from quorate.mpc.cheat_detection import check, check_part
 from quorate.mpc.compare import negative
 from quorate.mpc.dealer import read_part
 from quorate.mpc.field import Residues

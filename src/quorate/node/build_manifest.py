@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 from quorate.errors import BadText, UnreadableFile
-from quorate.texts.file_list import FIELD, FILE_LIST_BYTES_MAX, read_file_list
+from quorate.texts.release_manifest import FIELD, FILE_LIST_BYTES_MAX, read_file_list
 from quorate.texts.signed import SignedText
 
 log = logging.getLogger("quorate.node")

@@ -11,7 +11,7 @@ from functools import partial
 from quorate import errors
 from quorate.access.caller import Caller
 from quorate.ledger.channels import channel_id
-from quorate.ledger.status import Status
+from quorate.ledger.status_codes import Status
 from quorate.ledger.transactions import read_transaction
 from quorate.market import channel
 from quorate.market.channel import AGAIN_MS, ChannelState

@@ -12,7 +12,7 @@ from quorate.model.channel import AskChannel, ChannelDrawn, ChannelNews, Channel
 from quorate.model.codec import Value, decode
 from quorate.model.departure import Obligations
 from quorate.model.effects import Post, Send
-from quorate.model.evidence import Proven
+from quorate.model.signed_statements import Proven
 from quorate.model.transaction import Answer
 from quorate.model.units import Digest, NodeId
 from quorate.node.loop_turn import Asker, Turn

@@ -39,7 +39,7 @@ GATEWAY_PORT = 7272
 GATEWAY_SOCKET = "gate.sock"
 
 
-class TcpDoor(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class TcpListener(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """An API listener at HOST:PORT, or none if `address` is empty. `certificate` and `key` are paths. Pages of
     `origins` may use it from a browser."""
 
@@ -117,7 +117,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     bucket_region: str = BUCKET_REGION
     ray: str = ""
     """HOST:PORT of the Ray cluster on which a provider runs its guests."""
-    door: TcpDoor = TcpDoor()
+    door: TcpListener = TcpListener()
     gateway_port: Annotated[int, msgspec.Meta(ge=0, le=65_535)] = GATEWAY_PORT
     """Where the node shows services on 127.0.0.1, once it is asked to. 0 takes a free port."""
     wire_log: bool = False

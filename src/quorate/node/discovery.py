@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
-from quorate.market.discovery import topic
+from quorate.market.offer_search import topic
 from quorate.model.units import Millis, NodeId
 from quorate.node.membership import Membership
 from quorate.ports import Transport

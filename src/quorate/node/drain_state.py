@@ -20,7 +20,7 @@ from quorate.errors import NoNetwork, NotServing
 from quorate.messaging.envelopes import Message, Outgoing
 from quorate.model.codec import decode
 from quorate.model.departure import AskObligations, Obligations
-from quorate.model.evidence import Hello, ServiceState
+from quorate.model.signed_statements import Hello, ServiceState
 from quorate.model.units import Digest, NodeId
 from quorate.node.loop_turn import Turn, in_turn
 from quorate.node.peer_requests import PeerRequests, RequestingNode

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from quorate.attestation.deny_list import RULES_BYTES_MAX, RULES_FILE, tightened
 from quorate.attestation.policy import EvidencePolicy
-from quorate.attestation.rules import RULES_BYTES_MAX, RULES_FILE, tightened
 from quorate.errors import TooLarge, UnreadableFile
 
 

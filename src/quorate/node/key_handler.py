@@ -9,16 +9,14 @@ from quorate import errors
 from quorate.crypto.batch import Verifier
 from quorate.crypto.checkpoints import last_era
 from quorate.jobs.ledger_refusals import refusal_error
-from quorate.ledger.keys import check_order
-from quorate.ledger.status import Refusal, Status
+from quorate.ledger.key_recovery import check_order
+from quorate.ledger.status_codes import Refusal, Status
 from quorate.ledger.transactions import read_transaction
 from quorate.messaging.envelopes import Message
 from quorate.messaging.signed_transactions import signed_order
 from quorate.model.codec import decode, encode, type_tag, type_tag_in
-from quorate.model.evidence import Proven, Signed
 from quorate.model.identity import KeyBundle
-from quorate.model.money import MoneyOrder
-from quorate.model.recovery import (
+from quorate.model.key_recovery import (
     AccountKeys,
     AskChange,
     AskKeys,
@@ -29,6 +27,8 @@ from quorate.model.recovery import (
     NameRecovery,
     ReplaceKeys,
 )
+from quorate.model.money import MoneyOrder
+from quorate.model.signed_statements import Proven, Signed
 from quorate.model.units import DIGEST_BYTES, NodeId
 from quorate.node.ledger_client import ANSWER_S, LedgerClient, ledger_silent
 from quorate.node.loop_turn import Turn

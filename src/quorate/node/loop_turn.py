@@ -11,7 +11,7 @@ from quorate.errors import QuorateError
 from quorate.messaging.envelopes import Outgoing
 from quorate.model.codec import Value
 from quorate.model.effects import Post
-from quorate.model.evidence import Signed
+from quorate.model.signed_statements import Signed
 from quorate.model.transaction import Answer
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.fault_log import FaultLog, ends_node
@@ -32,7 +32,7 @@ class Asker(Protocol):
         return
 
 
-class Wish(NamedTuple):
+class PendingPost(NamedTuple):
     """A transaction that `asker` wants to post for `key`."""
 
     asker: Asker
@@ -56,7 +56,7 @@ class Turn:
         self.inline_blobs_now: dict[NodeId, list[bytes]] = {}
         self.inline_blobs_later: dict[NodeId, list[bytes]] = {}
         self.later: list[Outgoing] = []
-        self.posts: list[Wish] = []
+        self.posts: list[PendingPost] = []
         self.signed: list[Callable[[dict[int, Signed]], None]] = []
         self.after: list[Callable[[], Awaitable[None] | None]] = []
         self.blobs: list[bytes] = []

@@ -16,10 +16,10 @@ from quorate.crypto.signing import node_id
 from quorate.errors import NotAMember
 from quorate.messaging.envelopes import EnvelopeCodec, Message
 from quorate.model.codec import decode, type_tag, type_tag_in
-from quorate.model.members import AskMembers, Joined, MemberNews, Removed
+from quorate.model.key_recovery import KeysReplaced
 from quorate.model.network import Genesis
+from quorate.model.network_membership import AskMembers, Joined, MemberNews, Removed
 from quorate.model.protocols import require_spoken
-from quorate.model.recovery import KeysReplaced
 from quorate.model.units import NodeId
 from quorate.model.upgrade import Upgraded
 from quorate.node.loop_turn import Turn

@@ -27,9 +27,9 @@ from quorate.errors import OtherVersion, QuorateError
 from quorate.messaging.envelopes import EnvelopeCodec, Message, Outgoing
 from quorate.model.codec import Value, decode, type_tag
 from quorate.model.departure import Goodbye, Obligations
-from quorate.model.evidence import Hello, Proven
-from quorate.model.members import MemberNews
 from quorate.model.network import Genesis
+from quorate.model.network_membership import MemberNews
+from quorate.model.signed_statements import Hello, Proven
 from quorate.model.transaction import Answer
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, Millis, NodeId
 from quorate.node.blob_fetcher import Fetcher

@@ -10,7 +10,7 @@ from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.errors import QuorateError
 from quorate.messaging.envelopes import EnvelopeCodec, Outgoing, body_of, evidence_among
 from quorate.model.codec import Value
-from quorate.model.evidence import Signed
+from quorate.model.signed_statements import Signed
 from quorate.model.units import NodeId
 from quorate.node.fault_log import FaultLog, ends_node
 from quorate.node.pacing import Pacing

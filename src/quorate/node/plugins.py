@@ -8,7 +8,7 @@ from quorate.crypto.wrapping import SealKey
 from quorate.execute.engine import Engine
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.runtimes.store import RuntimeStore
-from quorate.execute.wasm.artefacts import ArtefactStore
+from quorate.execute.wasm.code_cache import ArtefactStore
 from quorate.jobs.requester.state import JobState
 from quorate.model.effects import Post
 from quorate.model.job import Job

@@ -20,9 +20,9 @@ from quorate.messaging.envelopes import EnvelopeCodec, Message
 from quorate.messaging.fair_share_cache import FairShareCache
 from quorate.messaging.registry import LEDGER_ANSWERS
 from quorate.model.codec import decode, encode, type_tag
-from quorate.model.evidence import Hello, Proven, Signed
-from quorate.model.members import MemberNews
 from quorate.model.network import Checkpoint, Genesis
+from quorate.model.network_membership import MemberNews
+from quorate.model.signed_statements import Hello, Proven, Signed
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.model.validators import AskHandovers, Handover, ValidatorPulse
 from quorate.node.loop_turn import Turn

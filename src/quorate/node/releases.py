@@ -8,11 +8,11 @@ from typing import NamedTuple
 from quorate import __version__
 from quorate.crypto.digests import value_digest
 from quorate.errors import InvalidField, NoNetwork, OtherVersion, PolicyRefused
-from quorate.ledger.status import Status
+from quorate.ledger.status_codes import Status
 from quorate.messaging.envelopes import Message, Outgoing
 from quorate.model.codec import decode
-from quorate.model.evidence import Signed
 from quorate.model.protocols import NEWEST, require_spoken
+from quorate.model.signed_statements import Signed
 from quorate.model.units import NodeId
 from quorate.model.upgrade import AskRelease, ReleaseReport, Upgrade
 from quorate.model.upgrade_views import MemberRelease, ReleasesView, UpgradeOrder, UpgradeView

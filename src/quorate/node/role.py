@@ -13,7 +13,7 @@ from typing import ClassVar, NamedTuple, TypeAlias
 from quorate.messaging.envelopes import Message
 from quorate.model.codec import Value
 from quorate.model.departure import Obligations
-from quorate.model.evidence import Proven, Signed
+from quorate.model.signed_statements import Proven, Signed
 from quorate.model.transaction import Answer
 from quorate.model.units import Digest, NodeId
 from quorate.node.loop_turn import Turn

@@ -10,9 +10,9 @@ from quorate.ledger.reputation import SCORING, scorer
 from quorate.messaging.envelopes import Message
 from quorate.model.codec import decode, type_tag_in
 from quorate.model.dispute import Refuted
-from quorate.model.evidence import Proven
-from quorate.model.scores import PAGE_EVENTS, AskScores, ScoreChange, ScoreFeed, ScoreNews
+from quorate.model.score_feed import PAGE_EVENTS, AskScores, ScoreChange, ScoreFeed, ScoreNews
 from quorate.model.settlement import Settlement
+from quorate.model.signed_statements import Proven
 from quorate.model.units import DIGEST_BYTES, NodeId
 from quorate.node.ledger_client import LedgerClient, ledger_silent
 from quorate.node.loop_turn import Turn

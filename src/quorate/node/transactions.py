@@ -15,11 +15,11 @@ from quorate.jobs.ledger_refusals import not_now
 from quorate.messaging.envelopes import EnvelopeCodec, Message, Outgoing
 from quorate.model.codec import Value, decode, encode
 from quorate.model.effects import Post
-from quorate.model.evidence import Proven, Signed, quoted
+from quorate.model.signed_statements import Proven, Signed, quoted
 from quorate.model.transaction import NOT_NOW, Answer, Cancel, Equivocation, Settle
 from quorate.model.units import Digest, Millis
 from quorate.node.evidence_store import EvidenceStore
-from quorate.node.loop_turn import Asker, Turn, Wish
+from quorate.node.loop_turn import Asker, PendingPost, Turn
 from quorate.node.outbox import Outbox
 from quorate.node.retention.expiry_index import Thing
 from quorate.node.timers import Alarm
@@ -82,12 +82,14 @@ class Transactions:
         encode(post.transaction)
         if isinstance(post.transaction, Equivocation):
             self._evidence.keep((post.transaction.first, post.transaction.second))
-        turn.posts.append(Wish(asker, key, post))
+        turn.posts.append(PendingPost(asker, key, post))
 
-    async def messages(self, wishes: Iterable[Wish], signed: dict[int, Signed], outbox: Outbox) -> list[Outgoing]:
+    async def messages(
+        self, wishes: Iterable[PendingPost], signed: dict[int, Signed], outbox: Outbox
+    ) -> list[Outgoing]:
         """The messages with the transactions of a turn. This node's own signed statements are filled in."""
-        ready: list[tuple[Wish, Value, Signed]] = []
-        quoting: list[tuple[Wish, Value]] = []
+        ready: list[tuple[PendingPost, Value, Signed]] = []
+        quoting: list[tuple[PendingPost, Value]] = []
         for wish in wishes:
             own = tuple(signed[id(value)] for value in wish.post.own)
             beside = tuple(signed[id(value)] for value in wish.post.beside)

@@ -16,7 +16,7 @@ from quorate.adapters.blobs import FileBlobs
 from quorate.adapters.chain import SequencerChain, ValidatorsChain
 from quorate.adapters.chunk_folder import ChunkFolder
 from quorate.adapters.clock import SystemClock, kernel_time
-from quorate.adapters.copies.copied import CopiedBlobs
+from quorate.adapters.copies.mirrored_blobs import CopiedBlobs
 from quorate.adapters.copies.s3 import Bucket
 from quorate.adapters.entropy import SystemEntropy
 from quorate.adapters.storage.sqlite import SqliteStore, copy_store
@@ -32,7 +32,7 @@ from quorate.execute.containers.engine import Containers
 from quorate.execute.cpu_share import WHOLE_CORE, Governor
 from quorate.execute.engine import FULL, Engine
 from quorate.execute.functions.worker import FunctionWorker
-from quorate.execute.models.probe import lack_in_turn
+from quorate.execute.models.selftest import lack_in_turn
 from quorate.execute.models.task import RUNS_MODELS
 from quorate.execute.models.workers import ModelWorker
 from quorate.execute.native.engine import OfferedScripts
@@ -44,22 +44,22 @@ from quorate.execute.runtimes.store import RuntimeStore
 from quorate.execute.sandbox.engine import WithSandbox
 from quorate.execute.selftest_cache import pass_note
 from quorate.execute.warm_workers.engine import WithWarmWorkers
-from quorate.execute.wasm.artefacts import ArtefactStore
+from quorate.execute.wasm.code_cache import ArtefactStore
 from quorate.files.keys import read_secret
 from quorate.files.private import lack_of_room, replace_file
 from quorate.model.addresses import parse_endpoint
-from quorate.model.consensus import Voter
+from quorate.model.consensus_port_types import Voter
 from quorate.model.device_profiles import no_profile_on_ray, profile_named
 from quorate.model.network import Genesis
 from quorate.model.offer import RAY_WEAKENS, SIM_ENCLAVE, Offer, enclave_classes, prices_of, tiers_of
 from quorate.model.units import DIGEST_BYTES, Digest
-from quorate.node.addresses import host_towards
 from quorate.node.admission.certificate_renewal import Certificates
 from quorate.node.bandwidth import bandwidth_of
 from quorate.node.config import BUCKET_KEY, NodeConfig, load_genesis
 from quorate.node.home import is_local
+from quorate.node.listen_addresses import host_towards
 from quorate.node.node import Node
-from quorate.node.packages import lend_runtime_package
+from quorate.node.package_transfer import lend_runtime_package
 from quorate.node.plugins import LocalWorkers
 from quorate.node.ports import Ports
 from quorate.node.products import CONTRACT_PLUGIN, PROVIDER_PLUGINS, WORKER_PLUGINS
@@ -67,8 +67,8 @@ from quorate.node.releases import Releases
 from quorate.node.role import Role
 from quorate.node.roles.authority.role import AuthorityRole, Office
 from quorate.node.roles.ledger.history_settings import USUAL_PACE
+from quorate.node.roles.provider.available_memory import within_caps
 from quorate.node.roles.provider.functions import FunctionStore, SoldFunctions
-from quorate.node.roles.provider.memory import within_caps
 from quorate.node.roles.provider.prover_processes import ProverProcesses
 from quorate.node.roles.provider.resources import ProviderResources
 from quorate.node.roles.provider.role import Provider

@@ -13,9 +13,9 @@ import msgspec
 
 from quorate.credentials.verify import IssuersClaims
 from quorate.execute.sandbox.command import LAYERS
-from quorate.model.cause import LABELS
 from quorate.model.grant import did_of
 from quorate.model.job import JobCore
+from quorate.model.job_labels import LABELS
 from quorate.model.offer import Offer
 from quorate.model.program import CONTAINER, NATIVE, PINNED_CONTAINER, RUNTIME
 from quorate.privacy.tiers import tier_of

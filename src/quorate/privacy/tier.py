@@ -26,9 +26,9 @@ from quorate.model.job import Job, JobCore, PrivacyWord
 from quorate.model.offer import Offer
 from quorate.model.outcome import Outcome
 from quorate.model.output import Output
+from quorate.model.sentence_wording import SHOWN, Wording
 from quorate.model.units import Digest, JobId, NodeId
 from quorate.model.views import SessionQuote
-from quorate.model.wording import SHOWN, Wording
 
 OutputPart = Literal["result", "log"]
 OpenCopy = Callable[[OutputPart, NodeId, bytes], tuple[bytes, Digest]]

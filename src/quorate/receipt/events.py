@@ -9,13 +9,13 @@ from quorate.crypto.batch import Verifier
 from quorate.crypto.checkpoints import ValidatorHistory, agreed_checkpoint
 from quorate.crypto.digests import value_digest
 from quorate.errors import BadSignature
-from quorate.ledger.journal import event_leaf
+from quorate.ledger.event_log import event_leaf
 from quorate.model.codec import V, decode
-from quorate.model.evidence import Proven, Signed
 from quorate.model.network import Checkpoint, Genesis
 from quorate.model.protocols import require_spoken
 from quorate.model.service_receipt import RecordProof
 from quorate.model.signature import Stamp
+from quorate.model.signed_statements import Proven, Signed
 
 
 def proving_checkpoint(proven: Proven, history: ValidatorHistory, check: Callable[[Signed], None]) -> Checkpoint:

@@ -16,21 +16,21 @@ from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import node_id
 from quorate.errors import BadSignature
 from quorate.ledger.ballots import Ballots, JudgedTerms, gathered, terms_of
-from quorate.ledger.settle import Judgement, judged
+from quorate.ledger.payouts import Judgement, judged
 from quorate.market.pricing import meter_of, prices_for
 from quorate.model.agreement import Agreement, EscrowOpened, PanelMembers
 from quorate.model.assignment import Assignment
 from quorate.model.channel import ChannelOpened, Funding, Voucher
 from quorate.model.claim import RoundClose
 from quorate.model.codec import V, decode, type_tag
-from quorate.model.evidence import Proven, Signed
 from quorate.model.identity import KeyBundle
 from quorate.model.job import Job
+from quorate.model.key_recovery import KeysReplaced
 from quorate.model.offer import Offer
 from quorate.model.outcome import Receipt, RoundRecord
-from quorate.model.recovery import KeysReplaced
 from quorate.model.settlement import Settlement
 from quorate.model.signature import Stamp
+from quorate.model.signed_statements import Proven, Signed
 from quorate.model.units import Digest, JobId, NodeId
 from quorate.privacy.enclave_evidence import verified
 

@@ -25,11 +25,11 @@ from quorate.errors import BadSignature, MalformedBytes, QuorateError
 from quorate.model.codec import V, decode, encode, type_tag
 from quorate.model.network import Genesis
 from quorate.model.protocols import require_spoken
+from quorate.model.sentence_wording import CARRIED, SHOWN, Wording
 from quorate.model.service import ServiceChanged, ServiceRecord
 from quorate.model.service_receipt import SERVICE_FORMAT, MemberWord, RecordProof, ServiceReceipt
 from quorate.model.service_slot import MessageAnswered
 from quorate.model.units import Digest
-from quorate.model.wording import CARRIED, SHOWN, Wording
 from quorate.receipt.events import recorded
 from quorate.receipt.newer_releases import refuse_newer_file
 from quorate.receipt.parsed_receipt import StepFailed, require, short

@@ -12,8 +12,8 @@ from collections.abc import Iterator
 import msgspec
 
 from quorate.ledger.ballots import NOTHING, Ballot, Ballots, Seat
+from quorate.ledger.payouts import judged, payments, settlement_value
 from quorate.ledger.rule import BlockContext
-from quorate.ledger.settle import judged, payments, settlement_value
 from quorate.market.pricing import attempt_pay, spend_at_most
 from quorate.model.channel import ChannelOpened
 from quorate.model.network import Checkpoint

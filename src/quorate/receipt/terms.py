@@ -19,12 +19,12 @@ from quorate.model.agreement import EscrowOpened, RosterEntry
 from quorate.model.channel import ChannelOpened
 from quorate.model.codec import decode, encode
 from quorate.model.demands import OWN_SEQUENCER
-from quorate.model.evidence import Proven, Signed
+from quorate.model.key_recovery import KeysReplaced
 from quorate.model.minimum_protocol import protocol_of
 from quorate.model.network import Checkpoint, check_caps
 from quorate.model.offer import Offer
 from quorate.model.outcome import Receipt
-from quorate.model.recovery import KeysReplaced
+from quorate.model.signed_statements import Proven, Signed
 from quorate.model.units import ROUNDS_MAX, Digest
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.channel import check_opening

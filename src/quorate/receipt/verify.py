@@ -35,13 +35,13 @@ from typing import Any, Literal, NamedTuple, cast
 import msgspec
 
 from quorate.errors import BadCommitment, MalformedBytes, QuorateError
-from quorate.ledger.status import Refusal
+from quorate.ledger.status_codes import Refusal
 from quorate.model.codec import decode, encode
 from quorate.model.network import Checkpoint
 from quorate.model.outcome import Receipt
 from quorate.model.protocols import require_spoken
+from quorate.model.sentence_wording import CARRIED, SHOWN
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, Millis
-from quorate.model.wording import CARRIED, SHOWN
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.channel import CHOSE, UNPAID, is_paid
 from quorate.receipt.enclaves import advisories
@@ -62,7 +62,7 @@ from quorate.receipt.terms import (
     check_roster,
     check_signatures,
 )
-from quorate.receipt.trust import simulated_list, trust_lines
+from quorate.receipt.trust_assumptions import simulated_list, trust_lines
 from quorate.verify.methods import OWN, method_of
 
 Finding = Literal["valid", "valid_simulated", "unauthenticated", "invalid"]

@@ -14,8 +14,8 @@ from msgspec.structs import asdict
 from quorate.model.demands import Proof
 from quorate.model.job import JobCore
 from quorate.model.network import Genesis
+from quorate.model.sentence_wording import CARRIED, SHOWN, Wording
 from quorate.model.verdict import Verdict
-from quorate.model.wording import CARRIED, SHOWN, Wording
 from quorate.verify.odds import Odds, odds
 
 ProofOption = Literal["replication", "threshold", "one_in"]

@@ -15,10 +15,10 @@ from typing import Generic, Literal, NamedTuple, TypeVar
 from quorate.model.agreement import Agreement
 from quorate.model.claim import Opening, Vote
 from quorate.model.demands import Proof
+from quorate.model.sentence_wording import CARRIED
 from quorate.model.trap import is_votable
 from quorate.model.units import Digest, NodeId
 from quorate.model.verdict import Tally, Verdict
-from quorate.model.wording import CARRIED
 from quorate.verify.methods import method_of
 
 Choice = TypeVar("Choice", bound=Hashable)

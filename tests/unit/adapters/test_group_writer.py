@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from quorate.adapters.group_writer import GROUP_BYTES_MAX, GROUP_ITEMS_MAX, GroupWriter
+from quorate.adapters.group_commit import GROUP_BYTES_MAX, GROUP_ITEMS_MAX, GroupWriter
 from quorate.errors import DiskFull, QuorateError, WorldError
 
 

@@ -66,7 +66,7 @@ def test_order_and_guards_do_not_depend_on_what_was_imported_first() -> None:
 
 
 def test_client_and_commands_name_no_path() -> None:
-    files = [*(SOURCE / "client").rglob("*.py"), *(SOURCE / "cli").rglob("*.py")]
+    files = [*SOURCE.glob("**/client/**/*.py"), *SOURCE.glob("**/cli/**/*.py")]
     assert [path.name for path in files if "/v1/" in path.read_text()] == []
 
 

@@ -29,7 +29,7 @@ from tests.support.long_mode import FRESH, sample
 
 from quorate import errors
 from quorate.attestation import nvidia
-from quorate.attestation.chains import certificate_of, fingerprint, unwrapped
+from quorate.attestation.certificate_chains import certificate_of, fingerprint, unwrapped
 from quorate.attestation.families import verify
 from quorate.attestation.policy import EvidencePolicy
 from quorate.model.attestation import Attestation

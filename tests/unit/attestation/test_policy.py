@@ -12,10 +12,10 @@ from tests.support.repository import ROOT
 
 from quorate import errors
 from quorate.attestation.binding import ReportBinding
+from quorate.attestation.deny_list import tightened
 from quorate.attestation.families import FAMILIES, verify
 from quorate.attestation.known_attacks import AS_OF, BREAKS
 from quorate.attestation.policy import EvidencePolicy, Measured
-from quorate.attestation.rules import tightened
 from quorate.attestation.simulated import MAGIC
 from quorate.attestation.simulated_chip import CERTIFICATE_MS, SimulatedChip
 from quorate.model.attestation import Attestation, HardwareFamily

@@ -35,7 +35,7 @@ from tests.support.made_evidence import (
 from quorate import errors
 from quorate.attestation import snp
 from quorate.attestation.binding import ReportBinding
-from quorate.attestation.chains import moment
+from quorate.attestation.certificate_chains import moment
 from quorate.attestation.families import family_of, verify
 from quorate.attestation.policy import WEAK_STATUSES, EvidencePolicy
 

@@ -6,7 +6,7 @@ import signal
 
 import pytest
 
-from quorate.cli.demo.stage import temporary_home
+from quorate.cli.demo.setup import temporary_home
 
 
 def test_a_signal_that_ends_the_demo_leaves_nothing() -> None:

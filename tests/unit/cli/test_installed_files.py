@@ -24,7 +24,7 @@ from quorate.errors import BadText
 from quorate.model.grant import did_of
 from quorate.node.build_manifest import LIST_NAME, own_build
 from quorate.receipt.verify import to_json
-from quorate.texts.file_list import FILE_LIST_TYPE, list_text, listed_files
+from quorate.texts.release_manifest import FILE_LIST_TYPE, list_text, listed_files
 from quorate.texts.signed import EVENT_TYPE, sign
 
 MAKER = new_issuer()

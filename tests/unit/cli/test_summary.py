@@ -12,7 +12,7 @@ from tests.support import guests
 from quorate.cli import render
 from quorate.cli.job_draft import draft_of
 from quorate.cli.job_options import JobOptions
-from quorate.cli.summary import FewNotes, files_parts, limit_matters, sent_line
+from quorate.cli.run_summary import FewNotes, files_parts, limit_matters, sent_line
 from quorate.client.drafting.defaults import SMALL_QUORUM
 from quorate.client.result_files import SavedFile
 

@@ -15,7 +15,7 @@ from tests.support.terminal import Cli, cli_for
 
 import quorate
 from quorate import errors
-from quorate.attestation.chains import moment
+from quorate.attestation.certificate_chains import moment
 from quorate.attestation.policy import EvidencePolicy
 from quorate.attestation.simulated_chip import SimulatedChip
 

@@ -13,9 +13,9 @@ from tests.support.terminal import Cli, cli_for
 from tests.support.values import quorum
 
 from quorate.cli import doctor, explain_output, render
-from quorate.cli.examples import example
-from quorate.cli.files_out import write_whole
+from quorate.cli.example_files import example
 from quorate.cli.localnet import endings
+from quorate.cli.output_files import write_whole
 from quorate.cli.plaintext_search import executors, search, windows
 from quorate.cli.status import load_features
 from quorate.errors import CohortTooLarge, InvalidField, UnaffordableJob, UnreadableFile

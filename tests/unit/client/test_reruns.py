@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from quorate.client.drafting.request import RunRequest
-from quorate.client.reruns import FREE_RUNS_MAX, RunAllowance
+from quorate.client.missing_file_reruns import FREE_RUNS_MAX, RunAllowance
 from quorate.errors import UnsentFiles
 
 FILES = ["own.csv", "pages/1.txt", "pages/2.txt", "top.txt"]

@@ -18,7 +18,7 @@ from quorate.client.keyring import JobKeyFile, Keyring
 from quorate.client.results import read_output
 from quorate.client.sealing import Parties, quoted_core, seal, wraps_of
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
-from quorate.crypto.ownership import OwnershipStatement, verify
+from quorate.crypto.ownership_proof import OwnershipStatement, verify
 from quorate.crypto.vault import Vault
 from quorate.errors import BadCommitment, BadSeal, BadSignature, InvalidField, NotFinished, WrongKey
 from quorate.files.keys import write_secret

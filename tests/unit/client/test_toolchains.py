@@ -6,9 +6,9 @@ import shutil
 import pytest
 from tests.support.compilers import need_go, need_rust
 
-from quorate.client.drafting.programs import is_command
 from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.client.drafting.toolchains import built
+from quorate.client.drafting.wasm_programs import is_command
 from quorate.errors import CompileError, InvalidField, MissingCompiler, UnreadableFile
 
 pytestmark = pytest.mark.timeout(900)  # Go first builds its standard library

@@ -14,8 +14,8 @@ from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature
 from quorate.model.codec import encode
-from quorate.model.evidence import Signed
 from quorate.model.network import Checkpoint
+from quorate.model.signed_statements import Signed
 from quorate.model.units import Millis
 from quorate.model.validators import SeatKeys
 

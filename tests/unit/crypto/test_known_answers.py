@@ -9,7 +9,7 @@ import json
 from pathlib import Path
 from typing import Any
 
-from quorate.crypto import batch, commitments, merkle, ownership, sealing, wrapping
+from quorate.crypto import batch, commitments, merkle, ownership_proof, sealing, wrapping
 from quorate.crypto.did import did_key
 from quorate.crypto.digests import blob_digest, digest, hkdf, keyed, value_digest, xof
 from quorate.crypto.signing import Identity, _statement
@@ -60,15 +60,15 @@ def of_sealing() -> dict[str, Any]:
 def of_commitments() -> dict[str, Any]:
     salt = counted(32)
     commitment = commitments.commit_input(salt, b"input")
-    key = ownership.OwnershipKey.generate(counted)
-    statement = ownership.OwnershipStatement(CORE, commitment.pedersen, JOB, AGREEMENT, key.public)
+    key = ownership_proof.OwnershipKey.generate(counted)
+    statement = ownership_proof.OwnershipStatement(CORE, commitment.pedersen, JOB, AGREEMENT, key.public)
     return {
         "h": commitments.H.hex(),
         "pedersen": commitment.pedersen.hex(),
         "salted": commitment.salted.hex(),
         "integer": commitments.commit(commitments.integer_opening(42, salt, "fee")).hex(),
         "owner": key.public.hex(),
-        "ownership_proof": ownership.prove(
+        "ownership_proof": ownership_proof.prove(
             statement, commitments.input_opening(salt, b"input"), key, counted(32)
         ).hex(),
     }

@@ -6,7 +6,7 @@ import pytest
 
 from quorate.crypto.commitments import H, InputOpening, commit, input_opening
 from quorate.crypto.digests import digest, xof
-from quorate.crypto.ownership import PROOF_BYTES, OwnershipKey, OwnershipStatement, prove, verify
+from quorate.crypto.ownership_proof import PROOF_BYTES, OwnershipKey, OwnershipStatement, prove, verify
 from quorate.crypto.ristretto import (
     IDENTITY,
     ORDER,
@@ -120,7 +120,7 @@ def test_who_only_opens_the_commitment_cannot_prove(statement, key):
 
 
 def test_the_proof_does_not_show_who_had_the_input_first(statement):
-    """A known limit (docs/commitments-review.md): an executor proves the same commitment for a job of its own."""
+    """A known limit (docs/security/commitments.md): an executor proves the same commitment for a job of its own."""
     own = OwnershipKey(b"executor")
     copied = statement._replace(job_core=job_core(b"executor"), owner=own.public)
     proof = prove(copied, OPENING, own, ENTROPY)

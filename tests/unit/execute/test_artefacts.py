@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from quorate.errors import WorldError
-from quorate.execute.wasm.artefacts import ArtefactStore, open_sealed, seal_file
+from quorate.execute.wasm.code_cache import ArtefactStore, open_sealed, seal_file
 
 KEY = bytes(range(32))
 DIGEST = b"d" * 32

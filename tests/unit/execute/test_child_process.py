@@ -12,7 +12,7 @@ import uvloop
 
 from quorate.execute import frames
 from quorate.execute.child_process import ENVIRONMENT_DEFAULT, PYTHON, Channel, ChildProcess
-from quorate.execute.models import probe
+from quorate.execute.models import selftest
 from quorate.model.units import MIB
 
 pytestmark = pytest.mark.processes
@@ -92,4 +92,4 @@ def test_a_wrong_frame_is_refused(data, ends):
 
 
 def test_the_files_that_the_self_test_of_models_watches_exist():
-    assert all(any(Path(frames.__file__).parent.glob(pattern)) for pattern in probe.TESTED_FILES)
+    assert all(any(Path(frames.__file__).parent.glob(pattern)) for pattern in selftest.TESTED_FILES)

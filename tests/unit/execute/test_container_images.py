@@ -19,8 +19,8 @@ from tests.support.long_mode import sample
 from quorate.errors import DiskFull, TooLarge, UserError
 from quorate.execute.containers import archive
 from quorate.execute.containers.archive import read_image
+from quorate.execute.containers.layers import RootTree
 from quorate.execute.containers.packing import oci_archive, tar_of
-from quorate.execute.containers.tree import RootTree
 from quorate.execute.containers.unpack import unpack
 
 TOOL = layer(entry("bin/tool", b"the tool"))

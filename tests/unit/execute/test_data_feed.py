@@ -16,7 +16,7 @@ from quorate.errors import BadSeal
 from quorate.execute import frames
 from quorate.execute.arrays import Arrays
 from quorate.execute.engine import COMMAND, Batch, Task
-from quorate.execute.pool import answers
+from quorate.execute.pool import task_frames
 from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.wasm.wasi.meter import BLOCK_FUEL, BLOCKS_KEPT
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
@@ -96,6 +96,6 @@ async def test_a_block_that_does_not_come_is_never_an_outcome(pool: WorkerPool) 
 
 
 def test_a_worker_gets_no_key() -> None:
-    sent = frames.encode(answers.order(1, task(b"")))
+    sent = frames.encode(task_frames.order(1, task(b"")))
     assert b"a/first" in sent
     assert not any(data.key in sent for data in SETS)

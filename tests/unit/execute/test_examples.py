@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.client.drafting.programs import linked, outline_of, program_of
+from quorate.client.drafting.wasm_programs import linked, outline_of, program_of
 from quorate.crypto.digests import blob_digest
 from quorate.errors import MissingDependency
 from quorate.execute.engine import LIGHT, Task

@@ -15,7 +15,7 @@ from tests.support.repository import ROOT
 
 from quorate.cli.job_draft import draft_of
 from quorate.cli.job_options import JobOptions
-from quorate.client.drafting.functions import voted_on
+from quorate.client.drafting.sold_functions import voted_on
 from quorate.client.local_run import arun_here
 from quorate.errors import BrokenFunction, ContradictoryOptions, InvalidField, NoSuchFunction
 from quorate.execute.engine import Execution, Limits

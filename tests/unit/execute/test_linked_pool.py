@@ -15,7 +15,7 @@ from quorate.errors import MalformedBytes, MalformedModule, MissingDependency, N
 from quorate.execute import jail
 from quorate.execute.engine import Batch, Module, Task
 from quorate.execute.pool import module_loader, placement
-from quorate.execute.wasm.artefacts import ArtefactStore
+from quorate.execute.wasm.code_cache import ArtefactStore
 from quorate.model.trap import RunStatus
 
 pytestmark = [

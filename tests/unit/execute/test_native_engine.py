@@ -18,7 +18,7 @@ from quorate.errors import ContradictoryOptions, UnsupportedMachine
 from quorate.execute.engine import Module
 from quorate.execute.kind import Guest
 from quorate.execute.kinds import kind_of
-from quorate.execute.native.data import OpenedData
+from quorate.execute.native.data_sets import OpenedData
 from quorate.execute.native.engine import OfferedScripts
 from quorate.execute.native.program import NO_WHEELS, entry, native_program
 from quorate.execute.native.store import NativeStore

@@ -6,7 +6,7 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import ForbiddenImport, InvalidField, MalformedModule, MissingEntry
 from quorate.execute.engine import COMMAND, PURE, Task
 from quorate.execute.wasm.compile_limits import inspect
-from quorate.execute.wasm.policy import admit, check_program, given_for
+from quorate.execute.wasm.import_policy import admit, check_program, given_for
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 
 WASI = "wasi_snapshot_preview1"

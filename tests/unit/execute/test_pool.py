@@ -31,10 +31,10 @@ from quorate.errors import (
 )
 from quorate.execute import jail
 from quorate.execute.engine import FULL, RUN_MS_MAX, Limits, Task
-from quorate.execute.pool.halts import Halts, ticks_of
+from quorate.execute.pool.frozen_workers import Halts, ticks_of
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import COMPILE_DATA_BYTES, WorkerPool
-from quorate.execute.wasm.artefacts import ArtefactStore
+from quorate.execute.wasm.code_cache import ArtefactStore
 from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine, wat_to_wasm
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB

@@ -16,9 +16,9 @@ from quorate.execute.models.graph import outline_of_model, parsed_model
 from quorate.execute.models.numpy_arrays import packed_arrays
 from quorate.execute.models.onnxruntime_session import ModelSession
 from quorate.execute.models.split.cut_model import CutModel
-from quorate.execute.models.split.messages import CutModelAt, Recovery
 from quorate.execute.models.split.samples import samples_of
 from quorate.execute.models.split.tails import tail_input
+from quorate.execute.models.split.worker_messages import CutModelAt, Recovery
 from quorate.execute.models.text import TextReader
 
 OWN_TEXTS = files("quorate.client.split").joinpath("samples.txt").read_bytes()

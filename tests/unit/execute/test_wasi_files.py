@@ -9,8 +9,8 @@ from tests.support.wasi_guest import ANSWER, BOTH, BUFFER, MEMORY_BYTES, ROOT, V
 
 from quorate.execute.engine import Limits
 from quorate.execute.wasm.wasi.abi import APPEND, Errno, Right
-from quorate.execute.wasm.wasi.content import HeldContent
 from quorate.execute.wasm.wasi.descriptors import OPEN_MAX
+from quorate.execute.wasm.wasi.file_content import HeldContent
 from quorate.execute.wasm.wasi.meter import FIXED_DATE_NS
 from quorate.execute.wasm.wasi.paths import CREATE, TRUNCATE
 from quorate.model.trap import RunStatus

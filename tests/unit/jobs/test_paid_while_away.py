@@ -17,8 +17,8 @@ from quorate.jobs.requester.timeouts import OPEN_MS, SILENCE_MS
 from quorate.model.claim import Delivery, Opening, RoundClose
 from quorate.model.codec import decode
 from quorate.model.effects import Effect, Send
-from quorate.model.evidence import Proven
 from quorate.model.settlement import Settlement
+from quorate.model.signed_statements import Proven
 from quorate.model.units import Millis, NodeId
 from quorate.receipt.verify import check
 

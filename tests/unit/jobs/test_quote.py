@@ -17,7 +17,7 @@ from quorate.model.resources import asked
 from quorate.model.settlement import Settlement
 from quorate.model.views import Quote
 from quorate.privacy.tiers.sealed import EXECUTORS_SEE
-from quorate.receipt.trust import RESOURCES
+from quorate.receipt.trust_assumptions import RESOURCES
 from quorate.receipt.verify import check
 from quorate.verify.methods import METHODS, method_of
 

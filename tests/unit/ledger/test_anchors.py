@@ -7,7 +7,7 @@ from tests.support.ledger_world import World, seeded
 from quorate.crypto.digests import digest
 from quorate.ledger.anchors import last_anchor
 from quorate.ledger.invariants import check
-from quorate.ledger.quotas import FREE_ANCHORS
+from quorate.ledger.rate_limits import FREE_ANCHORS
 from quorate.model.anchor import Anchor
 from quorate.model.transaction import Register
 from quorate.products.clauses.audit.tiles import new_tree

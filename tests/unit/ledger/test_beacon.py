@@ -16,7 +16,7 @@ from quorate.errors import BadSignature, PeerError
 from quorate.ledger.beacon import COMPLAINT, DealtCoin, Tossed, VotedBlock, shares_for
 from quorate.ledger.validator_set import Council, vote_address
 from quorate.model.codec import encode
-from quorate.model.consensus import Extension
+from quorate.model.consensus_port_types import Extension
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.model.validators import DrawShares, ValidatorSeat, ValidatorSet
 

@@ -12,12 +12,12 @@ from tests.support.values import made
 from quorate.crypto.merkle import verify
 from quorate.errors import BadSignature, InvalidField, MalformedBytes
 from quorate.ledger.blocks import BATCH_BYTES_MAX, Block, batches, next_context, produce, replay
-from quorate.ledger.journal import event_leaf
-from quorate.ledger.signers import Signers
+from quorate.ledger.event_log import event_leaf
+from quorate.ledger.signature_checks import Signers
 from quorate.ledger.transactions import read_transaction
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import decode, encode
-from quorate.model.evidence import Proven, Signed
+from quorate.model.signed_statements import Proven, Signed
 from quorate.model.transaction import PostOffer, Register, TransferCredits
 
 ENTROPY = b"\x0a" * 32

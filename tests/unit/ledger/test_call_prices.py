@@ -12,9 +12,9 @@ from quorate.ledger.contract_panels import panel_of
 from quorate.ledger.state import with_account
 from quorate.market.matching import Match, MatchRequest, NoMatch, Scores, match
 from quorate.market.offer_book import Listing
-from quorate.model.evidence import Signed
 from quorate.model.offer import Prices, prices_of
 from quorate.model.program import Program
+from quorate.model.signed_statements import Signed
 from quorate.model.units import Digest, Fuel, JobId, Millis
 
 CALLED = made(Program, kind="bytecode", digest=PROGRAM, size_bytes=100, profile="contract", entry="run")

@@ -15,9 +15,9 @@ from quorate.crypto.merkle import verify
 from quorate.errors import MalformedBytes
 from quorate.ledger.blocks import Block, Overdue, replay
 from quorate.ledger.cohort_draw import NEXT_BLOCK_DRAWS
+from quorate.ledger.event_log import event_leaf
 from quorate.ledger.invariants import check
-from quorate.ledger.journal import event_leaf
-from quorate.ledger.signers import Signers
+from quorate.ledger.signature_checks import Signers
 from quorate.model.agreement import Agreement, EscrowOpened
 from quorate.model.codec import Value, decode, encode
 from quorate.model.ledger_events import PanelDrawn

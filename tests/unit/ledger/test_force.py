@@ -9,7 +9,7 @@ from tests.support.ledger_world import BALANCE, BOND, TIMEOUTS, Claim, Deal, Wor
 
 from quorate.ledger.blocks import Overdue, Reply
 from quorate.ledger.invariants import check
-from quorate.ledger.quotas import REFUSALS
+from quorate.ledger.rate_limits import REFUSALS
 from quorate.market.pricing import term_ms_least
 from quorate.model.assignment import Assignment
 from quorate.model.codec import decode

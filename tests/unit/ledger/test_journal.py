@@ -6,7 +6,7 @@ import pytest
 
 from quorate.crypto import merkle
 from quorate.errors import BadSignature, InvalidField
-from quorate.ledger.journal import EMPTY_ROOT, Journal, event_leaf
+from quorate.ledger.event_log import EMPTY_ROOT, Journal, event_leaf
 
 EVENTS = [f"event {number}".encode() for number in range(70)]
 

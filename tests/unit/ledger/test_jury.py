@@ -313,7 +313,7 @@ def test_an_appeal_neither_clears_nor_pays_a_member_whose_result_was_wrong_too()
     assert (world.balance(liar), world.balance(world.requester)) == (had[0], had[1] + 3 * BOND - paid)
 
 
-# What colluders can do (docs/attacks.md)
+# What colluders can do (docs/security/limits.md)
 
 
 def test_colluders_with_the_threshold_of_a_jury_take_an_honest_bond_and_an_appeal_takes_theirs() -> None:

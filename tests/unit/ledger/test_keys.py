@@ -18,7 +18,7 @@ from quorate.ledger.services import event_of
 from quorate.ledger.state import RETAIN_MS, with_account
 from quorate.messaging.signed_transactions import nameless_account, signed_order
 from quorate.model.codec import encode
-from quorate.model.recovery import REPLACEMENTS_MAX, HeldShare, HoldShares, NameRecovery, RecoveryPlan, ReplaceKeys
+from quorate.model.key_recovery import REPLACEMENTS_MAX, HeldShare, HoldShares, NameRecovery, RecoveryPlan, ReplaceKeys
 from quorate.model.transaction import TransferCredits
 from quorate.products.services.rules.owner_signatures import is_owners_permit, permit_for
 

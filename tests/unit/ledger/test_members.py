@@ -13,11 +13,11 @@ from quorate.cohort.selection import operators
 from quorate.ledger.accounts import holdings_of
 from quorate.ledger.blocks import replay
 from quorate.ledger.invariants import check
-from quorate.ledger.signers import Signers
+from quorate.ledger.signature_checks import Signers
 from quorate.ledger.stakes import stake_due_ms
 from quorate.ledger.state import RETAIN_MS
 from quorate.model.codec import decode
-from quorate.model.members import UNINVITED, Joined
+from quorate.model.network_membership import UNINVITED, Joined
 from quorate.model.transaction import Equivocation, TransferCredits, WithdrawOffer
 from quorate.model.units import DAY_MS, HOUR_MS, NodeId
 

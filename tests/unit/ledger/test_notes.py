@@ -16,13 +16,13 @@ from tests.unit.ledger.test_keys import plan
 from quorate.crypto.digests import value_digest
 from quorate.ledger import invariants
 from quorate.ledger.immutable_map import Table
-from quorate.ledger.quotas import FALSE_NOTES, MOVES
+from quorate.ledger.rate_limits import FALSE_NOTES, MOVES
 from quorate.ledger.state import RETAIN_MS, credited, with_account
-from quorate.ledger.status import Status
+from quorate.ledger.status_codes import Status
 from quorate.messaging.signed_transactions import nameless_account
 from quorate.model.codec import decode
+from quorate.model.key_recovery import NameRecovery
 from quorate.model.note import NOTE_FEE_MICRO, NoteAdded, NoteKind, NoteSpent
-from quorate.model.recovery import NameRecovery
 from quorate.model.units import DAY_MS, HOUR_MS
 
 

@@ -12,10 +12,10 @@ from tests.support.proved_jobs import PRICES, claim_of, other_result, run_with, 
 
 from quorate.crypto.digests import blob_digest
 from quorate.ledger.invariants import faults
-from quorate.ledger.quotas import ACCUSATIONS, used
+from quorate.ledger.rate_limits import ACCUSATIONS, used
 from quorate.model.claim import Commit
 from quorate.model.codec import decode
-from quorate.model.evidence import Signed
+from quorate.model.signed_statements import Signed
 from quorate.model.stark import CYCLES_MAX
 from quorate.model.transaction import CloseForced, Settle
 from quorate.model.units import NodeId

@@ -12,7 +12,7 @@ from tests.support.values import made
 from quorate.crypto.signing import Identity
 from quorate.ledger.blocks import replay
 from quorate.ledger.invariants import check
-from quorate.ledger.quotas import MOVES, OFFERS, REFUSALS, REGISTRATIONS, UNRUN_JOBS, used, used_up
+from quorate.ledger.rate_limits import MOVES, OFFERS, REFUSALS, REGISTRATIONS, UNRUN_JOBS, used, used_up
 from quorate.model.codec import encode
 from quorate.model.contract import FunctionSignature
 from quorate.model.transaction import Cancel, PostOffer, Register, TransferCredits, WithdrawOffer

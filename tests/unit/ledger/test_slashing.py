@@ -11,8 +11,8 @@ from quorate.ledger.invariants import check
 from quorate.model.assignment import Assignment
 from quorate.model.claim import Commit
 from quorate.model.codec import decode
-from quorate.model.evidence import Signed
 from quorate.model.ledger_events import Slashed
+from quorate.model.signed_statements import Signed
 from quorate.model.transaction import Equivocation
 
 

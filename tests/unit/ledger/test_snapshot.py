@@ -14,10 +14,10 @@ from tests.support.snapshot_vector import VECTOR, busy_ledger, digests
 
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, MalformedBytes, PeerError
-from quorate.ledger import accounts, status
+from quorate.ledger import accounts, status_codes
 from quorate.ledger.ballots import Ballots
+from quorate.ledger.event_log import TILE_NODES, Journal
 from quorate.ledger.immutable_map import Table
-from quorate.ledger.journal import TILE_NODES, Journal
 from quorate.ledger.snapshot import HEAD_BYTES_MAX, opened, packed, read_head, signed_head
 from quorate.ledger.state import OpenWindows, State, Undrawn
 
@@ -126,5 +126,5 @@ def test_snapshot_and_archive_keep_their_form() -> None:
 def test_other_words_in_messages_change_no_stored_byte(monkeypatch: pytest.MonkeyPatch) -> None:
     before = digests(busy_ledger())
     monkeypatch.setattr(accounts, "OFFERS", accounts.OFFERS._replace(what="other words"))
-    monkeypatch.setattr(status, "DETAIL_CHARS_MAX", 3)
+    monkeypatch.setattr(status_codes, "DETAIL_CHARS_MAX", 3)
     assert digests(busy_ledger()) == before

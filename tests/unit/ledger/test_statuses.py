@@ -30,9 +30,9 @@ from quorate.ledger.apply import apply
 from quorate.ledger.blocks import next_context
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.jury import PRIVATE
-from quorate.ledger.quotas import REGISTRATIONS, used
+from quorate.ledger.rate_limits import REGISTRATIONS, used
 from quorate.ledger.state import with_account, with_escrow, withdrawn
-from quorate.ledger.status import NOT_YET, PRECEDENCE, Status
+from quorate.ledger.status_codes import NOT_YET, PRECEDENCE, Status
 from quorate.model.agreement import LedgerTrust
 from quorate.model.anchor import LOGS_MAX, Anchor
 from quorate.model.assignment import Assignment
@@ -40,12 +40,12 @@ from quorate.model.channel import CHANNELS_MAX
 from quorate.model.claim import RoundAbort
 from quorate.model.codec import Value, decode
 from quorate.model.demands import Proof
-from quorate.model.evidence import Signed
 from quorate.model.identity import KeyBundle, Suite
-from quorate.model.members import UNINVITED
 from quorate.model.network import TERM_MS_MAX
+from quorate.model.network_membership import UNINVITED
 from quorate.model.protocols import NEWEST
 from quorate.model.service import SERVICES_MAX
+from quorate.model.signed_statements import Signed
 from quorate.model.transaction import (
     CloseForced,
     DepositStake,

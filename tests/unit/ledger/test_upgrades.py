@@ -24,9 +24,9 @@ from quorate.ledger.transactions import read_transaction
 from quorate.messaging.envelopes import body_of
 from quorate.model.codec import Value, decode, encode, type_tag
 from quorate.model.contract import GenesisContract
-from quorate.model.evidence import Signed
 from quorate.model.identity import Suite
 from quorate.model.protocols import NEWEST, RULES, Rules
+from quorate.model.signed_statements import Signed
 from quorate.model.transaction import PostOffer, Register, TransferCredits
 from quorate.model.upgrade import REPORT_AGE_MS_MAX, ReleaseReport, Upgrade, Upgraded
 

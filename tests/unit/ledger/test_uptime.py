@@ -10,8 +10,8 @@ from quorate.ledger.accounts import holdings_of
 from quorate.ledger.invariants import check
 from quorate.ledger.state import with_account
 from quorate.model.codec import Value
-from quorate.model.members import UNINVITED
 from quorate.model.money import Uptime
+from quorate.model.network_membership import UNINVITED
 from quorate.model.transaction import PostOffer, Remove, TakeStake, WithdrawOffer
 from quorate.model.units import HOUR_MS
 

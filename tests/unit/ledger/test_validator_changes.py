@@ -15,16 +15,16 @@ from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, InvalidField
 from quorate.ledger.blocks import next_context, produce
+from quorate.ledger.event_log import Journal
 from quorate.ledger.genesis import genesis_state
-from quorate.ledger.journal import Journal
-from quorate.ledger.signers import Signers
+from quorate.ledger.signature_checks import Signers
 from quorate.ledger.state import with_account
 from quorate.ledger.transactions import read_transaction
 from quorate.ledger.validator_changes import reviewed, slash_offenders
 from quorate.model.codec import Value, encode, type_tag
-from quorate.model.consensus import Voter
-from quorate.model.evidence import Signed
+from quorate.model.consensus_port_types import Voter
 from quorate.model.identity import Suite
+from quorate.model.signed_statements import Signed
 from quorate.model.transaction import DepositStake, Register, Remove, TakeStake, TransferCredits
 from quorate.model.units import DAY_MS
 from quorate.model.validators import Endorse, SeatKeys, TakeSeat

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.market.amounts import in_credits
+from quorate.market.amount_formatting import in_credits
 
 
 @pytest.mark.parametrize(

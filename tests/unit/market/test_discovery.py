@@ -9,27 +9,27 @@ from random import Random
 import pytest
 from tests.unit.market.test_matching import found, listing, node, refused, request, standing
 
-from quorate.market import discovery
-from quorate.market.discovery import Ring, Wanted
+from quorate.market import offer_search
+from quorate.market.offer_search import Ring, Wanted
 from quorate.model.discovery import WANTED
 from quorate.model.units import NodeId
 
 
 def test_rings_go_from_near_to_far_and_stay_within_the_regions_of_the_job() -> None:
-    assert discovery.rings(Wanted("wasm"), "town", "eu") == (Ring(neighbourhood="town"), Ring(region="eu"), Ring())
-    assert discovery.rings(Wanted("wasm"), "", "") == (Ring(),)
-    assert discovery.rings(Wanted("wasm", ("us", "eu")), "town", "eu") == (Ring(region="eu"), Ring(region="us"))
+    assert offer_search.rings(Wanted("wasm"), "town", "eu") == (Ring(neighbourhood="town"), Ring(region="eu"), Ring())
+    assert offer_search.rings(Wanted("wasm"), "", "") == (Ring(),)
+    assert offer_search.rings(Wanted("wasm", ("us", "eu")), "town", "eu") == (Ring(region="eu"), Ring(region="us"))
 
 
 @pytest.mark.parametrize(("sellers", "questions"), [(10_000, 1), (600, 2), (30, 2), (0, 2)])
 def test_a_search_among_ten_thousand_simulated_providers_takes_few_questions(sellers: int, questions: int) -> None:
     dice = Random(1)
     topics = [
-        discovery.topic("x" if number < sellers else "y", "", "eu", NodeId(dice.randbytes(32)))
+        offer_search.topic("x" if number < sellers else "y", "", "eu", NodeId(dice.randbytes(32)))
         for number in range(10_000)
     ]
     heard, last, asked = set[int](), list[int](), 0
-    for pattern in discovery.patterns("x", [Ring()], 250, lambda: len(last)):
+    for pattern in offer_search.patterns("x", [Ring()], 250, lambda: len(last)):
         last[:] = [number for number, topic in enumerate(topics) if fnmatchcase(topic, pattern)]
         heard, asked = heard.union(last), asked + 1
         if len(heard) >= WANTED:
@@ -40,11 +40,11 @@ def test_a_search_among_ten_thousand_simulated_providers_takes_few_questions(sel
 
 def test_a_card_shows_what_an_offer_lacks() -> None:
     one = listing(1, capabilities=("wasm:pure", "function:search"))
-    card = discovery.card_of(one.offer)
-    assert discovery.offer_on(card) == one.digest
-    assert discovery.is_promising(card, Wanted("function", needs=("function:search", "wasm")))
-    assert not discovery.is_promising(card, Wanted("function", needs=("function:matmul",)))
-    assert not discovery.is_promising(b"", Wanted("any"))
+    card = offer_search.card_of(one.offer)
+    assert offer_search.offer_on(card) == one.digest
+    assert offer_search.is_promising(card, Wanted("function", needs=("function:search", "wasm")))
+    assert not offer_search.is_promising(card, Wanted("function", needs=("function:matmul",)))
+    assert not offer_search.is_promising(b"", Wanted("any"))
 
 
 def test_an_operator_has_four_machines_in_a_roster_and_the_busy_ones_make_room() -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from quorate.market.experience import GATE, STRANGER, Experience, left_out
+from quorate.market.local_reputation import GATE, STRANGER, Experience, left_out
 from quorate.model.units import DAY_MS
 
 

@@ -18,8 +18,8 @@ from quorate.messaging.evidence_verifier import Directory
 from quorate.messaging.registry import PLAIN
 from quorate.model.assignment import Ack, Started
 from quorate.model.codec import Value, decode, encode
-from quorate.model.evidence import Envelope, Hello, Plain
 from quorate.model.identity import Suite
+from quorate.model.signed_statements import Envelope, Hello, Plain
 from quorate.model.transaction import CloseForced, Register
 from quorate.model.units import Digest, NodeId
 

@@ -21,9 +21,9 @@ from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, MalformedBytes
 from quorate.model.claim import ClaimBody
 from quorate.model.codec import Value, decode, encode, type_tag
-from quorate.model.evidence import Signed
 from quorate.model.identity import Suite
 from quorate.model.job import Job, JobCore
+from quorate.model.signed_statements import Signed
 from quorate.model.units import Digest
 from quorate.verify.claims import commit_digest
 

@@ -21,7 +21,7 @@ from tests.support.share_runs import SEED, Listener, ends_of, inputs_for, output
 
 from quorate.model.mpc_plan import Plan
 from quorate.model.mpc_session import PLACES
-from quorate.mpc import check, dealer, field, local_parties, party, rounds
+from quorate.mpc import cheat_detection, dealer, field, local_parties, party, rounds
 from quorate.mpc.faults import Abort, NoHonestPair
 from quorate.mpc.field import Residues
 from quorate.mpc.plans.circuit import PRIMES
@@ -64,7 +64,7 @@ def of_the_honest(ends: dict[int, Residues]) -> list[int]:
 
 def checked_squares(peers: Peers) -> Residues:
     x = SHARES[peers.place][:1]
-    return check.check(peers, peers.multiply([Factors("multiply", x, x)]))[0].residues
+    return cheat_detection.check(peers, peers.multiply([Factors("multiply", x, x)]))[0].residues
 
 
 def opened(shares: Messages, lanes: int = 1) -> Residues:
@@ -76,7 +76,7 @@ def at_round(number: int) -> liars.Moment:
 
 
 def remove_product_check(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(check, "_error", lambda peers, claim: np.zeros(1))
+    monkeypatch.setattr(cheat_detection, "_error", lambda peers, claim: np.zeros(1))
 
 
 def remove_third_share(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -143,7 +143,7 @@ def test_trap_a_a_large_error_lifts_a_secret_above_its_mask(monkeypatch: pytest.
         return [field.to_naturals(value)[0] // liars.TRAP_A_ERROR for value in openings]
 
     def only_at_the_end(peers: Peers, shares: list) -> list:
-        return check.check(peers, shares) if peers.unchecked[-1][0].kind == "matmul" else shares
+        return cheat_detection.check(peers, shares) if peers.unchecked[-1][0].kind == "matmul" else shares
 
     assert Y[0] not in guesses()
     monkeypatch.setattr(party, "check", only_at_the_end)
@@ -270,7 +270,7 @@ def test_a_lie_in_any_round_stops_the_party_that_gets_it() -> None:
 
 
 def test_mypy_refuses_to_open_a_product_before_its_check(tmp_path: Path) -> None:
-    program = """from quorate.mpc.check import check
+    program = """from quorate.mpc.cheat_detection import check
 from quorate.mpc.rounds import Factors, Peers
 def steps(peers: Peers, factors: list[Factors]) -> None:
     peers.open_masked(check(peers, peers.multiply(factors)), [8])

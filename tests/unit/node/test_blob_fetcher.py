@@ -19,7 +19,7 @@ from tests.world.wire import Wire
 
 from quorate.crypto.digests import blob_digest
 from quorate.model.units import Digest, NodeId
-from quorate.node import packages
+from quorate.node import package_transfer
 from quorate.node.blob_fetcher import ABSENCE_S_MAX, RANGE_BYTES, Allowance, Fetcher
 
 RANGES = 24
@@ -80,7 +80,9 @@ def download(*holders: Holder, begun: bytes = b"", size_max: int | None = None, 
         fetcher = Fetcher(shelf, end, len(BLOB) + RANGE_BYTES)
         if is_package:
             file = io.BytesIO()
-            has_come = await packages.download(fetcher, hashlib.sha256(BLOB).digest(), len(BLOB), file, (), peers)
+            has_come = await package_transfer.download(
+                fetcher, hashlib.sha256(BLOB).digest(), len(BLOB), file, (), peers
+            )
             assert has_come == (file.getvalue() == BLOB)
             return End(has_come, asyncio.get_running_loop().time())
         missing = await fetcher.fetch([digest], peers[:1], peers, allowed=Allowance(size_max=size_max))
@@ -198,4 +200,4 @@ def test_a_silent_or_slowing_peer_costs_a_package_bounded_time() -> None:
 
     dripping = Holder(lie=slower)
     assert download(Holder(NEVER * NEVER), is_package=True) == (False, pytest.approx(10, abs=1))
-    assert download(dripping, is_package=True) == (False, pytest.approx(packages.patience_s(len(BLOB)), abs=1))
+    assert download(dripping, is_package=True) == (False, pytest.approx(package_transfer.patience_s(len(BLOB)), abs=1))

@@ -12,11 +12,11 @@ from tests.support.sites import unused_address
 from quorate.cli.main import main
 from quorate.errors import AlreadyJoined, InvalidField, NameTaken, PortTaken
 from quorate.model.addresses import parse_endpoint
-from quorate.node.addresses import LOOPBACK, in_a_row, kept_or_free
 from quorate.node.config import load_config
 from quorate.node.deployment.configs import AS_BEFORE, configure
 from quorate.node.deployment.external_services import Extras
 from quorate.node.deployment.new_network import Founding, create, found
+from quorate.node.listen_addresses import LOOPBACK, in_a_row, kept_or_free
 
 
 @pytest.fixture

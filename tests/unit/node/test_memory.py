@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from quorate.model.units import MIB
-from quorate.node.roles.provider import memory
-from quorate.node.roles.provider.memory import memory_available, memory_for_a_guest
+from quorate.node.roles.provider import available_memory
+from quorate.node.roles.provider.available_memory import memory_available, memory_for_a_guest
 
 MACHINE = 8_000 * MIB
 
@@ -72,12 +72,12 @@ def test_a_system_that_does_not_say_has_none(tmp_path: Path) -> None:
 def test_all_slots_share_what_is_free(
     monkeypatch: pytest.MonkeyPatch, free_mib: int, slots: int, providers: int, each_mib: int
 ) -> None:
-    monkeypatch.setattr(memory, "memory_available", lambda: free_mib * MIB)
+    monkeypatch.setattr(available_memory, "memory_available", lambda: free_mib * MIB)
     assert memory_for_a_guest(slots, providers) // MIB == each_mib
 
 
 @pytest.mark.parametrize(("free_mib", "slots"), [(64_000, 4), (13_000, 3), (9_000, 2), (1_000, 2)])
 def test_new_providers_give_up_slots_for_memory(monkeypatch: pytest.MonkeyPatch, free_mib: int, slots: int) -> None:
-    monkeypatch.setattr(memory, "memory_available", lambda: free_mib * MIB)
+    monkeypatch.setattr(available_memory, "memory_available", lambda: free_mib * MIB)
     monkeypatch.setattr("os.sched_getaffinity", lambda _: range(8))
-    assert memory.slots_for_each(4) == slots
+    assert available_memory.slots_for_each(4) == slots

@@ -24,7 +24,7 @@ from quorate.node.deployment.resource_caps import NodeCaps
 from quorate.node.roles.provider import selftest
 from quorate.node.roles.provider.capacity import REMEMBERED, card_speeds, cores_usable, offered_machine, steady
 from quorate.node.roles.provider.selftest import measured_offer
-from quorate.texts.file_list import FILE_LIST_TYPE
+from quorate.texts.release_manifest import FILE_LIST_TYPE
 from quorate.texts.signed import sign
 
 pytestmark = [

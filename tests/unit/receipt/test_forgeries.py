@@ -17,7 +17,7 @@ from tests.support.values import NO_DEMANDS, quorum
 
 from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import body_digest, digest, value_digest
-from quorate.crypto.ownership import OwnershipKey
+from quorate.crypto.ownership_proof import OwnershipKey
 from quorate.crypto.signing import Identity
 from quorate.errors import OtherVersion
 from quorate.model.agreement import Agreement, EscrowOpened, LedgerTrust

@@ -17,9 +17,9 @@ from quorate.model.assignment import Assignment
 from quorate.model.claim import Commit, RoundAbort, RoundClose
 from quorate.model.codec import decode
 from quorate.model.demands import Proof
-from quorate.model.evidence import Proven
 from quorate.model.outcome import Receipt, RoundRecord
 from quorate.model.settlement import Payment, ReputationEvent, Settlement
+from quorate.model.signed_statements import Proven
 from quorate.model.transaction import (
     Cancel,
     CloseForced,
@@ -30,7 +30,7 @@ from quorate.model.transaction import (
 )
 from quorate.model.units import Digest
 from quorate.receipt.parsed_receipt import ParsedReceipt
-from quorate.receipt.trust import trust_list
+from quorate.receipt.trust_assumptions import trust_list
 from quorate.receipt.verify import ReceiptCheck, check
 from quorate.verify.claims import claim_of
 

@@ -16,11 +16,11 @@ import pytest
 from tests.support.repository import ROOT
 from tests.support.wheels import wheel
 
-from quorate.client.installation import differences
+from quorate.client.installation_check import differences
 from quorate.client.proofs.endorsements import new_issuer
 from quorate.files.keys import write_secret
 from quorate.node.build_manifest import LIST_NAME, file_list_at
-from quorate.texts.file_list import listed_files
+from quorate.texts.release_manifest import listed_files
 from quorate.texts.signed import signers_of
 
 RELEASE = runpy.run_path(str(ROOT / "scripts" / "release.py"))

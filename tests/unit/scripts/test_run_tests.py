@@ -27,7 +27,7 @@ ALONE = "pytestmark = [\n    pytest.mark.slow,\n    pytest.mark.alone,\n]\n"
 PLANTED = {
     "tests/unit/test_sums.py": "def test_one(): ...\ndef test_two(): ...\ndef test_wrong(): assert False\n",
     "tests/unit/test_beside.py": MEETS.format("computing", "waiting"),
-    "tests/e2e/test_network.py": "def test_three(): ...\n",
+    "tests/e2e/test_network.py": "import pytest\ndef test_three(): ...\n@pytest.mark.slow\ndef test_long(): ...\n",
     "tests/e2e/test_limits.py": "import pytest\n" + ALONE + "def test_four(): ...\n",
     "tests/world/test_long.py": "import pytest\n@pytest.mark.slow\ndef test_five(): ...\ndef test_six(): ...\n",
 }
@@ -75,7 +75,7 @@ def test_the_slow_tests_are_all_that_the_quick_run_leaves_out(tmp_path: Path) ->
     checkout(tmp_path)
     done = run(tmp_path, "--slow")
     assert done.returncode == 0, done.stdout + done.stderr
-    assert "3 runs together: 2 passed in" in done.stdout
+    assert "3 runs together: 3 passed in" in done.stdout
 
 
 def test_a_run_that_is_killed_fails_the_whole_without_a_second_chance(tmp_path: Path) -> None:
@@ -84,6 +84,13 @@ def test_a_run_that_is_killed_fails_the_whole_without_a_second_chance(tmp_path: 
     (tmp_path / "conftest.py").write_text("import os, sys\nif '--dist=worksteal' in sys.argv: os.kill(os.getpid(), 9)")
     assert run(tmp_path).returncode == 128 + 9
     assert run(tmp_path, "--second-chance").returncode == 1
+
+
+def test_workers_that_die_while_they_collect_fail_the_whole(tmp_path: Path) -> None:
+    """xdist then reports that there are no tests."""
+    checkout(tmp_path)
+    (tmp_path / "tests/world/test_fatal.py").write_text("import os\nos._exit(0)\n")
+    assert run(tmp_path, "tests/world").returncode > 1
 
 
 def test_what_waits_on_a_clock_gets_a_second_chance(tmp_path: Path) -> None:

@@ -28,7 +28,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Protocol, TypeVar
 
-from quorate.adapters.group_writer import GroupWriter
+from quorate.adapters.group_commit import GroupWriter
 from quorate.adapters.storage import check_rows
 from quorate.errors import DiskFull, QuorateError, WorldError
 from quorate.files.private import (

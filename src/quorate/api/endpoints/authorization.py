@@ -31,7 +31,7 @@ from quorate.model.enclave import EvidenceOrder
 from quorate.model.grant import Grantee, GrantOrder
 from quorate.model.job import Job
 from quorate.model.money import AccountView, MoneyOrder
-from quorate.model.scores import ScoreFeed
+from quorate.model.score_feed import ScoreFeed
 from quorate.model.submission import Await, JobIds, QuoteRequest, Submission, Wraps
 from quorate.model.units import DIGEST_BYTES, Digest, JobId
 from quorate.model.views import Ids

@@ -10,8 +10,8 @@ from quorate.access.caller import ALL_HOLDERS
 from quorate.api.body_formats import Parameters
 from quorate.api.endpoints.registry import ApiRole, Caller, Scope, digest_named
 from quorate.errors import NotAllowed
+from quorate.model.key_recovery import AccountKeys, KeysProof, ReplaceKeys
 from quorate.model.money import MoneyOrder
-from quorate.model.recovery import AccountKeys, KeysProof, ReplaceKeys
 from quorate.model.units import NodeId
 
 if TYPE_CHECKING:

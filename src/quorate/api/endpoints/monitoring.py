@@ -11,7 +11,7 @@ from quorate.api.body_formats import JobChanges, Parameters
 from quorate.api.endpoints.jobs import JobName, find_job
 from quorate.api.endpoints.registry import REQUESTER, Caller, Scope
 from quorate.errors import InvalidField
-from quorate.model.listing import NAME_CHARACTERS_MAX, STATE_WORDS, JobFilter
+from quorate.model.job_listing import NAME_CHARACTERS_MAX, STATE_WORDS, JobFilter
 from quorate.model.monitoring_views import PERIODS_KEPT, Counts, Period, ProviderList, Timeline
 from quorate.model.views import JobList
 

@@ -53,7 +53,7 @@ async def metrics(handler: Node, caller: Caller, request: None) -> str:
 @EVERY_NODE.endpoint("GET", "/v1/packages/{sha256}", Scope.OWNER, weight=10)
 async def runtime_package(handler: Node, caller: Caller, request: PackageHash) -> bytes:
     """Fetches a package of a runtime from the node's peers, for a machine whose index lacks it."""
-    from quorate.node.packages import runtime_package_from_peers
+    from quorate.node.package_transfer import runtime_package_from_peers
 
     return await runtime_package_from_peers(handler, digest_named(request.sha256, "sha256"))
 

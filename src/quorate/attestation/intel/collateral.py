@@ -10,7 +10,7 @@ from typing import Annotated, NamedTuple, TypeVar
 import msgspec
 
 from quorate.attestation import der
-from quorate.attestation.chains import (
+from quorate.attestation.certificate_chains import (
     Roots,
     VendorCertificate,
     VendorChain,

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from hashlib import sha256
 
-from quorate.attestation.chains import unwrapped
+from quorate.attestation.certificate_chains import unwrapped
 from quorate.attestation.cursor import ReportCursor, little
 from quorate.attestation.signatures import key_of_point, pair_fits
 from quorate.errors import AlteredEvidence, MalformedEvidence, MissingCollateral

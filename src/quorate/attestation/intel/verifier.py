@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from hashlib import sha384
 
-from quorate.attestation.chains import Roots, chain_of, fingerprint
+from quorate.attestation.certificate_chains import Roots, chain_of, fingerprint
 from quorate.attestation.intel.collateral import IntelChip, TcbLevel, levels_of
 from quorate.attestation.intel.quotes import SgxReport, TdxReport, quote_of
 from quorate.attestation.policy import WEAK_STATUSES, EvidencePolicy, Measured

@@ -13,9 +13,9 @@ from cyclopts import App, Parameter
 from quorate import errors
 from quorate.api.endpoints import admission
 from quorate.cli import broken_pipe, foreground, render
-from quorate.cli.files_out import require_place, write_whole
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.output_files import require_place, write_whole
 from quorate.cli.times import typed_time_ms
 from quorate.client.credentials.store import CredentialStore
 from quorate.client.drafting.sources import content_of

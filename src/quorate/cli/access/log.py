@@ -12,7 +12,7 @@ from quorate.api.endpoints import access
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
-from quorate.client.address import api_client_for
+from quorate.client.node_address import api_client_for
 from quorate.model.access_views import AccessLine
 from quorate.node.config import home_folder
 

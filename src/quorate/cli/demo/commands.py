@@ -18,11 +18,11 @@ from cyclopts import App
 
 from quorate import errors
 from quorate.cli import foreground, products, render
-from quorate.cli.demo.stage import Narrator, temporary_home
-from quorate.cli.examples import example
-from quorate.cli.files_out import write_whole
+from quorate.cli.demo.setup import Narrator, temporary_home
+from quorate.cli.example_files import example
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
+from quorate.cli.output_files import write_whole
 from quorate.cli.progress import ending, follow, transient_display
 from quorate.cli.verify import CODES, check_file
 from quorate.client.formatting.run_endings import failed
@@ -128,10 +128,10 @@ for story in products.DEMOS:
 
 def _best_runtime(narrator: Narrator) -> str:
     """Installs real CPython where this machine can jail it, and else one in WebAssembly."""
-    from quorate.execute.native import machine
+    from quorate.execute.native import requirements
 
-    if not machine.is_hidden():
-        lack = machine.lack() or foreground.run(lambda: _try_native(narrator))
+    if not requirements.is_hidden():
+        lack = requirements.lack() or foreground.run(lambda: _try_native(narrator))
         if not lack:
             return NATIVE
         narrator.step(f"The script will run in {RUNTIME}, because {NATIVE} cannot run here")
@@ -163,7 +163,7 @@ def add_runtime(narrator: Narrator) -> None:
     from quorate.execute.runtimes.install import Installer
     from quorate.execute.runtimes.published import runtime_named
     from quorate.execute.runtimes.store import RuntimeStore
-    from quorate.node.roles.provider.memory import memory_available
+    from quorate.node.roles.provider.available_memory import memory_available
 
     known, store = runtime_named(RUNTIME), RuntimeStore()
     if not store.has(known):
@@ -181,13 +181,13 @@ def _draft(runtime: str, narrator: Narrator) -> Draft:
 
 
 async def _run(home: Path, draft: Draft, narrator: Narrator) -> Shown:
-    from quorate.cli import summary
+    from quorate.cli import run_summary
     from quorate.cli.quote import fitted_soon
     from quorate.client.client import aconnect
 
     async with await aconnect(home) as client:
         draft = (await fitted_soon(client, draft)).draft
-        narrator.line(f"sealed   {summary.sent_line(draft)}")
+        narrator.line(f"sealed   {run_summary.sent_line(draft)}")
         job = await client.submit(draft)
         view = await follow(client, job, transient_display(sys.stderr), settled=True)
         if error := ending(view) or failed(view, client.genesis.caps.limits):
@@ -196,7 +196,7 @@ async def _run(home: Path, draft: Draft, narrator: Narrator) -> Shown:
         output, files = result.decrypt(), result.files()
         for line in output.decode().splitlines():
             narrator.line(line)
-        narrator.line(f"done     {summary.end_line(view, ())}; new file {', '.join(files)}")
+        narrator.line(f"done     {run_summary.end_line(view, ())}; new file {', '.join(files)}")
         plaintexts = (example(FOLDER, TABLE).read_bytes(), output, *files.values())
         return Shown(job, output, plaintexts, view.elapsed_ms, await client.receipt(job))
 

@@ -16,10 +16,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from quorate import errors
+from quorate.cli.demo.command_runner import Prompt
 from quorate.cli.demo.lying_provider import start_liar
-from quorate.cli.demo.prompt import Prompt
-from quorate.cli.demo.stage import Narrator
-from quorate.cli.examples import example
+from quorate.cli.demo.setup import Narrator
+from quorate.cli.example_files import example
 from quorate.cli.render import short
 from quorate.client.blocking import connect
 from quorate.crypto.signing import node_id

@@ -23,7 +23,7 @@ from quorate.model.admission_views import (
     NewInvitation,
     RemovalOrder,
 )
-from quorate.model.unreachable import NAT_ADVICE
+from quorate.model.unreachable_advice import NAT_ADVICE
 from quorate.model.upgrade_views import MemberRelease
 
 REFUSALS = (errors.InvalidField, errors.PolicyRefused, *WORLD)

@@ -90,7 +90,7 @@ def join(
     from quorate.node.deployment import join as joining
 
     home, invited = home_folder(), read_invitation(invitation)
-    become_member(home, invited, joining.Wishes("validator", name, listen, consensus_key=consensus_key))
+    become_member(home, invited, joining.JoinSettings("validator", name, listen, consensus_key=consensus_key))
     render.note_field("starting", "it votes when it has caught up")
     control.start(home)
     control.await_service(home, render.note, control.SEAT_S)

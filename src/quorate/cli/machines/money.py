@@ -18,7 +18,7 @@ from quorate.cli.job_ids import member_names, named
 from quorate.cli.job_options import whole_number
 from quorate.client.client import Client
 from quorate.client.keyring import USER
-from quorate.market.amounts import in_credits
+from quorate.market.amount_formatting import in_credits
 from quorate.model.money import AccountView
 from quorate.node.config import home_folder, load_config
 

@@ -109,9 +109,9 @@ def create(
     mainnet
         Always refused: there is no public main network.
     """
-    from quorate.node.addresses import is_loopback
     from quorate.node.deployment import control
     from quorate.node.deployment.new_network import found
+    from quorate.node.listen_addresses import is_loopback
 
     if mainnet:
         raise no_main_network()

@@ -18,7 +18,7 @@ from quorate.cli.help_pages import epilogue
 from quorate.cli.listener_options import listener_json
 from quorate.model.device_profiles import profile_named
 from quorate.model.offer import RAY_WEAKENS
-from quorate.model.unreachable import NAT_ADVICE
+from quorate.model.unreachable_advice import NAT_ADVICE
 from quorate.model.views import NodeView
 from quorate.node.config import home_of_any_age, load_config, load_genesis
 from quorate.node.home import spans_machines

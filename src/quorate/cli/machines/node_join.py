@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from quorate.model.admission import Welcome
-    from quorate.node.deployment.join import Wishes
+    from quorate.node.deployment.join import JoinSettings
 
 LINE_BYTES_MAX = 4_096
 JOIN_REFUSALS = (
@@ -123,10 +123,10 @@ def join(
 
     home, invited = home_folder(), read_invitation(invitation)
     role, listen = "provider" if options.role == "both" else options.role, options.listen
-    wishes = joining.Wishes(
+    settings = joining.JoinSettings(
         role, options.name, "" if listen == "none" else listen, options.hub, buys=role != options.role
     )
-    wishes = wishes._replace(
+    settings = settings._replace(
         extras=replace(
             external_services.extras_of(options.bucket, options.ray, options.tcp_listener()),
             sim_enclave=options.sim_enclave,
@@ -136,7 +136,7 @@ def join(
             uptime_per_mille=configs.promised_per_mille(options.uptime),
         )
     )
-    welcome = become_member(home, invited, wishes)
+    welcome = become_member(home, invited, settings)
     if no_start:
         if output.json:
             render.say_json({"home": str(home), "name": welcome.name, "operator": welcome.operator})
@@ -148,13 +148,13 @@ def join(
     return 0
 
 
-def become_member(home: Path, invited: Invitation, wishes: Wishes) -> Welcome:
+def become_member(home: Path, invited: Invitation, settings: JoinSettings) -> Welcome:
     """Joins in any role, and says at each step what an interruption leaves."""
     from quorate.node.deployment import join as joining
 
     foreground.on_interruption("interrupted; the same command finishes the join, with the same invitation")
     render.note_field("asking", f"{invited.address}, with keys that are made here")
-    welcome = joining.join(home, invited, wishes)
+    welcome = joining.join(home, invited, settings)
     foreground.on_interruption("interrupted; this machine is a member: quorate node start")
     render.note_field("admitted", f"as {welcome.name}, with a certificate and an account on the ledger")
     return welcome

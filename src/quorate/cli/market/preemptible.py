@@ -15,7 +15,7 @@ from quorate.cli.progress import ProgressDisplay, transient_display
 from quorate.cli.quote import fitted_soon
 from quorate.client.client import Client
 from quorate.client.preemption import last_leg
-from quorate.market.amounts import in_credits
+from quorate.market.amount_formatting import in_credits
 
 if TYPE_CHECKING:
     from quorate.client.draft import Draft

@@ -12,9 +12,9 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import foreground, render
-from quorate.cli.files_out import require_place, write_whole
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
+from quorate.cli.output_files import require_place, write_whole
 from quorate.cli.proofs.arguments import named_values, secret_values, shows_secret
 from quorate.client.proofs import openings
 from quorate.client.proofs.endorsements import endorse, issuer_at, new_issuer, read_endorsement

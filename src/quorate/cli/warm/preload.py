@@ -28,7 +28,7 @@ LATE_IMPORTS = (
     "quorate.client.drafting.python.native.packing",
     "quorate.client.drafting.toolchains",
     "quorate.client.live_log",
-    "quorate.client.packages",
+    "quorate.client.package_download",
     "quorate.client.policies",
     "quorate.client.reservations",
     "quorate.execute.native.install",
@@ -54,8 +54,8 @@ def preload_shares() -> list[Callable[[], object]]:
 def preload() -> list[Callable[[], object]]:
     """Loads the code. Returns small chores that save each fork some work; the first command need not wait for them."""
     from quorate.api.body_formats import form_of
-    from quorate.client.drafting.programs import outline_of
     from quorate.client.drafting.python.starter import packed_sources
+    from quorate.client.drafting.wasm_programs import outline_of
     from quorate.crypto import ristretto
     from quorate.execute.native.program import entry
     from quorate.model.codec import Value, prepare

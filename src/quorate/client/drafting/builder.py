@@ -25,9 +25,9 @@ from quorate.client.drafting.defaults import (
     AskedLimits,
     wheels_ms,
 )
-from quorate.client.drafting.functions import USUAL_LIMITS, voted_on
 from quorate.client.drafting.lane_choice import first_packed
-from quorate.client.drafting.proofs import AskedProof, unprovable
+from quorate.client.drafting.proof_choice import AskedProof, unprovable
+from quorate.client.drafting.sold_functions import USUAL_LIMITS, voted_on
 from quorate.client.drafting.sources import Source, content_of, module_of
 from quorate.client.lanes import ScriptLanes
 from quorate.client.legacy_policy import FirstDemands
@@ -38,10 +38,10 @@ from quorate.execute.functions.task import function_program
 from quorate.execute.kinds import kind_of
 from quorate.execute.wasm.linking import import_name
 from quorate.model import job as model
-from quorate.model.cause import Cause, labels_of
 from quorate.model.contract_call import CALL_OUTCOME
 from quorate.model.demands import Demands, ProofMethod, Timeouts, allowed_parts, operators_named
 from quorate.model.job import JobLimits, demand_on_members
+from quorate.model.job_labels import Cause, labels_of
 from quorate.model.media_types import is_of_media, require_media
 from quorate.model.program import BYTECODE, DEPENDENCIES_MAX, GIVEN, TIER_LIMITS, Program
 from quorate.model.resources import PLAIN, asked
@@ -488,7 +488,7 @@ class Builder:
         return set(AskedLimits.__struct_fields__) - set(self._asked.named)
 
     def _wasm_program(self, module: bytes, given: Given, arguments: tuple[str, ...]) -> Program:
-        from quorate.client.drafting.programs import check_use, linked, outline_of, program_of
+        from quorate.client.drafting.wasm_programs import check_use, linked, outline_of, program_of
 
         outline = outline_of(module, "module")
         program = linked(program_of(module, outline, self._entry, self._tier), outline, self._dependencies)

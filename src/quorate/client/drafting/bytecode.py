@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import NamedTuple, TypeAlias
 
 from quorate.client.drafting import contract_calls
-from quorate.client.drafting.programs import is_command
-from quorate.client.drafting.proofs import unprovable
+from quorate.client.drafting.proof_choice import unprovable
 from quorate.client.drafting.sources import is_contract, module_of
+from quorate.client.drafting.wasm_programs import is_command
 from quorate.client.proofs.programs import FileOrBytes, ProvableProgram, name_of, program_of, start_of
 from quorate.client.proofs.values import NamedValues, value_for
 from quorate.errors import NotProvable, TooLarge, WrongArguments

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from quorate.execute.containers.archive import PIECE_BYTES, SavedImage, damage_named, entries
+from quorate.execute.containers.layers import PRELOAD, LayerFile, RootTree
 from quorate.execute.containers.task import PINNED_PROCESSOR
-from quorate.execute.containers.tree import PRELOAD, LayerFile, RootTree
 from quorate.execute.pins.pinning import GLIBC_MIN
 
 REAL = "sees the real clock and real random numbers"

@@ -16,7 +16,7 @@ from quorate.client.draft import Draft, ResourceLimits
 from quorate.errors import CohortTooLarge
 from quorate.execute.engine import RELEASED_ENGINE
 from quorate.execute.kinds import kind_of
-from quorate.market.majority import dear_above
+from quorate.market.outlier_filter import dear_above
 from quorate.market.pricing import MEGA_FUEL
 from quorate.model.claim import FUEL_PER_CPU_MS
 from quorate.model.codec import decode
@@ -24,7 +24,7 @@ from quorate.model.demands import Proof
 from quorate.model.job import ARRAY_OUTPUT_BYTES_MAX, DEFAULT_LIMITS, JobLimits
 from quorate.model.program import Program
 from quorate.model.units import AMOUNT_MAX, DAY_MS, HOUR_MS, KIB, MIB, ROUNDS_MAX, MicroCredits
-from quorate.model.unreachable import UNREACHABLE, out_of_reach
+from quorate.model.unreachable_advice import UNREACHABLE, out_of_reach
 from quorate.model.views import OfferLine, Quote
 from quorate.model.wheel_lock import WheelLock
 from quorate.verify.methods import method_of

@@ -292,7 +292,7 @@ def _module(request: RunRequest) -> Runnable:
     if path.suffix not in BY_SUFFIX and not module.startswith(b"\0asm"):
         fix = "name the program first; its data goes behind --file, and other programs need --container"
         raise NotWasm(f"{path} is of no known kind", field="program", limit=", ".join(SUFFIXES), fix=fix)
-    from quorate.client.drafting.programs import is_command
+    from quorate.client.drafting.wasm_programs import is_command
 
     return Runnable(Builder().wasm(module), path.name, pure=not is_command(module))
 

@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from quorate.client.draft_origin import Origin, Unsent
+from quorate.client.drafting.file_consent import Need, with_needs
 from quorate.client.drafting.files import listed, named_as, placed
-from quorate.client.drafting.needed_files import Need, with_needs
 from quorate.client.drafting.python.host_settings import own_code
 from quorate.client.drafting.request import RunRequest
 from quorate.client.job_paths import name_of

@@ -18,7 +18,7 @@ from quorate.client.formatting.run_endings import blame_hold
 from quorate.client.functions.options import FunctionOptions
 from quorate.client.functions.returns import FunctionEnd, FunctionFailed, end_of_call
 from quorate.client.local_run import in_lane_here, run_here
-from quorate.client.reruns import PRICE_WAIT_S, RunAllowance
+from quorate.client.missing_file_reruns import PRICE_WAIT_S, RunAllowance
 from quorate.client.result_files import save_files
 from quorate.client.run_record import RunRecord
 from quorate.errors import InvalidField, JobError, WorldError

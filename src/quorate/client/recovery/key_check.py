@@ -10,8 +10,8 @@ from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import node_id
 from quorate.errors import BadSignature
 from quorate.model.identity import KeyBundle
+from quorate.model.key_recovery import AccountKeys, KeysProof, KeysReplaced
 from quorate.model.network import Genesis
-from quorate.model.recovery import AccountKeys, KeysProof, KeysReplaced
 from quorate.model.units import Digest, NodeId
 from quorate.receipt.events import event_in
 

@@ -15,7 +15,7 @@ from quorate.crypto.vault import Vault
 from quorate.crypto.wrapping import SealKey, unwrap, wrap
 from quorate.errors import AboveCap, BadSeal, InvalidField, MissingKey, NotAllowed, TooFewSignatures, WrongKey
 from quorate.model.identity import DEFAULT_SUITE
-from quorate.model.recovery import (
+from quorate.model.key_recovery import (
     NEW_KEYS_DOMAIN,
     RECOVERY_DOMAIN,
     SHARES_MAX,

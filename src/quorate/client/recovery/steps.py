@@ -20,11 +20,11 @@ from typing import NamedTuple
 
 from quorate import errors
 from quorate.api.endpoints import keys
-from quorate.client.address import ADDRESS_FILE
 from quorate.client.api_client import ApiClient
 from quorate.client.clock import now_ms
 from quorate.client.keyring import PSEUDONYMS, SHARED_MARK, Keyring, owner_folder
 from quorate.client.money import VALID_MS
+from quorate.client.node_address import ADDRESS_FILE
 from quorate.client.recovery import secret_shares
 from quorate.client.recovery.key_check import check_keys_of, keys_at
 from quorate.client.recovery.secret_shares import SharedAccount
@@ -35,8 +35,7 @@ from quorate.crypto.wrapping import SealKey, seal_key_digest
 from quorate.files.keys import read_secret, write_secret
 from quorate.files.private import replace_file, sync_folder
 from quorate.messaging.signed_transactions import signed_order
-from quorate.model.network import Genesis
-from quorate.model.recovery import (
+from quorate.model.key_recovery import (
     HOLDER_DOMAIN,
     AccountKeys,
     GivenShare,
@@ -45,6 +44,7 @@ from quorate.model.recovery import (
     RecoveryPlan,
     RecoveryRequest,
 )
+from quorate.model.network import Genesis
 from quorate.model.units import Millis, NodeId
 
 

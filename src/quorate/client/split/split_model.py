@@ -32,7 +32,7 @@ from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import BadCut, BadEpsilon, ContradictoryOptions, NotAModel, ReadableActivations, WideBottleneck
 from quorate.execute.frames import Frame
 from quorate.execute.models.outline import ModelOutline
-from quorate.execute.models.split import messages
+from quorate.execute.models.split import worker_messages
 from quorate.execute.models.task import InputRead, ReadInput
 from quorate.execute.models.workers import ModelWorker
 from quorate.execute.warm_workers.workers import WorkerStopped
@@ -63,7 +63,7 @@ class Split:
     """
 
     model: Source = field(repr=False)
-    cut: messages.CutPlaces | None = None
+    cut: worker_messages.CutPlaces | None = None
     epsilon: float | None = None
     samples: Source | None = field(default=None, repr=False)
     privacy: str = "split"
@@ -89,9 +89,9 @@ class Split:
     # The cut
 
     @property
-    def found(self) -> messages.ModelCut:
+    def found(self) -> worker_messages.ModelCut:
         """Where the model is cut, and how much work each part has."""
-        found: messages.ModelCut = self._answers[messages.ModelCut]
+        found: worker_messages.ModelCut = self._answers[worker_messages.ModelCut]
         return found
 
     @cached_property
@@ -114,12 +114,12 @@ class Split:
         return blob_digest(self._read[0])
 
     @cached_property
-    def _order(self) -> messages.CutModelAt:
+    def _order(self) -> worker_messages.CutModelAt:
         deviation = gaussian_noise.deviation(self.epsilon_milli) / gaussian_noise.GRID if self.epsilon_milli else 0.0
         given = Path(self.samples) if isinstance(self.samples, str) else self.samples
         samples = b"" if given is None else content_of(given, "samples", INPUT_BYTES_MAX) or b"\n"
         own, (model, beside) = files(__package__).joinpath("samples.txt").read_bytes(), self._read
-        return messages.CutModelAt(model, self.cut, deviation, samples, own, beside.get(TOKENIZER, b""))
+        return worker_messages.CutModelAt(model, self.cut, deviation, samples, own, beside.get(TOKENIZER, b""))
 
     @cached_property
     def _key(self) -> Digest:
@@ -132,7 +132,7 @@ class Split:
         def when_cut(worker: ModelWorker) -> Any:
             if worker not in self._ready:
                 self._answers[ModelOutline] = worker.loaded(order.model)
-                self._answers[messages.ModelCut] = worker.ask(order, messages.ModelCut, ORDER_S)
+                self._answers[worker_messages.ModelCut] = worker.ask(order, worker_messages.ModelCut, ORDER_S)
                 self._ready.add(worker)
             return work(worker)
 
@@ -151,8 +151,8 @@ class Split:
 
     def _part(self, name: Literal["middle", "tail"]) -> tuple[Program, bytes]:
         data = b""
-        while len(data) % messages.PIECE_BYTES == 0 and len(data) <= 2 * len(self._order.model):
-            data += (piece := self._ask(messages.GivePiece(name, len(data)), messages.Piece).data)
+        while len(data) % worker_messages.PIECE_BYTES == 0 and len(data) <= 2 * len(self._order.model):
+            data += (piece := self._ask(worker_messages.GivePiece(name, len(data)), worker_messages.Piece).data)
             if not piece:
                 break
         return model_program(data), data
@@ -164,21 +164,21 @@ class Split:
     # The test
 
     @cached_property
-    def recovery(self) -> messages.Recovery:
+    def recovery(self) -> worker_messages.Recovery:
         """The highest figure that any samples have given for this cut. Samples that are new are tested first."""
         home, order = home_folder(str(self.home or "")), self._order
         terms = msgspec.msgpack.encode((TEST_VERSION, self.found.names, self.epsilon_milli, order.tokenizer))
         cut, samples = digest("split", self.digest, terms), blob_digest(order.samples)
         if samples.hex() not in (known := split_files.recoveries(home, cut)):
             self.note("trying to recover inputs from this cut; that is done once")
-            known[samples.hex()] = self._ask(messages.TryInversion(), messages.Recovery)
+            known[samples.hex()] = self._ask(worker_messages.TryInversion(), worker_messages.Recovery)
             split_files.keep_recovery(home, cut, samples, known[samples.hex()])
         return max(known.values(), key=lambda one: (bool(one.samples), one.percent, one.samples))
 
     def kept_percent(self) -> int:
         """How much of the variance of the model's output survives the noise of this epsilon. Without an epsilon, it is
         the least noise that defeats the attack."""
-        return self._ask(messages.TryNoise(), messages.NoiseTried).kept_percent
+        return self._ask(worker_messages.TryNoise(), worker_messages.NoiseTried).kept_percent
 
     def _require_allowed(self) -> None:
         if self.recovery.percent > RECOVERED_PERCENT_MAX and READABLE not in self.allow:
@@ -201,8 +201,8 @@ class Split:
         from quorate.execute.models.numpy_arrays import packed_arrays
 
         self._require_allowed()
-        head = messages.RunHead(self._tensors(given), packed_arrays(after.value()) if after else b"")
-        return self._builder(self._ask(head, messages.HeadRan), bytes.fromhex(after.job) if after else b"")
+        head = worker_messages.RunHead(self._tensors(given), packed_arrays(after.value()) if after else b"")
+        return self._builder(self._ask(head, worker_messages.HeadRan), bytes.fromhex(after.job) if after else b"")
 
     def on_shares(self, given: Any, **options: Any) -> Draft:
         """The first of two jobs: three operators run the layers up to the bottleneck. `options` are those of
@@ -211,13 +211,15 @@ class Split:
             raise ContradictoryOptions(f"{self.privacy} has no shares", field="privacy", fix="choose shares,split")
         self._require_allowed()
         tensors = self._tensors(given)
-        return layers_on_shares(self._ask(messages.GiveFirstLayers(), messages.FirstLayers), tensors, options)
+        return layers_on_shares(
+            self._ask(worker_messages.GiveFirstLayers(), worker_messages.FirstLayers), tensors, options
+        )
 
     def second_job(self) -> Builder:
         """What the job after shares will be like, for its quote. Its input is zeros."""
         name, shape = self.found.names[0], self.found.shape
         zeros = encode(Tensors((Tensor(name, "float32", shape, bytes(4 * math.prod(shape))),)))
-        return self._builder(messages.HeadRan(zeros, messages.TailNeeds(b"", 0)), bytes(DIGEST_BYTES))
+        return self._builder(worker_messages.HeadRan(zeros, worker_messages.TailNeeds(b"", 0)), bytes(DIGEST_BYTES))
 
     def _tensors(self, given: Any) -> bytes:
         read = self._ask(ReadInput(*form_of(given), self._order.tokenizer), InputRead)
@@ -225,7 +227,7 @@ class Split:
             self.note("the text is longer than the model takes, so its end is left out")
         return read.tensors
 
-    def _builder(self, ran: messages.HeadRan, follows: bytes) -> Builder:
+    def _builder(self, ran: worker_messages.HeadRan, follows: bytes) -> Builder:
         middle, tail = self._parts
         outline = self._answers[ModelOutline]
         found = self.found

@@ -22,7 +22,7 @@ from quorate import __version__
 from quorate.errors import InvalidField, MissingExtra, UnsupportedMachine, WorldError
 from quorate.execute.cluster.actor import ActorFacts, RunNews, SlotActor
 from quorate.execute.engine import Batch, Execution, Glimpse, Task
-from quorate.execute.pool import answers
+from quorate.execute.pool import task_frames
 from quorate.execute.pool.placement import PoolSettings
 from quorate.model.offer import ON_RAY
 from quorate.model.trap import RunStatus
@@ -145,12 +145,14 @@ class RayEngine:
             self._free.put_nowait(slot)
 
     async def _follow(self, actor: Any, task: Task) -> Execution:
-        sent = msgpack.encode(replace(task, blocks=None, saves=None, workspace=answers.without_keys(task.workspace)))
+        sent = msgpack.encode(
+            replace(task, blocks=None, saves=None, workspace=task_frames.without_keys(task.workspace))
+        )
         try:
             news = await _ask(RunNews, actor.begin, sent, isinstance(task, Batch))
             while news.execution is None:
                 if news.refused is not None:
-                    raise answers.refusal(news.refused)
+                    raise task_frames.refusal(news.refused)
                 self._glimpses[task.id] = news.glimpse
                 block = await task.blocks(*news.wants) if news.wants and task.blocks else None
                 news = await _ask(RunNews, actor.news, block)

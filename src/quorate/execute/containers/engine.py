@@ -12,19 +12,19 @@ import msgspec
 from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import QuorateError
 from quorate.execute.containers.archive import FIELD, PROCESSORS
+from quorate.execute.containers.layers import WORK
 from quorate.execute.containers.packing import layer_of_programs, oci_archive
-from quorate.execute.containers.roots import ImageRoots
+from quorate.execute.containers.rootfs_cache import ImageRoots
 from quorate.execute.containers.task import IN_WORKDIR, PINNED_PROCESSOR, ContainerTask, container_entry
-from quorate.execute.containers.tree import WORK
 from quorate.execute.cpu_share import WHOLE_CORE
 from quorate.execute.engine import Execution, Limits, Task
 from quorate.execute.jail import machine_name
 from quorate.execute.pins.pinning import pinned, pins_digest
 from quorate.execute.sandbox.command import JailCommand
 from quorate.execute.sandbox.engine import SandboxEngine, log
-from quorate.execute.sandbox.machine import lack_of_jail
-from quorate.execute.sandbox.probe import SHELL, probe_walls
-from quorate.execute.wasm.artefacts import cache_folder
+from quorate.execute.sandbox.requirements import lack_of_jail
+from quorate.execute.sandbox.selftest import SHELL, probe_walls
+from quorate.execute.wasm.code_cache import cache_folder
 from quorate.execute.wasm.machine_code import forbids_execution
 from quorate.model.program import CONTAINER, PINNED_CONTAINER
 from quorate.model.trap import RunStatus

@@ -14,7 +14,7 @@ from pathlib import Path
 from quorate.errors import UnreadableFile
 from quorate.execute.containers.archive import PROCESSORS
 from quorate.execute.jail import machine_name
-from quorate.execute.sandbox.probe import libraries_of
+from quorate.execute.sandbox.selftest import libraries_of
 
 MEDIA = "application/vnd.oci.image."
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from quorate.errors import DiskFull, InvalidField
 from quorate.execute.containers.archive import FIELD, PIECE_BYTES, SavedImage, damage_named, entries
-from quorate.execute.containers.tree import PRELOAD, LayerFile, RootTree
+from quorate.execute.containers.layers import PRELOAD, LayerFile, RootTree
 from quorate.execute.sandbox.messages import ImageUnpacked
 
 DATE_S_MAX = 2**32

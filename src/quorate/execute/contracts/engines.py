@@ -44,7 +44,7 @@ def reference_engine() -> CallEngine:
 
 def machine_engine() -> CallEngine:
     """The machine in C, compiled to WebAssembly."""
-    from quorate.execute.contracts.machine import MachineEngine
+    from quorate.execute.contracts.c_interpreter import MachineEngine
 
     machine = MachineEngine()
     return lambda request: machine.run(request.binary, request.call, request.state, request.context, request.address)

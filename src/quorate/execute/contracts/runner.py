@@ -18,7 +18,7 @@ from typing import Final, NamedTuple, TypeAlias
 from quorate.errors import TooLarge
 from quorate.execute.contract_wasm.engine import ContractEngine, NativeStackOverflow
 from quorate.execute.contract_wasm.section import is_wasm_contract
-from quorate.execute.contracts.machine import MODULE, MachineEngine
+from quorate.execute.contracts.c_interpreter import MODULE, MachineEngine
 from quorate.execute.contracts.outcomes import arguments_of, context_of, ended, state_of
 from quorate.execute.engine import MACHINE, TRANSLATION, RunEnd, Task
 from quorate.execute.wasm.wasmtime_engine import HostFault

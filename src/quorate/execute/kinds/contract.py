@@ -18,9 +18,9 @@ from quorate.model.contract import ID_BYTES
 from quorate.model.contract_call import CallOutcome, ContractCall
 from quorate.model.job import JobCore
 from quorate.model.program import Program
+from quorate.model.sentence_wording import Wording
 from quorate.model.trap import RunStatus
 from quorate.model.units import Digest, MicroCredits
-from quorate.model.wording import Wording
 from quorate.model.workspace import RUN_INPUT
 
 CALL_OUTPUT_BYTES_MIN = 1024

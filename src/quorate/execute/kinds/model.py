@@ -19,7 +19,7 @@ TIME = "A model is billed by the processor time that its provider reports."
 
 
 class ModelKind(ProgramKind):
-    """Its self-test is `execute/models/probe.py`."""
+    """Its self-test is `execute/models/selftest.py`."""
 
     word = MODEL
     suffix = ".onnx"

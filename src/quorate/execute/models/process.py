@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from quorate.errors import MalformedBytes, QuorateError, TooLarge, UserError, WrongTensor
 from quorate.execute import frames
-from quorate.execute.models.split.messages import SplitOrder
+from quorate.execute.models.split.worker_messages import SplitOrder
 from quorate.execute.models.task import LoadModel, ModelLoaded, ReadInput, RunModel
 from quorate.execute.parent_channel import ToParent
 from quorate.execute.warm_workers.process import WarmWorkerEnded, WarmWorkerSetup, live, locked_in

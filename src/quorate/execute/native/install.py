@@ -12,7 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from quorate.errors import UnreadableFile, UnsupportedMachine
-from quorate.execute.native import layout, machine
+from quorate.execute.native import conda_unpack, requirements
 from quorate.execute.native.root import PYTHON_VERSION, root_packages, tool_wheels
 from quorate.execute.native.store import NativeStore
 from quorate.execute.native.trees import PLAIN, TOOLS, TREE, link_trees, normalise, prepare
@@ -118,8 +118,8 @@ async def _fill(store: NativeStore, draft: Path) -> CacheRecord:
 
 def _unpack(files: PackageFiles, draft: Path) -> None:
     for package in root_packages():
-        layout.unpack(files.path(package.sha256), draft / PLAIN)
-    layout.add_links(draft / PLAIN)
+        conda_unpack.unpack(files.path(package.sha256), draft / PLAIN)
+    conda_unpack.add_links(draft / PLAIN)
     for wheel in tool_wheels():
         with zipfile.ZipFile(files.path(wheel.sha256)) as archive:
             archive.extractall(draft / PLAIN / TOOLS)
@@ -146,7 +146,7 @@ def _is_intact(root: Path) -> bool:
 
 
 def _require_machine() -> None:
-    if lack := machine.lack():
+    if lack := requirements.lack():
         raise _unsupported(lack)
 
 

@@ -12,7 +12,7 @@ from quorate.execute.native.program import NO_WHEELS, entry
 from quorate.execute.native.store import NativeStore
 from quorate.execute.pins.pinning import pinned
 from quorate.execute.sandbox.command import JailCommand
-from quorate.execute.sandbox.probe import probe_walls
+from quorate.execute.sandbox.selftest import probe_walls
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.execute.selftest_cache import circumstances, has_passed, note_pass, pass_note
 from quorate.model.trap import RunStatus

@@ -20,8 +20,8 @@ from pathlib import Path
 from quorate.errors import InvalidField, UnsupportedMachine
 from quorate.execute.native.jailed import BLOCK_BYTES
 from quorate.execute.native.root import PYTHON_VERSION, root_digest
-from quorate.execute.native.tags import supported_tags
 from quorate.execute.native.trees import TREE, link_trees, prepare
+from quorate.execute.native.wheel_tags import supported_tags
 from quorate.execute.packages.cache import CacheRecord, FolderCache, for_each, in_thread
 from quorate.execute.packages.files import PackageFiles, PackageSource
 from quorate.execute.runtimes.store import RuntimeStore

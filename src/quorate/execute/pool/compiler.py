@@ -16,9 +16,9 @@ import msgspec
 
 from quorate.execute import frames, jail
 from quorate.execute.child_process import PYTHON, ChildProcess
-from quorate.execute.pool import answers
+from quorate.execute.pool import task_frames
 from quorate.execute.pool.placement import PoolSettings
-from quorate.execute.wasm.artefacts import ARTEFACT_BYTES_MAX
+from quorate.execute.wasm.code_cache import ARTEFACT_BYTES_MAX
 from quorate.model.trap import RunStatus
 from quorate.model.units import KIB, MIB
 
@@ -91,5 +91,5 @@ def _fault(exit_status: int, order: frames.CompileOrder, code: IO[bytes]) -> Exc
     if exit_status == frames.EXIT_REFUSED:
         code.seek(0)
         with contextlib.suppress(msgspec.MsgspecError, UnicodeDecodeError):
-            return answers.refusal(msgspec.msgpack.decode(code.read(REFUSAL_BYTES_MAX), type=frames.RefusedTask))
+            return task_frames.refusal(msgspec.msgpack.decode(code.read(REFUSAL_BYTES_MAX), type=frames.RefusedTask))
     return CompileFailed(f"the compiler ended with status {exit_status}")

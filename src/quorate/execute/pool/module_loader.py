@@ -14,7 +14,7 @@ from quorate.execute import frames
 from quorate.execute.engine import CONTRACT, MACHINE, Module, Task
 from quorate.execute.pool.child import Booking, Child, WorkerStep
 from quorate.execute.pool.placement import MODULES_PER_WORKER, PoolSettings, to_forget
-from quorate.execute.wasm.artefacts import ArtefactStore
+from quorate.execute.wasm.code_cache import ArtefactStore
 from quorate.execute.wasm.compile_limits import CONTRACTS
 from quorate.language.binary import MAGIC
 

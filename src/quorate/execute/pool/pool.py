@@ -30,16 +30,16 @@ from quorate.errors import AboveCap, InvalidField, UnsupportedMachine, WorldErro
 from quorate.execute import frames, jail
 from quorate.execute.child_process import ChildProcess
 from quorate.execute.engine import Execution, Glimpse, Module, Task
-from quorate.execute.pool import answers
-from quorate.execute.pool.answers import feed
+from quorate.execute.pool import task_frames
 from quorate.execute.pool.child import Booking, Child, WorkerStep
 from quorate.execute.pool.compiler import CompileFailed
 from quorate.execute.pool.module_loader import ModuleLoading
 from quorate.execute.pool.placement import PoolSettings, Speeds, pick, shortfall
 from quorate.execute.pool.prepare import Installed, Preparations
 from quorate.execute.pool.slots import slots_default
+from quorate.execute.pool.task_frames import feed
 from quorate.execute.pool.timeouts import WorkerClocks
-from quorate.execute.wasm.artefacts import ArtefactStore, PreparedFiles
+from quorate.execute.wasm.code_cache import ArtefactStore, PreparedFiles
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
 
@@ -264,12 +264,12 @@ class WorkerPool:
             self._dedicate(child, task.requester)
         behind = bool(child.steps)
         orders = self._loading.orders(child, booking)
-        step = WorkerStep(self._next(), booking, task.digest, answers.limit_s(task))
+        step = WorkerStep(self._next(), booking, task.digest, task_frames.limit_s(task))
         child.steps.append(step)
         child.runs_sent += 1
         if task.saves is not None:
             task.saves.on_notice = partial(child.give_notice, step)
-        child.channel.send(*orders, answers.order(step.number, task))
+        child.channel.send(*orders, task_frames.order(step.number, task))
         if not behind:
             self._clocks.start(child)
         else:
@@ -334,10 +334,10 @@ class WorkerPool:
         elif isinstance(frame, frames.AskBlock):
             feed(child, frame)
         elif isinstance(frame, frames.Saved):
-            answers.keep_save(child, frame)
+            task_frames.keep_save(child, frame)
         elif isinstance(frame, frames.Withdrawn):
             self._drop_void(child, frame.number)
-        elif isinstance(frame, (*answers.ENDS, frames.Loaded)) and child.steps:
+        elif isinstance(frame, (*task_frames.ENDS, frames.Loaded)) and child.steps:
             self._step_ended(child, frame)
         else:
             child.kill(RunStatus.WORKER_DEATH)
@@ -368,7 +368,7 @@ class WorkerPool:
                 return
         child.kill(RunStatus.WORKER_DEATH)
 
-    def _step_ended(self, child: Child, frame: answers.WorkerAnswer | frames.Loaded) -> None:
+    def _step_ended(self, child: Child, frame: task_frames.WorkerAnswer | frames.Loaded) -> None:
         step = child.steps[0]
         if frame.number != step.number or isinstance(frame, frames.Loaded) != step.loads or _false(step, frame):
             return child.kill(RunStatus.WORKER_DEATH)
@@ -377,10 +377,10 @@ class WorkerPool:
             self._loading.loaded(child, step, frame)
         elif step.booking is not None and not step.booking.outcome.done():
             if isinstance(frame, frames.RefusedTask):
-                step.booking.outcome.set_exception(answers.refusal(frame))
+                step.booking.outcome.set_exception(task_frames.refusal(frame))
             else:
-                self._speeds.record(step.digest, answers.each_us(frame))
-                step.booking.outcome.set_result(answers.execution(frame, child, step.booking.task))
+                self._speeds.record(step.digest, task_frames.each_us(frame))
+                step.booking.outcome.set_result(task_frames.execution(frame, child, step.booking.task))
         return self._next_step(child)
 
     def _next_step(self, child: Child) -> None:
@@ -468,4 +468,4 @@ def _start_worker(settings: PoolSettings, prepared: dict[bytes, PreparedFiles], 
 
 
 def _false(step: WorkerStep, frame: frames.Frame) -> bool:
-    return step.booking is not None and not answers.is_answer(step.booking.task, frame)
+    return step.booking is not None and not task_frames.is_answer(step.booking.task, frame)

@@ -22,12 +22,12 @@ from cachetools import FIFOCache
 from quorate.errors import UserError
 from quorate.execute import frames
 from quorate.execute.engine import CONTRACT, Module, Task
-from quorate.execute.pool import answers
+from quorate.execute.pool import task_frames
 from quorate.execute.pool.compiler import CompileFailed, compile_module
 from quorate.execute.pool.folder_lock import FolderLock
 from quorate.execute.pool.module_loader import require_digest
 from quorate.execute.pool.placement import PoolSettings
-from quorate.execute.wasm.artefacts import KEY_BYTES, ArtefactStore, PreparedFiles
+from quorate.execute.wasm.code_cache import KEY_BYTES, ArtefactStore, PreparedFiles
 from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
 from quorate.execute.wasm.machine_code import CODE
 from quorate.execute.wasm.settings import artefact_kind
@@ -134,7 +134,7 @@ class Preparations:
             failure = msgspec.msgpack.decode(record, type=frames.RefusedTask | LastingFailure)
             if isinstance(failure, LastingFailure):
                 raise CompileFailed(failure.message, failure.status, is_lasting=True)
-            raise answers.refusal(failure)
+            raise task_frames.refusal(failure)
         descriptor = store.open(key, self._kind)
         return None if descriptor is None else PreparedFiles({CODE: descriptor})
 

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from quorate.errors import WorldError
 from quorate.execute.pool.child import Child
-from quorate.execute.pool.halts import Halts
+from quorate.execute.pool.frozen_workers import Halts
 from quorate.execute.pool.placement import PoolSettings
 from quorate.model.trap import RunStatus
 

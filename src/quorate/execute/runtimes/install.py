@@ -26,7 +26,7 @@ from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.runtimes.published import FONTS, IMAGE, LIBRARY, PRELUDE_ENTRY, SCRIPT_ENTRY, PublishedRuntime
 from quorate.execute.runtimes.store import KEY_FILE, PASSED, ArtefactName, RuntimeStore, mark_of, opened, parts_of
-from quorate.execute.wasm.artefacts import KEY_BYTES, ArtefactStore
+from quorate.execute.wasm.code_cache import KEY_BYTES, ArtefactStore
 from quorate.execute.wasm.machine_code import CODE
 from quorate.model.program import GIVEN
 from quorate.model.trap import RunStatus

@@ -21,7 +21,7 @@ from quorate.errors import InvalidField
 from quorate.execute.engine import COMMAND, WASM_PAGE_BYTES, RunEnd, Task
 from quorate.execute.runtimes.published import FONTS, IMAGE, LIBRARY, PRELUDE_ENTRY, SCRIPT_ENTRY
 from quorate.execute.wasm.machine_code import MAC_BYTES
-from quorate.execute.wasm.wasi.content import HeldContent
+from quorate.execute.wasm.wasi.file_content import HeldContent
 from quorate.execute.wasm.wasi.meter import GuestStopped
 from quorate.execute.wasm.wasi.session import WasiSession
 from quorate.execute.wasm.wasmtime_engine import CompiledProgram, GuestWorld, HostFault, Libraries, WasmtimeEngine

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from quorate.errors import WorldError
 from quorate.execute.runtimes.published import FONTS, IMAGE, LIBRARY, PublishedRuntime, published, runtime_of
-from quorate.execute.wasm.artefacts import KEY_BYTES, ArtefactStore, PreparedFiles, cache_folder
+from quorate.execute.wasm.code_cache import KEY_BYTES, ArtefactStore, PreparedFiles, cache_folder
 from quorate.execute.wasm.machine_code import CODE, MAC_BYTES
 from quorate.execute.wasm.settings import artefact_kind
 from quorate.model.runtime import Runtime

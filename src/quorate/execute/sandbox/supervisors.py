@@ -20,7 +20,7 @@ from quorate.execute import frames
 from quorate.execute.child_process import PYTHON, Channel, ForkServer
 from quorate.execute.cpu_share import WHOLE_CORE
 from quorate.execute.engine import Execution, Glimpse
-from quorate.execute.pool import answers
+from quorate.execute.pool import task_frames
 from quorate.execute.sandbox import cgroups, messages
 from quorate.execute.sandbox.command import JailCommand
 from quorate.model.trap import RunStatus
@@ -110,7 +110,7 @@ class JailSupervisors:
         if isinstance(answer, form):
             return answer
         if isinstance(answer, frames.RefusedTask):
-            raise answers.refusal(answer)
+            raise task_frames.refusal(answer)
         raise WorldError(answer.reason if isinstance(answer, messages.SupervisorBroke) else "no supervisor answered")
 
     def close(self) -> None:

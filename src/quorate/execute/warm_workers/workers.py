@@ -11,9 +11,9 @@ from quorate.errors import UnsupportedMachine, WorldError
 from quorate.execute import frames, jail
 from quorate.execute.child_process import ChildProcess
 from quorate.execute.engine import OUTPUT_BYTES_MAX, Execution, Task
-from quorate.execute.pool.answers import refusal
-from quorate.execute.pool.halts import ticks_of
+from quorate.execute.pool.frozen_workers import ticks_of
 from quorate.execute.pool.placement import PoolSettings
+from quorate.execute.pool.task_frames import refusal
 from quorate.execute.warm_workers.process import EXIT_NO_MEMORY, WARM_S, WarmWorkerEnded, WarmWorkerSetup
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB

@@ -37,7 +37,7 @@ from wasmtime import _ffi
 
 from quorate.errors import MalformedModule, UserError
 from quorate.execute.engine import COMMAND, WASM_PAGE_BYTES, Limits, RunEnd, Task
-from quorate.execute.wasm import policy, settings
+from quorate.execute.wasm import import_policy, settings
 from quorate.execute.wasm.compile_limits import DEFAULT as GUARD_DEFAULT
 from quorate.execute.wasm.compile_limits import GuardLimits, inspect, inspect_together
 from quorate.execute.wasm.data_segments import joined
@@ -47,9 +47,9 @@ from quorate.execute.wasm.machine_code import executable_path, outline_in
 from quorate.execute.wasm.memory_creator import creator_of, engine_with
 from quorate.execute.wasm.sections import NUMBERS_FORMAT, Outline
 from quorate.execute.wasm.wasi import abi
-from quorate.execute.wasm.wasi.content import Mount
+from quorate.execute.wasm.wasi.checkpoints import SaveTaker
+from quorate.execute.wasm.wasi.file_content import Mount
 from quorate.execute.wasm.wasi.meter import FUEL_RESERVE, PRICES, GuestStopped
-from quorate.execute.wasm.wasi.saving import SaveTaker
 from quorate.execute.wasm.wasi.session import WasiSession
 from quorate.execute.wasm.wasi.streams import GuestListener
 from quorate.execute.wasm.wasi_linker import WasiImports
@@ -283,7 +283,7 @@ class WasmtimeEngine:
         """Runs `task` in a new store. Raises a UserError if the profile does not allow it or its modules do not fit
         together, and HostFault if this machine fails.
         """
-        policy.admit(program.outline, task)
+        import_policy.admit(program.outline, task)
         return self.run_admitted(self.link(program, task.digest, dependencies), task, world)
 
     def run_each(
@@ -297,7 +297,7 @@ class WasmtimeEngine:
         """Runs `task` once with each input, each time in a new store. Raises the errors of `run` before the first
         run."""
         longest = max(inputs, key=len, default=b"")
-        policy.admit(program.outline, msgspec.structs.replace(task, stdin=longest))
+        import_policy.admit(program.outline, msgspec.structs.replace(task, stdin=longest))
         linked = self.link(program, task.digest, dependencies)
         for stdin in inputs:
             yield self.run_admitted(linked, msgspec.structs.replace(task, stdin=stdin), world)
@@ -341,10 +341,10 @@ class WasmtimeEngine:
 
     def _call_pure(self, store: wasmtime.Store, program: CompiledProgram, task: Task) -> bytes:
         instance = self._instantiate(store, program)
-        outline, entry = program.outline, policy.entry_of(task)
-        if outline.function_named("_initialize") == policy.NOTHING and entry != "_initialize":
+        outline, entry = program.outline, import_policy.entry_of(task)
+        if outline.function_named("_initialize") == import_policy.NOTHING and entry != "_initialize":
             call_export(store, instance, "_initialize", (), 0)
-        if not policy.takes_buffer(outline, entry):
+        if not import_policy.takes_buffer(outline, entry):
             signature = outline.function_named(entry)
             assert signature is not None
             exports: Any = instance.exports(store)
@@ -367,7 +367,7 @@ class WasmtimeEngine:
         try:
             instance, code = self._instantiate(store, program), 0
             if world.enter is None:
-                call_export(store, instance, policy.entry_of(task), (), 0)
+                call_export(store, instance, import_policy.entry_of(task), (), 0)
             else:
                 code = world.enter(store, instance, session) & abi.U32_MAX
             status = RunStatus.NONZERO_EXIT if code else RunStatus.SUCCESS
@@ -388,7 +388,7 @@ class WasmtimeEngine:
         alive: dict[Digest, wasmtime.Instance] = {}
         for digest, library in program.libraries:
             alive[digest] = self._instance(store, library, alive)
-            if library.outline.function_named("_initialize") == policy.NOTHING:
+            if library.outline.function_named("_initialize") == import_policy.NOTHING:
                 call_export(store, alive[digest], "_initialize", (), 0)
         instance = self._instance(store, program, alive)
         if self._memory.count > 1 and program.outline.exports.get("memory", ("", 0))[0] == "memory":

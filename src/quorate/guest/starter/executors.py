@@ -9,15 +9,15 @@ from concurrent.futures import BrokenExecutor, Executor, Future, _base
 from itertools import count
 from types import BuiltinMethodType, SimpleNamespace
 
-from . import part, threads, turns, without_own_frames
-from .pauses import call
-from .turns import until, waits
+from . import part, scheduler, threads, without_own_frames
+from .generator_rewrite import call
+from .scheduler import until, waits
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
-    from .turns import Steps
+    from .scheduler import Steps
 
 _numbers = count()
 
@@ -49,9 +49,9 @@ class ThreadPoolExecutor(Executor):
         self._workers: list[Any] = []
         self._unfinished = 0
         self._is_closed = self._is_broken = False
-        self._home = turns.memory
+        self._home = scheduler.memory
         # It keeps the script alive while work is left. The workers wait for more for ever, and must not.
-        self._keeper: turns.TurnTaker | None = None
+        self._keeper: scheduler.TurnTaker | None = None
 
     def submit(self, function: Any, /, *arguments: Any, **keywords: Any) -> Future[Any]:
         if self._is_broken:
@@ -66,7 +66,7 @@ class ThreadPoolExecutor(Executor):
             return future
         self._unfinished += 1
         if not self._keeper or self._keeper.has_ended:
-            self._keeper = turns.spawn(until(lambda: not self._unfinished), is_daemon=False)
+            self._keeper = scheduler.spawn(until(lambda: not self._unfinished), is_daemon=False)
         self._hire(function)
         return future
 
@@ -98,17 +98,17 @@ class ThreadPoolExecutor(Executor):
         except BaseException as fault:
             without_own_frames(fault)
             settle, outcome = future.set_exception, self._pack_fault(fault)  # type: ignore[assignment]
-        own = turns.memory
+        own = scheduler.memory
         # Callbacks run in the process that made the pool. Without any, the costly change can mostly be spared.
         if self._method != "fork" or any(
             not isinstance(each, BuiltinMethodType) for each in vars(future)["_done_callbacks"]
         ):
-            turns.enter(self._home)
+            scheduler.enter(self._home)
         try:
             settle(self._unpack(outcome))
         except Exception as fault:
             future.set_exception(fault)
-        turns.enter(own)
+        scheduler.enter(own)
 
     def _pack_fault(self, fault: BaseException) -> Any:
         return fault
@@ -167,14 +167,14 @@ class ProcessPoolExecutor(ThreadPoolExecutor):
     def _hire(self, function: Any = None) -> None:
         """A copy of the variables costs memory. So there is one worker at first, and more when all of them wait."""
         if self._image is None:
-            self._image = part("memories").forked((self._first, function))
+            self._image = part("process_globals").forked((self._first, function))
             for _ in range(self._max_workers if self._first[0] else 1):
                 self._fork()
-            turns.spawn(self._supervise(), is_daemon=True)
+            scheduler.spawn(self._supervise(), is_daemon=True)
 
     def _fork(self) -> None:
         processes, (image, (first, _)) = part("processes"), self._image
-        memory, first = part("memories").forked(first, image)
+        memory, first = part("process_globals").forked(first, image)
         worker = processes.Process(name=f"{self._method.title()}{self._title}-{next(processes.numbers)}", daemon=True)
         self._workers = [*(each for each in self._workers if each.is_alive()), worker]
         worker._begin(self._work(*first), memory, self._method)
@@ -213,7 +213,7 @@ class ProcessPoolExecutor(ThreadPoolExecutor):
 class CopyingExecutor(ProcessPoolExecutor):
     """For joblib, which also sends what pickle cannot, such as a lambda."""
 
-    _pack = staticmethod(lambda value: part("memories").copied(value, {}))
+    _pack = staticmethod(lambda value: part("process_globals").copied(value, {}))
     _unpack = staticmethod(lambda value: value)
     _pack_fault = ThreadPoolExecutor._pack_fault
 
@@ -246,5 +246,5 @@ def _when_done(method: Any) -> Any:
 
 
 for _method in (Future.result, Future.exception):
-    turns.STEPS[_method] = _when_done(_method)
-vars(_base)["time"] = SimpleNamespace(monotonic=lambda: turns.now)
+    scheduler.STEPS[_method] = _when_done(_method)
+vars(_base)["time"] = SimpleNamespace(monotonic=lambda: scheduler.now)

@@ -23,10 +23,10 @@ def adapt(asyncio: Any) -> None:
     def begin(loop: Any, selector: object = None) -> None:
         asyncio.BaseEventLoop.__init__(loop)
         loop._selector, loop._transports = Selector(loop), {}
-        part("turns").STEPS[kind._do_shutdown] = _shut_down
+        part("scheduler").STEPS[kind._do_shutdown] = _shut_down
 
     kind.__init__ = begin
-    kind.time = lambda loop: part("turns").now
+    kind.time = lambda loop: part("scheduler").now
     kind._close_self_pipe = kind._write_to_self = lambda loop: None
     # A job gets no signals.
     asyncio.SelectorEventLoop.add_signal_handler = lambda *_: None
@@ -48,13 +48,13 @@ def adapt(asyncio: Any) -> None:
 
 def _shut_down(loop: Any, future: Any) -> Any:
     """`asyncio.run` ends with a thread that waits for the loop's executor. It must pause, so that the loop goes on."""
-    yield from part("pauses").call(loop._default_executor.shutdown)
+    yield from part("generator_rewrite").call(loop._default_executor.shutdown)
     loop._do_shutdown(future)
 
 
 class Selector:
     def __init__(self, loop: Any) -> None:
-        self._loop, self._turns = loop, part("turns")
+        self._loop, self._turns = loop, part("scheduler")
 
     def select(self, timeout: float | None) -> list[object]:
         if timeout == 0:

@@ -50,7 +50,7 @@ def _results(parallel: Any, calls: Any) -> Any:
             pending.append(pool.submit(function, *arguments, **keywords))
             # Each call that waits holds a copy of its arguments.
             if pool._unfinished >= 2 * count:
-                part("turns").block(lambda: pool._unfinished < 2 * count, parallel.timeout)
+                part("scheduler").block(lambda: pool._unfinished < 2 * count, parallel.timeout)
             while pending and pending[0].done() and parallel.return_ordered:
                 yield pending.pop(0).result()
         while pending:

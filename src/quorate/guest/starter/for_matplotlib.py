@@ -1,4 +1,5 @@
-"""Puts `windows` in the place of each backend that needs a screen. A script that chooses Agg shows nothing anywhere."""
+"""Puts `matplotlib_backend` in the place of each backend that needs a screen. A script that chooses Agg shows
+nothing anywhere."""
 
 import logging
 import os
@@ -7,7 +8,7 @@ from typing import Any
 
 from . import IS_NATIVE
 
-WINDOWS = f"module://{__package__}.windows"
+WINDOWS = f"module://{__package__}.matplotlib_backend"
 
 
 def adapt(matplotlib: Any) -> None:

@@ -21,4 +21,4 @@ def adapt(_: object) -> None:
         supply("multiprocessing.synchronize", "processes", "Lock RLock Semaphore BoundedSemaphore Condition Event")
         supply("multiprocessing.sharedctypes", "processes", "Value Array RawValue RawArray")
         supply("multiprocessing.pool", "pools", "Pool ThreadPool AsyncResult ApplyResult MapResult")
-        supply("multiprocessing.dummy", "dummies", f"{_BOTH} Pool")
+        supply("multiprocessing.dummy", "multiprocessing_dummy", f"{_BOTH} Pool")

@@ -1,5 +1,5 @@
-"""Lets `chance` watch the generators of `random`."""
+"""Lets `unseeded_random` watch the generators of `random`."""
 
-from .chance import begin as adapt
+from .unseeded_random import begin as adapt
 
 __all__ = ["adapt"]

@@ -22,7 +22,7 @@ class Lock:
     def acquire(self, blocking: bool = True, timeout: float | None = -1) -> bool:
         if self._held and blocking:
             part("threads")
-            part("turns").block(self._is_free, None if timeout == -1 else timeout)
+            part("scheduler").block(self._is_free, None if timeout == -1 else timeout)
         was_free, self._held = not self._held, True
         return was_free
 

@@ -6,15 +6,15 @@ from collections import deque
 from functools import partialmethod
 from itertools import islice
 
-from . import executors, processes, turns
-from .pauses import call
-from .turns import until, waits
+from . import executors, processes, scheduler
+from .generator_rewrite import call
+from .scheduler import until, waits
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
-    from .turns import Steps
+    from .scheduler import Steps
 
 
 def _each(function: Any, items: list[Any], is_star: bool) -> Steps:
@@ -142,7 +142,7 @@ class Pool:
             )
             self._executor._title = "PoolWorker"
             self._executor._hire()  # the workers see the variables as they are now
-        self._executor._keeper = turns.current  # the end of the script ends a pool, whatever is left in it
+        self._executor._keeper = scheduler.current  # the end of the script ends a pool, whatever is left in it
         self._processes = self._executor._max_workers
         self._is_running = True
         self._unfed: list[Results] = []

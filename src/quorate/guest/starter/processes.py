@@ -14,16 +14,16 @@ from itertools import count
 from types import SimpleNamespace
 from weakref import WeakSet
 
-from . import memories, part, turns, without_own_frames
-from .pauses import call
+from . import part, process_globals, scheduler, without_own_frames
+from .generator_rewrite import call
+from .scheduler import until, waits
 from .threads import threading
-from .turns import until, waits
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
-    from .turns import Steps
+    from .scheduler import Steps
 
 numbers, _pids = count(1), count(os.getpid())
 _children: list[TurnProcess] = []
@@ -56,7 +56,7 @@ class TurnProcess:
     def start(self) -> None:
         if self.pid:
             raise AssertionError("cannot start a process twice")
-        memory, (_, twin) = memories.forked((self._target, self))
+        memory, (_, twin) = process_globals.forked((self._target, self))
         method = self._method or get_start_method()
         self._begin(call(twin.run) if method == "fork" else _unpickled(pickle.dumps(twin)), memory, method)
         twin.pid = twin.ident = self.pid
@@ -68,14 +68,14 @@ class TurnProcess:
         for end in _ends:
             if memory.parent in end.holders:
                 end.holders.add(self)
-        task = turns.spawn(self._living(steps, method), self.daemon, memory)
+        task = scheduler.spawn(self._living(steps, method), self.daemon, memory)
         threading._active[task.ident] = threading.main_thread()
         self._end = partial(_kill, memory)
 
     def _living(self, steps: Steps, method: str) -> Steps:
         code: Any = 0
         try:
-            memories.begin_process(method)
+            process_globals.begin_process(method)
             yield from steps
         except SystemExit as wish:
             code = wish.code or 0
@@ -84,9 +84,9 @@ class TurnProcess:
         except BaseException as fault:
             code = print(f"Process {self.name}:", file=sys.stderr) or 1
             sys.__excepthook__(type(fault), fault, without_own_frames(fault))
-        me = turns.current
+        me = scheduler.current
         yield from until(
-            lambda: all(each is me or each.is_daemon or each.memory is not me.memory for each in turns.tasks)
+            lambda: all(each is me or each.is_daemon or each.memory is not me.memory for each in scheduler.tasks)
         )
         self.exitcode = code
         self._end()
@@ -118,10 +118,10 @@ def _unpickled(process: bytes) -> Steps:
 
 
 def _kill(memory: Any) -> None:
-    for task in [each for each in turns.tasks if each.memory is memory]:
+    for task in [each for each in scheduler.tasks if each.memory is memory]:
         threading._active.pop(task.ident, None)
-        if task is not turns.current:
-            turns.killed.append(task)
+        if task is not scheduler.current:
+            scheduler.killed.append(task)
             task.end()
 
 
@@ -361,11 +361,11 @@ def get_all_start_methods() -> list[str]:
 
 
 def current_process() -> Any:
-    return turns.memory.process
+    return scheduler.memory.process
 
 
 def parent_process() -> Any:
-    return getattr(turns.memory, "parent", None)
+    return getattr(scheduler.memory, "parent", None)
 
 
 def active_children() -> list[TurnProcess]:
@@ -392,7 +392,7 @@ for _name in ("getitem", "setitem", "delitem", "len", "contains", "iter", "str",
     _forward(f"__{_name}__")
 DEFAULT = StartContext(None)
 get_context, get_start_method, set_start_method = StartContext, DEFAULT.get_start_method, DEFAULT.set_start_method
-_main = memories.MAIN.process = Process(name="MainProcess")
+_main = process_globals.MAIN.process = Process(name="MainProcess")
 _main.pid = _main.ident = next(_pids)
 _main._identity = ()  # type: ignore[assignment]
 os.getpid, os.getppid = getpid, getppid

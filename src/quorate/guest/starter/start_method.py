@@ -7,7 +7,7 @@ import ast
 import sys
 from functools import cache
 
-from . import pauses, record
+from . import generator_rewrite, record
 
 _CHANGING = ("append", "extend", "insert", "update", "add", "setdefault", "pop", "remove", "clear", "sort", "fit")
 
@@ -17,7 +17,7 @@ def default() -> str:
     """That of this Python where it can matter. `fork` costs less, and some scripts can work with no other."""
     names = vars(sys.modules["__main__"])
     path = names.get("__file__", "")
-    source = pauses.source_of(path, names) if path.endswith(".py") else ""
+    source = generator_rewrite.source_of(path, names) if path.endswith(".py") else ""
     if "__main__" not in source:
         return "fork"
     tree = ast.parse(source)

@@ -1,21 +1,21 @@
-"""Makes the classes of `threading` and `queue` wait by `turns`. Most only wait until their own method needs not."""
+"""Makes the classes of `threading` and `queue` wait by `scheduler`. Most only wait until their own method needs not."""
 
 from __future__ import annotations
 
 import queue
 import sys
 
-from . import for_threading, turns, without_own_frames
+from . import for_threading, scheduler, without_own_frames
 from .for_threading import Lock
-from .pauses import call, is_of_runtime
-from .turns import until, waits
+from .generator_rewrite import call, is_of_runtime
+from .scheduler import until, waits
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any
 
-    from .turns import Steps
+    from .scheduler import Steps
 
 threading: Any = sys.modules["threading"]
 for_threading.adapt(threading)
@@ -25,7 +25,7 @@ _get, _put = queue.Queue.get, queue.Queue.put
 
 def method_of(kind: Any, name: str) -> Callable[[Callable[..., Steps]], Any]:
     def replace(steps: Callable[..., Steps]) -> Any:
-        turns.STEPS[getattr(kind, name)] = steps  # the script may hold the earlier method
+        scheduler.STEPS[getattr(kind, name)] = steps  # the script may hold the earlier method
         setattr(kind, name, waits(steps))
         return getattr(kind, name)
 
@@ -38,14 +38,14 @@ def start(thread: Any) -> Steps:
         raise RuntimeError("threads can only be started once")
     work = thread._target or thread.run
     # A library's watcher could never pause. Most libraries can do without it.
-    if thread.daemon and is_of_runtime(work) and getattr(work, "__func__", work) not in turns.STEPS:
+    if thread.daemon and is_of_runtime(work) and getattr(work, "__func__", work) not in scheduler.STEPS:
         raise RuntimeError("can't start new thread")
     begin(thread, call(thread.run))
     yield None, 0  # a new thread mostly runs before its parent goes on
 
 
 def begin(thread: Any, steps: Steps) -> None:
-    thread._task = turns.spawn(_living(thread, steps), thread.daemon)
+    thread._task = scheduler.spawn(_living(thread, steps), thread.daemon)
     thread._ident = thread._native_id = thread._task.ident
     threading._active[thread._ident] = thread
     thread._started.set()
@@ -107,9 +107,9 @@ def _wait(condition: Any, timeout: float | None = None) -> Steps:
 
 @method_of(Condition, "wait_for")
 def _wait_for(condition: Any, predicate: Callable[[], object], timeout: float | None = None) -> Steps:
-    end = turns.now + (turns.NEVER if timeout is None else timeout)
-    while not (result := predicate()) and turns.now < end:
-        yield from call(condition.wait, end - turns.now)
+    end = scheduler.now + (scheduler.NEVER if timeout is None else timeout)
+    while not (result := predicate()) and scheduler.now < end:
+        yield from call(condition.wait, end - scheduler.now)
     return result
 
 
@@ -163,7 +163,7 @@ def _take_simply(items: Any, block: bool = True, timeout: float | None = None) -
 
 def _reset(barrier: Any) -> None:
     if vars(barrier).pop("_group", None) and not barrier.broken:
-        turns.stop("threads take turns in a job, and a barrier cannot be reset while they wait at it")
+        scheduler.stop("threads take turns in a job, and a barrier cannot be reset while they wait at it")
     barrier._state = 0
 
 
@@ -175,4 +175,4 @@ Semaphore._is_free = lambda semaphore: semaphore._value
 Condition._is_free = lambda condition: not hasattr(condition._lock, "_is_free") or condition._lock._is_free()
 for _kind in (Lock, RLock, Semaphore):
     # The plain methods can block already, and are faster.
-    turns.STEPS[_kind.acquire] = _acquiring(_kind.acquire)
+    scheduler.STEPS[_kind.acquire] = _acquiring(_kind.acquire)

@@ -22,8 +22,8 @@ from quorate.jobs.events import TransactionRefused
 from quorate.jobs.member.state import LeaseState, LeaseStep, LeaseTick, close_of
 from quorate.jobs.member.statements import cancel_ack, claim, valid_openings
 from quorate.model.effects import Effect, Post, Send
-from quorate.model.evidence import Signed
 from quorate.model.ledger_events import WindowsOpened
+from quorate.model.signed_statements import Signed
 from quorate.model.transaction import (
     Cancel,
     CheckProof,

@@ -60,9 +60,9 @@ from quorate.model.assignment import Assignment, CancelOrder
 from quorate.model.claim import DeliveryAck, Opening, RoundAbort, RoundClose
 from quorate.model.codec import decode
 from quorate.model.effects import Bill, Check, Effect, Fetch, Post, Prove, Run, Send, Stop
-from quorate.model.evidence import Signed
 from quorate.model.ledger_events import WindowsOpened
 from quorate.model.settlement import Settlement
+from quorate.model.signed_statements import Signed
 from quorate.model.transaction import Equivocation
 from quorate.model.units import Millis
 from quorate.verify.claims import needs_check

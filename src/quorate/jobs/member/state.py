@@ -9,7 +9,7 @@ import msgspec
 
 from quorate.cohort.selection import agreed_order, draw_seed, wrapped_members
 from quorate.crypto.digests import body_digest
-from quorate.jobs.bodies import agreement_of, job_of, remembering
+from quorate.jobs.decoded_bodies import agreement_of, job_of, remembering
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
 from quorate.model.agreement import Agreement, EscrowOpened
 from quorate.model.assignment import Assignment, Brief
@@ -17,9 +17,9 @@ from quorate.model.claim import ClaimBody, Opening, RoundClose
 from quorate.model.codec import decode
 from quorate.model.effects import Effect
 from quorate.model.enclave import MemberEvidence
-from quorate.model.evidence import Proven, Signed
 from quorate.model.job import Job
 from quorate.model.ledger_events import WindowsOpened
+from quorate.model.signed_statements import Proven, Signed
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.verify.methods import method_of
 

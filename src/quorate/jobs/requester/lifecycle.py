@@ -47,14 +47,14 @@ from quorate.jobs.requester.state import (
     replace,
 )
 from quorate.jobs.requester.timeouts import phase_deadline
-from quorate.market.amounts import in_credits
+from quorate.market.amount_formatting import in_credits
 from quorate.model.agreement import EscrowOpened, Roster
 from quorate.model.claim import Opening
 from quorate.model.codec import encode
 from quorate.model.effects import Cover, Effect, FindOffers, Post
 from quorate.model.enclave import MemberEvidence
-from quorate.model.evidence import Signed
 from quorate.model.preemption import Stopping
+from quorate.model.signed_statements import Signed
 from quorate.model.transaction import OpenEscrow
 from quorate.model.units import JobId, Millis
 from quorate.verify.claims import needs_check

@@ -23,15 +23,15 @@ from quorate.model.assignment import Assignment
 from quorate.model.claim import RoundAbort, RoundClose
 from quorate.model.codec import decode
 from quorate.model.enclave import MemberEvidence
-from quorate.model.evidence import Proven, Signed
 from quorate.model.identity import KeyBundle
 from quorate.model.network import Genesis
 from quorate.model.outcome import Receipt, RoundRecord
 from quorate.model.signature import Stamp
+from quorate.model.signed_statements import Proven, Signed
 from quorate.model.units import NodeId
 from quorate.model.validators import Handover
 from quorate.receipt.parsed_receipt import ParsedReceipt, keys_by_account, signed_parts
-from quorate.receipt.trust import simulated_list, trust_list
+from quorate.receipt.trust_assumptions import simulated_list, trust_list
 from quorate.verify.methods import method_of
 from quorate.verify.verdicts import verdict_of
 

@@ -11,7 +11,7 @@ import msgspec
 
 from quorate.cohort.selection import agreed_order, draw_seed
 from quorate.crypto.digests import body_digest, digest, value_digest
-from quorate.jobs.bodies import agreement_of, job_of
+from quorate.jobs.decoded_bodies import agreement_of, job_of
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
 from quorate.model.ask import Ask
@@ -20,11 +20,11 @@ from quorate.model.claim import ClaimBody, Opening, RoundAbort, RoundClose, Vote
 from quorate.model.codec import decode
 from quorate.model.effects import Effect
 from quorate.model.enclave import MemberEvidence
-from quorate.model.evidence import Proven, Signed
 from quorate.model.job import Job
 from quorate.model.offer import Offer
 from quorate.model.outcome import Ending, ending_of
 from quorate.model.settlement import Payment, Settlement
+from quorate.model.signed_statements import Proven, Signed
 from quorate.model.stark import StarkStatement
 from quorate.model.transaction import ProofFiles
 from quorate.model.trap import RunStatus

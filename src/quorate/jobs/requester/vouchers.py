@@ -7,7 +7,7 @@ a provider that shows no claim ──▶ matching again, without its channel
 from __future__ import annotations
 
 from quorate.jobs.requester.state import JobState, JobStep, Paid, note, replace
-from quorate.market.amounts import in_credits
+from quorate.market.amount_formatting import in_credits
 from quorate.market.channel_dues import due_micro
 from quorate.model.assignment import CancelAck
 from quorate.model.codec import decode

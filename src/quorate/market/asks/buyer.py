@@ -17,9 +17,9 @@ from quorate.crypto.digests import body_digest, digest, value_digest
 from quorate.model.ask import BIDS_MAX, Ask, AskedWork, AskReply, Bid, BidsClosed
 from quorate.model.codec import decode
 from quorate.model.effects import Send
-from quorate.model.evidence import Signed
 from quorate.model.job import JobCore
 from quorate.model.offer import Offer
+from quorate.model.signed_statements import Signed
 from quorate.model.units import Digest, JobId, Millis, NodeId
 
 AGAIN_MS = 1_000

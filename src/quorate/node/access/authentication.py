@@ -12,9 +12,9 @@ from typing import Any, NamedTuple
 from cachetools import FIFOCache
 
 from quorate.access.caller import OWNER, SIGN_IN, Caller, stranger
-from quorate.access.credentials import bearer_in
 from quorate.access.limits import RateBucket, require_within
 from quorate.access.tenants import Tenant
+from quorate.access.tokens import bearer_in
 from quorate.errors import NotSignedIn, QuorateError, TooFast
 from quorate.model.access import DoorAddress
 from quorate.model.access_views import Quotas, QuotaUse

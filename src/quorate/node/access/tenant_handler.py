@@ -8,9 +8,9 @@ from msgspec.structs import replace
 
 from quorate.access import tenants as rules
 from quorate.access.caller import GIVEN, ROLES, Caller, Scope
-from quorate.access.credentials import OWN_SOCKET, Challenges
 from quorate.access.invitations import InvitationLine
 from quorate.access.tenants import PAYMENT_MS, SavedInvitation, Tenant
+from quorate.access.tokens import OWN_SOCKET, Challenges
 from quorate.crypto.digests import digest
 from quorate.crypto.signing import Identity
 from quorate.errors import AlreadyJoined, InvalidField, NameTaken, NotAllowed, TooFewCredits, UnknownAccess
@@ -25,9 +25,9 @@ from quorate.model.access_views import (
     TenantOrder,
     TenantView,
 )
-from quorate.model.members import ID_DIGITS_MIN, check_name
+from quorate.model.key_recovery import KeysReplaced
 from quorate.model.money import MoneyOrder
-from quorate.model.recovery import KeysReplaced
+from quorate.model.network_membership import ID_DIGITS_MIN, check_name
 from quorate.model.transaction import TransferCredits
 from quorate.model.units import DAY_MS, DIGEST_BYTES, MicroCredits, Millis, NodeId
 from quorate.node.access.grants import GrantBook

@@ -11,11 +11,11 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from quorate.access.caller import KNOWN, ROLES, Caller, holder_of_ticket, scopes_named
-from quorate.access.credentials import SESSION, SESSION_MS, TOKEN, new_bearer
 from quorate.access.tenants import SavedToken, Tenant, require_active, without_maker
+from quorate.access.tokens import SESSION, SESSION_MS, TOKEN, new_bearer
 from quorate.errors import AboveCap, NameTaken, NotAllowed, NotSignedIn, UnknownAccess
 from quorate.model.access_views import NewToken, SessionView, TokenOrder, TokenView
-from quorate.model.members import check_name
+from quorate.model.network_membership import check_name
 from quorate.model.units import DAY_MS, NodeId
 from quorate.node.access.authentication import Authenticator, Pass
 from quorate.node.drain_state import OLD_ACCESS

@@ -12,8 +12,8 @@ from quorate.crypto.tls_certificates import check_own_certificate, fingerprint_o
 from quorate.errors import WrongNetwork
 from quorate.model.admission import DeskTerms, Welcome
 from quorate.model.codec import entry_in
-from quorate.model.members import check_name
 from quorate.model.network import read_genesis
+from quorate.model.network_membership import check_name
 from quorate.model.protocols import require_spoken
 from quorate.model.units import Millis, NodeId
 from quorate.node.admission import proof_of_work

@@ -31,7 +31,6 @@ from quorate.errors import (
 )
 from quorate.files.private import create_private_file, sync_folder, world_error
 from quorate.model.departure import bad_backup
-from quorate.node.addresses import in_a_row, require_free
 from quorate.node.config import load_config, load_genesis
 from quorate.node.deployment.backup_files import KEPT, is_database, kept_files
 from quorate.node.deployment.configs import save_config
@@ -43,6 +42,7 @@ from quorate.node.deployment.validator_keys import engine_for
 from quorate.node.drain_state import BACKUP_MARKS
 from quorate.node.home import AGENTS, FORMAT_FILE, is_local
 from quorate.node.home_format import FORMAT_BYTES_MAX, SECOND, format_in, format_of
+from quorate.node.listen_addresses import in_a_row, require_free
 from quorate.node.wiring import backup_tools
 
 STORE, CONFIG, GENESIS = "node/store.db", "node/config.json", "network.cbor"

@@ -12,12 +12,12 @@ from msgspec.structs import replace
 from quorate.errors import InvalidField, NetworkRunning
 from quorate.files.private import replace_file
 from quorate.model.offer import DeviceClass
-from quorate.node.addresses import LOOPBACK, host_towards, kept_or_free, require_free
-from quorate.node.config import NodeConfig, TcpDoor, load_config
+from quorate.node.config import NodeConfig, TcpListener, load_config
 from quorate.node.deployment.external_services import check_listener, prepare_workers, require_owner, require_provider
 from quorate.node.deployment.resource_caps import NO_CAPS, NodeCaps
 from quorate.node.home import is_local, start_command, stop_command
-from quorate.node.roles.provider.memory import slots_for_each
+from quorate.node.listen_addresses import LOOPBACK, host_towards, kept_or_free, require_free
+from quorate.node.roles.provider.available_memory import slots_for_each
 
 KEEP_DAYS_MAX = 36_500
 LEDGER_FOLDERS = ("sequencer", "validator")
@@ -31,7 +31,7 @@ class Switches(NamedTuple):
     wire_log: bool = False
     keep_days: int | None = None
     containers: bool | None = None
-    door: TcpDoor | None = None
+    door: TcpListener | None = None
     sim_enclave: bool | None = None
     uptime_per_mille: int | None = None
     caps: NodeCaps = NO_CAPS

@@ -13,7 +13,7 @@ from quorate.files.keys import write_secret
 from quorate.model.addresses import parse_endpoint
 from quorate.model.device_profiles import no_profile_on_ray, profile_named
 from quorate.model.offer import DeviceClass
-from quorate.node.config import BUCKET_KEY, BUCKET_REGION, NodeConfig, TcpDoor
+from quorate.node.config import BUCKET_KEY, BUCKET_REGION, NodeConfig, TcpListener
 from quorate.node.deployment.resource_caps import NO_CAPS, NodeCaps
 
 KEY_VARIABLES = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
@@ -27,7 +27,7 @@ class Extras:
     bucket: str = ""
     region: str = BUCKET_REGION
     credentials: bytes = field(default=b"", repr=False)
-    door: TcpDoor | None = None
+    door: TcpListener | None = None
     sim_enclave: bool = False
     caps: NodeCaps = NO_CAPS
     runs_jobs: bool = False
@@ -91,7 +91,7 @@ def require_provider(uptime_per_mille: int | None, roles: Sequence[str]) -> None
         raise ContradictoryOptions("only a provider promises it", field="uptime", fix="leave it out")
 
 
-def check_listener(door: TcpDoor | None) -> None:
+def check_listener(door: TcpListener | None) -> None:
     """Raises what the node would raise when it opens this API."""
     if door and door.address:
         from quorate.node.deployment.tcp_listener import open_tcp_listener
@@ -99,7 +99,7 @@ def check_listener(door: TcpDoor | None) -> None:
         open_tcp_listener(door).listener.close()
 
 
-def extras_of(bucket: str, ray: str = "", door: TcpDoor | None = None) -> Extras:
+def extras_of(bucket: str, ray: str = "", door: TcpListener | None = None) -> Extras:
     """Takes the bucket's key out of the environment, so that the processes of the node do not inherit it."""
     if not bucket:
         return Extras(ray, door=door)

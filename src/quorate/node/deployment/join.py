@@ -22,7 +22,6 @@ from quorate.files.private import replace_file
 from quorate.model.addresses import parse_endpoint
 from quorate.model.admission import DeskTerms, MemberRole, Welcome
 from quorate.model.network import read_genesis
-from quorate.node.addresses import LOOPBACK, host_towards, in_a_row, kept_or_free, require_free
 from quorate.node.admission import newcomer
 from quorate.node.admission.invitation import Invitation
 from quorate.node.admission.requests import Newcomer
@@ -34,11 +33,12 @@ from quorate.node.deployment.member_keys import newcomer_in
 from quorate.node.deployment.new_network import keys_without_network, require_no_network
 from quorate.node.deployment.validator_keys import engine_for, make_seat_keys, require_same_kind
 from quorate.node.home_format import write_format
+from quorate.node.listen_addresses import LOOPBACK, host_towards, in_a_row, kept_or_free, require_free
 
 AGAIN = "join again with the same invitation,"
 
 
-class Wishes(NamedTuple):
+class JoinSettings(NamedTuple):
     """How a machine wants to join. Without a `name` it takes its host name and the beginning of its id. With `listen`
     None it chooses an address itself, and with an empty one it only dials out. A provider that `buys` also takes the
     jobs of its owner."""
@@ -52,18 +52,18 @@ class Wishes(NamedTuple):
     buys: bool = False
 
 
-def join(home: Path, invitation: Invitation, wishes: Wishes) -> Welcome:
+def join(home: Path, invitation: Invitation, settings: JoinSettings) -> Welcome:
     """Makes this machine a member, but does not start it. A refusal leaves nothing of this call behind."""
     require_no_network(home)
-    _check_machine(wishes)
-    wishes.extras.caps.check(home, int(wishes.role == "provider"))
+    _check_machine(settings)
+    settings.extras.caps.check(home, int(settings.role == "provider"))
     with alone(home):
         require_no_network(home)
         is_first_try, had_user = not (home / "node").exists(), (home / "client").exists()
         if (home / "authority.key").exists() or (is_first_try and had_user):
             raise keys_without_network(home)
         try:
-            welcome = asyncio.run(newcomer.join(invitation, _with_keys(home, wishes)))
+            welcome = asyncio.run(newcomer.join(invitation, _with_keys(home, settings)))
         except (UserError, ClockSkew) as refusal:
             # The keys of an earlier try may be registered.
             if is_first_try and not isinstance(refusal, AlreadyJoined):
@@ -74,7 +74,7 @@ def join(home: Path, invitation: Invitation, wishes: Wishes) -> Welcome:
             raise
         with disk_errors(home):
             make = _validator_config if welcome.role == "validator" else _config
-            save_config(wishes.extras.added_to(make(home, invitation, wishes, welcome)))
+            save_config(settings.extras.added_to(make(home, invitation, settings, welcome)))
             replace_file(home / "node" / "tls.pem", welcome.certificate_pem)
             replace_file(home / "authority.pem", welcome.authority_pem)
             write_format(home)
@@ -82,58 +82,58 @@ def join(home: Path, invitation: Invitation, wishes: Wishes) -> Welcome:
     return welcome
 
 
-def _check_machine(wishes: Wishes) -> None:
+def _check_machine(settings: JoinSettings) -> None:
     """Finds what would fail later, before the invitation is spent."""
-    if wishes.hub and not wishes.listen:
+    if settings.hub and not settings.listen:
         raise ContradictoryOptions("a hub needs a fixed address", field="hub", fix="add --listen HOST:PORT")
-    if wishes.listen:
-        require_free(wishes.listen, "choose another --listen")
-    if wishes.role == "validator":
-        engine_for(wishes.consensus_key)
-        if wishes.listen:
-            require_free(str(in_a_row(wishes.listen, 2)[1]), "choose another --listen with 2 free ports in a row")
-    wishes.extras.check(wishes.role)
-    if wishes.role == "provider" and not wishes.extras.ray and not machine_report()["can_execute"]:
+    if settings.listen:
+        require_free(settings.listen, "choose another --listen")
+    if settings.role == "validator":
+        engine_for(settings.consensus_key)
+        if settings.listen:
+            require_free(str(in_a_row(settings.listen, 2)[1]), "choose another --listen with 2 free ports in a row")
+    settings.extras.check(settings.role)
+    if settings.role == "provider" and not settings.extras.ray and not machine_report()["can_execute"]:
         fix = "quorate doctor says what is missing; --role requester needs no jail"
         raise UnsupportedMachine("jobs cannot run in a jail on this machine", field="role", fix=fix)
 
 
-def _check_terms(wishes: Wishes, terms: DeskTerms) -> None:
-    """Refuses wishes that do not suit this network, before the invitation is spent."""
-    if wishes.hub and not terms.hubs:
+def _check_terms(settings: JoinSettings, terms: DeskTerms) -> None:
+    """Refuses settings that do not suit this network, before the invitation is spent."""
+    if settings.hub and not terms.hubs:
         raise ContradictoryOptions("this network has no hubs", field="hub", fix=f"{AGAIN} without --hub")
-    if terms.hubs and wishes.listen and not wishes.hub and wishes.role != "validator":
+    if terms.hubs and settings.listen and not settings.hub and settings.role != "validator":
         fix = f"{AGAIN} with --hub or without --listen"
         raise ContradictoryOptions("only hubs listen in this network", field="listen", fix=fix)
-    if wishes.role == "validator" and terms.vote_key_bytes:  # under a sequencer, the founder refuses the role
-        require_same_kind(terms.vote_key_bytes, wishes.consensus_key, AGAIN)
+    if settings.role == "validator" and terms.vote_key_bytes:  # under a sequencer, the founder refuses the role
+        require_same_kind(terms.vote_key_bytes, settings.consensus_key, AGAIN)
 
 
-def _with_keys(home: Path, wishes: Wishes) -> Newcomer:
-    keys = newcomer_in(home / "node", wishes.role, buys=wishes.buys)
-    host = "-".join(re.findall("[a-z0-9]+", socket.gethostname().partition(".")[0].lower()))[:48] or wishes.role
-    name = wishes.name or f"{host}-{keys.identity.node_id.hex()[:6]}"
-    return keys._replace(name=name, check_terms=partial(_check_terms, wishes))
+def _with_keys(home: Path, settings: JoinSettings) -> Newcomer:
+    keys = newcomer_in(home / "node", settings.role, buys=settings.buys)
+    host = "-".join(re.findall("[a-z0-9]+", socket.gethostname().partition(".")[0].lower()))[:48] or settings.role
+    name = settings.name or f"{host}-{keys.identity.node_id.hex()[:6]}"
+    return keys._replace(name=name, check_terms=partial(_check_terms, settings))
 
 
-def _config(home: Path, invitation: Invitation, wishes: Wishes, welcome: Welcome) -> NodeConfig:
+def _config(home: Path, invitation: Invitation, settings: JoinSettings, welcome: Welcome) -> NodeConfig:
     hubs = read_genesis(welcome.genesis).hubs
     return replace(
         first_config(home, "node"),
-        roles=(welcome.role, "requester") if wishes.buys else (welcome.role,),
-        listen=wishes.listen or "",
-        listen_is_chosen=wishes.listen is None and not hubs,
-        hub=wishes.hub,
+        roles=(welcome.role, "requester") if settings.buys else (welcome.role,),
+        listen=settings.listen or "",
+        listen_is_chosen=settings.listen is None and not hubs,
+        hub=settings.hub,
         connect=tuple(str(parse_endpoint(address, "connect")) for address in welcome.connect),
         desk=invitation.address,
     )
 
 
-def _validator_config(home: Path, invitation: Invitation, wishes: Wishes, welcome: Welcome) -> NodeConfig:
+def _validator_config(home: Path, invitation: Invitation, settings: JoinSettings, welcome: Welcome) -> NodeConfig:
     """Also makes its keys. In a network with hubs, a validator with a fixed address is one."""
     genesis = read_genesis(welcome.genesis)
-    make_seat_keys(home / "node", wishes.consensus_key, founds=False)
-    config = _config(home, invitation, wishes._replace(hub=genesis.hubs and bool(wishes.listen)), welcome)
+    make_seat_keys(home / "node", settings.consensus_key, founds=False)
+    config = _config(home, invitation, settings._replace(hub=genesis.hubs and bool(settings.listen)), welcome)
     host = host_towards(config.desk) or LOOPBACK
-    listen = str(in_a_row(wishes.listen, 2)[1]) if wishes.listen else kept_or_free(host, [""])[0]
-    return replace(config, engine_listen=listen, engine_program=engine_for(wishes.consensus_key))
+    listen = str(in_a_row(settings.listen, 2)[1]) if settings.listen else kept_or_free(host, [""])[0]
+    return replace(config, engine_listen=listen, engine_program=engine_for(settings.consensus_key))

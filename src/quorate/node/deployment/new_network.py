@@ -37,7 +37,6 @@ from quorate.model.protocols import NEWEST
 from quorate.model.transaction import Register
 from quorate.model.units import MIB, MicroCredits, Millis
 from quorate.model.validators import SeatKeys
-from quorate.node.addresses import LOOPBACK, in_a_row, require_free
 from quorate.node.admission.requests import Newcomer, read_request
 from quorate.node.config import NodeConfig
 from quorate.node.deployment.configs import LEDGER_FOLDERS, first_config, linked, save_config
@@ -46,6 +45,7 @@ from quorate.node.deployment.external_services import NO_EXTRAS, Extras
 from quorate.node.deployment.member_keys import identity_in, newcomer_in, tls_key_in, user_in
 from quorate.node.home import start_command
 from quorate.node.home_format import write_format
+from quorate.node.listen_addresses import LOOPBACK, in_a_row, require_free
 from quorate.node.roles.authority import rules
 
 CREDITS_MICRO = 10**12

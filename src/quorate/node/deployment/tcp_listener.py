@@ -16,8 +16,8 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from quorate.errors import ContradictoryOptions, InvalidField, PortTaken
 from quorate.files.private import replace_file
 from quorate.model.addresses import NodeAddress, parse_endpoint
-from quorate.node.addresses import bound, is_loopback
-from quorate.node.config import API_URL, TcpDoor, api_url
+from quorate.node.config import API_URL, TcpListener, api_url
+from quorate.node.listen_addresses import bound, is_loopback
 
 BACKLOG = 4_096
 TLS_OPTIONS = "--door-certificate FILE and --door-key FILE"
@@ -50,7 +50,7 @@ class OpenListener(NamedTuple):
             replace_file(folder / API_URL, f"{self.url}\n".encode())
 
 
-def open_tcp_listener(door: TcpDoor, last_url: str = "") -> OpenListener:
+def open_tcp_listener(door: TcpListener, last_url: str = "") -> OpenListener:
     """Port 0 becomes that of `last_url` if it is free, because invitations have named it. Raises PortTaken or a
     UserError."""
     host, port = _endpoint(door.address, "door")
@@ -102,7 +102,7 @@ def _endpoint(address: str, field: str) -> NodeAddress:
     return parse_endpoint(address, field)
 
 
-def _tls(door: TcpDoor, host: str) -> tuple[ssl.SSLContext, tuple[str, ...], str]:
+def _tls(door: TcpListener, host: str) -> tuple[ssl.SSLContext, tuple[str, ...], str]:
     """Also returns the names that the certificate fits, the best first, and its root."""
     if not (door.certificate and door.key):
         raise ContradictoryOptions("TLS needs two files", field="door", fix=f"give {TLS_OPTIONS}")

@@ -14,7 +14,7 @@ from quorate.ledger.rule import AuthenticatedTx
 from quorate.ledger.state import State
 from quorate.ledger.transactions import read_transaction
 from quorate.model.codec import Value
-from quorate.model.evidence import Signed
+from quorate.model.signed_statements import Signed
 from quorate.model.transaction import NOT_NOW
 from quorate.model.units import NodeId
 from quorate.node.loop_turn import Turn

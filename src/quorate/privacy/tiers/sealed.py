@@ -13,8 +13,8 @@ from typing import NamedTuple
 
 from quorate.crypto.commitments import InputCommitment, check_input, commit_input, input_opening
 from quorate.crypto.digests import KEY_BYTES, body_digest, remembered_digest, value_digest
-from quorate.crypto.ownership import OwnershipKey, OwnershipStatement, prove, statement_of
-from quorate.crypto.ownership import verify as verify_ownership
+from quorate.crypto.ownership_proof import OwnershipKey, OwnershipStatement, prove, statement_of
+from quorate.crypto.ownership_proof import verify as verify_ownership
 from quorate.crypto.ristretto import POINT_BYTES, Point
 from quorate.crypto.sealing import (
     InputSecret,

@@ -10,8 +10,8 @@ from fractions import Fraction
 from math import ceil
 
 from quorate.crypto.digests import digest
+from quorate.model.sentence_wording import SHOWN, Wording
 from quorate.model.verdict import Verdict
-from quorate.model.wording import SHOWN, Wording
 from quorate.verify.method import Method
 from quorate.verify.odds import Odds
 

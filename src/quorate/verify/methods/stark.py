@@ -11,10 +11,10 @@ from typing import Final
 from quorate.errors import ContradictoryOptions, NotProvable
 from quorate.model.job import JobCore
 from quorate.model.program import BYTECODE
+from quorate.model.sentence_wording import SHOWN, Wording
 from quorate.model.stark import CYCLES_MAX
 from quorate.model.trap import RunStatus
 from quorate.model.verdict import Verdict
-from quorate.model.wording import SHOWN, Wording
 from quorate.verify.method import Method
 from quorate.verify.odds import Odds, odds
 

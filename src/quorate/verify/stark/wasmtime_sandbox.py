@@ -18,7 +18,7 @@ import wasmtime
 
 from quorate.errors import ForbiddenImport, MalformedModule, UnsupportedMachine, WorldError
 from quorate.execute.wasm import settings
-from quorate.execute.wasm.artefacts import KEY_BYTES, ArtefactStore, cache_folder
+from quorate.execute.wasm.code_cache import KEY_BYTES, ArtefactStore, cache_folder
 from quorate.model.units import MIB, Digest
 from quorate.verify.stark.limits import ProverLimits, watched
 from quorate.verify.stark.wire import WireRefusal, text_in

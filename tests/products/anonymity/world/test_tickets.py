@@ -24,7 +24,7 @@ from quorate.api import endpoints, routes
 from quorate.api.bodies import SharedBytes
 from quorate.api.endpoints.registry import ACCESS
 from quorate.crypto.digests import blob_digest
-from quorate.ledger.quotas import REGISTRATIONS
+from quorate.ledger.rate_limits import REGISTRATIONS
 from quorate.model.access_views import Quotas
 from quorate.model.codec import decode, encode
 from quorate.model.ticket import AMOUNTS_MICRO, EPOCH_MS, TicketsSold, TicketTerms

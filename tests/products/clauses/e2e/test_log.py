@@ -26,7 +26,7 @@ from quorate.adapters.disk_folder import DiskFolder
 from quorate.client.blocking import Quorate
 from quorate.client.keyring import Keyring
 from quorate.model.grant import did_of
-from quorate.node.config import TcpDoor, api_url
+from quorate.node.config import TcpListener, api_url
 from quorate.node.deployment.configs import Switches
 from quorate.products.clauses.agent.control import start_agent
 from quorate.products.clauses.audit.log import AuditLog
@@ -87,7 +87,7 @@ class Office(NamedTuple):
 
 @pytest.fixture(scope="module")
 def office() -> Iterator[Office]:
-    with running(switches=Switches(door=TcpDoor("127.0.0.1:0"))) as network:
+    with running(switches=Switches(door=TcpListener("127.0.0.1:0"))) as network:
         client, owner = network.client(), Keyring(network.home / "client").identity()
         start_agent(network.home)
         text = CLAUSE.format(owner=did_of(owner.node_id), digest=file_name(DICE)).encode()

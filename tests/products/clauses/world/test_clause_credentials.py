@@ -14,7 +14,7 @@ from quorate.credentials.evidence_bundle import proved_by
 from quorate.errors import BadCredential, BadEvent, BadText, PolicyRefused, RevokedCredential
 from quorate.model.credential_views import CredentialCheck, CredentialOrder, PresentationOrder, StatusOrder
 from quorate.products.clauses.api import credentials as verbs
-from quorate.products.clauses.audit.personal_data import Consents, access_export, copies_of
+from quorate.products.clauses.audit.data_subject_rights import Consents, access_export, copies_of
 from quorate.products.clauses.rules import log_entries as told
 from quorate.products.clauses.rules.events import signed_event
 

@@ -25,7 +25,7 @@ from quorate.model.units import MIB, Digest
 from quorate.products.services.client.replay import write_folder
 from quorate.products.services.runtime import state as state_module
 from quorate.products.services.runtime.file_tree import AppTree
-from quorate.products.services.runtime.runner import AppState
+from quorate.products.services.runtime.runner_interface import AppState
 from quorate.products.services.runtime.state import PieceFile, PieceReader
 
 

@@ -19,14 +19,14 @@ from quorate.errors import WorldError
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.runtimes.published import runtime_named
 from quorate.execute.runtimes.store import RuntimeStore
-from quorate.execute.wasm.artefacts import ArtefactStore
+from quorate.execute.wasm.code_cache import ArtefactStore
 from quorate.hosting.merkle_dag import HeldPieces, put_folder
 from quorate.model.service_release import Release
 from quorate.model.units import MIB
 from quorate.products.services.client.release_builder import packed
 from quorate.products.services.runtime import workers
 from quorate.products.services.runtime.images import AppStore
-from quorate.products.services.runtime.runner import AppState
+from quorate.products.services.runtime.runner_interface import AppState
 from quorate.products.services.runtime.workers import DIED, JailedApps
 
 ENDLESS = 10**11

@@ -13,7 +13,7 @@ from tests.support.repository import ROOT
 from quorate.model.web import TICKS_HEADER, header_of
 from quorate.products.services.client.release_builder import packed
 from quorate.products.services.rules.slot_execution import TICK
-from quorate.products.services.runtime.runner import AppCall, AppEnd
+from quorate.products.services.runtime.runner_interface import AppCall, AppEnd
 
 RING = ROOT / "examples/services/ring"
 WAIT_TICKS, IDLE_TICKS = 30, 600

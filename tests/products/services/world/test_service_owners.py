@@ -49,7 +49,7 @@ from quorate.products.services.client.hosting_options import HostingWish
 from quorate.products.services.client.services import Services
 from quorate.products.services.node.host.chunk_store import ChunkStore
 from quorate.products.services.node.host.service_host import ServiceHost
-from quorate.products.services.runtime.runner import AppEnd
+from quorate.products.services.runtime.runner_interface import AppEnd
 from quorate.receipt.service import check_service_receipt, service_receipt_file
 
 ONE, TWO, BROKEN = world_app(), world_app({"app.wasm": b"two"}), world_app(label="broken")

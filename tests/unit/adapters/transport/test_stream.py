@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from quorate.adapters.transport.reachability import EXCUSE_S, RESTART_S, RETURN_S, Attendance
-from quorate.adapters.transport.stream import COPIES, COPY_BYTES_MIN, KEPT_BYTES_MAX, Stream
+from quorate.adapters.transport.reliable_stream import COPIES, COPY_BYTES_MIN, KEPT_BYTES_MAX, Stream
 from quorate.model.units import NodeId
 
 PEER = NodeId(bytes(32))

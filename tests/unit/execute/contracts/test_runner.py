@@ -14,7 +14,7 @@ from quorate.execute.contracts.outcomes import arguments_value, balances_of, con
 from quorate.execute.engine import CONTRACT, CONTRACT_ENGINES, Batch, Limits, Task
 from quorate.execute.pool.placement import MODULES_PER_WORKER, PoolSettings
 from quorate.execute.pool.pool import WorkerPool
-from quorate.execute.wasm.artefacts import ArtefactStore
+from quorate.execute.wasm.code_cache import ArtefactStore
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.language import reference
 from quorate.language.assembler import assemble

@@ -10,7 +10,7 @@ from typing import TypeAlias
 
 from quorate.adapters.consensus.cometbft.files import EngineFiles, key_kind
 from quorate.adapters.consensus.cometbft.protobuf import AbciMessage, read_request, response_bytes
-from quorate.model.consensus import Extension, Proposal, SnapshotOffer
+from quorate.model.consensus_port_types import Extension, Proposal, SnapshotOffer
 from quorate.ports import Application
 
 AbciAnswer: TypeAlias = dict[str, object]

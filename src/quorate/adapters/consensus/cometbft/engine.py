@@ -18,7 +18,7 @@ import msgspec
 
 from quorate.adapters.consensus.cometbft.abci import AbciServer
 from quorate.adapters.consensus.cometbft.files import EngineFiles, key_address, key_kind, public_part
-from quorate.adapters.consensus.cometbft.introductions import Introduction, Introductions
+from quorate.adapters.consensus.cometbft.peer_exchange import Introduction, Introductions
 from quorate.adapters.consensus.cometbft.process import EngineProcess, find_engine
 from quorate.adapters.consensus.cometbft.rpc import (
     HeaderQuestion,

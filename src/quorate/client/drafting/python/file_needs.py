@@ -16,12 +16,12 @@ from pathlib import Path
 from typing import Any
 
 from quorate.client.drafting.excluded_files import Sieve, is_secret, some
+from quorate.client.drafting.file_consent import OPTIONS_MAX, Need, common_name, too_many, with_needs
 from quorate.client.drafting.files import LocalFile, Named, listed, named_as, placed
-from quorate.client.drafting.needed_files import OPTIONS_MAX, Need, common_name, too_many, with_needs
 from quorate.client.drafting.python.abstract_interpreter import Scene, file_uses
 from quorate.client.drafting.python.abstract_values import ITEMS_MAX
 from quorate.client.drafting.python.file_calls import ANY, SCRIPT_FOLDER, UNKNOWN, PathUse
-from quorate.client.drafting.python.file_places import Locator, Target, base_after, covers, kind_of, matches
+from quorate.client.drafting.python.path_resolution import Locator, Target, base_after, covers, kind_of, matches
 from quorate.client.drafting.python.script import Script
 from quorate.client.drafting.python.working_folder import usual_folders
 from quorate.client.drafting.request import RunRequest

@@ -80,7 +80,7 @@ def world_parts(
             parts["file_times"] = dict(sorted(_times_of_change(request, contents)))
     # The random bytes of a job follow from its whole input, so a seed only has to be in it.
     if request.seed is not None or re.search(_MAY_DRAW, code):
-        parts["chance"] = request.seed
+        parts["unseeded_random"] = request.seed
     if re.search(_READS_VARIABLES, code):
         parts["variables"] = None
     return parts
@@ -109,7 +109,7 @@ def _native_parts(request: RunRequest, code: bytes, is_secret: bool) -> dict[str
         request.note("its timeouts run in real time, so slow or busy providers get less done before them")
     draws = all(re.search(words, code) for words in _DRAWS_IN_C) and not re.search(rb"(?i)seed|random_state", code)
     foreseen = ["random"] if draws else []
-    parts: dict[str, object] = {"foreseen": foreseen}
+    parts: dict[str, object] = {"static_findings": foreseen}
     if names := root_names(code):
         parts["root_names"] = names
     found = _zone(request, b"", is_secret)  # no word of the code is an obstacle here

@@ -17,12 +17,29 @@ STARTER = PACKAGES + "start.py"
 _NAME = "_starter"
 _IN_EACH_RUN = ("working_folder", "lookups")
 _IN_BOTH = (
-    *("chance", "figures", "file_times", "notebook", "notebook_display", "processor_count", "project", "system_files"),
-    *("variables", "windows", "for_PIL_ImageShow", "for_locale", "for_matplotlib", "for_numpy_random", "for_random"),
+    *(
+        "unseeded_random",
+        "figures",
+        "file_times",
+        "notebook",
+        "notebook_display",
+        "processor_count",
+        "project",
+        "system_files",
+    ),
+    *(
+        "variables",
+        "matplotlib_backend",
+        "for_PIL_ImageShow",
+        "for_locale",
+        "for_matplotlib",
+        "for_numpy_random",
+        "for_random",
+    ),
     "for_plotly_io",
 )
 _NATIVE = (
-    *("native", "native_zone", "data_links", "foreseen", "journal", "programs", "root_names"),
+    *("native", "native_zone", "data_links", "static_findings", "journal", "programs", "root_names"),
     *("for_cv2", "for_multiprocessing_connection", "for_webbrowser"),
 )
 """All other modules imitate what WebAssembly lacks."""

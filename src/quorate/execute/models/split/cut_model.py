@@ -15,9 +15,9 @@ from quorate.execute.models.onnxruntime_session import ModelSession
 from quorate.execute.models.split import inversion
 from quorate.execute.models.split.cut_points import Crossings
 from quorate.execute.models.split.cutting import Cutter
-from quorate.execute.models.split.messages import CutPlaces, Recovery, TailNeeds
 from quorate.execute.models.split.samples import Samples
 from quorate.execute.models.split.tails import tail_input
+from quorate.execute.models.split.worker_messages import CutPlaces, Recovery, TailNeeds
 from quorate.model.split import BOTTLENECK_VALUES_MAX, RECOVERED_PERCENT_MAX
 
 BUCKET = 32

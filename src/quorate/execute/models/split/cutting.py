@@ -13,7 +13,7 @@ from quorate.errors import BadCut
 from quorate.execute.models.numpy_arrays import NamedArrays, packed_arrays
 from quorate.execute.models.onnxruntime_session import ModelSession
 from quorate.execute.models.split.cut_points import OF_SHAPE, PRODUCTS, Crossings, reads
-from quorate.execute.models.split.messages import FirstLayers, LayerStep
+from quorate.execute.models.split.worker_messages import FirstLayers, LayerStep
 
 SMALL_VALUES = 64
 """Types are inferred without the weights above this size, which would only be copied."""

@@ -15,7 +15,7 @@ from quorate.errors import InvalidField, UserError
 from quorate.execute.models.inputs import NPY, NPZ, saved_arrays, text_in
 from quorate.execute.models.numpy_arrays import NamedArrays
 from quorate.execute.models.outline import ModelOutline, ModelPort
-from quorate.execute.models.split.messages import CutModelAt
+from quorate.execute.models.split.worker_messages import CutModelAt
 from quorate.execute.models.text import TextReader
 
 SAMPLES_MIN, SAMPLES_MAX, OWN_ARRAYS = 16, 2000, 64

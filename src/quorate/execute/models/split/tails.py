@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from quorate.execute.models.numpy_arrays import NamedArrays, unpacked_arrays
-from quorate.execute.models.split.messages import TailNeeds
+from quorate.execute.models.split.worker_messages import TailNeeds
 
 
 def tail_input(returned: NamedArrays, needs: TailNeeds) -> dict[str, Any]:

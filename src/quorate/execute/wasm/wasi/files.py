@@ -5,10 +5,10 @@ from __future__ import annotations
 import struct
 
 from quorate.execute.wasm.wasi.abi import APPEND, DESCRIPTOR_FLAGS, U32_MAX, CallRefused, Errno, Right
+from quorate.execute.wasm.wasi.checkpoints import hand_out_save
 from quorate.execute.wasm.wasi.descriptors import OpenFile
 from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, StreamInode
 from quorate.execute.wasm.wasi.meter import NAME_FUEL, VECTOR_FUEL
-from quorate.execute.wasm.wasi.saving import hand_out_save
 from quorate.execute.wasm.wasi.session import WasiSession
 
 VECTORS_MAX = 1_024

@@ -7,7 +7,7 @@ import weakref
 
 from quorate.execute.wasm.wasi import abi
 from quorate.execute.wasm.wasi.abi import CallRefused, Errno, Right
-from quorate.execute.wasm.wasi.content import Content
+from quorate.execute.wasm.wasi.file_content import Content
 from quorate.execute.wasm.wasi.meter import FIXED_DATE_NS, PIECE_BYTES, FuelMeter
 
 _STAT = struct.Struct("<8Q")

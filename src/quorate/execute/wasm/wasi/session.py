@@ -6,11 +6,11 @@ from collections.abc import Iterator, Sequence
 
 from quorate.execute.engine import RunEnd, Task
 from quorate.execute.wasm.wasi.abi import CallRefused, Errno
-from quorate.execute.wasm.wasi.changes import changed_files
-from quorate.execute.wasm.wasi.content import Mount
+from quorate.execute.wasm.wasi.changed_files import changed_files
+from quorate.execute.wasm.wasi.checkpoints import SaveTaker
 from quorate.execute.wasm.wasi.descriptors import OpenFiles
+from quorate.execute.wasm.wasi.file_content import Mount
 from quorate.execute.wasm.wasi.meter import PIECE_BYTES, FuelMeter, FuelTank, GuestMemory, GuestStopped
-from quorate.execute.wasm.wasi.saving import SaveTaker
 from quorate.execute.wasm.wasi.streams import GuestListener, GuestStreams
 from quorate.execute.wasm.wasi.tree import FileTree
 from quorate.model.trap import FAILURES, RunStatus

@@ -11,7 +11,7 @@ from typing import NamedTuple, TypeVar
 
 from quorate.errors import InvalidField
 from quorate.execute.wasm.wasi.abi import CallRefused, Errno
-from quorate.execute.wasm.wasi.content import HeldContent, Mount
+from quorate.execute.wasm.wasi.file_content import HeldContent, Mount
 from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, Inode, LinkInode, StreamInode
 from quorate.execute.wasm.wasi.meter import ENTRY_BYTES, ENTRY_FUEL, NAME_FUEL, FuelMeter
 from quorate.execute.wasm.wasi.streams import DEVICES, STREAM_RIGHTS

@@ -16,7 +16,7 @@ import msgspec
 from quorate.crypto.signing import node_id
 from quorate.crypto.tls_certificates import Authority, fingerprint_of
 from quorate.errors import InvalidField, NoNetwork, NotAMember, PolicyRefused, UserError
-from quorate.ledger.status import Status
+from quorate.ledger.status_codes import Status
 from quorate.model.admission import SECRET_BYTES, JoinRequest
 from quorate.model.admission_views import InvitationOrder, InvitationView, NewInvitation, RemovalOrder, RemovalView
 from quorate.model.codec import Value

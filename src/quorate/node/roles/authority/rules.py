@@ -21,11 +21,11 @@ from quorate.errors import (
     UserError,
 )
 from quorate.jobs.ledger_refusals import refusal_words
-from quorate.ledger.status import Status
+from quorate.ledger.status_codes import Status
 from quorate.model.admission import JoinRequest, RenewRequest
 from quorate.model.admission_views import MACHINES_MAX, MINUTES_MAX, InvitationOrder, InvitationState, shown_role
 from quorate.model.identity import KeyBundle
-from quorate.model.members import ID_DIGITS_MIN, UNINVITED, check_name
+from quorate.model.network_membership import ID_DIGITS_MIN, UNINVITED, check_name
 from quorate.model.transaction import Answer, Register
 from quorate.model.units import Millis, NodeId
 from quorate.node.admission import proof_of_work

@@ -14,8 +14,8 @@ import msgspec
 from quorate.crypto.digests import blob_digest
 from quorate.errors import MalformedBytes, PeerError, WorldError
 from quorate.ledger.archive import Archive
+from quorate.ledger.event_log import Journal
 from quorate.ledger.genesis import genesis_state
-from quorate.ledger.journal import Journal
 from quorate.ledger.snapshot import SnapshotHead, check_content, opened, read_head, unpacked
 from quorate.ledger.state import State
 from quorate.model.identity import KeyBundle

@@ -15,8 +15,8 @@ from quorate.ledger.state import State
 from quorate.messaging.envelopes import Message
 from quorate.model.codec import Value, decode, type_tag_in
 from quorate.model.dispute import AskCase
-from quorate.model.evidence import Hello, Proven
-from quorate.model.scores import PAGE_EVENTS, SCORES_MAX, AskScores, OperatorScore, ScoreNews
+from quorate.model.score_feed import PAGE_EVENTS, SCORES_MAX, AskScores, OperatorScore, ScoreNews
+from quorate.model.signed_statements import Hello, Proven
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.rate_limits import RateLimits

@@ -13,7 +13,7 @@ import contextlib
 from quorate.errors import DiskFull, InvalidField, PeerError, WorldError
 from quorate.ledger.archive import Archive
 from quorate.ledger.blocks import Replayed, replay_block
-from quorate.ledger.journal import Journal
+from quorate.ledger.event_log import Journal
 from quorate.ledger.snapshot import SnapshotHead, content_digest, packed
 from quorate.ledger.state import State
 from quorate.node.roles.ledger.block_store import LedgerRecords, broken, log_refused

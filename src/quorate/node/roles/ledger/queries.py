@@ -19,12 +19,12 @@ from quorate.messaging.envelopes import Message
 from quorate.model.anchor import AnchorNews, AskAnchor
 from quorate.model.channel import AskChannel, ChannelNews, ChannelStanding
 from quorate.model.codec import Value, decode, encode
-from quorate.model.evidence import Hello, Proven
-from quorate.model.members import NEWS_MAX, AskMembers, MemberNews, Removed
+from quorate.model.key_recovery import NO_KEY_RECORD, AskChange, AskKeys, KeyNews
 from quorate.model.money import AccountNews, AskAccount
+from quorate.model.network_membership import NEWS_MAX, AskMembers, MemberNews, Removed
 from quorate.model.note import AskNotes, NoteNews
-from quorate.model.recovery import NO_KEY_RECORD, AskChange, AskKeys, KeyNews
 from quorate.model.service import AskServices, ServiceNews
+from quorate.model.signed_statements import Hello, Proven
 from quorate.model.ticket import AskTickets, TicketNews
 from quorate.model.units import MicroCredits, Millis, NodeId
 from quorate.node.loop_turn import Turn

@@ -27,7 +27,7 @@ from quorate.ledger.obligations import obligations_of
 from quorate.ledger.reputation import score_of
 from quorate.ledger.rule import AuthenticatedTx
 from quorate.ledger.state import NEVER_MS, State
-from quorate.ledger.status import Status
+from quorate.ledger.status_codes import Status
 from quorate.ledger.transactions import TRANSACTIONS, read_transaction
 from quorate.messaging.envelopes import Message
 from quorate.messaging.registry import event_type
@@ -36,11 +36,11 @@ from quorate.model.channel import ChannelDrawn, ChannelOpened
 from quorate.model.codec import Value, decode
 from quorate.model.departure import AskObligations
 from quorate.model.dispute import Refuted
-from quorate.model.evidence import Proven, Signed
 from quorate.model.ledger_events import Registered, WindowsOpened
 from quorate.model.service import OpenService, ServiceChanged
 from quorate.model.settlement import Settlement
 from quorate.model.signature import Stamp
+from quorate.model.signed_statements import Proven, Signed
 from quorate.model.transaction import NOT_NOW, Answer, AskContract, AskStanding, Standing, StandingEntry
 from quorate.model.units import Millis, NodeId
 from quorate.node.loop_turn import Turn

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.signing import Identity
 from quorate.ledger.blocks import Block
-from quorate.ledger.journal import Journal
+from quorate.ledger.event_log import Journal
 from quorate.ledger.snapshot import packed, signed_head
 from quorate.ledger.state import State
 from quorate.model.units import KIB

@@ -20,7 +20,7 @@ from quorate.errors import AboveCap
 from quorate.model.device_profiles import profile_named
 from quorate.model.units import KIB, MIB
 from quorate.node.config import NodeConfig
-from quorate.node.roles.provider.memory import CGROUPS, PROC, power_of_two_in
+from quorate.node.roles.provider.available_memory import CGROUPS, PROC, power_of_two_in
 
 CARDS = Path("/sys/class/net")
 PIECE_BYTES, PIECES, TRIES = 32 * KIB, 8, 4

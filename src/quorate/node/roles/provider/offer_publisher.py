@@ -11,7 +11,7 @@ import msgspec
 
 from quorate.crypto.digests import value_digest
 from quorate.jobs.ledger_refusals import refusal_line
-from quorate.market.discovery import card_of, subjects_of
+from quorate.market.offer_search import card_of, subjects_of
 from quorate.messaging.envelopes import Message
 from quorate.model.agreement import Roster
 from quorate.model.codec import Value, decode, encode

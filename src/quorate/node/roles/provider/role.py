@@ -30,11 +30,11 @@ from quorate.model.dataset import DataUse
 from quorate.model.departure import Obligations
 from quorate.model.effects import Bill, Check, Effect, Fetch, Post, Prove, Run, Send, Stop
 from quorate.model.enclave import EnclaveChallenge
-from quorate.model.evidence import Proven, Signed
 from quorate.model.ledger_events import WindowsOpened
 from quorate.model.live_log import AskLog
 from quorate.model.offer import Offer
 from quorate.model.settlement import Settlement
+from quorate.model.signed_statements import Proven, Signed
 from quorate.model.transaction import (
     POSTED_RESULT_BYTES_MAX,
     Answer,
@@ -57,13 +57,13 @@ from quorate.node.plugins import ProviderPlugin
 from quorate.node.role import MessageHandler, Role, RoleCondition
 from quorate.node.roles.provider.assignment_checks import policy_refusal, refusal_of
 from quorate.node.roles.provider.blob_cache import BlobCache
-from quorate.node.roles.provider.briefs import Briefs, HeldBrief
 from quorate.node.roles.provider.credential_publisher import CredentialPublisher
 from quorate.node.roles.provider.enclave import EnclaveHost
 from quorate.node.roles.provider.job_heartbeats import JobHeartbeats
 from quorate.node.roles.provider.lease_spans import LeaseSpans
 from quorate.node.roles.provider.lease_storage import LEASE, lost_reveals, uncounted_rows
 from quorate.node.roles.provider.offer_publisher import OfferPublisher
+from quorate.node.roles.provider.pending_briefs import Briefs, HeldBrief
 from quorate.node.roles.provider.proof_queue import ProofQueue
 from quorate.node.roles.provider.resources import ProviderResources
 from quorate.node.roles.provider.runs import Ended, Runs, named
@@ -71,9 +71,8 @@ from quorate.node.roles.provider.runtime_recompiler import prepare_again
 from quorate.node.roles.provider.selling.bids import Answers
 from quorate.node.roles.provider.selling.channels import PayeeChannels
 from quorate.node.roles.provider.selling.prices import OwnPrices
-from quorate.node.roles.provider.selling.ways import Ways
+from quorate.node.roles.provider.selling.sale_modes import SaleModes
 from quorate.node.roles.provider.stale_leases import StaleLeases
-from quorate.node.roles.provider.wheels import MemberWheels
 from quorate.node.state_machines import Machines
 from quorate.node.telemetry.meters import by_stage
 
@@ -110,7 +109,7 @@ class Provider(Role):
         self.prices = OwnPrices(node, self._busy, lambda prices, turn: self.publisher.offer_prices(prices, turn))
         self.answers = Answers(node, self._seller, lambda offer: self.publisher.has_made(offer))
         self.briefs = Briefs()
-        self.ways = Ways(node, self.leases.live, self.earning, self.answers, lambda: self.publisher.offer)
+        self.ways = SaleModes(node, self.leases.live, self.earning, self.answers, lambda: self.publisher.offer)
         self.pulses = JobHeartbeats(
             node, self.leases.live, lambda key: self.runs.glimpse(key), lambda key: self.runs.is_fetching(key)
         )
@@ -138,8 +137,7 @@ class Provider(Role):
             self.node, self.prices.open(measured, self.proving.known_prices()), self._installed(measured)
         )
         arrays = Arrays(self.engine, self.publisher.offer.slots)
-        wheels = MemberWheels(self.node, self._resources.native) if self._resources.native else None
-        self.runs = Runs(self.node, self.held, arrays, self._seal_key, self._notify, self.enclave, wheels)
+        self.runs = Runs(self.node, self.held, arrays, self._resources, self._notify, self.enclave)
         self.ways.open(self.runs.holds)
 
     def restore(self, turn: Turn) -> None:

@@ -11,7 +11,6 @@ from functools import partial
 from typing import NamedTuple
 from weakref import WeakValueDictionary
 
-from quorate.crypto.wrapping import SealKey
 from quorate.enclave.messages import RunSealed
 from quorate.errors import BadCommitment, BadSeal, MalformedBytes, TooLarge, UserError
 from quorate.execute.arrays import Arrays
@@ -29,6 +28,7 @@ from quorate.node.node import Node
 from quorate.node.roles.provider.blob_cache import BlobCache
 from quorate.node.roles.provider.data_sets import DataUnavailable, MemberData, wanted_set
 from quorate.node.roles.provider.enclave import EnclaveHost
+from quorate.node.roles.provider.resources import ProviderResources
 from quorate.node.roles.provider.selling.slot_scheduler import NoSlot, SlotScheduler
 from quorate.node.roles.provider.wheels import MemberWheels, WheelsUnavailable
 from quorate.privacy.enclave_evidence import vouched_body
@@ -65,20 +65,19 @@ class Runs:
         node: Node,
         held: BlobCache,
         arrays: Arrays,
-        seal_key: SealKey,
+        resources: ProviderResources,
         notify: Callable[[bytes, lease.LeaseEvent], None],
         enclave: EnclaveHost | None,
-        wheels: MemberWheels | None,
     ) -> None:
         self.arrays = arrays
         self.holds = SlotScheduler(node, arrays)
         self.enclave = enclave
-        self.wheels = wheels
+        self.wheels = MemberWheels(node, resources.native) if resources.native else None
         self._awaiting_data: set[bytes] = set()
         self._data = MemberData(node)
         self._node = node
         self._held = held
-        self._seal_key = seal_key
+        self._seal_key = resources.seal_key
         self._notify = notify
         self._in_use: WeakValueDictionary[tuple[bytes, Program], ProgramInUse] = WeakValueDictionary()
         self._start_notices: dict[bytes, asyncio.TimerHandle] = {}

@@ -14,7 +14,7 @@ from quorate.execute.child_process import PYTHON, ChildProcess
 from quorate.execute.parent_channel import ToParent
 from quorate.execute.runtimes.published import published, runtime_named
 from quorate.execute.runtimes.store import RuntimeStore
-from quorate.node.roles.provider.memory import memory_available
+from quorate.node.roles.provider.available_memory import memory_available
 
 log = logging.getLogger("quorate.node")
 

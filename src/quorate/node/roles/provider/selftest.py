@@ -21,7 +21,7 @@ from quorate.execute.engine import WASM_PAGE_BYTES, Engine, Execution, Limits, T
 from quorate.execute.kind import SELF_TEST_LIMITS, KnownProgram
 from quorate.execute.kinds import KINDS
 from quorate.execute.parties.task import RUNS_PLANS
-from quorate.execute.wasm.behaviour import behaviour_of
+from quorate.execute.wasm.engine_fingerprint import behaviour_of
 from quorate.model.buying import FIRM
 from quorate.model.device_profiles import profile_named
 from quorate.model.offer import SIM_ENCLAVE, Offer, prices_of, tiers_of
@@ -30,8 +30,8 @@ from quorate.model.trap import RunStatus
 from quorate.model.units import HOUR_MS, Digest, Fuel, Millis, NodeId
 from quorate.node.build_manifest import own_build
 from quorate.node.config import NodeConfig
+from quorate.node.roles.provider.available_memory import memory_for_a_guest, power_of_two_in
 from quorate.node.roles.provider.capacity import offered_machine, steady
-from quorate.node.roles.provider.memory import memory_for_a_guest, power_of_two_in
 from quorate.privacy.tiers import tier_prices
 
 log = logging.getLogger("quorate.node")

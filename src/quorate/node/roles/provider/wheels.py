@@ -24,7 +24,7 @@ from quorate.execute.packages.cache import in_thread
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.model.wheel_lock import Wheel, WheelLock
 from quorate.node.node import Node
-from quorate.node.packages import download, file_range, patience_s, wait_while
+from quorate.node.package_transfer import download, file_range, patience_s, wait_while
 from quorate.node.range_requests import PAUSE_S
 
 log = logging.getLogger("quorate.node")

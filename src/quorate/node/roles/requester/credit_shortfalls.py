@@ -17,8 +17,8 @@ from quorate.jobs.ledger_refusals import FIX, more_credits
 from quorate.jobs.requester.lifecycle import CREDITS_BACK
 from quorate.jobs.requester.state import JobState
 from quorate.jobs.requester.timeouts import phase_deadline
-from quorate.ledger.status import Status
-from quorate.market.amounts import in_credits
+from quorate.ledger.status_codes import Status
+from quorate.market.amount_formatting import in_credits
 from quorate.market.pricing import escrow_micro
 from quorate.model.money import Holdings
 from quorate.model.transaction import Answer, OpenEscrow

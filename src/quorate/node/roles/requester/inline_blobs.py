@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from quorate.jobs.requester.receipt import drawn_members
 from quorate.jobs.requester.state import JobState
 from quorate.model.effects import Send
-from quorate.model.evidence import INLINE_BLOB_BYTES_MAX
+from quorate.model.signed_statements import INLINE_BLOB_BYTES_MAX
 from quorate.model.units import Digest, NodeId
 from quorate.node.loop_turn import Turn
 from quorate.ports import Blobs

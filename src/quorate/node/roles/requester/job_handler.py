@@ -15,7 +15,7 @@ from quorate.crypto.digests import blob_digest, body_digest, value_digest
 from quorate.errors import ClockSkew, IdempotencyConflict, InvalidField, UnknownJob
 from quorate.execute.kinds import blobs_of
 from quorate.jobs.admission import admit, require_consumer
-from quorate.jobs.bodies import job_of
+from quorate.jobs.decoded_bodies import job_of
 from quorate.jobs.explain import explain
 from quorate.jobs.quote import quoted_here, way_lines
 from quorate.jobs.requester import lifecycle, local_jobs
@@ -24,7 +24,7 @@ from quorate.jobs.requester.state import CancelAsked, JobState, Wrap, Wrapped, n
 from quorate.market.placement import require_here
 from quorate.model.enclave import EvidenceOrder, GatheredEvidence
 from quorate.model.job import Job, JobCore
-from quorate.model.listing import JobFilter, checked_name
+from quorate.model.job_listing import JobFilter, checked_name
 from quorate.model.live_log import StreamName
 from quorate.model.market_views import MarketFilter, MarketOrder, MarketView
 from quorate.model.outcome import Outcome, Receipt

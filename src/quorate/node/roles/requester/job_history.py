@@ -9,7 +9,7 @@ from typing import TypeAlias
 
 from quorate.jobs.requester.state import JobEvent, JobState
 from quorate.model.effects import Effect
-from quorate.model.listing import JobFilter
+from quorate.model.job_listing import JobFilter
 from quorate.model.outcome import ENDINGS
 from quorate.model.units import NodeId
 from quorate.model.views import JobList, JobView

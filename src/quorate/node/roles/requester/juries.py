@@ -19,7 +19,7 @@ from quorate.execute.kinds import blobs_of
 from quorate.jobs.requester.state import JobState, Matched, Unmatched
 from quorate.ledger.jury import INEXACT, LONG, PRIVATE, PROVED, STOPPABLE, beyond_juries
 from quorate.ledger.state import RETAIN_MS
-from quorate.ledger.status import Status
+from quorate.ledger.status_codes import Status
 from quorate.market.matching import term_ms
 from quorate.market.pricing import spend_at_most
 from quorate.messaging.envelopes import Message, Outgoing

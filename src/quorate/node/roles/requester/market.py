@@ -10,10 +10,10 @@ from typing import get_args
 
 from quorate.errors import NoNetwork
 from quorate.jobs.requester.state import JobState
-from quorate.market.discovery import ANY, Wanted, distance, function_subject, tier_subject
 from quorate.market.offer_book import Listing
+from quorate.market.offer_search import ANY, Wanted, distance, function_subject, tier_subject
+from quorate.market.price_survey import medians, wares
 from quorate.market.pricing import job_price_at_most, priced
-from quorate.market.survey import medians, wares
 from quorate.model.codec import decode
 from quorate.model.discovery import WANTED
 from quorate.model.job import PrivacyWord

@@ -36,11 +36,11 @@ from quorate.model.departure import Obligations
 from quorate.model.dispute import Refuted
 from quorate.model.effects import Bill, Cover, Effect, Fetch, FindOffers, Keep, Post, Run, Send, Stop, VerifyProof
 from quorate.model.enclave import MemberEvidence
-from quorate.model.evidence import Hello, Proven, Signed
 from quorate.model.live_log import LogPart, Pulse
 from quorate.model.offer import DeviceClass, Offer
 from quorate.model.preemption import Stopping
 from quorate.model.settlement import Settlement
+from quorate.model.signed_statements import Hello, Proven, Signed
 from quorate.model.transaction import Answer, AskContract, Cancel, OpenEscrow, Standing
 from quorate.model.units import Digest, JobId, NodeId
 from quorate.node.bandwidth import cap_of_results
@@ -56,7 +56,7 @@ from quorate.node.roles.requester.buying.asks import Asks
 from quorate.node.roles.requester.buying.auctions import Auctions
 from quorate.node.roles.requester.buying.channels import PayerChannels
 from quorate.node.roles.requester.buying.credentials import Presentations
-from quorate.node.roles.requester.buying.experience import OwnExperience
+from quorate.node.roles.requester.buying.local_reputation import LocalReputation
 from quorate.node.roles.requester.buying.market_state import MarketState
 from quorate.node.roles.requester.buying.offers import Offers
 from quorate.node.roles.requester.buying.provider_search import Finder
@@ -110,7 +110,7 @@ class Requester(Role):
         )
         self.market.absence = node.presence.absence
         self.market.is_withdrawing = node.presence.is_withdrawing
-        self.experience = OwnExperience(node)
+        self.experience = LocalReputation(node)
         self.market.experience = self.experience.score
         self.presentations = Presentations(node, TrustStore(home) if home else None)
         self.market.on_offer = self.presentations.fetch

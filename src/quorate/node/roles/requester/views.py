@@ -21,10 +21,10 @@ from quorate.jobs.requester.state import JobState, Slot
 from quorate.jobs.requester.statements import own_statements
 from quorate.jobs.requester.timeouts import ADVICE, running_clock
 from quorate.model.agreement import Agreement, Roster
-from quorate.model.evidence import Proven, Signed
 from quorate.model.identity import KeyBundle
+from quorate.model.key_recovery import KeysProof
 from quorate.model.outcome import Delivered, Outcome, Receipt, ending_of
-from quorate.model.recovery import KeysProof
+from quorate.model.signed_statements import Proven, Signed
 from quorate.model.submission import Draw, Draws
 from quorate.model.units import Digest, MicroCredits, Millis
 from quorate.model.views import VERIFYING, JobView, NetworkView, NoteView, SpotMark

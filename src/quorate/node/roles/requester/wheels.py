@@ -16,7 +16,7 @@ from quorate.execute.native.program import lock_of
 from quorate.execute.packages.files import PackageFiles
 from quorate.model.units import Digest, NodeId
 from quorate.model.wheel_lock import Wheel, WheelLock
-from quorate.node.packages import file_range, wait_while
+from quorate.node.package_transfer import file_range, wait_while
 from quorate.node.roles.requester.role import Requester
 
 log = logging.getLogger("quorate.node")

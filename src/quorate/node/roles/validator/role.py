@@ -21,12 +21,12 @@ from quorate.jobs.ledger_refusals import refusal_line
 from quorate.ledger.blocks import Overdue, Produced
 from quorate.ledger.consensus_entries import entry_of
 from quorate.ledger.rule import AuthenticatedTx
-from quorate.ledger.status import Status
+from quorate.ledger.status_codes import Status
 from quorate.ledger.transactions import read_transaction
 from quorate.ledger.validator_changes import awaits_endorsement
 from quorate.model.codec import Value
 from quorate.model.effects import Post
-from quorate.model.evidence import quoted
+from quorate.model.signed_statements import quoted
 from quorate.model.transaction import NOT_NOW, Answer
 from quorate.model.units import MIB, Millis, NodeId
 from quorate.model.upgrade import Upgrade

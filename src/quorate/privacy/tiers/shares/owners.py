@@ -23,8 +23,8 @@ from quorate.model.job import Job, JobCore
 from quorate.model.mpc_owners import CONSENT_DOMAIN, Gathering, OwnerKeys, OwnersProposal, SignedConsent
 from quorate.model.mpc_plan import Plan
 from quorate.model.offer import Offer
+from quorate.model.sentence_wording import Wording
 from quorate.model.units import Digest, NodeId
-from quorate.model.wording import Wording
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.owned import PRESENT, require_closed
 from quorate.mpc.plans.schedule import ELEMENT_BYTES

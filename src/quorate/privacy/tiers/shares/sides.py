@@ -20,9 +20,9 @@ from quorate.model.mpc_owners import has_owners, plan_in
 from quorate.model.mpc_plan import Plan, PlanInput, PlanStep
 from quorate.model.mpc_session import PLACES, SessionRecord
 from quorate.model.output import Output
+from quorate.model.sentence_wording import SHOWN, Wording
 from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.model.views import SessionQuote
-from quorate.model.wording import SHOWN, Wording
 from quorate.privacy.claims import FUEL_BUCKET_MIN, bucket, claim, plain_outcome
 from quorate.privacy.tier import Dealing, JobKeys, OpenedInput, Place, PlanInputs, Sealed
 from quorate.privacy.tiers.sealed import HiddenInput, SealedMember, SealedOwner, SealedPublic, output_info

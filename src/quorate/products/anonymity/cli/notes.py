@@ -11,11 +11,11 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import foreground, render
-from quorate.cli.files_out import require_place, write_whole
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.job_options import whole_number
 from quorate.cli.machines.money import Owner, folder_of
+from quorate.cli.output_files import require_place, write_whole
 from quorate.client.client import Client
 from quorate.client.keyring import pseudonym_keyring
 from quorate.crypto.digests import value_digest

@@ -10,15 +10,15 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from quorate.client.address import api_client_for
 from quorate.client.client import Client, Home
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
 from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keyring import USER, keyring_of
+from quorate.client.node_address import api_client_for
 from quorate.client.sealing import Parties
 from quorate.errors import ContradictoryOptions, NoCrowd, NoTicket, PolicyRefused
-from quorate.model.cause import UNLABELLED
+from quorate.model.job_labels import UNLABELLED
 from quorate.model.network import Genesis
 from quorate.model.units import MicroCredits
 from quorate.node.config import home_folder, load_genesis

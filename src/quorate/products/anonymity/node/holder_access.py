@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from quorate import errors
-from quorate.ledger.quotas import REGISTRATIONS
+from quorate.ledger.rate_limits import REGISTRATIONS
 from quorate.model.money import MoneyOrder
 from quorate.model.ticket import TicketTerms
 from quorate.model.units import HOUR_MS, NodeId

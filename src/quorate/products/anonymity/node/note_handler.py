@@ -15,12 +15,11 @@ from quorate.access.caller import OWNER, Caller
 from quorate.crypto.checkpoints import last_era
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.jobs.ledger_refusals import SET_CLOCK, refusal_error
-from quorate.ledger.status import Status
+from quorate.ledger.status_codes import Status
 from quorate.ledger.transactions import read_transaction
 from quorate.messaging.envelopes import Message
 from quorate.messaging.signed_transactions import signed_order
 from quorate.model.codec import type_tag, type_tag_in
-from quorate.model.evidence import Proven
 from quorate.model.money import MoneyOrder
 from quorate.model.note import (
     NOTE_FEE_MICRO,
@@ -36,6 +35,7 @@ from quorate.model.note import (
     SpendNote,
 )
 from quorate.model.service_receipt import RecordProof
+from quorate.model.signed_statements import Proven
 from quorate.model.ticket import TicketTerms
 from quorate.model.units import DIGEST_BYTES, NodeId
 from quorate.node.admission.proof_of_work import solves, ticket_puzzle

@@ -13,15 +13,15 @@ from quorate.crypto import blind_rsa
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.sealing import open_chunks, seal_chunks
 from quorate.jobs.ledger_refusals import SET_CLOCK, refusal_error
-from quorate.ledger.status import Status
+from quorate.ledger.status_codes import Status
 from quorate.ledger.tickets import ticket_message
 from quorate.ledger.transactions import read_transaction
 from quorate.messaging.envelopes import Message
 from quorate.messaging.signed_transactions import signed_order
 from quorate.model.codec import decode, type_tag, type_tag_in
-from quorate.model.evidence import Proven
 from quorate.model.money import MoneyOrder
 from quorate.model.signature import Stamp
+from quorate.model.signed_statements import Proven
 from quorate.model.ticket import (
     AMOUNTS_MICRO,
     EPOCH_MS,

@@ -20,8 +20,8 @@ from quorate.products.clauses.agent.cases import Cases
 from quorate.products.clauses.agent.context import AgentContext
 from quorate.products.clauses.agent.text_store import TextStore
 from quorate.products.clauses.api.audits import RetentionHandler
+from quorate.products.clauses.audit.file_retention import FOR_EVER, due_files, since_deletion
 from quorate.products.clauses.audit.index import FileUse, LogIndex
-from quorate.products.clauses.audit.retention import FOR_EVER, due_files, since_deletion
 from quorate.products.clauses.rules.log_entries import NO_LABELS, EntryLabels, FileDeleted, FileName
 
 log = logging.getLogger("quorate.agent")

@@ -11,8 +11,8 @@ from quorate import errors
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
 from quorate.client.results import Result
-from quorate.model.cause import Cause
 from quorate.model.codec import encode
+from quorate.model.job_labels import Cause
 from quorate.model.outcome import Receipt
 from quorate.model.units import JobId
 from quorate.products.clauses.agent.case_files import CaseFiles

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 
 from quorate.crypto.merkle import SHA256
 from quorate.errors import BrokenLog, InvalidField, LogForked, TooLarge, UnknownBlob
-from quorate.ledger.journal import Journal
+from quorate.ledger.event_log import Journal
 from quorate.model.units import Digest
 from quorate.ports import Folder
 from quorate.products.clauses.audit import tiles

@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 from quorate.crypto.merkle import SHA256
 from quorate.errors import BrokenLog
-from quorate.ledger.journal import Journal
+from quorate.ledger.event_log import Journal
 from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.products.clauses.audit.signed_checkpoints import TreeHead
 from quorate.products.clauses.audit.tiles import ENTRIES, WIDTH, entries_in, new_tree, places

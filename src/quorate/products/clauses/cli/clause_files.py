@@ -10,9 +10,9 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import foreground, render
-from quorate.cli.files_out import write_whole
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.output_files import write_whole
 from quorate.client.clock import now_ms
 from quorate.client.drafting.sources import content_of, module_of
 from quorate.client.formatting.units import plural

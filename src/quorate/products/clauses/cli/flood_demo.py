@@ -20,19 +20,19 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import foreground, render
+from quorate.cli.demo.command_runner import COMMAND_S_MAX, QUORATE, Prompt
 from quorate.cli.demo.commands import add_runtime
-from quorate.cli.demo.prompt import COMMAND_S_MAX, QUORATE, Prompt
-from quorate.cli.demo.stage import Narrator, temporary_home
-from quorate.cli.files_out import write_whole
+from quorate.cli.demo.setup import Narrator, temporary_home
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
+from quorate.cli.output_files import write_whole
 from quorate.client.blocking import connect
 from quorate.client.keyring import pseudonym_keyring
 from quorate.credentials.openvc import require_library
-from quorate.node.addresses import LOOPBACK, kept_or_free
-from quorate.node.config import TcpDoor
+from quorate.node.config import TcpListener
 from quorate.node.deployment import control, localnet
 from quorate.node.deployment.configs import Switches
+from quorate.node.listen_addresses import LOOPBACK, kept_or_free
 from quorate.products.clauses.cli.templates import TEMPLATES
 
 REGIONS = ("TG", "TG", "TG", "TG", "GH", "")
@@ -112,7 +112,7 @@ def play(home: Path, narrator: Narrator, out: Path) -> FloodPlayed:
     prompt = Prompt(home, narrator)
     narrator.step(f"A local network with {len(REGIONS)} providers. The office writes a clause")
     address = _free_address()
-    net = localnet.up(home, len(REGIONS), switches=Switches(door=TcpDoor(address)))
+    net = localnet.up(home, len(REGIONS), switches=Switches(door=TcpListener(address)))
     prompt.show("clause new flood", without=("next: ", "after publishing", "  quorate witness"))
     prompt.show("clause check flood.toml --try events.jsonl", expect="good; ")
     _credentials(prompt)

@@ -12,9 +12,9 @@ from msgspec.structs import replace
 from quorate import errors
 from quorate.api.endpoints.policies import adopt_policy, list_policies
 from quorate.cli import foreground, render
-from quorate.cli.files_out import write_whole
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.output_files import write_whole
 from quorate.client.clock import now_ms
 from quorate.client.formatting.units import plural
 from quorate.client.keyring import keyring_of

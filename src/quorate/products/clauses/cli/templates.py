@@ -7,7 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.cli.examples import example
+from quorate.cli.example_files import example
 from quorate.client.client import aconnect
 from quorate.client.keyring import pseudonym_keyring
 from quorate.client.pseudonyms import fund_pseudonym, new_pseudonym, open_pseudonym

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from quorate.cli.files_out import write_whole
+from quorate.cli.output_files import write_whole
 from quorate.client.drafting.contract_calls import function_named, require_parameters, usage
 from quorate.errors import BadContract, InvalidField, MalformedBytes, TooLarge, UnreadableFile, WrongArguments
 from quorate.execute.contract_declaration import WASM_MAGIC

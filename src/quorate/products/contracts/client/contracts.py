@@ -8,7 +8,7 @@ from quorate.client.api_client import ApiClient
 from quorate.client.draft import Draft
 from quorate.client.drafting.contract_calls import check_born_with
 from quorate.client.drafting.defaults import TRUST
-from quorate.client.drafting.programs import outline_of
+from quorate.client.drafting.wasm_programs import outline_of
 from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.sealing import Parties
 from quorate.crypto.digests import blob_digest, body_digest, value_digest

@@ -20,16 +20,16 @@ from quorate.jobs.ledger_refusals import refusal_error
 from quorate.jobs.requester.state import JobState
 from quorate.language.state import EMPTY_STATE, ContractState
 from quorate.ledger.contracts import succeeded
-from quorate.ledger.status import Status
+from quorate.ledger.status_codes import Status
 from quorate.market.pricing import storage_price
 from quorate.messaging.envelopes import Message, Outgoing
 from quorate.model.codec import Value, decode
 from quorate.model.contract import Deployment
 from quorate.model.effects import Post
-from quorate.model.evidence import Signed
 from quorate.model.job import Job
 from quorate.model.offer import Prices
 from quorate.model.settlement import Settlement
+from quorate.model.signed_statements import Signed
 from quorate.model.submission import DeployOrder
 from quorate.model.transaction import Answer, AskContract, ContractHead, Deploy, DrawPanel, Panel, Settle
 from quorate.model.units import Digest

@@ -12,9 +12,9 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import broken_pipe, foreground, render
-from quorate.cli.files_out import require_place, write_whole
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.output_files import require_place, write_whole
 from quorate.model.web import REQUEST_BYTES_MAX, header_of
 from quorate.products.services.cli import output as lines
 from quorate.products.services.cli.output import SpendDay

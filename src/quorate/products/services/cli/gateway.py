@@ -99,7 +99,7 @@ def _proxy(address: str) -> str:
 
 
 def _tls(address: str, domain: str, hosts: Sequence[str], pairs: Sequence[tuple[Path, Path]]) -> SSLContext | None:
-    from quorate.node.addresses import is_loopback
+    from quorate.node.listen_addresses import is_loopback
     from quorate.products.services.api.gateway.domains import Certificates
 
     if not _HOST.fullmatch(domain):

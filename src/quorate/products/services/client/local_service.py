@@ -23,7 +23,7 @@ from quorate.products.services.rules.backend import Served
 from quorate.products.services.rules.owner_signatures import order_request
 from quorate.products.services.rules.slot_execution import NO_START, WROTE, ServiceProgram, tick_after, tick_due_ms
 from quorate.products.services.rules.static_sites import site_served
-from quorate.products.services.runtime.runner import AppRunner
+from quorate.products.services.runtime.runner_interface import AppRunner
 
 
 class HereService:

@@ -17,7 +17,7 @@ from quorate.execute.engine import COMMAND
 from quorate.execute.runtimes.published import runtime_named
 from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
 from quorate.execute.wasm.compile_limits import inspect
-from quorate.execute.wasm.policy import check_program
+from quorate.execute.wasm.import_policy import check_program
 from quorate.hosting.merkle_dag import HeldPieces, put_folder, put_release
 from quorate.model.codec import decode, encode
 from quorate.model.service_release import TICK_MS_MIN, Release

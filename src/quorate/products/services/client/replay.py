@@ -15,7 +15,7 @@ from quorate.model.units import Digest
 from quorate.products.services.client.member_calls import ConfirmedAnswer, ServiceMembers
 from quorate.products.services.rules.owner_signatures import order_in
 from quorate.products.services.rules.slot_execution import ServiceProgram
-from quorate.products.services.runtime.runner import AppRunner
+from quorate.products.services.runtime.runner_interface import AppRunner
 
 PRUNE_PIECES = 2048
 """So many new pieces may lie in memory before those of earlier states are dropped."""

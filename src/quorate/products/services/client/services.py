@@ -47,7 +47,7 @@ from quorate.products.services.client.hosting_options import (
 from quorate.products.services.client.log_lines import MessageLine, lines_of, lines_of_reads
 from quorate.products.services.client.member_calls import CallingTools, ServiceMembers
 from quorate.products.services.rules.owner_signatures import order_message, permit_for
-from quorate.products.services.runtime.runner import AppRunner
+from quorate.products.services.runtime.runner_interface import AppRunner
 from quorate.receipt.service import proven_record, service_trust
 
 if TYPE_CHECKING:
@@ -302,11 +302,10 @@ class Services:
                 async for line in _lines(members, number, await members.count()):
                     number += 1
                     yield line
-                if turn % NOTES_EVERY == 0:
-                    noted = await _read_lines(members)
-                    for line in (one for one in noted if one.request not in said):
-                        yield line
-                    said.update(one.request for one in noted)
+                noted = await _read_lines(members) if turn % NOTES_EVERY == 0 else ()
+                for line in (one for one in noted if one.request not in said):
+                    yield line
+                said.update(one.request for one in noted)
             except errors.NotServing:
                 members = self._members(await self.record(name))
             await asyncio.sleep(FOLLOW_S)

@@ -8,7 +8,7 @@ import asyncio
 from quorate import errors
 from quorate.access.caller import Caller
 from quorate.ledger.services import service_id
-from quorate.ledger.status import Status
+from quorate.ledger.status_codes import Status
 from quorate.ledger.transactions import read_transaction
 from quorate.model.money import Holdings, MoneyOrder
 from quorate.model.service import NAME_RULE, ChangeService, OpenService, ServiceRecord, is_service_name

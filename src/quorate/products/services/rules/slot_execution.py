@@ -30,7 +30,7 @@ from quorate.model.service_slot import (
 from quorate.model.units import MINUTE_MS, Digest, Fuel, Millis
 from quorate.model.web import OWN_PATHS, TICKS_HEADER, WebRequest, header_of, sentence
 from quorate.products.services.rules.owner_signatures import order_in
-from quorate.products.services.runtime.runner import AppCall, AppEnd, AppRunner, AppState
+from quorate.products.services.runtime.runner_interface import AppCall, AppEnd, AppRunner, AppState
 
 PIECES_A_STEP = 64
 ENTRY_BYTES = 512

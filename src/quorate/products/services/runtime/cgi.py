@@ -8,7 +8,7 @@ from urllib.parse import unquote_to_bytes
 from quorate.execute.wasm.wasi.meter import GuestStopped
 from quorate.model import web
 from quorate.model.trap import RunStatus
-from quorate.products.services.runtime.runner import AppCall
+from quorate.products.services.runtime.runner_interface import AppCall
 
 NO_WEBSOCKET = "a service has no WebSocket; take messages by POST, and write events to /out/stream/NAME"
 OWN_HEADERS = "quorate-"

@@ -8,7 +8,7 @@ from typing import cast
 
 from quorate.errors import TooLarge
 from quorate.execute.wasm.wasi.abi import CallRefused, Errno
-from quorate.execute.wasm.wasi.content import Content
+from quorate.execute.wasm.wasi.file_content import Content
 from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, Inode, LinkInode, StreamInode
 from quorate.execute.wasm.wasi.meter import FuelMeter, GuestStopped
 from quorate.execute.wasm.wasi.streams import DEVICES, STREAM_RIGHTS
@@ -19,7 +19,7 @@ from quorate.model.service_slot import SENT_BYTES_MAX, SENT_MAX
 from quorate.model.trap import RunStatus
 from quorate.model.units import Digest
 from quorate.model.workspace import FILES_MAX, PATH_DEPTH_MAX
-from quorate.products.services.runtime.runner import AppState
+from quorate.products.services.runtime.runner_interface import AppState
 from quorate.products.services.runtime.state import PieceFile, PieceFolder, PieceReader
 
 _SENT_NAME = re.compile(rb"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")

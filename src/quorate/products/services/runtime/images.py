@@ -21,7 +21,7 @@ from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.prepare import Preparations
 from quorate.execute.runtimes.published import IMAGE, PublishedRuntime, runtime_of
 from quorate.execute.runtimes.store import RuntimeStore, opened, parts_of
-from quorate.execute.wasm.artefacts import ArtefactStore, PreparedFiles
+from quorate.execute.wasm.code_cache import ArtefactStore, PreparedFiles
 from quorate.hosting.merkle_dag import Pieces
 from quorate.model.service_release import Release
 from quorate.model.units import KIB, MIB

@@ -19,10 +19,10 @@ from quorate.errors import MalformedBytes, UserError
 from quorate.execute.engine import COMMAND, WASM_PAGE_BYTES, Limits, RunEnd, Task
 from quorate.execute.runtimes.mapped import FONTS_FOLDER, fonts_path, library_of
 from quorate.execute.runtimes.published import IMAGE, runtime_of
-from quorate.execute.wasm import policy
+from quorate.execute.wasm import import_policy
 from quorate.execute.wasm.machine_code import CODE
-from quorate.execute.wasm.wasi.content import HeldContent
 from quorate.execute.wasm.wasi.descriptors import OpenFiles
+from quorate.execute.wasm.wasi.file_content import HeldContent
 from quorate.execute.wasm.wasi.inodes import FolderInode
 from quorate.execute.wasm.wasi.meter import FUEL_RESERVE, GuestStopped
 from quorate.execute.wasm.wasi.session import WasiSession
@@ -38,9 +38,9 @@ from quorate.model.web import HEADERS_BYTES_MAX, sentence
 from quorate.model.workspace import NO_WORKSPACE, Workspace
 from quorate.products.services.runtime import cgi
 from quorate.products.services.runtime.file_tree import AppTree
-from quorate.products.services.runtime.memory import AppImage
+from quorate.products.services.runtime.memory_reset import AppImage
 from quorate.products.services.runtime.messages import START_FUEL, module_in
-from quorate.products.services.runtime.runner import AppCall, AppEnd, AppState
+from quorate.products.services.runtime.runner_interface import AppCall, AppEnd, AppState
 
 HARNESS = Path(__file__).with_name("wsgi.py.txt").read_text("utf-8")
 IMAGE_DATE_MS = 1_767_225_600_000
@@ -139,7 +139,7 @@ class AppMachine(WasmtimeEngine):
         if self._code is None:
             self._code = self.compile(module_in(self._release, self.pieces))
         program = self._code
-        policy.check_program(program.outline, COMMAND)
+        import_policy.check_program(program.outline, COMMAND)
         if program.linked is None:
             raise AppFailed("the program imports from other modules; link it into one")
         store = self._new_store(program)

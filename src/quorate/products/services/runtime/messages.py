@@ -17,7 +17,7 @@ from quorate.model.service_release import Release
 from quorate.model.service_slot import MESSAGE_LOG_BYTES_MAX, SENT_MAX, SentBytes
 from quorate.model.units import MIB, Count, Hash, Word
 from quorate.model.web import WebReply
-from quorate.products.services.runtime.runner import AppCall, AppState
+from quorate.products.services.runtime.runner_interface import AppCall, AppState
 
 START_FUEL = 6 * 10**10
 """For the import of a Python app."""

@@ -14,14 +14,14 @@ from quorate.execute.child_process import ForkServer
 from quorate.execute.engine import MEMORY_BYTES_MAX
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.runtimes.store import KEY_FILE, RuntimeStore
-from quorate.execute.wasm.artefacts import KEY_BYTES, ArtefactStore, cache_folder
+from quorate.execute.wasm.code_cache import KEY_BYTES, ArtefactStore, cache_folder
 from quorate.hosting.merkle_dag import EMPTY_FOLDER, Pieces
 from quorate.model.service_release import Release
 from quorate.model.web import OWN_PATHS, WebHeader, WebRequest, sentence
 from quorate.products.services.runtime import messages
 from quorate.products.services.runtime.fork_server import forked_process, kill
 from quorate.products.services.runtime.images import AppStore, PreparedApp
-from quorate.products.services.runtime.runner import AppCall, AppEnd, AppRunner, AppState
+from quorate.products.services.runtime.runner_interface import AppCall, AppEnd, AppRunner, AppState
 
 SLOWEST_FUEL_PER_S = 10**8
 READ_NICENESS = 3

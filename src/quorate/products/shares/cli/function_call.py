@@ -10,10 +10,10 @@ from quorate.cli import foreground, render
 from quorate.cli.foreground import with_client
 from quorate.cli.global_options import OutputOptions
 from quorate.cli.quote import fitted_soon, print_quote_of
-from quorate.cli.summary import operators_line, price_line
+from quorate.cli.run_summary import operators_line, price_line
 from quorate.client.job_hook import ATTEMPTS
 from quorate.errors import InvalidField
-from quorate.market.amounts import in_credits
+from quorate.market.amount_formatting import in_credits
 from quorate.products.shares.cli.output import operators_as_data, print_result, print_value
 from quorate.products.shares.client.drafts import PlanOptions, draft_of
 from quorate.products.shares.client.tables import Column, DataTable

@@ -219,7 +219,7 @@ def gather(
     """
     from quorate import shares  # noqa: F401
     from quorate.cli.explain_output import print_quote
-    from quorate.cli.summary import operators_line
+    from quorate.cli.run_summary import operators_line
     from quorate.products.shares.cli.output import operators_as_data, print_value
     from quorate.products.shares.client.owners.gather import Gatherer
 

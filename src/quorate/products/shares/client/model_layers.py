@@ -13,7 +13,7 @@ from typing import Any
 from quorate.client.draft import Draft
 from quorate.errors import NotOnShares
 from quorate.execute.models.numpy_arrays import unpacked_arrays
-from quorate.execute.models.split.messages import FirstLayers
+from quorate.execute.models.split.worker_messages import FirstLayers
 from quorate.products.shares.client.functions import relu, secret
 from quorate.products.shares.client.program import SharesProgram
 

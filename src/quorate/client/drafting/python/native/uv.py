@@ -23,9 +23,9 @@ from uv import find_uv_bin
 
 from quorate.errors import MissingPackage, WorldError
 from quorate.execute.native.root import PYTHON_VERSION
-from quorate.execute.native.tags import supported_tags
+from quorate.execute.native.wheel_tags import supported_tags
 from quorate.execute.packages.pip import run_pip
-from quorate.execute.wasm.artefacts import cache_folder
+from quorate.execute.wasm.code_cache import cache_folder
 from quorate.model.wheel_lock import Wheel
 
 UV_S, DOWNLOAD_S = 300, 1800

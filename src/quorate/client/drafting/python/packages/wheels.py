@@ -25,7 +25,7 @@ from quorate.client.drafting.python.packages.package import COMPILED_FIX, Packag
 from quorate.crypto.digests import blob_digest
 from quorate.errors import MissingPackage, WorldError
 from quorate.execute.packages.pip import run_pip
-from quorate.execute.wasm.artefacts import cache_folder
+from quorate.execute.wasm.code_cache import cache_folder
 from quorate.model.workspace import path_fault
 
 PIP_S = 300

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 
 from quorate.crypto.digests import value_digest
 from quorate.errors import QuorateError
-from quorate.market.discovery import Wanted, rings, subjects_in
+from quorate.market.offer_search import Wanted, rings, subjects_in
 from quorate.model.ask import Ask
 from quorate.model.codec import decode, encode
 from quorate.model.discovery import REPLY_BYTES_MAX

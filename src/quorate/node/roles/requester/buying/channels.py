@@ -12,7 +12,7 @@ from quorate.errors import DiskFull, LedgerHalted
 from quorate.jobs.requester.state import Covered, JobEvent, JobState, Matched, Paid, Unmatched
 from quorate.market.channel import ChannelState, Pay, Proved, voucher_of
 from quorate.market.channel_dues import needs_proven_operator
-from quorate.market.experience import GATE
+from quorate.market.local_reputation import GATE
 from quorate.market.matching import Match, MatchRequest, Scores, match
 from quorate.market.offer_book import Listing
 from quorate.market.pricing import spend_at_most
@@ -20,8 +20,8 @@ from quorate.messaging.envelopes import Message
 from quorate.model.channel import AskVoucher
 from quorate.model.codec import decode
 from quorate.model.effects import Bill, Cover, Effect
-from quorate.model.evidence import Signed
 from quorate.model.job import JobCore
+from quorate.model.signed_statements import Signed
 from quorate.model.units import NodeId
 from quorate.node.channels import ChannelSide
 from quorate.node.loop_turn import Turn

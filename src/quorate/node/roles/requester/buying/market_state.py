@@ -15,19 +15,19 @@ from quorate.jobs.preemption import as_held
 from quorate.jobs.quote import quoted
 from quorate.jobs.requester.state import JobState, Matched, Unmatched
 from quorate.market.asks.award import foreseen
-from quorate.market.discovery import Wanted
-from quorate.market.experience import STRANGER
 from quorate.market.load_balancing import expected_members, spread
+from quorate.market.local_reputation import STRANGER
 from quorate.market.matching import Match, MatchRequest, Scores, match, seats_free
 from quorate.market.offer_book import Book, Listing
+from quorate.market.offer_search import Wanted
 from quorate.model.agreement import Agreement
 from quorate.model.codec import decode
 from quorate.model.discovery import WANTED
-from quorate.model.evidence import Signed
 from quorate.model.identity import POST_QUANTUM, KeyBundle, Suite
 from quorate.model.job import Job, JobCore
 from quorate.model.network import Genesis, check_caps
 from quorate.model.offer import Offer, Prices
+from quorate.model.signed_statements import Signed
 from quorate.model.submission import QuoteRequest
 from quorate.model.transaction import AskStanding, Standing
 from quorate.model.units import Digest, JobId, Millis, NodeId

@@ -17,15 +17,15 @@ from cachetools import FIFOCache
 
 from quorate.crypto.digests import body_digest
 from quorate.crypto.wrapping import check_seal_public
-from quorate.market.discovery import ANY, Wanted, is_promising, offer_on
+from quorate.market.offer_search import ANY, Wanted, is_promising, offer_on
 from quorate.messaging.envelopes import Message
 from quorate.messaging.fair_share_cache import FairShareCache
 from quorate.model.agreement import Roster
 from quorate.model.codec import decode
 from quorate.model.discovery import KNOWN_MAX
-from quorate.model.evidence import Signed
 from quorate.model.offer import Offer
 from quorate.model.signature import Stamp
+from quorate.model.signed_statements import Signed
 from quorate.model.transaction import AskOffer
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.discovery import DiscoveryReply

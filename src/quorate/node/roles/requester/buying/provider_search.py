@@ -14,13 +14,13 @@ from functools import partial
 
 from cachetools import LRUCache
 
-from quorate.market import discovery
-from quorate.market.discovery import ANY, Ring, Wanted
+from quorate.market import offer_search
+from quorate.market.offer_search import ANY, Ring, Wanted
 from quorate.messaging.envelopes import Message
 from quorate.model.codec import decode
 from quorate.model.discovery import KNOWN_MAX, WANTED
-from quorate.model.evidence import Hello
 from quorate.model.job import JobCore
+from quorate.model.signed_statements import Hello
 from quorate.model.units import Millis, NodeId
 from quorate.node.discovery import DiscoveryReply
 from quorate.node.loop_turn import Turn
@@ -126,7 +126,7 @@ class Finder:
         if named := core.demands.operators:
             machines = (one for one in self._node.members.all() if one.operator in named and not one.removed_ms)
             self._offers.follow([one.account for one in machines][:TAKEN_MAX])
-        wanted = discovery.wanted_by(core)
+        wanted = offer_search.wanted_by(core)
         lacking = partial(self._lacking, core)
         search = self._begin(wanted, lacking)
         return search if wanted in self._running and (not search.has_ended or lacking() >= WANTED) else None
@@ -173,7 +173,9 @@ class Finder:
         while need and taken < TAKEN_MAX:
             while 2 * len(waiting) < 3 * need and (pattern := next(questions, "")):
                 last = [
-                    one for one in await self._node.discovery.ask(pattern) if discovery.is_promising(one.data, wanted)
+                    one
+                    for one in await self._node.discovery.ask(pattern)
+                    if offer_search.is_promising(one.data, wanted)
                 ]
                 fresh = [reply for reply in last if reply.node not in answered]
                 answered.update(reply.node for reply in fresh)
@@ -193,9 +195,9 @@ class Finder:
 
     def _questions(self, wanted: Wanted, search: _Search, answers: Callable[[], int]) -> Iterator[str]:
         if search.is_rare:
-            return (ring.pattern(wanted.subject) for ring in discovery.rings(wanted, "", ""))
-        rings = discovery.rings(wanted, self._node.discovery.neighbourhood, self._region)
-        return discovery.patterns(wanted.subject, rings, self._node.ports.entropy.draw(1)[0], answers)
+            return (ring.pattern(wanted.subject) for ring in offer_search.rings(wanted, "", ""))
+        rings = offer_search.rings(wanted, self._node.discovery.neighbourhood, self._region)
+        return offer_search.patterns(wanted.subject, rings, self._node.ports.entropy.draw(1)[0], answers)
 
     async def _arrival(self, replies: list[DiscoveryReply]) -> None:
         """Waits for the offers and for the ledger's word on them. It gives up on those that do not come."""

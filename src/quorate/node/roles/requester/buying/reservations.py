@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from quorate.crypto.digests import body_digest
 from quorate.errors import InvalidField, NoDeal, UnknownReservation
 from quorate.jobs.requester.state import Unmatched
-from quorate.market import discovery, reservations
+from quorate.market import offer_search, reservations
 from quorate.market.asks.buyer import DECLINED
 from quorate.market.channel import Close, Pay
 from quorate.market.offer_book import Listing
@@ -110,7 +110,7 @@ class ReservationHandler:
         dates = Millis(now_ms + ANSWER_MS), Millis(now_ms + OFFER_HOLDS_MS)
         parties, nonce = (node.network, node.node_id, node.node_id), node.ports.entropy.draw(32)
         ask = Ask(*parties, "reserved", hold, wanted, 1, 1, MicroCredits(0), *dates, nonce)
-        sought = discovery.Wanted(discovery.ANY, (), wish.capabilities)
+        sought = offer_search.Wanted(offer_search.ANY, (), wish.capabilities)
         await self._finder.survey(sought)
         replies = await self._asks.answers_to(ask, self._market.offering(sought, now_ms))
         offers = {body_digest("offer", r.offer.body): decode(r.offer.body, Offer) for r in replies if r.offer}

@@ -14,7 +14,7 @@ from quorate.model.views import SpotMark
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.retention.expiry_index import YEAR_DAYS
-from quorate.node.roles.requester.buying.experience import OwnExperience
+from quorate.node.roles.requester.buying.local_reputation import LocalReputation
 from quorate.node.rows import pack, unpack
 from quorate.verify.methods import method_of
 
@@ -38,7 +38,7 @@ class _Record(msgspec.Struct, frozen=True):
 
 
 class SpotMarks:
-    def __init__(self, node: Node, experience: OwnExperience) -> None:
+    def __init__(self, node: Node, experience: LocalReputation) -> None:
         self._node = node
         self._experience = experience
         self._rows = node.expiry_index.rows

@@ -20,9 +20,9 @@ from quorate.crypto.signing import RandomBytes
 from quorate.messaging.signed_transactions import own_registration, signed_order
 from quorate.model.codec import decode
 from quorate.model.job import Job
-from quorate.model.members import is_name
 from quorate.model.money import MoneyOrder
 from quorate.model.network import Genesis
+from quorate.model.network_membership import is_name
 from quorate.model.note import (
     CROWD_ACCOUNTS_MIN,
     CROWD_NOTES_MIN,

@@ -13,12 +13,12 @@ from quorate.execute.functions.task import function_program
 from quorate.execute.kinds import kind_of
 from quorate.execute.native.program import native_program
 from quorate.execute.runtimes.published import runtime_of
-from quorate.execute.wasm.policy import ENTRY_DEFAULT
-from quorate.model.cause import Cause, JobLabels
+from quorate.execute.wasm.import_policy import ENTRY_DEFAULT
 from quorate.model.codec import decode, encode
 from quorate.model.contract_call import CALL_OUTCOME
 from quorate.model.grant import did_of
 from quorate.model.job import JobCore
+from quorate.model.job_labels import Cause, JobLabels
 from quorate.model.outcome import Receipt
 from quorate.model.program import BYTECODE
 from quorate.model.workspace import RUN_INPUT

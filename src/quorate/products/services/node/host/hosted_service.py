@@ -12,14 +12,14 @@ from quorate.model.service_slot import ServiceHead, SlotEntry
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.products.services.node.host.history import ServiceHistory
-from quorate.products.services.node.host.membership import MemberPlace
+from quorate.products.services.node.host.member_context import MemberContext
 from quorate.products.services.node.host.message_intake import MessageIntake
 from quorate.products.services.node.host.replica import SNAPSHOT_MS, ServiceReplica
 from quorate.products.services.node.host.replication import SlotOrder
 from quorate.products.services.node.host.rows import ServiceRows
 from quorate.products.services.node.host.view_change import ViewChange
 from quorate.products.services.rules.slot_execution import ServiceProgram
-from quorate.products.services.runtime.runner import AppRunner
+from quorate.products.services.runtime.runner_interface import AppRunner
 
 BUSY_MS, IDLE_MS = 100, SNAPSHOT_MS
 """How often the clocks are looked at."""
@@ -44,7 +44,7 @@ class HostedService:
         node = self._node = context.node
         self.key = key
         self.rows = ServiceRows(node.expiry_index.rows, record.service, key)
-        self.place = MemberPlace(node, context.slot_key, record)
+        self.place = MemberContext(node, context.slot_key, record)
         self.replica = ServiceReplica(node, self.rows, context.runner(), lambda: self.record, self.make_progress)
         self.intake = MessageIntake(self.place, self.replica)
         self.order = SlotOrder(self.place, self.replica, self.intake, self.rows, self.make_progress)

@@ -43,7 +43,7 @@ class _Delivery:
     done: asyncio.Event = field(default_factory=asyncio.Event)
 
 
-class ServiceLetters:
+class InterServiceMessages:
     """The letters of all services of one member."""
 
     def __init__(self, context: HostContext, services: dict[Digest, HostedService]) -> None:

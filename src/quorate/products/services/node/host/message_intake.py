@@ -13,7 +13,7 @@ from quorate.model.service_slot import MessageOutcome, ServiceMessage, SlotEntry
 from quorate.model.units import Digest, NodeId
 from quorate.model.web import WebReply, sentence
 from quorate.node.loop_turn import Turn
-from quorate.products.services.node.host.membership import MemberPlace
+from quorate.products.services.node.host.member_context import MemberContext
 from quorate.products.services.node.host.pending_messages import FORGOTTEN_MS, WaitingMessage, WaitingMessages
 from quorate.products.services.node.host.replica import ServiceReplica
 from quorate.products.services.node.records import ServiceRecords
@@ -29,7 +29,7 @@ CROWDED = sentence(503, "too many messages wait for this service; try again in a
 class MessageIntake:
     """`is_passed_over` says that the last slot has left out a message that had waited too long."""
 
-    def __init__(self, place: MemberPlace, replica: ServiceReplica) -> None:
+    def __init__(self, place: MemberContext, replica: ServiceReplica) -> None:
         self.waiting = WaitingMessages()
         self.is_passed_over = False
         self._place = place

@@ -46,7 +46,7 @@ from quorate.products.services.node.host.hosted_service import HostedService
 from quorate.products.services.rules.admission import TIME_OFF_MS_MAX, is_visitors_request
 from quorate.products.services.rules.read_load import ReadMeter
 from quorate.products.services.rules.slot_execution import WROTE
-from quorate.products.services.runtime.runner import AppEnd
+from quorate.products.services.runtime.runner_interface import AppEnd
 
 Asked = TypeVar("Asked", AskOutlook, AskRead, AskSitePieces, AskEvents)
 READS_AT_ONCE, READS_MAX = 2, 256

@@ -28,7 +28,7 @@ from quorate.products.services.node.host.uploads import ServiceUploads
 from quorate.products.services.rules.admission import message_bytes
 from quorate.products.services.rules.owner_signatures import order_in
 from quorate.products.services.rules.slot_execution import ServiceProgram
-from quorate.products.services.runtime.runner import AppRunner
+from quorate.products.services.runtime.runner_interface import AppRunner
 
 RECENT_HEADS = 32
 MISSED_MESSAGES_MAX = 128

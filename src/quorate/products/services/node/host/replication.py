@@ -17,7 +17,7 @@ from quorate.model.service_slot import AgreedSlot, MessageSlot, SeatSignature, S
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.loop_turn import Turn, Work
 from quorate.node.rows import pack, unpack
-from quorate.products.services.node.host.membership import MemberPlace
+from quorate.products.services.node.host.member_context import MemberContext
 from quorate.products.services.node.host.message_intake import MessageIntake
 from quorate.products.services.node.host.replica import ServiceReplica
 from quorate.products.services.node.host.rows import OWN, ServiceRows
@@ -47,7 +47,12 @@ class SlotOrder:
     vows in each that it enters."""
 
     def __init__(
-        self, place: MemberPlace, replica: ServiceReplica, intake: MessageIntake, rows: ServiceRows, make_progress: Work
+        self,
+        place: MemberContext,
+        replica: ServiceReplica,
+        intake: MessageIntake,
+        rows: ServiceRows,
+        make_progress: Work,
     ) -> None:
         self._place = place
         self._replica = replica

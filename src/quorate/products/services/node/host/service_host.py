@@ -31,14 +31,14 @@ from quorate.node.plugins import LocalWorkers, ProviderPlugin
 from quorate.node.rows import pack, unpack
 from quorate.products.services.node.host.billing import ServiceBills
 from quorate.products.services.node.host.hosted_service import HostContext, HostedService
-from quorate.products.services.node.host.inter_service_messages import ServiceLetters
+from quorate.products.services.node.host.inter_service_messages import InterServiceMessages
 from quorate.products.services.node.host.lost_terms import LostTerms
 from quorate.products.services.node.host.reads import MemberReading
 from quorate.products.services.node.host.rows import RECORD, SCAN_ROWS, SEALED_KINDS, keys_of
 from quorate.products.services.node.host.sealed_calls import SealedQuestions
 from quorate.products.services.node.member_calls import MemberCalls
 from quorate.products.services.node.records import ServiceRecords
-from quorate.products.services.runtime.runner import AppRunner
+from quorate.products.services.runtime.runner_interface import AppRunner
 from quorate.products.services.runtime.workers import app_runners
 
 ASK_KEY_S = 1.0
@@ -74,7 +74,7 @@ class ServiceHost(ProviderPlugin):
         self.reading = MemberReading(node, self.services)
         self.listeners.append(self.reading.committed)
         self.questions.add(AskReadNotes, self.reading.notes)
-        self._letters = ServiceLetters(self._context, self.services)
+        self._letters = InterServiceMessages(self._context, self.services)
         self._seal_key = seal_key
         self._records = node.part(ServiceRecords)
         self._keys: dict[Digest, GiveServiceKey] = {}

@@ -14,7 +14,7 @@ from quorate.model.service_slot import SeatSignature, SignedVow, Vow
 from quorate.model.transaction import Answer
 from quorate.model.units import HOUR_MS, NodeId
 from quorate.node.loop_turn import Asker, Turn
-from quorate.products.services.node.host.membership import MemberPlace
+from quorate.products.services.node.host.member_context import MemberContext
 from quorate.products.services.node.host.message_intake import MessageIntake
 from quorate.products.services.node.host.replica import ServiceReplica
 from quorate.products.services.node.host.replication import SlotOrder
@@ -39,7 +39,7 @@ POST_AGAIN_MS = 2_000
 class ViewChange(Asker):
     """A member `is_under_way` to the next term while anybody doubts or has vowed."""
 
-    def __init__(self, place: MemberPlace, order: SlotOrder, intake: MessageIntake, replica: ServiceReplica) -> None:
+    def __init__(self, place: MemberContext, order: SlotOrder, intake: MessageIntake, replica: ServiceReplica) -> None:
         self._place = place
         self._order = order
         self._intake = intake

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from quorate import errors
-from quorate.cli.demo.stage import Narrator
+from quorate.cli.demo.setup import Narrator
 
 QUORATE = (sys.executable, "-m", "quorate")
 PREFACE = ("sealed ", "public ", "price ")

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import NamedTuple, TypeAlias
 
-from quorate.execute.wasm.wasi.content import Content
+from quorate.execute.wasm.wasi.file_content import Content
 from quorate.execute.wasm.wasi.meter import BLOCK_FUEL, BLOCKS_KEPT, FuelMeter
 from quorate.model.dataset import BLOCK_BYTES, DataSet
 

@@ -7,9 +7,9 @@ from typing import Annotated
 import msgspec
 
 from quorate.model.codec import Part, Value
-from quorate.model.evidence import Proven
 from quorate.model.identity import KeyBundle
 from quorate.model.signature import SignatureBytes, Stamp
+from quorate.model.signed_statements import Proven
 from quorate.model.units import KIB, LEDGER_KEYS_MAX, MIB, Bytes32, Count, Hash, KeyBytes, Ms, Node
 from quorate.model.validators import Handovers
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from quorate.client.drafting.excluded_files import is_secret
 from quorate.errors import UnsentFiles
-from quorate.market.amounts import in_credits
+from quorate.market.amount_formatting import in_credits
 
 if TYPE_CHECKING:
     from quorate.client.drafting.files import Named

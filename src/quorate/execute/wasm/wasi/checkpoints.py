@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Protocol
 
 from quorate.execute.engine import RunEnd, Task
-from quorate.execute.wasm.wasi.changes import changed_files
+from quorate.execute.wasm.wasi.changed_files import changed_files
 from quorate.execute.wasm.wasi.meter import GuestStopped
 from quorate.execute.wasm.wasi.streams import GuestStreams
 from quorate.execute.wasm.wasi.tree import FileTree

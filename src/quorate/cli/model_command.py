@@ -51,7 +51,7 @@ def invert(
     epsilon
         Test a bottleneck, with the noise of this epsilon.
     """
-    from quorate.cli.split import places_of
+    from quorate.cli.split_run import places_of
     from quorate.client.split.split_model import Split
 
     split = Split(model, places_of(cut), epsilon, samples)

@@ -1,4 +1,4 @@
-"""Keeps the node's own experience on its disk (`market/experience.py`). No message and no endpoint shows it."""
+"""Keeps the node's own experience on its disk (`market/local_reputation.py`). No message and no endpoint shows it."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import msgspec
 
 from quorate.jobs.requester.state import JobState
 from quorate.jobs.requester.timeouts import overstates_time
-from quorate.market.experience import Experience, Lesson
+from quorate.market.local_reputation import Experience, Lesson
 from quorate.model.units import NodeId
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
@@ -22,7 +22,7 @@ class _Saved(msgspec.Struct, frozen=True):
     experience: Experience
 
 
-class OwnExperience:
+class LocalReputation:
     """`kind` is that of a job's program. There is one row for each kind and each operator that has worked here."""
 
     def __init__(self, node: Node) -> None:

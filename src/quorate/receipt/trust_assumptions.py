@@ -15,8 +15,8 @@ from quorate.model.job import JobCore
 from quorate.model.offer import ON_RAY, Offer
 from quorate.model.outcome import Receipt
 from quorate.model.resources import PLAIN
+from quorate.model.sentence_wording import CARRIED, SHOWN, Wording
 from quorate.model.split import split_lines
-from quorate.model.wording import CARRIED, SHOWN, Wording
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.enclaves import root_lines
 from quorate.receipt.mpc_session import session_lines

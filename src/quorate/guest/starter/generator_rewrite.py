@@ -1,7 +1,7 @@
-"""Lets a function of the script pause in its middle: it is compiled once more, as a generator for `turns`.
+"""Lets a function of the script pause in its middle: it is compiled once more, as a generator for `scheduler`.
 
 The twin yields at each call that may wait, before each `with`, and now and then in a `while` loop. A wait anywhere else
-runs the others on top of it, and `turns` stops the run if that would change their order.
+runs the others on top of it, and `scheduler` stops the run if that would change their order.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from functools import partial
 from itertools import cycle
 from types import BuiltinFunctionType, CodeType, FunctionType, MethodType
 
-from . import turns
+from . import scheduler
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ is_due = cycle([False] * 9999 + [True]).__next__
 _twins: dict[str, dict[CodeType, CodeType]] = {}
 
 
-def call(function: Any, /, *arguments: Any, **keywords: Any) -> turns.Steps:
+def call(function: Any, /, *arguments: Any, **keywords: Any) -> scheduler.Steps:
     while type(function) in (MethodType, partial):
         if type(function) is partial:
             arguments, keywords = (*function.args, *arguments), function.keywords | keywords
@@ -40,16 +40,16 @@ def call(function: Any, /, *arguments: Any, **keywords: Any) -> turns.Steps:
     if type(function) is BuiltinFunctionType and type(function.__self__) is Context and function.__name__ == "run":
         return (yield from _within(function.__self__, call(*arguments, **keywords)))
     steps = None
-    if type(function) is FunctionType or function is turns.real_sleep:
-        steps = turns.STEPS.get(function) or _twin(function)
+    if type(function) is FunctionType or function is scheduler.real_sleep:
+        steps = scheduler.STEPS.get(function) or _twin(function)
     if steps:
         return (yield from steps(*arguments, **keywords))
     return function(*arguments, **keywords)
 
 
-def _within(context: Context, steps: turns.Steps) -> turns.Steps:
+def _within(context: Context, steps: scheduler.Steps) -> scheduler.Steps:
     """As `Context.run`, by which `asyncio.to_thread` calls its function."""
-    task = turns.current
+    task = scheduler.current
     earlier, task.context = task.context, context
     yield None, 0
     try:
@@ -58,29 +58,29 @@ def _within(context: Context, steps: turns.Steps) -> turns.Steps:
         task.context = earlier
 
 
-def entering(manager: Any) -> turns.Steps:
+def entering(manager: Any) -> scheduler.Steps:
     """Waits until `with` can take a lock at once."""
     if hasattr(type(manager), "_is_free"):
-        yield from turns.until(manager._is_free)
+        yield from scheduler.until(manager._is_free)
     return manager
 
 
 def watch_callers() -> None:
     """The main thread has no twin, but its loops must let the others run too: one may wait for a variable."""
     monitoring, frame = vars(sys)["monitoring"], sys._getframe()
-    if turns.current.steps is None:
-        monitoring.get_tool(4) or monitoring.use_tool_id(4, "turns")
+    if scheduler.current.steps is None:
+        monitoring.get_tool(4) or monitoring.use_tool_id(4, "scheduler")
         monitoring.register_callback(4, monitoring.events.JUMP, _jumped)
         while frame := frame.f_back:  # type: ignore[assignment]
-            if turns.is_own(frame.f_globals):
+            if scheduler.is_own(frame.f_globals):
                 monitoring.set_local_events(4, frame.f_code, monitoring.events.JUMP)
 
 
 def _jumped(code: CodeType, *_: int) -> None:
-    if len(turns.tasks) == 1:
+    if len(scheduler.tasks) == 1:
         vars(sys)["monitoring"].set_local_events(4, code, 0)
-    elif is_due() and turns.current.steps is None:
-        turns.block(None, ROUNDS_S)
+    elif is_due() and scheduler.current.steps is None:
+        scheduler.block(None, ROUNDS_S)
 
 
 def source_of(path: str, names: dict[str, Any]) -> str:
@@ -116,7 +116,7 @@ def _may_wait(source: str) -> bool:
 
 def _waiting_elsewhere(source: str) -> set[str]:
     """The functions and methods of the user's other files that have a sign of waiting."""
-    texts = (source_of(space.get("__file__") or "", space) for space in turns.own_modules())
+    texts = (source_of(space.get("__file__") or "", space) for space in scheduler.own_modules())
     lines = (
         line for text in texts if text != source and any(map(text.__contains__, _SIGNS)) for line in text.split("\n")
     )

@@ -6,11 +6,11 @@ from collections import Counter
 from collections.abc import Sequence
 
 from quorate.execute.kinds import kind_of
-from quorate.market.majority import TOO_DEAR
 from quorate.market.offer_book import Listing
+from quorate.market.outlier_filter import TOO_DEAR
 from quorate.model.job import JobCore
 from quorate.model.protocols import rules_among
-from quorate.model.unreachable import UNREACHABLE, out_of_reach
+from quorate.model.unreachable_advice import UNREACHABLE, out_of_reach
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 

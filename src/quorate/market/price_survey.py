@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from statistics import median_low
 
-from quorate.market.discovery import NO_KINDS, function_subject, tier_subject
 from quorate.market.offer_book import Listing
+from quorate.market.offer_search import NO_KINDS, function_subject, tier_subject
 from quorate.model.market_views import MedianPrice
 from quorate.model.offer import Offer, Prices, prices_of
 from quorate.model.program import FUNCTION

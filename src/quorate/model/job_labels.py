@@ -8,8 +8,8 @@ import msgspec
 
 from quorate.errors import InvalidField
 from quorate.model.codec import Part
+from quorate.model.sentence_wording import SHOWN, Wording
 from quorate.model.units import Bytes32, Count, Job32, Word
-from quorate.model.wording import SHOWN, Wording
 
 PARENTS_MAX = 64
 LABEL_CHARACTERS_MAX = 128

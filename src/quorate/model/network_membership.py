@@ -7,8 +7,8 @@ import msgspec
 
 from quorate.errors import InvalidField
 from quorate.model.codec import Value
-from quorate.model.evidence import Proven
 from quorate.model.identity import KeyBundle
+from quorate.model.signed_statements import Proven
 from quorate.model.units import Count, Hash, Micro, Ms, Node, Word
 
 UNINVITED = "uninvited"

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from quorate.ledger.state import State, replace
-from quorate.ledger.status import Status, refuse_if
+from quorate.ledger.status_codes import Status, refuse_if
 from quorate.model.units import Digest, NodeId
 
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import msgspec
 
-from quorate.ledger.movements import movement, noted
+from quorate.ledger.account_history import movement, noted
 from quorate.ledger.reputation import with_reputation, withdraw_unbacked
 from quorate.ledger.rule import Done
 from quorate.ledger.stakes import forfeited

@@ -16,7 +16,7 @@ from quorate.cli import render
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, QUORUM, SMALL_QUORUM
 from quorate.execute.kinds import kind_of
 from quorate.execute.native.root import PYTHON_VERSION
-from quorate.market.amounts import in_credits
+from quorate.market.amount_formatting import in_credits
 from quorate.model.codec import decode
 from quorate.model.contract_call import CALL_OUTCOME
 from quorate.model.mpc_session import TWO_CAN_READ

@@ -12,7 +12,7 @@ import sys
 from functools import cache, partial
 from types import CellType, FunctionType
 
-from . import chance, note, pauses, record, turns
+from . import generator_rewrite, note, record, scheduler, unseeded_random
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -29,19 +29,19 @@ class Memory:
         self.process: Any = None
 
 
-MAIN = turns.memory = Memory({})
+MAIN = scheduler.memory = Memory({})
 
 
 def switch(other: Memory | None) -> None:
     other = other or MAIN
-    if other is not turns.memory:
-        # `chance` looks at its generators when the run ends, and then sees only those of the main process.
-        if "random" not in record and any(state() != first for state, first in chance._unseeded.items()):
+    if other is not scheduler.memory:
+        # `unseeded_random` looks at its generators when the run ends, and then sees only those of the main process.
+        if "random" not in record and any(state() != first for state, first in unseeded_random._unseeded.items()):
             note("random")
-        turns.memory.values = {key: read() for key, (read, _) in _places.items()}
+        scheduler.memory.values = {key: read() for key, (read, _) in _places.items()}
         for key, value in other.values.items():
             _places[key][1](value)
-        turns.memory = other
+        scheduler.memory = other
 
 
 def forked(given: Any, parent: Memory | None = None) -> tuple[Memory, Any]:
@@ -74,7 +74,9 @@ def copied(value: Any, memo: dict[int, Any]) -> Any:
     elif isinstance(value, dict):
         memo[id(value)] = twin = copy.copy(value)
         twin.update({key: copied(each, memo) for key, each in value.items()})
-    elif hasattr(value, "__dict__") and any(type(value).__module__ == each["__name__"] for each in turns.own_modules()):
+    elif hasattr(value, "__dict__") and any(
+        type(value).__module__ == each["__name__"] for each in scheduler.own_modules()
+    ):
         memo[id(value)] = twin = copy.copy(value)
         vars(twin).update({key: copied(each, memo) for key, each in vars(value).items()})
     return memo[id(value)]
@@ -87,10 +89,10 @@ def _names_in_functions(path: str | None) -> set[str] | None:
     names = vars(sys.modules["__main__"])
     if not path or path != names.get("__file__") or not path.endswith(".py"):
         return None
-    source = pauses.source_of(path, names)
-    codes = pauses.inner_codes(compile(source, path, "exec", dont_inherit=True))
+    source = generator_rewrite.source_of(path, names)
+    codes = generator_rewrite.inner_codes(compile(source, path, "exec", dont_inherit=True))
     for code in codes:
-        codes += pauses.inner_codes(code)
+        codes += generator_rewrite.inner_codes(code)
     used = {name for code in codes for name in code.co_names}
     return used if source and not used & {"globals", "eval", "exec", "modules", "__main__"} else None
 
@@ -102,9 +104,9 @@ def _find_places(given: Any) -> None:
         _places["random"] = random._inst.getstate, random._inst.setstate
     if numpy := sys.modules.get("numpy.random"):
         _places["numpy"] = numpy.mtrand._rand.get_state, numpy.mtrand._rand.set_state
-    _places["unseeded"] = chance._unseeded.copy, partial(_fill, chance._unseeded)
+    _places["unseeded"] = unseeded_random._unseeded.copy, partial(_fill, unseeded_random._unseeded)
     functions = list(given)
-    for space in turns.own_modules():
+    for space in scheduler.own_modules():
         _places[id(space)] = space.copy, partial(_fill, space)
         functions += space.values()
         for kind in space.values():
@@ -112,7 +114,7 @@ def _find_places(given: Any) -> None:
                 _places[id(kind)] = partial(_data_of, kind), partial(_fill_class, kind)
                 functions += (getattr(each, "__func__", each) for each in vars(kind).values() if _is_method(each))
     for function in functions:
-        if type(function) is FunctionType and turns.is_own(function.__globals__):
+        if type(function) is FunctionType and scheduler.is_own(function.__globals__):
             if _defaults_of(function):
                 _places[id(function)] = partial(_defaults_of, function), partial(_fill_defaults, function)
             for cell in function.__closure__ or ():
@@ -174,7 +176,7 @@ def begin_process(method: str) -> None:
     names = vars(sys.modules["__main__"])
     if method != "fork" and (numpy := sys.modules.get("numpy.random")):
         numpy.seed()
-    if method in ("spawn", "forkserver") and (source := pauses.source_of(names.get("__file__", ""), names)):
+    if method in ("spawn", "forkserver") and (source := generator_rewrite.source_of(names.get("__file__", ""), names)):
         # The script is imported anew, so the process knows nothing of its main block.
         sys.modules["__mp_main__"] = sys.modules["__main__"]
         _fill(names, {name: value for name, value in names.items() if name.startswith("__")})

@@ -12,7 +12,7 @@ from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 
 
-class MemberPlace:
+class MemberContext:
     """`heard` has the time of the last message of each member about this service."""
 
     def __init__(self, node: Node, key: SlotKey, record: ServiceRecord) -> None:

@@ -79,7 +79,7 @@ def spawn(steps: Steps, is_daemon: bool, own_memory: Any = None) -> TurnTaker:
     tasks.append(task := TurnTaker(steps, is_daemon, own_memory or memory))
     atexit.unregister(_join_all)  # it must come before the script's own handlers
     atexit.register(_join_all)
-    part("pauses").watch_callers()
+    part("generator_rewrite").watch_callers()
     return task
 
 
@@ -134,7 +134,7 @@ def _resume(task: TurnTaker) -> None:
 
 def enter(other: Any) -> None:
     if memory is not None:
-        part("memories").switch(other)
+        part("process_globals").switch(other)
 
 
 def stop(why: str) -> NoReturn:

@@ -5,7 +5,7 @@ with X = xG (Schnorr, CRYPTO 1989), made non-interactive by Fiat and Shamir. The
 job core (which names program, limits and result key), C, the key commitment, the ciphertext digest and X, so that a
 proof fits one job, one recipient and one ciphertext. The executors can open C, but do not know x, so they cannot make
 a proof under X. They can make one for the same C under a key of their own: the proof does not show who had the input
-first (docs/commitments-review.md).
+first (docs/security/commitments.md).
 
 Proof bytes: challenge, then the responses for v, r and x, 32 bytes each. Not post-quantum.
 """

@@ -14,14 +14,14 @@ from quorate.crypto.signing import verify
 from quorate.errors import PeerError
 from quorate.ledger.accounts import refuse_out_of_term
 from quorate.ledger.channels import draw_channel
-from quorate.ledger.quotas import MOVES, used
+from quorate.ledger.rate_limits import MOVES, used
 from quorate.ledger.registry import changed, check_keys, with_components
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.services import with_owner_keys
 from quorate.ledger.state import Account, State, with_account
-from quorate.ledger.status import Refusal, Status, refuse_if
+from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.model.channel import DrawChannel
-from quorate.model.recovery import (
+from quorate.model.key_recovery import (
     NEW_KEYS_DOMAIN,
     RECOVERY_DOMAIN,
     REPLACEMENTS_MAX,

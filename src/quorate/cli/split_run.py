@@ -10,10 +10,10 @@ from quorate.cli import foreground, job_draft, render
 from quorate.cli.global_options import OutputOptions
 from quorate.cli.job_options import JobOptions
 from quorate.cli.quote import fitted_soon, print_quote_of
-from quorate.cli.summary import operators_line, price_line
+from quorate.cli.run_summary import operators_line, price_line
 from quorate.client.drafting.run import companions_of, is_model
 from quorate.errors import ContradictoryOptions
-from quorate.execute.models.split.messages import CutPlaces
+from quorate.execute.models.split.worker_messages import CutPlaces
 from quorate.execute.models.workers import require_packages
 
 if TYPE_CHECKING:

@@ -19,7 +19,7 @@ from quorate.node.roles.provider.selling.reservations import Bookings
 from quorate.node.roles.provider.selling.slot_scheduler import SlotScheduler
 
 
-class Ways:
+class SaleModes:
     """Call `open` when the provider has its slots. `standing` gives its standing offer."""
 
     _holds: SlotScheduler
