@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 import uvloop
+from tests.support.network import children, is_gone, until
 
 from quorate.execute import frames
 from quorate.execute.child_process import ENVIRONMENT_DEFAULT, PYTHON, Channel, ChildProcess
@@ -93,3 +94,21 @@ def test_a_wrong_frame_is_refused(data, ends):
 
 def test_the_files_that_the_self_test_of_models_watches_exist():
     assert all(any(Path(frames.__file__).parent.glob(pattern)) for pattern in selftest.TESTED_FILES)
+
+
+def test_a_channel_keeps_its_own_limit_on_frames():
+    ours, theirs = socket.socketpair()
+    with theirs, contextlib.closing(Channel(ours, frame_bytes_max=100)) as channel:
+        theirs.sendall(frames.encode(bytes(90)) + frames.encode(bytes(110)))
+        assert channel.ask_blocking("", bytes, 5) == bytes(90)
+        with pytest.raises(ConnectionError, match="wrong answer"):
+            channel.ask_blocking("", bytes, 5)
+
+
+def test_a_trusted_child_ends_with_its_children():
+    child = ChildProcess(("sh", "-c", "sleep 120 & wait"), is_trusted=True)
+    try:
+        (grandchild,) = until(lambda: children(child.process.pid), 30)
+    finally:
+        child.end()
+    until(lambda: is_gone(grandchild), 30)
