@@ -1,4 +1,5 @@
-"""The table of endpoints x APIs x callers. Each cell is one question to a real node; `verb_rows.py` has the rows."""
+"""The table of endpoints x APIs x callers. Each cell is one question to a real node; `endpoint_rows.py` has the
+rows."""
 
 from __future__ import annotations
 

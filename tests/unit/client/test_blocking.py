@@ -25,7 +25,7 @@ class Counter:
         return "counter"
 
     async def add(self, number: int, *, more: int = 1) -> int:
-        raise NotImplementedError
+        raise AssertionError("the method of the subclass was passed over")
 
     async def count(self) -> AsyncIterator[int]:
         try:

@@ -278,10 +278,10 @@ def steps(peers: Peers, factors: list[Factors]) -> None:
     peers.open(peers.multiply(factors)[0])
 """
     (tmp_path / "steps.py").write_text(program)
-    files = [tmp_path / "steps.py", SOURCE / "mpc" / "check.py", SOURCE / "mpc" / "rounds.py"]
+    files = [tmp_path / "steps.py", SOURCE / "mpc" / "cheat_detection.py", SOURCE / "mpc" / "rounds.py"]
     command = [sys.executable, "-m", "mypy", "--follow-imports=skip", "--cache-dir=/dev/null", *files]
     said = subprocess.run(command, cwd=ROOT, capture_output=True, text=True).stdout.splitlines()
     errors = [line.partition("steps.py:")[2] for line in said if "steps.py:" in line and "error" in line]
     assert [(error[0], "PendingShare" in error) for error in errors] == [("5", True), ("6", True)]
     makers = [path.name for path in sorted(SOURCE.rglob("*.py")) if "CheckedShare(" in path.read_text()]
-    assert makers == ["check.py", "rounds.py"]
+    assert makers == ["cheat_detection.py", "rounds.py"]
