@@ -1,4 +1,4 @@
-/** The part of step 9 that verifies the evidence of enclaves. It mirrors `receipt/enclaves.py` and `enclave_evidence.py`. */
+/** The part of step 9 that verifies the evidence of enclaves. It mirrors `receipt/enclaves.py`. */
 import { measured } from "../attestation/snp.js";
 import { bodyOf } from "../crypto/batch.js";
 import { digest, valueDigest } from "../crypto/digests.js";

@@ -1,4 +1,4 @@
-/** Tells the receipt of another release from a forged one, after it has failed. It mirrors `receipt/newer_releases.py`. */
+/** Tells a failed receipt of another release from a forged one. It mirrors `receipt/newer_releases.py`. */
 import { OtherVersion } from "../generated/errors.js";
 import { WORDS } from "../generated/words.js";
 import { peek } from "../model/codec.js";
