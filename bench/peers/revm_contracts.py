@@ -1,4 +1,4 @@
-"""The programs of `contracts.py` for the Ethereum virtual machine: `python revm_contracts.py NAME ARGUMENT RUNS`.
+"""The programs of `contract_engines.py` for the EVM: `python revm_contracts.py NAME ARGUMENT RUNS`.
 
 Prints the answer and the least processor seconds. Each program is as tight as the machine allows: all variables are on
 the stack, and so are the return addresses of `fib`.

@@ -8,8 +8,11 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
 from tests.support.patience import HUNG_S
 from tests.support.repository import ROOT
+
+pytestmark = pytest.mark.slow
 
 INTERRUPTED = """
 import signal, subprocess, sys

@@ -17,6 +17,8 @@ from quorate.execute.kinds import KINDS
 from quorate.privacy.tiers import TIERS
 from quorate.verify.methods import METHODS
 
+pytestmark = pytest.mark.slow
+
 FOLDERS = ("verify/methods/", "execute/kinds/", "privacy/tiers/")
 PACKAGES = tuple(f"quorate.{folder.replace('/', '.')}" for folder in FOLDERS)
 FILES = {

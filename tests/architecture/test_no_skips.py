@@ -12,6 +12,8 @@ import pytest
 from tests.support.patience import HUNG_S
 from tests.support.repository import ROOT
 
+pytestmark = pytest.mark.slow
+
 SKIPS = {
     "in_the_test": 'import pytest\ndef test_it(): pytest.skip("no compiler")\n',
     "by_a_mark": 'import pytest\n@pytest.mark.skip(reason="no compiler")\ndef test_it(): ...\n',

@@ -5,12 +5,15 @@ from __future__ import annotations
 import ast
 from pathlib import Path
 
+import pytest
 from tests.support.repository import ROOT
 
 from quorate.model.agreement import Agreement
 from quorate.model.job import JobCore
 from quorate.model.network import Genesis
 from quorate.model.offer import Offer
+
+pytestmark = pytest.mark.slow
 
 MANY_FIELDS = {kind.__name__ for kind in (Agreement, Genesis, JobCore, Offer)}
 

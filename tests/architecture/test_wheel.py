@@ -27,6 +27,7 @@ def names(tmp_path_factory: pytest.TempPathFactory) -> set[str]:
         return set(archive.namelist())
 
 
+@pytest.mark.slow
 def test_the_whole_package_is_in(names: set[str]) -> None:
     ours = [path for path in repository_files() if SOURCE in path.parents and "__pycache__" not in path.parts]
     missing = [path for path in ours if f"quorate/{path.relative_to(SOURCE).as_posix()}" not in names]

@@ -112,6 +112,7 @@ def address(data: bytes) -> Digest:
 
 
 @pytest.mark.parametrize("size", SIZES)
+@pytest.mark.slow
 async def test_a_blob_is_found_by_its_plain_blake3_digest(blobs: Blobs, size: int) -> None:
     data = os.urandom(size)
     assert not await blobs.has(address(data))
@@ -144,6 +145,7 @@ async def test_one_range_is_bounded(blobs: Blobs) -> None:
     assert len(part) == RANGE_BYTES_MAX
 
 
+@pytest.mark.slow
 async def test_many_at_once_and_twice_the_same(shelf: Shelf) -> None:
     many = [os.urandom(size) for size in (10, 50_000, 10_000, 70_000) for _ in range(50)]
     many[20] = many[0]
@@ -176,6 +178,7 @@ async def test_removed_is_gone_and_can_come_back(blobs: Blobs, size: int) -> Non
 
 @pytest.mark.parametrize("size", [100, 300_000])
 @pytest.mark.parametrize("fault", ["flipped bit", "cut short", "emptied", "longer"])
+@pytest.mark.slow
 async def test_a_corrupt_blob_is_absent_and_removed(shelf: Shelf, size: int, fault: str) -> None:
     data = os.urandom(size)
     digest = await shelf.blobs.put(data)
@@ -199,6 +202,7 @@ async def test_putting_again_mends_a_corrupt_blob(shelf: Shelf, size: int) -> No
     assert await shelf.blobs.get(digest) == data
 
 
+@pytest.mark.slow
 async def test_a_read_beside_a_mending_put_does_not_remove_the_good_copy(shelf: Shelf) -> None:
     async def get_after(steps: int, digest: Digest) -> None:
         for _ in range(steps):

@@ -28,7 +28,7 @@ from quorate.errors import InvalidField, TooLarge, WorldError
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.ports import Transport
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
 KINDS = ("world", "zenoh", "hubs")
 PATIENCE = Millis(20_000)

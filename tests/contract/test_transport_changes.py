@@ -39,7 +39,7 @@ from quorate.crypto.pair_keys import SEALED, PairKeys
 from quorate.errors import BadSignature, InvalidField
 from quorate.model.units import Digest, Millis, NodeId
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
 KEYS = KeyNames.of(NETWORK_ID)
 DIGEST = Digest(bytes(32))
@@ -192,7 +192,6 @@ async def test_nodes_that_all_start_again_meet_without_the_founder(opened: Opene
             await transport.close()
 
 
-@pytest.mark.slow
 async def test_a_broken_link_with_full_buffers_does_not_silence_the_others(
     opened: Opened, processes: list[Process], tmp_path: Path
 ) -> None:

@@ -30,7 +30,7 @@ from quorate.crypto.wrapping import SealKey
 from quorate.errors import BadSignature, InvalidField, PortTaken, QuorateError, UnreadableFile, WorldError
 from quorate.model.units import DAY_MS, Digest, Millis, NodeId
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
 STRANGER_GIVEN_UP_S = 1.0
 """Longer than several rounds of connecting, so that a stranger who could get in would be in."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ctypes
 import random
 
+import pytest
 from tests.device.engines import Native
 
 P = 2**255 - 19
@@ -28,6 +29,7 @@ def is_tight(limbs: Limbs) -> bool:
     return all(abs(limb) <= unit for limb, unit in zip(limbs, UNIT, strict=True))
 
 
+@pytest.mark.slow
 def test_products_and_squares_at_the_limits(native: Native) -> None:
     draw = random.Random(1)
     for _ in range(2000):

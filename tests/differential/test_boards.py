@@ -9,6 +9,8 @@ from pathlib import Path
 import pytest
 from tests.support import contract_replay as replay
 
+pytestmark = pytest.mark.slow
+
 BOARDS = {
     "rv32": ("riscv64-unknown-elf-", "qemu-system-riscv32"),
     "cortex-m4": ("arm-none-eabi-", "qemu-system-arm"),

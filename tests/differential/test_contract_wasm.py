@@ -23,6 +23,8 @@ from quorate.language.opcodes import Trap
 from quorate.language.reference import run
 from quorate.language.verify import load
 
+pytestmark = pytest.mark.slow
+
 PROGRAMS = int(os.environ.get("QUORATE_DIFFERENTIAL_PROGRAMS", sample(100, large=500)))
 SEED = int(os.environ.get("QUORATE_DIFFERENTIAL_SEED", "0"))
 BATCH = 100

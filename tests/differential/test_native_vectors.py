@@ -26,6 +26,7 @@ def program(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return build / "replay1"
 
 
+@pytest.mark.slow
 def test_every_vector_is_answered_as_expected(program: Path, tmp_path: Path) -> None:
     requests = replay.requests()
     assert len(requests) > 1000

@@ -19,6 +19,8 @@ from quorate.execute.contracts.c_interpreter import MachineEngine
 from quorate.execute.contracts.engines import CallRequest
 from quorate.language.host import CallEnd
 
+pytestmark = pytest.mark.slow
+
 COUNT = int(os.environ.get("QUORATE_DIFFERENTIAL_PROGRAMS", sample(2_000, large=10_000)))
 FIRST = int(os.environ.get("QUORATE_DIFFERENTIAL_SEED", "0"))
 ENDINGS_MIN = 30

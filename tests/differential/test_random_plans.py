@@ -28,6 +28,8 @@ from quorate.errors import CouldOverflow
 from quorate.model.mpc_plan import OPERATIONS
 from quorate.mpc.plans.checker import check
 
+pytestmark = pytest.mark.slow
+
 LIMITS_AND_PLACES = ((3, 0), (100, 0), (10**4, 2), (2**20, 0), (2**31, 0), (2**62, 0), (50, 1))
 
 

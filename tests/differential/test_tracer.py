@@ -29,6 +29,8 @@ from quorate.verify.stark.provable import WITHOUT_PROOF, first_without_proof
 from quorate.verify.stark.statements import LAST_PROVABLE_TRAP, argument_of
 from quorate.verify.stark.system import Hidden, TracedRun, shipped, traced_run_in
 
+pytestmark = pytest.mark.slow
+
 FILES = sorted(path.stem for path in (ROOT / "tests/vectors/bytecode").glob("*.json"))
 COMPARED, PROVED = (1_000, 10) if LARGE else (300, 4)
 """Random programs in one batch."""

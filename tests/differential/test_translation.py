@@ -25,6 +25,8 @@ from quorate.language.translate.flow import graph_of
 from quorate.language.translate.function import INSIDE_CODE_BYTES_MAX
 from quorate.language.verify import VerifiedContract, load
 
+pytestmark = pytest.mark.slow
+
 PROGRAMS = int(os.environ.get("QUORATE_DIFFERENTIAL_PROGRAMS", sample(250, large=2_500)))
 SEED = int(os.environ.get("QUORATE_DIFFERENTIAL_SEED", "0"))
 BATCH = 250

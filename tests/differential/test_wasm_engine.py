@@ -189,6 +189,7 @@ def _builder() -> ModuleType:
     return module
 
 
+@pytest.mark.slow
 def test_the_committed_module_is_what_its_sources_give() -> None:
     builder = _builder()
     if not builder.compiler_is_present():

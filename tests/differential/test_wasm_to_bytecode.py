@@ -29,6 +29,7 @@ def functions(*bodies: str, results: int = 1, head: str = "") -> tuple[bytes, li
 
 
 @pytest.mark.parametrize("name", BINARY)
+@pytest.mark.slow
 def test_an_instruction_of_two_operands_agrees_on_edges(name):
     module, names = functions(f"({name} {A} {B})")
     agreed(module, PAIRS, names)
@@ -44,6 +45,7 @@ def test_an_instruction_of_one_operand_agrees_on_edges_and_on_every_bit(name):
 
 
 @pytest.mark.parametrize("name", BINARY + UNARY)
+@pytest.mark.slow
 def test_the_bounds_of_a_result_hold_for_whoever_takes_it(name):
     """Masks are left out where bounds allow it. Each of these takers trusts another side of the bounds."""
     odd = f"(i32.sub (i32.const 0) {A})", f"(i32.mul {B} (i32.const -1))"
@@ -185,6 +187,7 @@ def test_what_a_c_compiler_writes_agrees(level, tmp_path):
     assert agreed(module, [(4200, 30_000, 36), (3000, 30_000, 36)], ["repays"]) == [(1,), (0,)]
 
 
+@pytest.mark.slow
 def test_what_rust_writes_agrees(tmp_path, monkeypatch):
     need_rust(monkeypatch)
     (tmp_path / "f.rs").write_text(RUST_SOURCE)

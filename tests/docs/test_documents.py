@@ -95,14 +95,8 @@ def environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[dic
         control.down(tmp_path / "q", purge=True)
 
 
-def marked(path: Path) -> object:
-    """A page is slow if it starts a network, installs a runtime or makes proofs."""
-    slow = r"^\$ (make demo|quorate (demo|localnet up|network create|runtime add|proof make))"
-    is_slow = re.search(slow, path.read_text(encoding="utf-8"), re.MULTILINE)
-    return pytest.param(path, marks=pytest.mark.slow if is_slow else ())
-
-
-@pytest.mark.parametrize("path", [marked(path) for path in DOCUMENTS if runnable(path)], ids=name_of)
+@pytest.mark.slow
+@pytest.mark.parametrize("path", [path for path in DOCUMENTS if runnable(path)], ids=name_of)
 @pytest.mark.timeout(900)
 def test_document(path: Path, checkout: Path, environment: dict[str, str], monkeypatch: pytest.MonkeyPatch) -> None:
     pages = "\n".join(page.read_text(encoding="utf-8") for page in pages_of(path))
@@ -113,6 +107,7 @@ def test_document(path: Path, checkout: Path, environment: dict[str, str], monke
     monkeypatch.chdir(checkout)
     shown = [command.text for block in blocks(pages) if block.kind == "console" for command in commands(block)]
     added = re.findall(r"^quorate runtime add (\S+)", "\n".join(shown), re.MULTILINE)
+    added += ["python-small"] if "make demo" in shown else []  # the demo adds it by itself
     visible = native_visible if "native" in added else runtimes_visible
     with visible(*{*added} - {"native"}) if added else nullcontext():
         ran = run_document(path, checkout, dict(os.environ), RUN_BY_CI)

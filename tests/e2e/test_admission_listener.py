@@ -24,6 +24,8 @@ from quorate.model.units import NodeId
 from quorate.node.admission.client import call_authority, framed
 from quorate.node.admission.listener import AdmissionLimits, AdmissionListener
 
+pytestmark = pytest.mark.slow
+
 PATIENT = AdmissionLimits(question_s=600)
 CARELESS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 CARELESS.check_hostname, CARELESS.verify_mode = False, ssl.CERT_NONE

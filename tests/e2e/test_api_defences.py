@@ -28,6 +28,8 @@ from quorate.model.units import MIB
 from quorate.node.config import TcpListener
 from quorate.node.deployment.tcp_listener import open_tcp_listener
 
+pytestmark = pytest.mark.slow
+
 PATIENT = ConnectionLimits(tick_s=0.01, head_ticks=10**6, step_ticks=10**6)
 PLAIN = TcpListener("127.0.0.1:0")
 WAIT_S = 120

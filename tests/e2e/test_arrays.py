@@ -17,6 +17,8 @@ from quorate.model.codec import decode
 from quorate.model.output import ArrayInput
 from quorate.receipt.verify import check
 
+pytestmark = pytest.mark.slow
+
 WINDOWS = QUICK_REFUNDS
 SMALL = ResourceLimits(fuel=10**7, memory_bytes=1 << 20, run_ms=20_000)
 LONG = ResourceLimits(fuel=2 * 10**9, run_ms=20_000)

@@ -12,6 +12,8 @@ from tests.support.network import Network, is_gone, until
 from quorate import Job, Quorate, ResourceLimits
 from quorate.errors import JobCancelled, UnknownJob
 
+pytestmark = pytest.mark.slow
+
 ENDLESS = (
     Job.builder()
     .wasm(guests.FOREVER)

@@ -22,6 +22,8 @@ from tests.support.runtimes import runtimes_visible
 
 from quorate.node.deployment.processes import recorded
 
+pytestmark = pytest.mark.slow
+
 DEMO = [sys.executable, "-m", "quorate", "demo"]
 NORTH = "north       5   5148.65"
 
@@ -80,7 +82,6 @@ def test_the_demo_shows_the_whole_path_in_a_minute(folder: Path) -> None:
     assert is_clean(folder)
 
 
-@pytest.mark.slow
 def test_without_a_jail_the_demo_names_its_other_runtime(folder: Path) -> None:
     without = environment(folder) | {"QUORATE_NATIVE": "", "PATH": str(folder)}
     done = subprocess.run(DEMO, capture_output=True, text=True, timeout=120, env=without, check=True)
@@ -101,7 +102,6 @@ def test_the_demo_for_programs_is_one_document(folder: Path) -> None:
     assert all(party["searched"] for party in told["parties"])
 
 
-@pytest.mark.slow
 def test_the_market_demo_plays_every_scene_and_the_money_adds_up(folder: Path) -> None:
     done = subprocess.run([*DEMO, "market", "--json"], capture_output=True, text=True, env=environment(folder))
     assert (done.returncode, done.stderr) == (0, "")
@@ -125,7 +125,6 @@ DRAWN_INTERRUPTIONS = [INTERRUPTIONS[FRESH % 2], INTERRUPTIONS[2 + (FRESH + 1) %
 
 
 @pytest.mark.parametrize(("words", "number"), INTERRUPTIONS if LARGE else DRAWN_INTERRUPTIONS)
-@pytest.mark.slow
 def test_an_interrupted_demo_leaves_nothing(folder: Path, words: str, number: signal.Signals) -> None:
     with subprocess.Popen(
         DEMO, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=environment(folder)
@@ -160,7 +159,6 @@ def test_a_missing_runtime_is_added_first_and_a_failed_download_is_one_line(fold
     assert is_clean(folder)
 
 
-@pytest.mark.slow
 def test_the_flood_demo_pays_once_and_leaves_a_case_that_verifies(folder: Path, tmp_path: Path) -> None:
     command = [*DEMO, "flood", "--json"]
     done = subprocess.run(command, capture_output=True, text=True, env=environment(folder), cwd=tmp_path)

@@ -23,6 +23,8 @@ from quorate import Quorate
 from quorate.node.config import load_config
 from quorate.node.deployment import control, localnet
 
+pytestmark = pytest.mark.slow
+
 MODULES = {
     "plain.txt": b"these are words",
     "broken.wasm": b"\0asm\1\0\0\0\x01\x99",

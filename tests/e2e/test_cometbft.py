@@ -32,6 +32,8 @@ from quorate.node.deployment.new_network import VOTING_STAKE_MICRO
 from quorate.node.deployment.processes import recorded, start_time
 from quorate.receipt.verify import to_json
 
+pytestmark = pytest.mark.slow
+
 WAIT_S = 300
 JOINED = ("b", "c", "d")
 

@@ -23,6 +23,8 @@ from quorate.node.deployment.configs import Switches
 from quorate.policy.facts import job_facts
 from quorate.receipt.verify import check
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def net() -> Iterator[Network]:

@@ -27,6 +27,8 @@ from quorate.errors import InvalidField, MissingExtra
 from quorate.node.deployment import control
 from quorate.node.deployment.external_services import Extras, extras_of
 
+pytestmark = pytest.mark.slow
+
 LARGE = os.urandom(100_000)
 
 

@@ -29,6 +29,8 @@ from quorate.model.dataset import CHUNK_BYTES
 from quorate.node.deployment.configs import Switches
 from quorate.receipt.verify import check
 
+pytestmark = pytest.mark.slow
+
 TELLS_ALL = """
 import os, pathlib, sys
 files = [f"{{path}} {{path.read_text()}}" for path in pathlib.Path().rglob("*.txt")]

@@ -34,6 +34,8 @@ from quorate.node.deployment import control
 from quorate.node.deployment.join import JoinSettings, join
 from quorate.node.deployment.processes import recorded
 
+pytestmark = pytest.mark.slow
+
 EXAMPLE = ROOT / "examples" / "aggregation"
 SUMS = (str(EXAMPLE / "aggregation.wasm"), "--input", str(EXAMPLE / "input.json"))
 JOIN = [sys.executable, "-m", "quorate", "node", "join"]

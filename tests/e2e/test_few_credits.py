@@ -6,10 +6,13 @@ import re
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import pytest
 from tests.support.commands import is_refused, quorate
 from tests.support.network import Network
 
 from quorate import Quorate
+
+pytestmark = pytest.mark.slow
 
 NODES = 3
 FREE_MICRO = 5_000_000

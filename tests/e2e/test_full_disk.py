@@ -6,11 +6,14 @@ import json
 import os
 from pathlib import Path
 
+import pytest
 from tests.support import guests
 from tests.support.commands import is_refused, quorate
 from tests.support.network import running, until
 
 from quorate.node.deployment import control
+
+pytestmark = pytest.mark.slow
 
 MARGIN_BYTES = 4 << 30
 """More than other tests write or remove meanwhile: one with a large data set frees over 1 GiB at once."""

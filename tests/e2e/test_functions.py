@@ -19,6 +19,8 @@ from tests.support.runtimes import needs_runtime, runtimes_visible
 import quorate
 from quorate.client.run_record import NOTES
 
+pytestmark = pytest.mark.slow
+
 EVERYDAY = ROOT / "examples" / "everyday"
 POINTS = min(1000, sample(35, large=105))
 WITHOUT_A_GUARD = """

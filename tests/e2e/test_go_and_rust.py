@@ -15,7 +15,7 @@ GO, RUST = (str(ROOT / "examples" / "everyday" / f"resize_photos.{suffix}") for 
 ROWS = (bytes([0, 10, 100, 40, 10, 100]), bytes([80, 30, 100, 120, 30, 100]))
 MEAN = bytes([60, 20, 100])
 
-pytestmark = pytest.mark.timeout(900)  # Go first builds its standard library
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
 
 @pytest.fixture
@@ -47,14 +47,12 @@ def resized(cli, program: str, name: str, photo: bytes) -> bytes:
     return Path("results/small", name).read_bytes()
 
 
-@pytest.mark.slow
 def test_go_resizes_a_folder_of_photos(cli):
     need_go()
     small = resized(cli, GO, "a.png", png_of_rows())
     assert zlib.decompressobj().decompress(small.partition(b"IDAT")[2])[1:] == MEAN
 
 
-@pytest.mark.slow
 def test_rust_resizes_a_folder_of_photos(cli, monkeypatch):
     need_rust(monkeypatch)
     assert resized(cli, RUST, "a.ppm", b"P6\n2 2\n255\n" + b"".join(ROWS)) == b"P6\n1 1\n255\n" + MEAN

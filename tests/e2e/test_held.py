@@ -13,6 +13,8 @@ from quorate import Quorate
 from quorate.jobs.requester.timeouts import SILENCE_MS
 from quorate.model.views import JobView
 
+pytestmark = pytest.mark.slow
+
 HELD = "provider-2"
 BOTH = b"abc"
 

@@ -8,7 +8,7 @@ import pytest
 from tests.support.hosts import Host, bridged, lacking
 from tests.support.network import is_gone
 
-pytestmark = pytest.mark.skipif(bool(lacking()), reason=lacking())
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(lacking()), reason=lacking())]
 
 KNOCK = """
 import socket, sys, time

@@ -20,6 +20,8 @@ from quorate.client.api_client import ApiClient
 from quorate.errors import IdempotencyConflict
 from quorate.model.submission import Accepted, Submission
 
+pytestmark = pytest.mark.slow
+
 ROUNDS_OF_RACE = sample(1, large=4)
 SUBMIT = """
 import sys, quorate

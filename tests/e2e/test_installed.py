@@ -20,6 +20,8 @@ from tests.support.runtimes import SHELF, needs_runtime
 from quorate.errors import NoNetwork
 from quorate.node.deployment import control
 
+pytestmark = pytest.mark.slow
+
 OF_THE_CHECKOUT = [". .venv/bin/activate"]
 """What the tutorial says to those who have one."""
 READ = """
@@ -67,7 +69,6 @@ def test_nothing_of_the_checkout_is_found(installed: Installed) -> None:
     assert done.stdout.startswith(str(installed.python.parent.parent))
 
 
-@pytest.mark.slow
 def test_the_demo_runs(installed: Installed) -> None:
     needs_runtime("python-small")
     done = installed.run("quorate", "demo")
@@ -77,7 +78,6 @@ def test_the_demo_runs(installed: Installed) -> None:
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.slow
 def test_every_example_of_the_readme_runs(installed: Installed) -> None:
     needs_runtime("python-small")
     shutil.copytree(ROOT / "docs" / "guides", installed.folder / "docs" / "guides")

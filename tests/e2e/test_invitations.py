@@ -23,6 +23,8 @@ from quorate.node.admission.newcomer import join
 from quorate.node.admission.requests import Newcomer
 from quorate.node.deployment import control, localnet
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def network() -> Iterator[Network]:

@@ -19,6 +19,8 @@ from quorate.crypto.digests import blob_digest
 from quorate.model.units import MIB
 from quorate.node.blob_fetcher import RANGE_BYTES
 
+pytestmark = pytest.mark.slow
+
 WIRE_LOG = True
 SIZE = 5 * MIB + 12_345
 FOURTH = "provider-4"

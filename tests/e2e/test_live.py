@@ -29,6 +29,8 @@ from quorate.cli.broken_pipe import UNREAD
 from quorate.cli.live_log import NOT_AGREED
 from quorate.errors import JobCancelled, MissingKey
 
+pytestmark = pytest.mark.slow
+
 WIRE_LOG = True
 USERS = 2
 TURNS = 3 * 10**9
@@ -123,7 +125,6 @@ def crawling(network: Network) -> Iterator[None]:
 
 
 @pytest.mark.timeout(300 * LONG)
-@pytest.mark.slow
 @pytest.mark.spoils
 def test_a_run_outlives_its_node_and_one_provider(network: Network, client: Quorate, tmp_path: Path) -> None:
     turns = turns_for(LONG, network, client, tmp_path) if LONG > 1 else TURNS

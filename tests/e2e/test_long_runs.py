@@ -15,6 +15,8 @@ from quorate import Job, Quorate, ResourceLimits
 from quorate.client.drafting.builder import Builder
 from quorate.jobs.requester.timeouts import SILENCE_MS
 
+pytestmark = pytest.mark.slow
+
 LONG_S = 12
 TRIAL_TURNS, TRIALS = 500_000_000, 3
 BUSY = 2
@@ -74,7 +76,6 @@ def test_a_run_of_a_day_can_be_declared_signed_and_paid_for(network: Network, cl
     assert view.price_max_micro > 10**10 > 10**6 > view.paid_micro, "only what was used is paid"
 
 
-@pytest.mark.slow
 def test_a_run_of_many_seconds_completes_and_a_short_job_beside_it(client: Quorate, turns_per_s: int) -> None:
     def start(turns: int) -> str:
         job = client.submit(spin(turns).build())
@@ -87,7 +88,6 @@ def test_a_run_of_many_seconds_completes_and_a_short_job_beside_it(client: Quora
     completes_a_long_run(client, LONG_S * turns_per_s, start)
 
 
-@pytest.mark.slow
 def test_three_providers_finish_a_long_run_on_a_busy_machine(client: Quorate, turns_per_s: int) -> None:
     """Two cores for three guests and two busy loops: each run takes many times as long as alone."""
     turns = LONG_S * turns_per_s // 2

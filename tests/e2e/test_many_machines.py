@@ -23,7 +23,7 @@ from tests.support.spread import PATIENCE_S, all_serve, await_providers, ends_we
 import quorate
 from quorate import Quorate
 
-pytestmark = pytest.mark.skipif(bool(lacking()), reason=lacking())
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(lacking()), reason=lacking())]
 
 BUYER = ("--role", "requester", "--no-runs-jobs")
 JOBS = 50
@@ -45,7 +45,6 @@ def state_of(client: Quorate, name: str) -> str:
     return next(member.state for member in client.members() if member.name == name)
 
 
-@pytest.mark.slow
 def test_a_network_grows_and_loses_members_while_it_works(lan: Lan) -> None:
     a, b, c, d, e, laptop = map(lan.host, [*"abcde", "laptop"])
     first = create(a, a.address)
@@ -101,7 +100,6 @@ def start_with_links(host: Host, *links: str) -> None:
     host.quorate("node", "start")
 
 
-@pytest.mark.slow
 def test_cloud_office_and_home_in_one_network(lan: Lan) -> None:
     """The founder has a name. The cloud is far and loses packets, the office is away at times, the home has NAT
     and at last only QUIC."""
@@ -124,7 +122,6 @@ def test_cloud_office_and_home_in_one_network(lan: Lan) -> None:
     all_serve(founder, "cloud", "office", "home")
 
 
-@pytest.mark.slow
 def test_providers_behind_nats_serve_all_but_a_requester_behind_another(lan: Lan) -> None:
     founder = lan.host("founder")
     join(lan.behind_nat("b"), create(founder, founder.address))
@@ -140,7 +137,6 @@ def test_providers_behind_nats_serve_all_but_a_requester_behind_another(lan: Lan
         assert ADVICE in " ".join(laptop.tries(*command.split()).stderr.split())
 
 
-@pytest.mark.slow
 def test_hubs_carry_a_job_between_two_nats(lan: Lan) -> None:
     founder = lan.host("founder")
     made = founder.asks("network", "create", "--listen", f"{founder.address}:7700", "--hubs")

@@ -33,6 +33,8 @@ from quorate.model.views import JobView
 from quorate.node.deployment.configs import Switches
 from quorate.receipt.verify import check
 
+pytestmark = pytest.mark.slow
+
 PROVIDER = "provider-1"
 RUN = ("topics.onnx", "--input", "row.npy")
 
@@ -96,7 +98,6 @@ def test_at_the_prompt(network: Network) -> None:
     assert np.allclose(np.load("results/topic.npy"), ROW @ WEIGHTS)
 
 
-@pytest.mark.slow
 def test_submit_result_quote_and_here(network: Network, client: Quorate) -> None:
     client.wait(quorate(network.home, "submit", *RUN, "--public", "--replication", "1").stdout.strip())
     for command in (("result",), ("run", *RUN, "--here")):
@@ -108,7 +109,6 @@ def test_submit_result_quote_and_here(network: Network, client: Quorate) -> None
     is_refused(quorate(network.home, "run", *RUN), "WrongTensor", "float32 [rows, 8]")
 
 
-@pytest.mark.slow
 def test_several_inputs_and_a_model_that_fails(network: Network, client: Quorate) -> None:
     Path("two.onnx").write_bytes(made.SUM_AND_PRODUCT)
     np.savez("good.npz", b=[3, 4], a=[1, 2])
@@ -120,13 +120,11 @@ def test_several_inputs_and_a_model_that_fails(network: Network, client: Quorate
         greedy.value()
 
 
-@pytest.mark.slow
 def test_the_client_runs_about_one_job_in_so_many_again(client: Quorate) -> None:
     jobs = client.submit_many([Job.builder().model(CLASSIFIER, ROW, one_in=2).build()] * 40)
     assert 0 < sum(client.wait(job).is_checked for job in jobs) < 40
 
 
-@pytest.mark.slow
 def test_a_real_encoder_finds_the_text_with_the_same_meaning(client: Quorate) -> None:
     path, _ = made.from_hugging_face("onnx/model.onnx", "tokenizer.json")
     texts = ("My doctor prescribed a medicine.", "The physician gave me pills.", "The match ended in a draw.")
@@ -137,7 +135,6 @@ def test_a_real_encoder_finds_the_text_with_the_same_meaning(client: Quorate) ->
     assert first @ same > 0.6 > 0.2 > first @ other
 
 
-@pytest.mark.slow
 def test_on_the_dashboard(network: Network, client: Quorate) -> None:
     chosen = [
         ("program", ("reader.onnx", made.reader())),
@@ -155,7 +152,6 @@ def test_on_the_dashboard(network: Network, client: Quorate) -> None:
         assert np.load(io.BytesIO(saved)).tolist() == [[0, 1]]
 
 
-@pytest.mark.slow
 def test_in_the_simulated_enclave_prompt_and_answer_are_sealed_end_to_end(network: Network) -> None:
     """The same search finds both after a sealed job, so it can find them."""
     Path("words.onnx").write_bytes(made.WORD_BY_WORD)

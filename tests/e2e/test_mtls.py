@@ -29,6 +29,8 @@ from quorate.files.keys import write_secret
 from quorate.model.identity import DEFAULT_SUITE
 from quorate.node.deployment.processes import ENTRY, last_error, recorded
 
+pytestmark = pytest.mark.slow
+
 PATIENCE_S = 1.0
 NODES = 3
 

@@ -21,6 +21,8 @@ from quorate.errors import ContradictoryOptions, IdempotencyConflict, JobCancell
 from quorate.execute.native import requirements
 from quorate.model.units import HOUR_MS
 
+pytestmark = pytest.mark.slow
+
 EITHER = "import acme, sys\nprint(sys.platform)"
 
 

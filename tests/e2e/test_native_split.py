@@ -13,6 +13,8 @@ from tests.support.commands import quorate
 from tests.support.native import native_visible
 from tests.support.network import Network, running
 
+pytestmark = pytest.mark.slow
+
 SHAKY = """
 import random
 lines = [f"{number}\\n" for number in range(50)]

@@ -19,6 +19,8 @@ from quorate.execute.engine import Execution
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.runtimes.install import script_task
 
+pytestmark = pytest.mark.slow
+
 TABLE = tomllib.loads(Path(__file__).with_name("native_twins.toml").read_text("utf-8"))
 NAMES = list(TABLE["scripts"])[:: max(1, 30 // sample(6, large=30))]
 SCRIPTS = {name: "\n".join((TABLE["head"], TABLE["scripts"][name], TABLE["foot"])) for name in NAMES}

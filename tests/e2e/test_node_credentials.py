@@ -25,6 +25,8 @@ from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.errors import WrongResult
 from quorate.model.grant import did_of
 
+pytestmark = pytest.mark.slow
+
 pytest.importorskip("openvc")
 POLICY = """policy = "togo"
 version = 1

@@ -14,6 +14,8 @@ import pytest
 from tests.support.repository import ROOT
 from tests.support.sites import answer, homes
 
+pytestmark = pytest.mark.slow
+
 UNSHARE = ("unshare", "--mount", *(() if os.geteuid() == 0 else ("--map-root-user",)))
 REVERSE = ROOT / "examples" / "guests" / "reverse.wasm"
 PROOF = ROOT / "tests" / "releases" / "0.2.0" / "verified" / "score.proof"

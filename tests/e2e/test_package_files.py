@@ -15,6 +15,8 @@ from quorate.execute.packages.conda import CondaPackage
 from quorate.execute.packages.files import PackageFiles
 from quorate.model.units import MIB
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def index():

@@ -19,6 +19,8 @@ from quorate.execute.pins.pinning import FOLDER, GLIBC_MIN
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.wheel_lock import WheelLock
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[2]
 
 RANDOM = """

@@ -13,6 +13,8 @@ from tests.support.network import Network, children, is_gone, running, until
 from quorate.errors import NetworkRunning
 from quorate.node.deployment import control, localnet
 
+pytestmark = pytest.mark.slow
+
 NODES = 2
 
 

@@ -19,11 +19,12 @@ from quorate.node.deployment.external_services import Extras
 from quorate.node.deployment.resource_caps import NodeCaps
 from quorate.node.roles.provider.available_memory import within_caps
 
+pytestmark = pytest.mark.slow
+
 SPIN = '(module (func (export "run") (loop (br 0))))'
 SMALL = Switches(caps=NodeCaps(("pi-zero-2w",)))
 
 
-@pytest.mark.slow
 def test_a_profile_caps_node_and_guests_and_is_called_a_profile() -> None:
     with running(1, switches=SMALL) as network:
         client, provider = network.client(), localnet.up(network.home, switches=SMALL).processes[-1]

@@ -28,6 +28,8 @@ from quorate.node.deployment.configs import first_config, save_config
 from quorate.node.deployment.external_services import Extras
 from quorate.node.wiring import build
 
+pytestmark = pytest.mark.slow
+
 HEAD = """
 import pathlib, sys, ray
 found = ray.init("local", num_cpus=2, num_gpus=0, include_dashboard=False, object_store_memory=80 << 20,

@@ -25,6 +25,8 @@ from quorate.model.units import Digest
 from quorate.receipt.proofs import proof_digest
 from quorate.receipt.verify import ProofAtHand, check, check_json, check_result, from_json, to_json
 
+pytestmark = pytest.mark.slow
+
 CHANGED_BYTES = 400
 REVERSED = b"stressed"
 

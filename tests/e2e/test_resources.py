@@ -18,6 +18,8 @@ from quorate.node.roles.provider.capacity import cores_usable
 from quorate.receipt.trust_assumptions import RESOURCES
 from quorate.receipt.verify import check
 
+pytestmark = pytest.mark.slow
+
 STATED = 1_000_000
 SLOW, NORTHERN = "provider-1", "provider-2"
 

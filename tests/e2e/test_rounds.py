@@ -18,6 +18,8 @@ from quorate.client.drafting.builder import Builder
 from quorate.errors import AboveCap, CohortTooLarge, JobFailed, JobRejected, VerifyTimeout
 from quorate.jobs.requester.timeouts import OPEN_MS
 
+pytestmark = pytest.mark.slow
+
 NODES = 7
 ENTRY = (str(Path(rogue_provider.__file__)),)
 ROGUE, SECOND = "provider-1", "provider-2"
@@ -196,7 +198,6 @@ def test_forged_signatures_harm_nobody(network: Network, client: Quorate, set_wa
     assert "bad_signature" in network.log("sequencer"), "the forged evidence came and was refused"
 
 
-@pytest.mark.slow
 def test_an_unassigned_voter_counts_for_nothing(
     network: Network, client: Quorate, set_ways: Callable[..., None]
 ) -> None:
@@ -246,7 +247,6 @@ def submitted_until_drawn(network: Network, client: Quorate, draft: Draft) -> st
     raise AssertionError("never drawn")
 
 
-@pytest.mark.slow
 def test_those_who_stall_are_waited_for_no_longer_than_said(
     network: Network, client: Quorate, set_ways: Callable[..., None]
 ) -> None:

@@ -17,6 +17,8 @@ from quorate.execute.runtimes.published import PinnedWheel, PublishedRuntime, ru
 from quorate.execute.runtimes.store import RuntimeStore
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 
+pytestmark = pytest.mark.slow
+
 PLENTY = 1 << 40
 PRINTS = """(module (import "wasi_snapshot_preview1" "fd_write" (func $write (param i32 i32 i32 i32) (result i32)))
   (memory (export "memory") 1) (data (i32.const 0) "\\08\\00\\00\\00\\{:02x}\\00\\00\\00\\{}")

@@ -16,6 +16,8 @@ from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.execute.runtimes.store import VARIABLE, RuntimeStore
 from quorate.receipt.verify import check
 
+pytestmark = pytest.mark.slow
+
 SCRIPT = """import pandas, sklearn.linear_model
 table = pandas.read_csv("points.csv")
 print(sklearn.linear_model.LinearRegression().fit(table[["x"]], table.y).coef_.round(6))

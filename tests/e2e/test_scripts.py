@@ -21,6 +21,8 @@ from quorate.execute.runtimes.published import PRELUDE_ENTRY
 from quorate.model.units import MIB
 from quorate.model.workspace import NO_WORKSPACE, RunFile
 
+pytestmark = pytest.mark.slow
+
 Run = Callable[[Task], Execution]
 both = pytest.mark.parametrize("name", ["python-small", "python"])
 

@@ -18,6 +18,8 @@ from tests.support.secrets_of import secrets_under
 
 from quorate import Quorate
 
+pytestmark = pytest.mark.slow
+
 WIRE_LOG = True
 INPUT_BYTES = 4096
 

@@ -17,6 +17,8 @@ from quorate import Job, connect
 from quorate.client.drafting.defaults import AskedLimits
 from quorate.model.units import MIB
 
+pytestmark = pytest.mark.slow
+
 GULLIBLE = """
 import json, socket
 
@@ -87,7 +89,6 @@ def test_the_node_answers_within_a_second_while_hostile_calls_run(sites: Path) -
     assert shown.index("paid by") < shown.index("your jobs are paid from this account")
 
 
-@pytest.mark.slow
 @pytest.mark.spoils
 def test_it_buys_from_another_provider_and_stakes_for_its_node(sites: Path) -> None:
     answer(sites / "p", "node", "join", invitation(sites / "a"), "--name", "p")

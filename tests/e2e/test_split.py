@@ -29,6 +29,8 @@ from quorate.model.split import READABLE
 from quorate.node.deployment.configs import Switches
 from quorate.receipt.verify import check
 
+pytestmark = pytest.mark.slow
+
 WINDOW = 32
 WRITABLE = re.compile(r"^(\w+)-(\w+) rw.*\n(?:.*\n)*?Rss: +(\d+)", re.MULTILINE)
 
@@ -114,7 +116,6 @@ def test_the_terms_stand_in_quote_and_receipt_and_the_budget_is_spent_first(netw
     shutil.rmtree(account)
 
 
-@pytest.mark.slow
 def test_a_reader_without_the_tail_is_told(network: Network, client: Quorate) -> None:
     job = client.run(shapes(network).draft(picture(2))).job
     (network.home / "client/splits" / job).unlink()
@@ -125,7 +126,6 @@ def test_a_reader_without_the_tail_is_told(network: Network, client: Quorate) ->
     assert [one.shape for one in result.activations().values()] == [(1, 64)]
 
 
-@pytest.mark.slow
 def test_the_first_layers_run_on_shares(network: Network, client: Quorate) -> None:
     model = Split(example("sounds"), epsilon=1000, privacy="shares,split", allow=[READABLE], home=network.home)
     first = client.run(model.on_shares(sound := array("sounds", "sound")))
@@ -138,7 +138,6 @@ def test_the_first_layers_run_on_shares(network: Network, client: Quorate) -> No
     shutil.rmtree(network.home / "client/budgets")
 
 
-@pytest.mark.slow
 def test_the_quote_of_two_jobs_tells_them_apart(network: Network, tmp_path: Path) -> None:
     np.save(tmp_path / "sound.npy", array("sounds", "sound"))
     asked = (str(example("sounds")), "--input", str(tmp_path / "sound.npy"), "--privacy", "shares,split", "--details")
@@ -149,7 +148,6 @@ def test_the_quote_of_two_jobs_tells_them_apart(network: Network, tmp_path: Path
     assert "The first layers run on shares. Any two" in second
 
 
-@pytest.mark.slow
 def test_the_middle_runs_in_an_enclave(network: Network, client: Quorate) -> None:
     with pytest.raises(NoAttestedMachine):
         client.run(shapes(network, privacy="enclave,split").draft(picture(3)))
@@ -163,7 +161,6 @@ def test_the_middle_runs_in_an_enclave(network: Network, client: Quorate) -> Non
     assert found_in(places, input=given.tobytes()) == set()
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can read a jailed worker")
 def test_a_broken_enclave_gives_away_less_of_a_split(network: Network, client: Quorate) -> None:
     """The attacker reads all memory of the enclaves. Without the split, the same search finds input and ends."""
@@ -182,7 +179,6 @@ def test_a_broken_enclave_gives_away_less_of_a_split(network: Network, client: Q
     shutil.rmtree(network.home / "client/budgets")
 
 
-@pytest.mark.slow
 def test_at_the_prompt_and_on_the_dashboard(network: Network, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(example("topics").parent)
     job = ("topics.onnx", "--input", "letter.txt", "--privacy", "split")

@@ -22,6 +22,8 @@ from tests.support.network import Network, is_gone, running, until
 from quorate.node.deployment import control
 from quorate.node.deployment.processes import recorded
 
+pytestmark = pytest.mark.slow
+
 NODES = 2
 LEADER = """
 import fcntl, subprocess, sys, termios, time
@@ -53,7 +55,6 @@ def test_each_process_has_its_own_name_folder_session_and_log(network: Network) 
     assert b"deployment.supervisor" in Path(f"/proc/{supervisor(network.home)}/cmdline").read_bytes()
 
 
-@pytest.mark.slow
 def test_every_process_that_is_killed_comes_back_and_status_says_why(network: Network) -> None:
     before = {process.name: process.pid for process in recorded(network.home)}
     for pid in before.values():

@@ -5,12 +5,15 @@ from __future__ import annotations
 from pathlib import Path
 
 import msgspec
+import pytest
 from tests.support.network import running, until
 
 import quorate
 from quorate import Job
 from quorate.node.config import load_config
 from quorate.node.deployment import control
+
+pytestmark = pytest.mark.slow
 
 ECHO = """(module (memory (export "memory") 1)
   (func (export "alloc") (param i32) (result i32) (i32.const 0))

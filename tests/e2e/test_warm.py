@@ -32,6 +32,8 @@ from quorate.node.deployment import control
 from quorate.node.deployment.processes import is_alive, record_warm, start_time, warm_processes
 from quorate.node.home_format import write_format
 
+pytestmark = pytest.mark.slow
+
 NODES = 1
 QUORATE = (sys.executable, "-m", "quorate")
 REVERSE = ("run", "--wasm", str(guests.REVERSE), "--proof", "trust")

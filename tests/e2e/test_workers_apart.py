@@ -15,9 +15,12 @@ from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.model.trap import RunStatus
 
-pytestmark = pytest.mark.skipif(
-    bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
-)
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(
+        bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
+    ),
+]
 ANSWER = wat_to_wasm('(module (func (export "run") (result i32) i32.const 42))')
 PROGRAM = {"module": ANSWER, "digest": blob_digest(ANSWER), "limits": Limits(run_ms=RUN_MS_MAX)}
 

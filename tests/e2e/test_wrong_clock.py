@@ -9,6 +9,8 @@ from tests.support.commands import is_refused, quorate
 from tests.support.network import until
 from tests.support.sites import COMMAND_S, answer, homes, unused_address
 
+pytestmark = pytest.mark.slow
+
 AHEAD = """\
 import time
 true_ns = time.time_ns

@@ -17,6 +17,8 @@ from tests.support import confined
 from quorate.execute.contracts.c_interpreter import MODULE
 from quorate.language.opcodes import Trap
 
+pytestmark = pytest.mark.slow
+
 COUNT = int(os.environ.get("QUORATE_CONFINED_CONTRACTS", "1000000"))
 CYCLES = 5_000
 EVERY_WAY = frozenset(Trap) - {Trap.NONE, Trap.CALL_DEPTH, Trap.STACK_OVERFLOW, Trap.ABORTED, Trap.INDIRECT_CALL}

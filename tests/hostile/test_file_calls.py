@@ -7,6 +7,7 @@ import struct
 from collections import Counter
 from contextlib import suppress
 
+import pytest
 from tests.support.long_mode import sample
 from tests.support.wasi_guest import ANSWER, BOTH, BUFFER, MEMORY_BYTES, ROOT, VECTOR, CallingGuest
 
@@ -18,6 +19,8 @@ from quorate.execute.wasm.wasi.meter import ENTRY_BYTES
 from quorate.execute.wasm.wasi.paths import CREATE
 from quorate.model.trap import is_votable
 from quorate.model.workspace import files_bytes, require_paths
+
+pytestmark = pytest.mark.slow
 
 LIMITS = Limits(memory_bytes=MEMORY_BYTES + 100_000, fuel=10**7, output_bytes=20_000, log_bytes=200)
 SENT = {"a/b/c": b"deep", "c": b"flat"}

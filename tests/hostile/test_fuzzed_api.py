@@ -17,6 +17,8 @@ from quorate.client.connection import HttpAnswer
 from quorate.errors import MalformedBytes
 from quorate.model.codec import decode, encode, type_tag_in
 
+pytestmark = pytest.mark.slow
+
 QUESTIONS = 1_500
 PATIENCE_S = 2.0
 

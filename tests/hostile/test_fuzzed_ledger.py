@@ -30,6 +30,8 @@ from quorate.model.codec import Value, decode, encode, type_tag
 from quorate.model.network import Genesis
 from quorate.model.signed_statements import Signed
 
+pytestmark = pytest.mark.slow
+
 VARIANTS = 12
 """Of each transaction."""
 

@@ -13,6 +13,8 @@ from tests.hostile.mutants import WAY, Mutants, admit_mutants, unforeseen
 from tests.support.long_mode import seeds
 from tests.world.world import Habits, World, play
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("seed", seeds(10))
 def test_no_letter_ends_a_node_or_finds_it_at_a_loss(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -107,6 +107,7 @@ class Forger:
 
 
 @pytest.mark.parametrize("seed", seeds(5))
+@pytest.mark.slow
 def test_no_forged_receipt_is_valid_with_another_meaning(shown: Shown, seed: int) -> None:
     print(f"seed {seed}")
     dice, failed = Random(seed), Counter[int]()

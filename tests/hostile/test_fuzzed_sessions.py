@@ -35,6 +35,8 @@ from quorate.privacy.tiers.shares.sides import SharesMember
 from quorate.products.shares.client.sessions.replay import replayed
 from quorate.products.shares.node.session import WAITING_MAX, PartySession
 
+pytestmark = pytest.mark.slow
+
 
 def false_greeting(trio: Trio, peer: int, frame: bytes, dice: Random) -> bytes:
     body, mutator = frame[HEAD.size : -TAG_BYTES], Mutator(dice)

@@ -115,6 +115,7 @@ def grown(draw: random.Random) -> Plan:
 
 
 @pytest.mark.timeout(1800)
+@pytest.mark.slow
 def test_what_the_checker_accepts_is_true() -> None:
     for seed in range(sample(10, large=15)):
         draw = random.Random(seed)

@@ -8,6 +8,8 @@ from tests.support.repository import ROOT
 
 from quorate.cli.status import FeatureState, load_features
 
+pytestmark = pytest.mark.slow
+
 FEATURES = {feature.id.removeprefix("S-"): feature for feature in load_features()}
 
 

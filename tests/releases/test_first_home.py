@@ -34,7 +34,7 @@ from quorate.node.deployment import control, localnet
 from quorate.node.home import FIRST_JOBS
 from quorate.receipt import verify
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
 FIRST = Path(__file__).with_name("0.1.0")
 SAID = json.loads((FIRST / "said.json").read_text())
@@ -218,7 +218,6 @@ func main() {
 """
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_the_sdks_know_carried_keys_and_contracts(home: Path, tmp_path: Path) -> None:
     given = home, REVERSE, SAID["contracts"]["counter"]

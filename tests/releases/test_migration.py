@@ -28,7 +28,7 @@ from quorate.node.deployment.new_network import FOUNDING, create_whole
 from quorate.node.deployment.processes import Process, record, start_time
 from quorate.node.home_format import FIRST, SECOND, TODAY, format_of
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
 RELEASES = Path(__file__).parent
 BLOB = f"node/blobs/ab/{'c' * 62}"

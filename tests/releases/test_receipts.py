@@ -18,7 +18,7 @@ from quorate.model.frozen_sentences import OF_DIALS, SENTENCES
 from quorate.privacy.tiers import TIERS
 from quorate.verify.methods import METHODS
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
 SENT = ("constructor", "calldata")
 

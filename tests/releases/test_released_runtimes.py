@@ -24,7 +24,7 @@ from quorate.model.units import MIB
 from quorate.node.roles.provider.runtime_recompiler import prepare_again
 from quorate.products.services.runtime.machine import HARNESS
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
 PINNED = json.loads((Path(__file__).parent / "0.2.0/execution/pinned.json").read_text())
 each_runtime = pytest.mark.parametrize("name", PINNED["runtimes"])

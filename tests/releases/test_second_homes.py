@@ -21,7 +21,7 @@ from quorate import __version__
 from quorate.node.deployment.backup import lacks_of, restore_backup
 from quorate.node.home_format import TODAY, format_of
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
 HERE = Path(__file__).parent
 FROZEN = HERE / "0.2.0" / "home"

@@ -38,6 +38,7 @@ def model(name: str, old: str = "", new: str = "") -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("name", NAMES)
+@pytest.mark.slow
 def test_a_model_meets_its_known_answer(name: str) -> None:
     assert model(name)["check"]()["passed"] is True
 

@@ -11,6 +11,7 @@ from collections import Counter
 from random import Random
 from typing import Any, NamedTuple
 
+import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from tests.world.clock import START_MS
@@ -23,6 +24,8 @@ from quorate.jobs.walk import Executor, Surroundings, walk
 from quorate.market.matching import Scores
 from quorate.model.network import SCORE_AT_START
 from quorate.model.units import JobId, NodeId
+
+pytestmark = pytest.mark.slow
 
 HONEST, ALONE, TOGETHER, DEAD, LATE = "honest", "wrong_byte", "colluder", "false_failure", "false_lateness"
 STORIES = (HONEST, HONEST, ALONE, TOGETHER, DEAD, LATE)

@@ -12,6 +12,8 @@ from tests.world.world import World, play
 from quorate.errors import JobRejected
 from quorate.ledger.contract_panels import is_absent
 
+pytestmark = pytest.mark.slow
+
 AGAIN_S = 5
 """More than `ROLL_AGAIN_MS` and the time for an answer."""
 

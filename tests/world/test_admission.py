@@ -363,6 +363,7 @@ def mutated(data: bytes, dice: Random) -> bytes:
 
 
 @pytest.mark.parametrize("seed", seeds(2))
+@pytest.mark.slow
 def test_mutated_requests_get_typed_refusals_and_change_nothing(seed: int) -> None:
     async def story(world: World) -> None:
         line, dice, seen = (await world.customers[0].invite()).line, Random(seed), Counter[str]()

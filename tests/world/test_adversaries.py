@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 from tests.world.adversaries import ADVERSARIES, BY_VOTES, PAGE, SEEDS, Adversary, cases, outcome, page_with_tables
 
+pytestmark = pytest.mark.slow
+
 
 # This test comes first, so that the first two cells find its worlds in the cache.
 @pytest.mark.parametrize("adversary", [ADVERSARIES[0], ADVERSARIES[1]], ids=lambda adversary: adversary.name)

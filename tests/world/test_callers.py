@@ -138,6 +138,7 @@ def test_every_verb_has_a_row() -> None:
 
 
 @pytest.mark.parametrize("door", DOORS)
+@pytest.mark.slow
 def test_every_caller_gets_what_its_row_says(table: Table, door: str) -> None:
     if door == "graphql":
         pytest.importorskip("graphql", reason="needs the extra graphql")

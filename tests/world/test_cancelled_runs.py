@@ -33,6 +33,7 @@ async def fees(world: World, after_s: float) -> list[str]:
 
 
 @pytest.mark.parametrize("requesters", [{}, {"hides_acks": 1}], ids=["honest", "hides what members said"])
+@pytest.mark.slow
 def test_a_run_that_is_cancelled_before_its_end_is_paid(requesters: dict[str, int]) -> None:
     """120 such runs filled all slots of a network for nothing."""
 

@@ -99,6 +99,7 @@ def resigned(world: World, found: MemberEvidence, **other: Any) -> MemberEvidenc
 @pytest.mark.parametrize(
     ("proof", "members"), [("attestation", 1), ("quorum", 3), ("trust", 1), ("rerun", 2)][: sample(2, large=4)]
 )
+@pytest.mark.slow
 def test_a_job_runs_in_enclaves_and_only_their_keys_open_it(proof: str, members: int) -> None:
     async def story(world: World) -> None:
         sent: list[bytes] = []
@@ -286,6 +287,7 @@ LIES: dict[str, tuple[type[Exception], Callable[[World, MemberEvidence], MemberE
 
 
 @pytest.mark.parametrize("lie", list(LIES)[: sample(4, large=len(LIES))])
+@pytest.mark.slow
 def test_a_lying_node_gets_no_key(lie: str) -> None:
     error, change = LIES[lie]
 
@@ -364,6 +366,7 @@ def test_a_flood_of_nonces_is_bounded_and_crowds_nobody_out() -> None:
 
 
 @pytest.mark.parametrize("given", [LONG, b"long 4 seconds"], ids=["at the interval", "at the end"])
+@pytest.mark.slow
 def test_a_node_whose_code_changes_is_drained_and_its_result_refused(given: bytes, tmp_path: Path) -> None:
     packages = {name: shutil.copytree(PACKAGE, tmp_path / name, ignore=_not_code) for name in ("p00", "p01")}
 
@@ -406,6 +409,7 @@ HOSTS: dict[str, tuple[Callable[[World, MemberEvidence], MemberEvidence | None],
 
 
 @pytest.mark.parametrize("way", list(HOSTS)[: sample(2, large=len(HOSTS))])
+@pytest.mark.slow
 def test_a_host_that_goes_on_with_wrong_evidence_has_its_result_refused(way: str) -> None:
     change, why = HOSTS[way]
 

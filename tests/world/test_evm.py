@@ -144,6 +144,7 @@ def test_the_files_of_a_job_pass_until_its_refutation_is_brought(evm: LocalEvm, 
     assert (evm.accepts(contract, check), evm.accepts(contract, check_jury)) == (False, True)
 
 
+@pytest.mark.slow
 def test_three_of_four_validators_sign_and_a_contract_keeps_those_of_its_era(evm: LocalEvm) -> None:
     found: list[EvmReceipt] = []
 
@@ -222,6 +223,7 @@ def test_jobs_without_a_public_settled_output_are_refused_by_name() -> None:
     assert (unfit_for_evm(public), unfit_for_evm(replace(public, elements=2))) == (None, Unsigned.ARRAY)
 
 
+@pytest.mark.slow
 def test_the_client_does_not_believe_its_node(monkeypatch: pytest.MonkeyPatch) -> None:
     async def story(world: World) -> None:
         client, job = world.customers[0], await settled(world)

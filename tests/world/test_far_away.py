@@ -20,6 +20,8 @@ from quorate.model.signed_statements import Envelope
 from quorate.model.units import NodeId
 from quorate.receipt.verify import check
 
+pytestmark = pytest.mark.slow
+
 FAR = Weather(delay_ms_min=50, delay_ms_max=50, save_ms_min=1, save_ms_max=1, run_ms_min=5, run_ms_max=5)
 PRIVATE = Habits(private_per_mille=1000)
 LETTERS = {"open_escrow": 1, "assignment": 3, "commit": 3, "round_close": 3, "opening": 9, "delivery": 3, "settle": 1}

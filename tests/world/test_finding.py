@@ -115,6 +115,7 @@ def test_a_newcomer_and_a_changed_offer_are_found_at_once() -> None:
     play(story, providers=1, offers=lambda number, offer: replace(offer, prices=prices_of(price[0], 3, 10)))
 
 
+@pytest.mark.slow
 def test_in_a_large_network_rare_providers_are_found_and_a_private_job_names_only_its_kind() -> None:
     async def story(world: World, rare: set[str]) -> None:
         user, asked = world.customers[0], questions_of(world)
@@ -129,6 +130,7 @@ def test_in_a_large_network_rare_providers_are_found_and_a_private_job_names_onl
     crowd_with_rare(story)
 
 
+@pytest.mark.slow
 def test_in_a_large_network_a_set_of_tiers_finds_only_those_who_serve_all() -> None:
     async def story(world: World, rare: set[str]) -> None:
         user, asked = world.customers[0], questions_of(world)
@@ -149,6 +151,7 @@ def test_in_a_large_network_a_set_of_tiers_finds_only_those_who_serve_all() -> N
     crowd_with_rare(story)
 
 
+@pytest.mark.slow
 def test_the_nearest_by_measured_time_make_the_roster_whatever_region_they_state() -> None:
     async def story(world: World) -> None:
         computer, user = world.nodes[0], world.customers[0]
@@ -248,6 +251,7 @@ def test_and_among_two_thousand() -> None:
     assert letters_among(2_000) == pytest.approx(letters_among(100), rel=0.2)
 
 
+@pytest.mark.slow
 def test_in_a_large_network_a_new_function_is_found_and_the_ledger_may_draw_strangers() -> None:
     async def story(world: World) -> None:
         user, follows = world.customers[0], world.nodes[0].role.offers.follows

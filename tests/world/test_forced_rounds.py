@@ -18,6 +18,8 @@ from quorate.errors import JobRejected
 from quorate.model.settlement import Settlement
 from quorate.model.units import JobId
 
+pytestmark = pytest.mark.slow
+
 RUN_S = 200
 """Longer than both windows of the ledger, so that they end while another round runs."""
 JOBS = 4

@@ -32,6 +32,7 @@ def always(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Pacing, "aside", slowly)
 
 
+@pytest.mark.slow
 def test_jobs_and_money_stay_right_through_crashes() -> None:
     async def story(world: World) -> None:
         work = asyncio.ensure_future(world.work(30, RUSH))

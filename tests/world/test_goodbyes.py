@@ -78,6 +78,7 @@ MOMENTS: dict[str, Callable[[JobState], list[NodeId]]] = {
 
 
 @pytest.mark.parametrize("moment", MOMENTS)
+@pytest.mark.slow
 def test_no_job_waits_for_a_member_that_was_stopped(moment: str) -> None:
     async def story(world: World) -> None:
         job = await world.submit(world.draft(b"abc"))

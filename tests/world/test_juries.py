@@ -193,6 +193,7 @@ def test_each_bad_dispute_has_its_error_and_costs_nothing() -> None:
     play(story, providers=4, nodes=2, longest_s=30 * HOUR_S)
 
 
+@pytest.mark.slow
 def test_a_stopped_provider_falls_below_its_promise_and_a_third_node_follows_the_feed() -> None:
     async def story(world: World) -> None:
         client, third = world.customers

@@ -87,6 +87,7 @@ def test_after_a_pause_the_ledger_goes_on_when_most_machines_agree() -> None:
 
 
 @pytest.mark.parametrize("delay_ms", [0, 70, 140, 410, 680])
+@pytest.mark.slow
 def test_a_node_that_starts_under_a_held_ledger_is_never_ready(delay_ms: int) -> None:
     """The ledger may answer a question before it has noticed the peer."""
 
@@ -148,6 +149,7 @@ def test_the_start_of_a_quiet_ledger_is_no_leap() -> None:
     ("boot", "slept_ms", "is_served", "is_held"),
     [(b"1", LEAP_MS, False, False), (b"2", 0, True, False), (b"1", 0, False, True), (b"2", LEAP_MS, False, True)],
 )
+@pytest.mark.slow
 def test_the_kernel_vouches_for_a_clock(boot: bytes, slept_ms: int, is_served: bool, is_held: bool) -> None:
     async def story(world: World) -> None:
         ledger = world.computers["sequencer"]
@@ -161,6 +163,7 @@ def test_the_kernel_vouches_for_a_clock(boot: bytes, slept_ms: int, is_served: b
     play(story, providers=1)
 
 
+@pytest.mark.slow
 def test_every_member_names_a_ledger_that_is_ahead() -> None:
     async def story(world: World) -> None:
         ledger = world.computers["sequencer"]
@@ -178,6 +181,7 @@ def test_every_member_names_a_ledger_that_is_ahead() -> None:
     play(story, providers=1, longest_s=3_600)
 
 
+@pytest.mark.slow
 def test_one_of_four_validators_with_a_wrong_clock_is_not_held() -> None:
     async def story(world: World) -> None:
         await set_clock(world.computers["v0"], LEAP_MS, restart=True)

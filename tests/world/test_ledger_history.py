@@ -77,6 +77,7 @@ async def refuses_to_start(ledger: Computer, why: str) -> None:
 
 
 @pytest.mark.parametrize("seed", seeds(3))
+@pytest.mark.slow
 def test_jobs_go_on_while_the_sequencer_is_killed_between_snapshots_and_removals(seed: int) -> None:
     async def story(world: World) -> None:
         ledger, dice = world.computers["sequencer"], world.town.dice("kills")
@@ -171,6 +172,7 @@ def test_contracts_and_receipts_outlive_their_blocks() -> None:
 
 
 @pytest.mark.parametrize("damage", ["content", "signer", "height", "history"])
+@pytest.mark.slow
 def test_a_bad_snapshot_is_refused_and_an_older_one_serves(damage: str, caplog: pytest.LogCaptureFixture) -> None:
     async def story(world: World) -> None:
         ledger = await after_jobs(world)

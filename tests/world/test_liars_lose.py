@@ -14,6 +14,8 @@ from tests.world.world import World
 from quorate.jobs.requester.state import JobState
 from quorate.model.units import JobId
 
+pytestmark = pytest.mark.slow
+
 AT_ONCE = 10
 NEW_NAMES = 4
 
@@ -42,7 +44,7 @@ def earnings(states: list[JobState]) -> Counter[bytes]:
 
 @pytest.mark.parametrize(
     ("providers", "learning", "counted"),
-    [(20, 30, 30), pytest.param(*(1_000, 200, 100) if LARGE else (100, 60, 40), marks=pytest.mark.slow)],
+    [(20, 30, 30), pytest.param(*(1_000, 200, 100) if LARGE else (100, 60, 40))],
 )
 def test_liars_get_no_work_in_the_end_and_a_new_name_earns_less(providers: int, learning: int, counted: int) -> None:
     async def story(world: World) -> None:

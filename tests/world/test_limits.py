@@ -103,6 +103,7 @@ async def batch(world: World, proof: str = "trust") -> Counter[str]:
 
 
 @pytest.mark.parametrize("seed", range(sample(1, large=3)))
+@pytest.mark.slow
 def test_fifty_jobs_on_five_unequal_providers_end_near_the_lower_bound(
     monkeypatch: pytest.MonkeyPatch, seed: int
 ) -> None:
@@ -118,6 +119,7 @@ def test_fifty_jobs_on_five_unequal_providers_end_near_the_lower_bound(
     play(story, seed=seed, providers=len(MACHINES))
 
 
+@pytest.mark.slow
 def test_a_boaster_gets_more_of_a_batch_but_not_all(monkeypatch: pytest.MonkeyPatch) -> None:
     """Its slots count twice and its speed four times, so it gets about two thirds."""
     offering(monkeypatch, {"slots": 10**6, "fuel_per_s": 10**15}, *[{"slots": 1, "fuel_per_s": 10**9}] * 4)

@@ -154,6 +154,7 @@ def test_a_flood_leaves_gaps_and_the_node_keeps_only_what_it_asked_for() -> None
     play(story, providers=4, nodes=1)
 
 
+@pytest.mark.slow
 def test_an_account_that_keeps_reading_the_log_and_cancelling_gets_no_more_of_it() -> None:
     async def story(world: World) -> None:
         client, looks = world.customers[0], []

@@ -34,6 +34,7 @@ def notes(world: World, job: str) -> list[str]:
 
 
 @pytest.mark.parametrize("replicas", [1, 3])
+@pytest.mark.slow
 def test_a_run_of_ten_minutes_is_not_taken_for_silence(replicas: int) -> None:
     given = b"long %d" % RUN_S
 
@@ -51,6 +52,7 @@ def test_a_run_of_ten_minutes_is_not_taken_for_silence(replicas: int) -> None:
 
 
 @pytest.mark.parametrize("seed", seeds(8))
+@pytest.mark.slow
 def test_whoever_dies_during_a_run_goes_on_with_it(seed: int) -> None:
     """A provider begins again, and is waited for; the requester's node and the ledger find everything as it was."""
     given = b"long %d" % RUN_S

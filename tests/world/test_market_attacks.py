@@ -180,6 +180,7 @@ def test_a_node_that_books_thrice_and_does_not_pay_cannot_book_for_an_hour() -> 
 
 
 @pytest.mark.parametrize("excuse", ["the voucher comes late", "the provider was away"])
+@pytest.mark.slow
 def test_an_honest_node_with_bad_luck_may_book_again(excuse: str) -> None:
     async def story(world: World) -> None:
         for _ in range(4):

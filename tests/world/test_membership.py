@@ -29,6 +29,7 @@ def watch(world: World, noun: str) -> list[bytes]:
     return seen
 
 
+@pytest.mark.slow
 def test_one_joins_and_one_is_removed_during_50_jobs() -> None:
     async def story(world: World) -> None:
         work = asyncio.ensure_future(world.work(50, Habits(private_per_mille=300)))
@@ -69,6 +70,7 @@ def test_a_late_user_runs_a_private_job_on_late_providers_after_all_have_restart
 
 
 @pytest.mark.parametrize("validators", [0, 4])
+@pytest.mark.slow
 def test_a_node_that_was_away_catches_up_and_then_nothing_is_sent(validators: int) -> None:
     async def story(world: World) -> None:
         away = world.computers["p00"]
@@ -108,6 +110,7 @@ def test_a_removed_member_that_tries_on_is_not_heard_although_the_news_was_lost(
     play(story, validators=validators, providers=1)
 
 
+@pytest.mark.slow
 def test_the_providers_of_a_removed_requester_are_paid() -> None:
     async def story(world: World) -> None:
         await world.submit(world.draft(b"abc"), 1)

@@ -8,6 +8,8 @@ from tests.world.world import World, play
 
 from quorate.errors import JobRejected
 
+pytestmark = pytest.mark.slow
+
 GIVEN = b"long 2"
 
 

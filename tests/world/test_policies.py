@@ -120,6 +120,7 @@ def test_every_way_to_buy_keeps_to_the_policy() -> None:
 
 
 @pytest.mark.parametrize("way", ["friend", "reserved"])
+@pytest.mark.slow
 def test_a_friend_or_a_reservation_gets_no_job_that_the_policy_keeps_from_it(way: str) -> None:
     async def story(world: World) -> None:
         client, not_there = world.customers[0], rule("not there", deny='job.purpose == "ads"', at="offer")

@@ -151,6 +151,7 @@ def test_a_run_that_is_too_long_pays_the_run_and_has_no_result() -> None:
 
 
 @pytest.mark.parametrize("lie", ["wrong_byte", "false_too_long", "hasty_winner", "sore_loser"])
+@pytest.mark.slow
 def test_liars_lose_their_bonds_earn_nothing_and_the_job_takes_nothing_weaker(lie: str) -> None:
     async def story(world: World) -> None:
         job = await world.submit(proved_draft(21))
@@ -176,6 +177,7 @@ def test_liars_lose_their_bonds_earn_nothing_and_the_job_takes_nothing_weaker(li
     ],
     ids=lambda value: getattr(value, "__name__", ""),
 )
+@pytest.mark.slow
 def test_another_provider_proves_in_place_of_one_that_does_not(prover: Any, rounds: int, trace: str) -> None:
     first = first_place()
     is_liar = prover is provers.OtherResult
@@ -268,6 +270,7 @@ def test_a_liar_that_forces_its_round_alone_is_refuted_by_its_own_proof() -> Non
     assert world.money.slashed == {(state_of(world, job).agreement_id, world.computers["p00"].node_id)}
 
 
+@pytest.mark.slow
 def test_validators_agree_on_a_false_proof() -> None:
     world, _ = one_job(members={"wrong_byte": 1}, providers=1, validators=4)
     assert len(world.money.slashed) == 1

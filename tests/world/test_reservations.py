@@ -21,6 +21,7 @@ async def balance(world: World, name: str = "") -> int:
     return (await world.customers[0].account(name)).balance_micro
 
 
+@pytest.mark.slow
 def test_machines_are_kept_and_every_minute_is_paid_once_across_restarts() -> None:
     async def story(world: World) -> None:
         client, before, start_ms = world.customers[0], await balance(world), now_ms(world) + 4 * MINUTE_MS

@@ -41,6 +41,7 @@ async def restore(world: World, computer: Computer, rows: list[Row]) -> None:
 
 @pytest.mark.parametrize("seed", range(1, 1 + sample(1, large=2)))
 @pytest.mark.parametrize("names", ["p00", "node0", "node0 p00 p01"])
+@pytest.mark.slow
 def test_restored_from_a_backup_with_50_jobs_under_way(names: str, seed: int) -> None:
     async def story(world: World) -> None:
         dice, unlucky = world.town.dice("restore"), [world.computers[name] for name in names.split()]
@@ -142,6 +143,7 @@ def test_a_job_that_was_paid_after_the_backup_fails_and_shows_what_it_cost() -> 
     assert len(play(story, weather=RUNS).money.settlements) == 1
 
 
+@pytest.mark.slow
 def test_validators_end_the_jobs_of_restored_nodes_too() -> None:
     async def story(world: World) -> None:
         await world.result(await world.submit(world.draft(b"the backup has the program")))

@@ -201,6 +201,7 @@ def test_a_blob_that_was_said_to_be_there_stays(while_it_goes: bool) -> None:
     live(story)
 
 
+@pytest.mark.slow
 def test_kills_during_sweeps_lose_no_receipt_and_leave_no_blob(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(expiry_index, "PAGE_THINGS_MAX", 3)
 

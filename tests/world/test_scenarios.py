@@ -13,6 +13,8 @@ from tests.support.long_mode import FRESH, LONG
 from tests.world.scenario import load, names, read, run, told
 from tests.world.world import World
 
+pytestmark = pytest.mark.slow
+
 JOBS = 15
 SEEDS = range(1, 1 + LONG)
 FRESH_SCENARIO = names()[FRESH % len(names())]

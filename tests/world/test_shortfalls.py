@@ -47,6 +47,7 @@ def test_only_a_usual_hold_shrinks_and_only_when_it_must() -> None:
 
 
 @pytest.mark.parametrize("validators", [0, 4])
+@pytest.mark.slow
 def test_jobs_that_the_balance_covers_only_one_by_one_all_run(validators: int) -> None:
     async def story(world: World) -> None:
         draft = world.draft(b"abc")

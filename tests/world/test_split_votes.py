@@ -117,6 +117,7 @@ def test_two_votes_of_four_cannot_set_the_bill() -> None:
     assert_billed(play_scripts(rejected(IN_ANOTHER_ORDER), differs), 0)
 
 
+@pytest.mark.slow
 def test_a_round_that_one_member_has_split_is_repeated() -> None:
     async def story(world: World) -> None:
         for _ in range(8):
@@ -150,6 +151,7 @@ class ClaimsAnotherTag(liars.Liar):
 
 @pytest.mark.parametrize("liar", [LendsNothing, ClaimsAnotherTag])
 @pytest.mark.parametrize(("count", "words"), [(2, IN_ANOTHER_ORDER), (3, "no two differing results")], ids=["2", "3"])
+@pytest.mark.slow
 def test_only_results_that_match_their_claims_are_compared(
     liar: Any, count: int, words: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -171,6 +173,7 @@ def test_a_node_that_dies_while_it_collects_goes_on(monkeypatch: pytest.MonkeyPa
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
+@pytest.mark.slow
 def test_split_votes_end_in_a_storm(seed: int) -> None:
     async def story(world: World) -> None:
         for _ in range(5):
@@ -198,6 +201,7 @@ class HidesAnOpening(Cancels):
 
 
 @pytest.mark.parametrize("cheat", [Cancels, HidesAnOpening, cheats.NeverAcknowledges])
+@pytest.mark.slow
 def test_a_requester_that_has_read_the_results_pays(cheat: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(cheats.KINDS, "cheat", cheat)
     assert paid(play_scripts(rejected(IN_ANOTHER_ORDER), requesters={"cheat": 1})) == {"price": 4}
@@ -266,6 +270,7 @@ def test_refused_wheels_cost_nothing_and_reach_the_user_with_their_fix(count: in
     assert not paid(play_scripts(story))
 
 
+@pytest.mark.slow
 def test_minutes_of_preparing_are_neither_silence_nor_run_time() -> None:
     async def story(world: World) -> None:
         for name in world.town.providers:

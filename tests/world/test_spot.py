@@ -36,6 +36,7 @@ def honest(world: World, name: str, is_honest: bool) -> None:
 @pytest.mark.parametrize(
     ("client_of", "by"), [(owner, "your node"), (lambda world: owner(world, "Minimal"), r"operator-\d and operator-\d")]
 )
+@pytest.mark.slow
 def test_a_wrong_answer_marks_what_came_since_the_last_right_one(client_of: Callable[[World], Client], by: str) -> None:
     async def story(world: World) -> None:
         client, liar = client_of(world), "operator-0"

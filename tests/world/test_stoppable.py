@@ -25,6 +25,7 @@ async def story_of(world: World, job: str) -> str:
     return repr(await world.customers[0].explain(job))
 
 
+@pytest.mark.slow
 def test_a_stopped_job_pays_for_its_fuel_and_goes_on_at_the_next_provider() -> None:
     async def story(world: World) -> None:
         client, legs, began_ms = world.customers[0], [], now_ms(world)

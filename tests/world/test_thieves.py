@@ -10,6 +10,7 @@ from quorate.verify.odds import panel_odds
 
 @pytest.mark.parametrize("method", PROOFS)
 @pytest.mark.parametrize("thief", THIEVES, ids=lambda thief: thief.name)
+@pytest.mark.slow
 def test_what_comes_of_a_theft(thief: Thief, method: str) -> None:
     found, reached = outcome(thief, method)
     assert found == getattr(thief, method), f"{sum(reached)} of {len(reached)} succeeded"

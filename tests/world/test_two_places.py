@@ -119,6 +119,7 @@ CHANGES: dict[str, tuple[tuple[str, ...], str, Change]] = {
 
 
 @pytest.mark.parametrize("name", CHANGES)
+@pytest.mark.slow
 def test_ledger_client_member_and_receipt_each_refuse(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     operators, why, change = CHANGES[name]
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
 from tests.products.contracts.world.test_contract_calls import KEEPER, panel
 from tests.world.world import World, play
 
@@ -47,6 +48,7 @@ def test_a_node_on_the_panel_can_cancel_the_call_of_its_user() -> None:
     assert state.settled.cause == "cancel"
 
 
+@pytest.mark.slow
 def test_both_roles_continue_after_kills() -> None:
     async def story(world: World) -> None:
         work = asyncio.ensure_future(world.work(30))

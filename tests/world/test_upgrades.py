@@ -37,6 +37,7 @@ def offered(world: World, name: str) -> set[int]:
 
 
 @LEDGERS
+@pytest.mark.slow
 def test_jobs_go_on_through_an_upgrade(validators: int) -> None:
     async def story(world: World) -> None:
         assert protocol_in(await private_job(world)) == 9
@@ -61,6 +62,7 @@ def test_jobs_go_on_through_an_upgrade(validators: int) -> None:
 
 
 @LEDGERS
+@pytest.mark.slow
 def test_an_upgrade_waits_for_a_member_that_is_down_unless_told_otherwise(validators: int) -> None:
     async def story(world: World) -> None:
         await world.computers["p03"].kill()

@@ -12,6 +12,8 @@ from tests.support.repository import ROOT
 from tests.world.weather import Weather
 from tests.world.world import World, play
 
+pytestmark = pytest.mark.slow
+
 STORM = Weather(
     drop_per_mille=50,
     duplicate_per_mille=20,

@@ -2,7 +2,10 @@
 
 import struct
 
+import pytest
 from tests.support.scripts import run_script, write
+
+pytestmark = pytest.mark.slow
 
 PYPLOT = "import matplotlib.pyplot as plt\nplt.rcParams['figure.dpi'] = 10\n"
 

@@ -17,6 +17,8 @@ from tests.support.runtimes import runtimes_visible
 
 from quorate.node.deployment.processes import warm_processes
 
+pytestmark = pytest.mark.slow
+
 WAIT_S = 120
 BUSY = "import sys\nprint('first')\nprint('working', file=sys.stderr)\nwhile True: pass"
 PAUSE = "\nsum(range(500_000))\n"

@@ -11,6 +11,8 @@ from tests.support.scripts import output_of, run_script, write
 from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.errors import BadScript, InvalidField
 
+pytestmark = pytest.mark.slow
+
 STANDARD = """
 import logging, pickle, time
 from datetime import date, datetime, timedelta, timezone

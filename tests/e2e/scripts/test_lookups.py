@@ -18,6 +18,8 @@ from quorate.client.run_record import RunRecord
 from quorate.errors import UnsentFiles
 from quorate.execute.engine import Glimpse, Tail
 
+pytestmark = pytest.mark.slow
+
 HERE = {"in.txt": "1", "sales/a.csv": "2", "sales/b.txt": "3", "sales/.env": "KEY=1", "steps/clean.py": "", "out/x": ""}
 HIDDEN = "import sys\nname = sys.stdin.read()\n"
 """No reading of the script can tell the name."""

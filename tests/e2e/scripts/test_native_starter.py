@@ -19,6 +19,8 @@ from quorate.client.drafting.python.time_zone import zone_of
 from quorate.client.drafting.run import RunRequest
 from quorate.client.run_record import RunRecord
 
+pytestmark = pytest.mark.slow
+
 IMPORTS = "import atexit, os, shutil, subprocess, sys, tempfile, threading, time\n"
 
 

@@ -14,6 +14,8 @@ import quorate
 from quorate.client.drafting.files import listed
 from quorate.errors import InvalidField, UnsentFiles
 
+pytestmark = pytest.mark.slow
+
 both = pytest.mark.parametrize("runtime", ["python-small", "python"])
 LISTS = "import os\nprint(*sorted(os.path.join(top, name)[2:] for top, a, b in os.walk('.') for name in b + a))\n"
 OUTSIDE = """import glob, os, sqlite3, sys

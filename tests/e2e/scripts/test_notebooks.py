@@ -12,6 +12,8 @@ from tests.support.wheels import wheel
 from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.errors import UserError
 
+pytestmark = pytest.mark.slow
+
 
 def notebook_of(*sources, **metadata) -> str:
     return nbformat.writes(

@@ -23,6 +23,8 @@ from quorate.errors import InvalidField, WrongArguments
 from quorate.guest.calling import RETURNED
 from quorate.guest.values import pack
 
+pytestmark = pytest.mark.slow
+
 Pair = collections.namedtuple("Pair", "left right")
 Size = enum.IntEnum("Size", "SMALL LARGE")
 

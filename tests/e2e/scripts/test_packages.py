@@ -8,6 +8,8 @@ from tests.support.wheels import install
 
 from quorate.errors import MissingPackage
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def _own_environment(tmp_path, monkeypatch) -> None:

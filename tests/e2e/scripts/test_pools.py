@@ -9,6 +9,8 @@ from tests.support.scripts import output_of, run_script, write
 
 from quorate.client.drafting.python.unsupported_calls import advice_for
 
+pytestmark = pytest.mark.slow
+
 both = pytest.mark.parametrize("runtime", ["python-small", "python"])
 SCRIPTS = Path(__file__).with_name("pools")
 

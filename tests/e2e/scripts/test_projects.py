@@ -7,6 +7,8 @@ import sys
 import pytest
 from tests.support.scripts import output_of, run_script, write
 
+pytestmark = pytest.mark.slow
+
 REPORT = {
     "report/__init__.py": "print('loaded')",
     "report/rates.py": "RATE = 19",

@@ -7,6 +7,8 @@ from pathlib import Path
 import pytest
 from tests.support.scripts import output_of, run_script, write
 
+pytestmark = pytest.mark.slow
+
 IDIOMS = Path(__file__).with_name("whole_number_idioms.txt").read_text().splitlines()[1:]
 PROBE = """
 import ast, io, pickle, sys, warnings

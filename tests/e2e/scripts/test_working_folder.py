@@ -11,6 +11,8 @@ from quorate.client.result_files import save_files
 from quorate.client.run_record import RunRecord
 from quorate.errors import BadScript
 
+pytestmark = pytest.mark.slow
+
 IMPORTS = "import os, sys\nfrom pathlib import Path\n"
 WHERE = IMPORTS + "print(Path.cwd(), Path(__file__).resolve().parents[1], Path.home(), os.listdir())"
 

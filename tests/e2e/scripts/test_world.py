@@ -11,6 +11,8 @@ from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.client.run_record import RunRecord
 from quorate.errors import InvalidField
 
+pytestmark = pytest.mark.slow
+
 
 def recorded(source, name, runtime="python-small", **request):
     write({"job.py": source})

@@ -22,6 +22,8 @@ from quorate.adapters.storage.sqlite import SqliteStore
 from quorate.errors import DiskFull, WorldError
 from quorate.ports import Row
 
+pytestmark = pytest.mark.slow
+
 apsw = pytest.importorskip("apsw", reason="the power-cut tests need the package apsw")
 
 SECTOR_BYTES = 512

@@ -221,6 +221,7 @@ async def test_saves_from_two_event_loops(path: Path) -> None:
     await store.close()
 
 
+@pytest.mark.slow
 async def test_the_event_loop_is_free_while_rows_are_saved(path: Path) -> None:
     store = SqliteStore(path)
     rows = [Row("job", os.urandom(16), bytes(1000)) for _ in range(20_000)]
@@ -237,6 +238,7 @@ async def test_the_event_loop_is_free_while_rows_are_saved(path: Path) -> None:
     assert sorted(gaps)[len(gaps) // 2] < 0.01
 
 
+@pytest.mark.slow
 async def test_a_killed_process_loses_nothing_acknowledged(path: Path) -> None:
     """Many times over one store, with saves under way. That syncs happen is for the power-cut tests to show."""
     draw = random.Random(3)

@@ -51,6 +51,7 @@ def test_the_package_loads_only_the_endpoints_of_a_job() -> None:
 
 
 @pytest.mark.parametrize("entry", ["handlers", "routes", "description"])
+@pytest.mark.slow
 def test_what_serves_or_describes_the_api_loads_every_endpoint_and_guard(entry: str) -> None:
     assert {"quorate.api.endpoints.authorization", "quorate.products.contracts.api.endpoints"} <= set(DECLARING)
     assert set(DECLARING) <= loaded_by(f"quorate.api.{entry}")

@@ -153,6 +153,7 @@ SOUND = {
 
 
 @pytest.mark.parametrize("name", SOUND)
+@pytest.mark.slow
 def test_single_changed_bits_are_all_refused(name: str) -> None:
     """A plain run changes 1,020 bits in all, and the full run 3,000."""
     evidence, policy, chance = SOUND[name].evidence(), SOUND[name].policy("debug", SGX_STATUS), random.Random(FRESH)

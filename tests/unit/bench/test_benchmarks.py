@@ -114,6 +114,6 @@ def test_commits_are_those_of_the_store(load, tmp_path: Path) -> None:
 
 
 def test_the_kernels_of_the_translation_are_what_they_are_called(load) -> None:
-    contracts = load("contracts")
+    contracts = load("contract_engines")
     answers = {name: contracts.measure(source, name, 20)[0] for name, (_, source, _) in contracts.PROGRAMS.items()}
     assert answers == {"loop": 6765, "sieve": 8, "fib": 6765}  # Fibonacci(20), and the primes below 20

@@ -108,6 +108,7 @@ def did_in(key: str) -> str:
     return did_of(issuer_at(key).node_id)
 
 
+@pytest.mark.slow
 def test_a_lender_learns_that_the_score_is_reached_and_no_figure(run: Cli) -> None:
     made = run(*MAKE, "--secret", "income=1234567890123", "--secret", "debts=4000", *SHOWN)
     wrote = r"wrote score.proof, 1,024 rows, [\d,]+ KiB; nobody but this machine saw the hidden values"
@@ -362,6 +363,7 @@ def accuracy_is_proved(cases: int, right: int) -> None:
     assert qp.verify(lie, proof.program, replace(expected, arguments=shown | {"bar": right + 1})).differs == "proof"
 
 
+@pytest.mark.slow
 def test_the_accuracy_of_a_hidden_model_is_proved_and_no_higher_one() -> None:
     accuracy_is_proved(6, 5)
 
@@ -428,6 +430,7 @@ REFUSALS = [
 
 
 @pytest.mark.parametrize(("words", "kind", "said"), REFUSALS, ids=[f"{at}-{row[2]}" for at, row in enumerate(REFUSALS)])
+@pytest.mark.slow
 def test_a_refusal_writes_nothing_and_shows_no_secret(
     run: Cli, words: tuple[str, ...], kind: type[errors.QuorateError], said: str
 ) -> None:

@@ -189,6 +189,7 @@ def test_the_search_finds_eight_bytes_of_a_secret_and_no_public_ones(tmp_path: P
     assert search(tmp_path, pieces) == (2, 1)
 
 
+@pytest.mark.slow
 def test_doctor_names_every_layer_and_counts_every_feature(run: Cli) -> None:
     done = run("doctor")
     rows = load_features()
@@ -205,6 +206,7 @@ def test_doctor_names_every_layer_and_counts_every_feature(run: Cli) -> None:
     assert all(row["id"] in whole for row in told["features"][:3])
 
 
+@pytest.mark.slow
 def test_doctor_refuses_a_machine_that_lacks_what_policy_demands(run: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("quorate.execute.jail.layers", dict)
     done = run("doctor")
@@ -217,6 +219,7 @@ def test_doctor_refuses_a_machine_that_lacks_what_policy_demands(run: Cli, monke
         assert row["state"] == "absent", "nothing is said to work that was not seen to"
 
 
+@pytest.mark.slow
 def test_doctor_lists_the_layers_that_held_in_the_self_test(monkeypatch: pytest.MonkeyPatch) -> None:
     async def shown(home: Path) -> Passed:
         return Passed(("wasm:pure",), 1, "engine", ("rlimits", "seccomp"), 10**9)
@@ -243,6 +246,7 @@ def test_a_socket_path_that_does_not_fit_is_told(tmp_path: Path) -> None:
     assert not doctor.socket_facts(Path("/tmp") / ("q" * 100))["fits"]
 
 
+@pytest.mark.slow
 def test_doctor_says_what_to_do_about_a_home_that_is_too_deep(run: Cli) -> None:
     assert "too long" not in run("doctor").err
     assert "too long for a socket; choose a shorter QUORATE_HOME" in run("doctor", "--home", "/tmp/" + "q" * 100).err

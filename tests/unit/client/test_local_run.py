@@ -30,7 +30,7 @@ from quorate.client.local_run import run_here
 from quorate.client.result_files import save_files
 from quorate.errors import InvalidField, RunTimeout
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
 
 @pytest.fixture(autouse=True)

@@ -29,7 +29,7 @@ from quorate.execute.models.numpy_arrays import packed_arrays, unpacked_arrays
 from quorate.model.tensors import NUMBER_BYTES
 from quorate.model.trap import RunStatus
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
 
 def saved(save: Any, *arrays: Any, **named: Any) -> bytes:
@@ -149,7 +149,6 @@ def test_an_unsupported_operator_is_named_before_anything_is_sent() -> None:
         Job.builder().model(made.one_step("Teleport"), ROW)
 
 
-@pytest.mark.slow
 def test_a_model_that_attacks_its_reader_ends_only_a_worker() -> None:
     with pytest.raises((NotAModel, TooLarge, WrongTensor)):
         Job.builder().model(made.reader(2**40, tokenizer=made.TOKENIZER), "goal")
@@ -158,7 +157,6 @@ def test_a_model_that_attacks_its_reader_ends_only_a_worker() -> None:
         Job.builder().model(empty_nodes, ROW)
 
 
-@pytest.mark.slow
 def test_a_model_with_random_numbers_is_never_run_again() -> None:
     noise = made.one_step("RandomNormalLike")
     assert Job.builder().model(noise, ROW).build().model.one_in == 0

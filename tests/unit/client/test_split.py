@@ -40,7 +40,7 @@ from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.reference import evaluate
 from quorate.privacy.tiers import tier_called
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
 
 @pytest.fixture(autouse=True)
@@ -146,7 +146,6 @@ def test_shares_open_only_the_bottleneck_and_hide_the_weights() -> None:
         Split(example("topics"), epsilon=64, privacy="shares,split").on_shares(LETTER)
 
 
-@pytest.mark.slow
 def test_the_command_says_what_its_figure_shows(home: Path) -> None:
     topics = str(example("topics"))
     said = quorate(home, "model", "test", topics, "--epsilon", "64").stdout

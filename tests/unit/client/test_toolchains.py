@@ -39,6 +39,7 @@ def test_a_go_package_is_built_without_the_names_of_the_users_folders(tmp_path):
         built(tmp_path / "part")
 
 
+@pytest.mark.slow
 def test_a_rust_file_gives_the_same_module_each_time(tmp_path, monkeypatch):
     need_rust(monkeypatch)
     written(tmp_path, {"my tool.rs": "fn main() { panic!() }", "bad.rs": "fn main() { word }"})
@@ -49,6 +50,7 @@ def test_a_rust_file_gives_the_same_module_each_time(tmp_path, monkeypatch):
         built(tmp_path / "bad.rs")
 
 
+@pytest.mark.slow
 def test_a_cargo_project_needs_exactly_one_program(tmp_path, monkeypatch):
     need_rust(monkeypatch)
     with pytest.raises(InvalidField, match="0 programs"):

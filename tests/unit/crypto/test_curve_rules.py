@@ -124,6 +124,7 @@ def test_vrf_proofs_of_the_rfc(vector):
 
 @given(SEEDS, st.binary(max_size=40), st.integers(0, PROOF_BYTES - 1), st.integers(0, 7))
 @settings(max_examples=25)
+@pytest.mark.slow
 def test_a_proof_holds_for_its_key_and_input_alone(seed, alpha, at, bit):
     proof = prove(seed, alpha)
     beta = verify_vrf(public_key(seed), alpha, proof)

@@ -27,6 +27,8 @@ from quorate.model.enclave import EnclaveChallenge
 from quorate.model.offer import Offer
 from quorate.privacy.enclave_evidence import verified
 
+pytestmark = pytest.mark.slow
+
 AGREEMENT, MEMBER = b"a" * 32, b"m" * 32
 
 
@@ -96,7 +98,6 @@ async def test_launchers_with_one_note_share_a_trial_until_code_or_size_changes(
     assert (file.read_bytes(), file.stat().st_mtime_ns) == noted
 
 
-@pytest.mark.slow
 async def test_a_killed_enclave_comes_back_without_its_keys() -> None:
     chip = launcher()
     await chip.self_test()
@@ -114,7 +115,7 @@ async def test_a_killed_enclave_comes_back_without_its_keys() -> None:
 
 @pytest.mark.parametrize(
     ("old", "new"),
-    [("import asyncio", "raise SystemExit"), pytest.param("await engine.start()", "pass", marks=pytest.mark.slow)],
+    [("import asyncio", "raise SystemExit"), pytest.param("await engine.start()", "pass")],
 )
 async def test_an_enclave_that_does_not_work_is_not_offered(old: str, new: str, tmp_path: Path) -> None:
     """This also shows that the measured files are those that run."""
@@ -125,7 +126,6 @@ async def test_an_enclave_that_does_not_work_is_not_offered(old: str, new: str, 
     assert (chip.offer, chip.enclave) == (None, None)
 
 
-@pytest.mark.slow
 async def test_nobody_but_root_can_look_into_the_process() -> None:
     """The kernel refuses a reader of the same user, if that one has no capabilities."""
     chip = launcher()
@@ -145,7 +145,6 @@ async def test_nobody_but_root_can_look_into_the_process() -> None:
         await chip.close()
 
 
-@pytest.mark.slow
 def test_all_that_the_enclave_and_its_workers_import_is_measured() -> None:
     modules = "quorate.enclave.process, quorate.execute.worker, quorate.execute.models.process"
     listing = "print(*(one.__file__ for name, one in sys.modules.items() if name.split('.')[0] == 'quorate'))"

@@ -18,6 +18,7 @@ from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.processes,
     pytest.mark.skipif(
         bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
@@ -167,7 +168,6 @@ async def test_other_tasks_get_their_turn(arrays_of):
     await running
 
 
-@pytest.mark.slow
 async def test_two_arrays_at_once_share(arrays_of):
     arrays, _ = await arrays_of(slots=1)
     first, second = (

@@ -23,7 +23,7 @@ from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.model.dataset import BLOCK_BYTES
 from quorate.model.workspace import NO_WORKSPACE
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
 MODULE = wat_to_wasm(PEEK)
 LARGE = noise((BLOCKS_KEPT + 1) * BLOCK_BYTES)

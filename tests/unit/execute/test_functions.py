@@ -31,7 +31,7 @@ from quorate.model.workspace import RunFile, Workspace
 from quorate.node.roles.provider.functions import FunctionStore, SoldFunctions
 from quorate_functions.classify import MODEL
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
 SETTINGS = PoolSettings(slots=2, warm=0)
 PACKAGE = """
@@ -141,9 +141,9 @@ async def test_classify_knows_the_language_of_sentences_that_it_has_not_learned(
         ("all(iter(lambda: 1, 0))", "out_of_fuel"),
         ("open('/etc/passwd').read()", "not_given"),
         ("socket.socket()", "not_given"),
-        pytest.param("os.fork()", "not_given", marks=pytest.mark.slow),
-        pytest.param("{}[0]", "uncaught_exception", marks=pytest.mark.slow),
-        pytest.param("os.abort()", "worker_death", marks=pytest.mark.slow),
+        pytest.param("os.fork()", "not_given"),
+        pytest.param("{}[0]", "uncaught_exception"),
+        pytest.param("os.abort()", "worker_death"),
     ],
 )
 async def test_a_hostile_call_ends_in_a_named_trap_and_takes_its_worker_along(

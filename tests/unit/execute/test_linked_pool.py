@@ -19,6 +19,7 @@ from quorate.execute.wasm.code_cache import ArtefactStore
 from quorate.model.trap import RunStatus
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.processes,
     pytest.mark.skipif(
         bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
@@ -150,7 +151,6 @@ async def test_a_worker_forgets_modules_but_never_one_that_is_needed(
     assert len(child.modules) <= 3
 
 
-@pytest.mark.slow
 async def test_all_modules_of_a_program_have_one_compile_clock(pool_of: MakePool) -> None:
     """Each alone is compiled in time; together they are not, and the worker is ended like any other."""
     pool = await pool_of()

@@ -35,7 +35,7 @@ from quorate.execute.warm_workers.engine import WithWarmWorkers
 from quorate.model.tensors import NUMBER_BYTES
 from quorate.model.units import MIB
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
 SETTINGS = PoolSettings(slots=2, warm=0)
 
@@ -75,7 +75,6 @@ async def test_a_model_runs_behind_every_wall_and_stays_warm_for_its_requester_o
     assert len(set(pids(engine))) == 2
 
 
-@pytest.mark.slow
 async def test_workers_are_no_more_than_the_slots_and_a_dead_one_is_replaced(engine: WithWarmWorkers) -> None:
     for requester in (b"a", b"b", b"c"):
         await engine.run(task(CLASSIFIER, ROW, requester))
@@ -106,7 +105,6 @@ async def test_a_model_gets_only_the_processor_time_that_its_fuel_pays_for(engin
     assert pids(engine) == [], "loading computes all that is constant, and the next job would get it for nothing"
 
 
-@pytest.mark.slow
 async def test_an_endless_loop_can_be_cancelled(engine: WithWarmWorkers) -> None:
     running = asyncio.create_task(engine.run(task(made.ENDLESS, ROW)))
     while not (seen := engine.glimpse(b"t")) or not seen.cpu_ms:
@@ -118,7 +116,6 @@ async def test_an_endless_loop_can_be_cancelled(engine: WithWarmWorkers) -> None
     assert (await running).status == "cancelled"
 
 
-@pytest.mark.slow
 async def test_a_provider_refuses_a_model_that_the_client_has_not_checked(engine: WithWarmWorkers) -> None:
     with pytest.raises(ExternalWeights):
         await engine.run(task(HIDDEN_WEIGHTS, ROW))

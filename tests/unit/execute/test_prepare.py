@@ -24,6 +24,7 @@ from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.model.trap import RunStatus
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.processes,
     pytest.mark.skipif(
         bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"

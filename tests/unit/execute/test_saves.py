@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
 from msgspec.structs import replace
 from tests.support.guests import SPIN, turns
 from tests.support.pools import worker_pools
@@ -89,6 +90,7 @@ def test_a_save_that_no_result_can_carry_ends_the_run_by_name() -> None:
     assert b"/resume, output and new files have 207 bytes, and may have 100" in ended.log
 
 
+@pytest.mark.slow
 async def test_a_python_script_saves_at_its_notice_and_goes_on_in_another_run() -> None:
     known, saves, saved = needs_runtime("python-small"), Saves(), asyncio.Event()
     saves.on_save = saved.set

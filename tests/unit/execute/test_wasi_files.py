@@ -218,6 +218,7 @@ FILLERS = {
 
 
 @pytest.mark.parametrize("way", FILLERS)
+@pytest.mark.slow
 def test_a_guest_that_fills_its_files_takes_no_more_of_the_host_than_its_limit(way):
     guest = CallingGuest(limits=TIGHT)
     gc.disable()

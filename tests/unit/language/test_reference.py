@@ -42,6 +42,7 @@ def test_every_opcode_has_its_function():
 
 @given(SEEDS)
 @settings(max_examples=150)
+@pytest.mark.slow
 def test_no_run_breaks_an_invariant(seed):
     asked = request(seed)
     contract, outcome, steps = traced(asked)
@@ -84,6 +85,7 @@ def test_out_of_cycles_is_exact(seed, data):
         assert reference(limited(asked, limit)) == expected
 
 
+@pytest.mark.slow
 def test_random_contracts_end_in_many_ways():
     """Otherwise the properties above would hold for nothing."""
     ends = [reference(request(seed)).trap for seed in range(400)]

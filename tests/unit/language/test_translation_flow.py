@@ -8,6 +8,8 @@ import pytest
 
 from quorate.language.translate.flow import Edges, Flow, dominators, predecessors
 
+pytestmark = pytest.mark.slow
+
 DIAMOND: Edges = [(1, 2), (3,), (3,), ()]
 LOOP: Edges = [(1,), (2, 3), (1,), ()]
 TWO_ENTRIES: Edges = [(1, 2), (2,), (1, 3), ()]

@@ -18,11 +18,13 @@ VECTORS = vectors()
 
 
 @pytest.mark.parametrize("name", FILES)
+@pytest.mark.slow
 def test_the_reference_meets_every_vector(name):
     assert list(differences(read(FOLDER / f"{name}.json"), reference)) == []
 
 
 @pytest.mark.parametrize("name", FILES)
+@pytest.mark.slow
 def test_files_are_what_their_cases_write(name):
     text = (FOLDER / f"{name}.json").read_text()
     assert text == text_of(name)

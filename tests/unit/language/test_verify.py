@@ -55,6 +55,7 @@ def instructions(draw):
 
 @given(st.lists(instructions(), min_size=1, max_size=12))
 @settings(max_examples=400)
+@pytest.mark.slow
 def test_what_is_verified_never_meets_a_broken_stack(parts):
     """Random instructions, most of them nonsense: either refused by name, or the run ends as an outcome."""
     code = b"".join(parts) + bytes([Op.HALT])

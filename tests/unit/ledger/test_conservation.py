@@ -44,6 +44,8 @@ from quorate.model.transaction import (
 from quorate.model.units import DAY_MS, HOUR_MS, Digest
 from quorate.verify.methods import method_of
 
+pytestmark = pytest.mark.slow
+
 OPERATIONS = 100_000 if LARGE else 10_000
 ALONE = 1_000
 """So many of them have a block and an audit each. The others share theirs with dozens."""
@@ -600,7 +602,6 @@ class Simulation:
         self.wait(self.random.choice([0, 0, 1_000, 60_000]))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1])
 def test_money_is_conserved_over_ten_thousand_operations_with_crashes(seed: int) -> None:
     simulation = Simulation(seed, fee_per_mille=10)
@@ -653,7 +654,6 @@ def test_the_auditor_notices_a_ledger_that_makes_money() -> None:
         simulation.check()
 
 
-@pytest.mark.slow
 def test_ten_thousand_random_jobs_are_billed_by_the_quoted_rule_to_the_unit() -> None:
     dice = random.Random(45)
     world = World(providers=8, signatures=Notes)

@@ -331,6 +331,7 @@ def test_colluders_with_the_threshold_of_a_jury_take_an_honest_bond_and_an_appea
 
 
 @pytest.mark.parametrize(("colluders", "gains"), [(3, False), (7, False), (9, True)])
+@pytest.mark.slow
 def test_drawing_juries_until_one_is_yours_pays_only_if_most_draws_are_yours(colluders: int, gains: bool) -> None:
     """Of ten other operators, 3 have one jury in 120, 7 have 29 % and 9 have 70 %. They order the jobs themselves, see
     each draw before anybody runs, and let a bad one expire."""

@@ -251,6 +251,7 @@ def test_each_fault_of_an_order_has_its_status(status: Status) -> None:
     [pair for pair in combinations(ORDER_FAULTS, 2) if frozenset(pair) not in EXCLUDE_EACH_OTHER],
     ids=lambda status: str(status),
 )
+@pytest.mark.slow
 def test_the_first_of_two_faults_of_an_order_decides(first: Status, second: Status) -> None:
     order = Order()
     plant(order, first)
@@ -347,6 +348,7 @@ def test_each_fault_of_evidence_has_its_status(status: Status) -> None:
 
 
 @pytest.mark.parametrize(("first", "second"), list(combinations(EVIDENCE_FAULTS, 2)), ids=lambda status: str(status))
+@pytest.mark.slow
 def test_the_first_of_two_faults_of_evidence_decides(first: Status, second: Status) -> None:
     assert PRECEDENCE[first] < PRECEDENCE[second]
     assert settle_with((second, first)) is first
@@ -1098,6 +1100,7 @@ def _one_service_more() -> tuple[World, Identity, Value]:
     ("status", "build"),
     [(status, build) for status, cases in CASES.items() for build in cases],
 )
+@pytest.mark.slow
 def test_each_other_status_is_provoked(status: Status, build: Case) -> None:
     world, who, value = build()
     before = world.state

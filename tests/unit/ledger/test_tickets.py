@@ -104,6 +104,7 @@ def test_the_crowd_counts_accounts_but_not_those_that_tickets_have_paid(booth: B
     assert (sales.sold, sales.buyers) == (4, 2)
 
 
+@pytest.mark.slow
 def test_random_trade_keeps_the_invariants(booth: Booth) -> None:
     world, dice = booth.world, Random(1)
     for step in range(60):

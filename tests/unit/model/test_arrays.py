@@ -96,6 +96,7 @@ def test_outputs_and_logs_of_all_fit_their_values(elements: int) -> None:
     assert ARRAY_LOG_BYTES_MAX + elements * 9 < ArrayLog.size_max
 
 
+@pytest.mark.slow
 def test_the_largest_outcome_encodes() -> None:
     each = ElementOutcome(
         status=str(RunStatus.DIVISION_BY_ZERO), exit_code=-(1 << 31), output=bytes(16 << 10), files=()

@@ -52,6 +52,7 @@ def read_or_refused(data: bytes, kind: type[Value]) -> Value | None:
 
 
 @pytest.mark.parametrize("kind", TYPES, ids=type_tag)
+@pytest.mark.slow
 def test_only_a_field_of_a_later_protocol_has_a_default(kind: type[Value]) -> None:
     info = inspect.type_info(kind)
     parts = [item for _, item in every_type(info, type_tag(kind)) if isinstance(item, inspect.StructType)]
@@ -62,6 +63,7 @@ def test_only_a_field_of_a_later_protocol_has_a_default(kind: type[Value]) -> No
 
 
 @pytest.mark.parametrize("kind", TYPES, ids=type_tag)
+@pytest.mark.slow
 def test_every_integer_is_bounded_within_64_bits(kind: type[Value]) -> None:
     for place, info in every_type(inspect.type_info(kind), type_tag(kind)):
         assert not isinstance(info, inspect.FloatType | inspect.AnyType), place
@@ -83,6 +85,7 @@ def test_an_unbounded_integer_would_be_noticed() -> None:
 
 
 @pytest.mark.parametrize("kind", TYPES, ids=type_tag)
+@pytest.mark.slow
 def test_every_part_refuses_unknown_fields(kind: type[Value]) -> None:
     for place, info in every_type(inspect.type_info(kind), type_tag(kind)):
         if isinstance(info, inspect.StructType):
@@ -93,6 +96,7 @@ def test_every_part_refuses_unknown_fields(kind: type[Value]) -> None:
 # Weapons
 
 
+@pytest.mark.slow
 def test_every_tag_is_refused() -> None:
     for tag in range(1 << 16):
         with suppress(MalformedBytes):
@@ -121,6 +125,7 @@ def test_a_cycle_is_refused() -> None:
         decode(data, JobIds)
 
 
+@pytest.mark.slow
 def test_keys_with_equal_hashes_take_no_time() -> None:
     """Python's integers hash modulo 2^61 - 1; as map keys, multiples of it would cost the square of their number."""
     modulus = (1 << 61) - 1
@@ -151,6 +156,7 @@ def test_promised_sizes_take_no_memory(major: int) -> None:
 
 
 @pytest.mark.parametrize("entry", [b"\xf6", b"\x60", b"\x80", b"\xa0"], ids=bytes.hex)
+@pytest.mark.slow
 def test_large_lists_of_nothing_are_refused_in_time(entry: bytes) -> None:
     """A tiny item takes up to eighty times its size once it is read."""
     data = list_of_nothing(entry)
@@ -161,6 +167,7 @@ def test_large_lists_of_nothing_are_refused_in_time(entry: bytes) -> None:
     assert (caught.value.field, caught.value.limit) == ("encoding", f"{ITEMS_MAX} items")
 
 
+@pytest.mark.slow
 def test_large_lists_of_nothing_take_no_memory() -> None:
     data = list_of_nothing(b"\x80")
     tracemalloc.start()
@@ -194,6 +201,7 @@ def test_many_small_items_that_belong_there_are_read() -> None:
 # Sizes and texts
 
 
+@pytest.mark.slow
 def test_a_value_above_its_size_is_neither_written_nor_read() -> None:
     fits = Output(status="success", exit_code=0, stdout=b"\0", files=())
     room = Output.size_max - len(encode(fits)) - 3
@@ -266,6 +274,7 @@ def test_a_noun_is_found_without_knowing_the_type() -> None:
 
 
 @given(st.sampled_from(ENCODED), st.data())
+@pytest.mark.slow
 def test_altered_bytes_are_another_value_or_none(of: tuple[type[Value], bytes], data: st.DataObject) -> None:
     kind, valid = of
     mutated = data.draw(alterations(valid))
@@ -305,6 +314,7 @@ ANYTHING = st.recursive(
 
 
 @given(st.sampled_from(ENCODED), ANYTHING, st.data())
+@pytest.mark.slow
 def test_well_formed_bytes_with_anything_anywhere(
     of: tuple[type[Value], bytes], any_: Any, data: st.DataObject
 ) -> None:
@@ -319,6 +329,7 @@ def test_well_formed_bytes_with_anything_anywhere(
         assert value_digest(value) != value_digest(decode(valid, kind))
 
 
+@pytest.mark.slow
 def test_a_value_of_one_type_is_none_of_another() -> None:
     dice = Random(FRESH)
     for kind, data in ENCODED:

@@ -58,6 +58,7 @@ def test_the_description_is_enough_to_read_and_write_every_vector(codec: Codec) 
             assert codec.encode(value).hex() == vector["bytes"]
 
 
+@pytest.mark.slow
 def test_the_description_is_enough_to_refuse_every_bad_vector(codec: Codec) -> None:
     accepted = []
     for path in VECTORS:

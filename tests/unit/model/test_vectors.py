@@ -23,6 +23,8 @@ from quorate.errors import MalformedBytes
 from quorate.model.cbor_layout import later_fields
 from quorate.model.codec import VERSION, Value, decode, encode, type_tag
 
+pytestmark = pytest.mark.slow
+
 FOLDER = Path(__file__).parents[2] / "vectors" / "values"
 TYPES = {type_tag(kind): kind for kind in value_types()}
 NOUNS = sorted(TYPES)

@@ -43,6 +43,7 @@ NETWORK = Digest(b"\x01" * 32)
 
 
 @pytest.mark.parametrize("kind", TYPES, ids=type_tag)
+@pytest.mark.slow
 def test_each_field_altered_alone_changes_the_digest(kind: type[Value]) -> None:
     covered = set()
     for value in samples(kind).values():

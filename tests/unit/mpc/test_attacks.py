@@ -256,6 +256,7 @@ def test_a_malformed_message(spoil: Callable[[bytes], bytes], number: int) -> No
     assert ends_of(PRODUCT, [X, Y], {2: liar})[1].reason == "message"
 
 
+@pytest.mark.slow
 def test_a_lie_in_any_round_stops_the_party_that_gets_it() -> None:
     """The plan has products, a comparison and a fold. Lies in products are consistent, so only the check sees them."""
     plan, honest = plan_of([signed(3, 120)] * 2, ("multiply", (0, 1)), ("absolute", (2,))), Listener()

@@ -48,6 +48,7 @@ def agrees(plan: Plan) -> bool:
 
 
 @pytest.mark.parametrize(("bits", "primes"), [(6, 1), (59, 2)])
+@pytest.mark.slow
 def test_every_operation_alone_and_all_together(bits: int, primes: int) -> None:
     assert {step[0] for step in STEPS} == set(OPERATIONS) - {"shift"}
     inputs = [signed(bits, 3, 4), signed(bits, 3, 4), signed(bits, 4, 2), PlanInput((), 0, 1)]
@@ -63,6 +64,7 @@ def test_products_around_the_sizes_of_blocks_and_folds(count: int) -> None:
 
 
 @pytest.mark.parametrize("bits", [2, 3, 4, 5, 8, 9, 14, 15, 35, 64, 65, 69])
+@pytest.mark.slow
 def test_a_sign_is_exact_at_the_ends_of_its_range(bits: int) -> None:
     given = signed(min(bits, 64), 100)
     plan = plan_of([given], ("multiply", (0, 1)), ("less", (3, 2)), constants=[1 << max(bits - 64, 0), 0])
@@ -105,6 +107,7 @@ def test_a_checked_product_costs_little_more_than_one_element() -> None:
     ("step", "rows"),
     [(("multiply", (0, 1)), 500), (("dot", (0, 1)), 500), (("less", (0, 1)), 5), (("shift", (0,), 9), 50)],
 )
+@pytest.mark.slow
 def test_a_party_replays_alone_within_the_stated_memory(step: tuple, rows: int) -> None:
     plan, listener = plan_of([signed(40, rows, sample(100, large=200))] * 2, step), Listener()
     end, part = ends_of(plan, inputs_for(plan), {1: listener})[1], deal(plan, inputs_for(plan), SEED)[0]

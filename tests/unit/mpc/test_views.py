@@ -47,6 +47,7 @@ def largest_chi_square(bits: int) -> float:
 
 
 @pytest.mark.parametrize("bits", [4, 12])
+@pytest.mark.slow
 def test_the_views_for_two_inputs_pass_a_chi_square_test(bits: int) -> None:
     assert largest_chi_square(bits) < CHI_SQUARE_MAX
 

@@ -142,6 +142,7 @@ async def test_a_backup_has_no_part_of_a_save(home: Path, name: str) -> None:
     assert (len(values), len(set(values))) == (100, 1)
 
 
+@pytest.mark.slow
 def test_a_cut_or_altered_backup_is_refused_or_means_the_same(home: Path) -> None:
     file, new, dice = backup_of(home), home.with_name("new"), Random(1)
     whole = file.read_bytes()

@@ -154,6 +154,7 @@ def test_a_holder_that_stalls_costs_seconds(place: int) -> None:
 
 @pytest.mark.parametrize("place", [0, 1])
 @pytest.mark.parametrize("lie", LIES)
+@pytest.mark.slow
 def test_a_fast_liar_cannot_spoil_a_download(lie: str, place: int) -> None:
     liar, holders = Holder(lie=LIES[lie]), [Holder(0.2)]
     holders.insert(place, liar)
@@ -188,6 +189,7 @@ def test_the_only_holder_is_not_blamed_for_what_a_power_cut_damaged() -> None:
 
 
 @pytest.mark.parametrize("lie", LIES)
+@pytest.mark.slow
 def test_a_package_comes_by_its_sha256_past_a_liar(lie: str) -> None:
     assert not download(Holder(lie=LIES[lie]), is_package=True).whole
     assert download(Holder(lie=LIES[lie]), Holder(0.1), is_package=True).whole

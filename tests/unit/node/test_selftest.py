@@ -28,6 +28,7 @@ from quorate.texts.release_manifest import FILE_LIST_TYPE
 from quorate.texts.signed import sign
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.processes,
     pytest.mark.skipif(
         bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"

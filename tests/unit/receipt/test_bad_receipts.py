@@ -12,6 +12,8 @@ from quorate.model.codec import decode
 from quorate.model.mpc_plan import OPERATIONS, Plan
 from quorate.receipt.verify import STEPS
 
+pytestmark = pytest.mark.slow
+
 CASES = cases()
 
 

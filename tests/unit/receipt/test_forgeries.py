@@ -894,6 +894,7 @@ def test_a_simulated_part_that_is_not_named_is_caught_by_step_14() -> None:
 
 
 @pytest.mark.parametrize(("step", "cheat"), TABLE, ids=[f"{step}-{cheat.__name__}" for step, cheat in TABLE])
+@pytest.mark.slow
 def test_a_forgery_is_caught_by_its_step(forge: Forge, receipts: Receipts, step: int, cheat: Cheat) -> None:
     report = check(cheat(forge, receipts), network=forge.town.network)
     assert (report.outcome, report.step) == ("invalid", step), report.line
@@ -939,6 +940,7 @@ HARMLESS = ("acks",)
 
 
 @pytest.mark.parametrize("name", ["private", "split"])
+@pytest.mark.slow
 def test_no_part_can_be_altered_without_keys(town: Town, receipts: Receipts, name: str) -> None:
     """Each leaf changed, each item of a list dropped, doubled, exchanged: never valid, never a crash."""
     plain = msgspec.to_builtins(receipts[name], builtin_types=(bytes,))

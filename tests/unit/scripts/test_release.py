@@ -23,6 +23,8 @@ from quorate.node.build_manifest import LIST_NAME, file_list_at
 from quorate.texts.release_manifest import listed_files
 from quorate.texts.signed import signers_of
 
+pytestmark = pytest.mark.slow
+
 RELEASE = runpy.run_path(str(ROOT / "scripts" / "release.py"))
 NEEDED = "needed-1.0-py3-none-any.whl"
 

@@ -10,8 +10,11 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
 from tests.support.patience import HUNG_S
 from tests.support.repository import ROOT
+
+pytestmark = pytest.mark.slow
 
 SCRIPT = "scripts/run_tests.py"
 NEEDED = (SCRIPT, "tests/support/totals.py")

@@ -121,6 +121,7 @@ def lines_of_setup(done: subprocess.CompletedProcess[str]) -> list[str]:
     return [line for line in (done.stdout + done.stderr).splitlines() if line.startswith("setup: ")]
 
 
+@pytest.mark.slow
 def test_setup_makes_the_command_once(checkout: Path) -> None:
     first = make(checkout, "setup")
     assert first.returncode == 0, first.stdout + first.stderr
@@ -137,6 +138,7 @@ def test_setup_makes_the_command_once(checkout: Path) -> None:
 
 
 @pytest.mark.usefixtures("borrowed_pip")
+@pytest.mark.slow
 def test_a_level_holds_the_lower_ones(checkout: Path) -> None:
     script = ["sh", "scripts/setup"]
     done = subprocess.run([*script, "guests"], cwd=checkout, capture_output=True, text=True, timeout=HUNG_S)
@@ -163,6 +165,7 @@ def test_a_moved_or_broken_environment_is_made_again(checkout: Path) -> None:
 
 
 @pytest.mark.usefixtures("borrowed_pip")
+@pytest.mark.slow
 def test_a_file_with_another_hash_is_refused(checkout: Path) -> None:
     (checkout / "requirements.lock").write_text(f"spoken==1.0 --hash=sha256:{'0' * 64}\n")
     done = make(checkout, "setup")
@@ -173,6 +176,7 @@ def test_a_file_with_another_hash_is_refused(checkout: Path) -> None:
 
 
 @pytest.mark.usefixtures("borrowed_pip")
+@pytest.mark.slow
 def test_an_index_out_of_reach_is_one_line(checkout: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("PIP_NO_INDEX")
     monkeypatch.delenv("PIP_FIND_LINKS")
@@ -289,6 +293,7 @@ def test_a_python_whose_venv_cannot_be_imported_is_told_the_package_in_one_line(
     assert (done.returncode, lines_of_setup(done), done.stderr.count("\n")) == (1, [advice], 1)
 
 
+@pytest.mark.slow
 def test_a_python_without_ensurepip_uses_its_own_pip(checkout: Path, tmp_path: Path) -> None:
     """Debian without python3-venv but with python3-pip: that pip installs into the new environment."""
     program = (

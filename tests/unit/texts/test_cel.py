@@ -74,6 +74,7 @@ def test_hostile_text_is_refused(text: str, said: str) -> None:
         condition(text)
 
 
+@pytest.mark.slow
 def test_loops_side_by_side_are_allowed_and_end() -> None:
     loops = condition("e.filter(x, x > 0).exists(x, x == 2) && e.all(x, x != '+ .map(')")
     assert loops.answer({"e": [1, 2]}) is True

@@ -107,6 +107,7 @@ def test_a_check_has_only_the_fuel_of_the_protocol(monkeypatch: pytest.MonkeyPat
     assert str(checked.__wrapped__(shipped(), files, deal().first, true.body)).startswith("proof: ")
 
 
+@pytest.mark.slow
 def test_a_larger_table_earns_nothing() -> None:
     larger, meter = proving(Call("double", (21,), CYCLES_MAX), rows=4096), meter_of(decode(deal().files.job, Job))
     assert not isinstance(finding(larger), str)

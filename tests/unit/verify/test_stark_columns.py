@@ -92,6 +92,7 @@ def test_these_are_all_tables() -> None:
 
 
 @pytest.mark.parametrize("table", TABLES)
+@pytest.mark.slow
 def test_a_changed_cell_passes_only_where_the_list_says(table: str) -> None:
     cells, needed = honest_cells(rich_case(hidden=True))[table], set()
     for name, rows in passing(table).items():

@@ -61,6 +61,7 @@ def test_without_a_lie_the_liar_fills_the_same_cells_as_the_prover() -> None:
 
 
 @pytest.mark.parametrize("rules", SINGLE, ids="+".join)
+@pytest.mark.slow
 def test_a_false_run_breaks_this_rule_and_no_other(rules: tuple[str, ...]) -> None:
     case, cells = SINGLE[rules].forged(rules)
     assert is_false(SINGLE[rules], case)
@@ -70,6 +71,7 @@ def test_a_false_run_breaks_this_rule_and_no_other(rules: tuple[str, ...]) -> No
 
 
 @pytest.mark.parametrize("rule", HASH_RULES)
+@pytest.mark.slow
 def test_an_input_that_was_not_committed_breaks_this_rule_and_no_other(rule: str) -> None:
     case, cells = commitments.forged(rule)
     assert case.statement.commitment != shipped().commit(case.secrets, case.salt)
@@ -108,6 +110,7 @@ def test_the_same_with_every_rule() -> None:
 
 
 @pytest.mark.parametrize("lie", TOLD)
+@pytest.mark.slow
 def test_the_proof_of_a_lying_tracer_is_refused(lie: str) -> None:
     case, cells = TOLD[lie].forged()
     balance(case, cells)

@@ -172,6 +172,7 @@ def test_a_table_of_the_least_height_gives_no_byte_away() -> None:
     assert min(placed.height for placed in view.layout.tables) >= 2 * (QUERIES + 2 * 5)
 
 
+@pytest.mark.slow
 def test_without_masks_a_sum_confirms_the_right_guess_and_no_other() -> None:
     assert confirmed_guesses(seen(without("masks"), unmasked_layout())) == [INCOME]
 

@@ -138,6 +138,7 @@ def test_a_proof_holds_for_no_other_program() -> None:
 
 
 @pytest.mark.parametrize("hidden", [False, True])
+@pytest.mark.slow
 def test_a_proof_with_other_bytes_is_refused(hidden: bool) -> None:
     proof, random = good(hidden), Random(FRESH)
     data = proof.proof

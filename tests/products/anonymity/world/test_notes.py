@@ -40,6 +40,8 @@ from quorate.products.anonymity.client.notes.files import note_folders
 from quorate.receipt.note import RESULT, check_note_receipt, note_receipt_file
 from quorate.verify.stark.notes import NotePlace
 
+pytestmark = pytest.mark.slow
+
 AMOUNT = AMOUNTS_MICRO[0]
 MONEY = NoteKind(AMOUNT, None)
 ONLY_NOTES = TicketTerms(sells=False, puzzle_bits=0, takes_notes=True)

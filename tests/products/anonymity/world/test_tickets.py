@@ -53,6 +53,7 @@ async def balance(one: Person) -> int:
 
 
 @pytest.mark.parametrize("validators", [0, 4])
+@pytest.mark.slow
 def test_a_ticket_pays_a_job_and_nothing_that_the_node_hears_names_its_buyer(validators: int) -> None:
     async def story(world: World) -> None:
         ann, _ = await two(world)
@@ -206,6 +207,7 @@ def test_the_change_of_jobs_buys_new_tickets() -> None:
     play(story, providers=3)
 
 
+@pytest.mark.slow
 def test_no_changed_ticket_is_paid_or_harms_the_node() -> None:
     async def story(world: World) -> None:
         ann, _ = await two(world)
@@ -291,6 +293,7 @@ def test_holders_cannot_buy_enough_to_keep_others_from_redeeming(monkeypatch: py
     play(story, providers=0)
 
 
+@pytest.mark.slow
 def test_an_order_is_not_old_while_a_late_ledger_could_take_it(monkeypatch: pytest.MonkeyPatch) -> None:
     """The buyer chooses when its order expires, and an old order passes the owner's stop and the quota of holders."""
 

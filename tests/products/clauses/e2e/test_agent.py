@@ -22,6 +22,8 @@ from quorate.products.clauses.rules.events import signed_event
 from quorate.products.clauses.rules.log_entries import file_name
 from quorate.texts.signed import CLAUSE_TYPE, sign
 
+pytestmark = pytest.mark.slow
+
 EVENT = {"specversion": "1.0", "id": "ev-118", "source": "rain/mono", "type": "rain", "region": "TG"}
 SECRET = b'"parcel 4711"'
 

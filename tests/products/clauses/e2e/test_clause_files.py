@@ -28,6 +28,8 @@ from quorate.products.clauses.cli.templates import TEMPLATES, template_files
 from quorate.products.clauses.rules.events import signed_event
 from quorate.products.clauses.rules.parser import read_clause
 
+pytestmark = pytest.mark.slow
+
 Typing = Callable[[str], subprocess.CompletedProcess[str]]
 EVENT = {"specversion": "1.0", "source": "rain/mono", "type": "rain", "region": "TG"}
 

@@ -189,6 +189,7 @@ async def insist(office: Office, event_id: str) -> str:
         await asyncio.sleep(0.05)
 
 
+@pytest.mark.slow
 def test_two_agents_with_the_same_keys_and_many_kills_make_each_job_once() -> None:
     events, kills = sample(8, large=20), sample(24, large=60)
 
@@ -316,6 +317,7 @@ def test_a_breach_is_an_entry_and_starts_the_late_step_while_the_job_runs_on() -
 
 
 @pytest.mark.parametrize(("missed", "runs"), [("last", 2), ("none", 1)])
+@pytest.mark.slow
 def test_a_schedule_after_three_days_off_and_with_a_clock_set_back(
     missed: str, runs: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -351,6 +353,7 @@ def test_a_schedule_after_three_days_off_and_with_a_clock_set_back(
     play(story, providers=4)
 
 
+@pytest.mark.slow
 def test_a_forecast_waits_for_its_time_and_its_end_starts_another_clause_once() -> None:
     async def story(world: World) -> None:
         office = await Office(world).start()
@@ -396,6 +399,7 @@ def test_a_rewind_is_a_new_attempt_with_the_newest_sealed_files() -> None:
     play(story, providers=4)
 
 
+@pytest.mark.slow
 def test_calls_that_race_for_one_contract_each_take_effect_once() -> None:
     async def story(world: World) -> None:
         office, spare = await Office(world).start(), await Office(world, "spare").start()

@@ -156,6 +156,7 @@ def stated(report: CaseCheck) -> list[str]:
     return [link.name for link in report.links if link.standing != "shown"]
 
 
+@pytest.mark.slow
 def test_one_id_walks_from_the_event_to_the_payment(books: Books) -> None:
     report = books.verify(books.zips["plain"])
     assert report.line == "valid: rain -> mirror -> parcels -> loss -> payment; 5 receipts; nothing missing"
@@ -189,6 +190,7 @@ def test_without_both_pins_a_zip_is_not_valid(books: Books) -> None:
         books.verify(data, log_key="key")
 
 
+@pytest.mark.slow
 def test_any_changed_byte_is_named_by_its_file(books: Books) -> None:
     files, dice = {name: content for name, content in unzipped(books.zips["all"]).items() if content}, Random(1)
     assert len(files) > 60
@@ -413,6 +415,7 @@ LIES: list[tuple[str, Callable[[Liar], object]]] = [
 
 
 @pytest.mark.parametrize(("line", "tell"), LIES, ids=[line for line, _ in LIES])
+@pytest.mark.slow
 def test_the_first_link_that_fails_is_named(books: Books, line: str, tell: Callable[[Liar], object]) -> None:
     tell(liar := Liar(books))
     report = liar.check()
@@ -462,6 +465,7 @@ def test_a_witness_learns_whether_the_amount_was_worked_out(books: Books) -> Non
     assert (liar.check().owed, liar.check().is_owed_shown) == (asked, False)
 
 
+@pytest.mark.slow
 def test_every_kind_of_trigger_and_end_is_exported() -> None:
     async def story(world: World) -> None:
         office, client = await Office(world).start(), world.customers[0]

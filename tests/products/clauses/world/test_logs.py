@@ -202,6 +202,7 @@ def test_the_check_finds_orphans_lost_files_and_an_edit_on_the_disk() -> None:
     play(story, providers=4)
 
 
+@pytest.mark.slow
 def test_a_step_is_repeated_with_its_clock_until_its_files_are_deleted() -> None:
     async def story(world: World) -> None:
         office, audit, case = await office_with_case(world)
@@ -269,6 +270,7 @@ def test_an_export_of_a_result_that_all_members_have_forged_differs_when_it_is_r
         asyncio.run(rerun_export(exports[0][:-200]))
 
 
+@pytest.mark.slow
 def test_files_stay_as_long_as_their_clause_says(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(retention, "SWEEP_EVERY_S", 20)
 

@@ -61,6 +61,8 @@ from quorate.products.clauses.rules.witness_statements import (
 )
 from quorate.texts.strict_parsers import time_text
 
+pytestmark = pytest.mark.slow
+
 SEALED = step("loss", "stdin", "private = true") + PAY
 WARY = 'policy = "wary"\nversion = 1\n[[rule]]\nname = "any"\nallow = "true"\n'
 WARY += '[[rule]]\nname = "nothing sealed"\ndeny = "job.private"\n'

@@ -34,6 +34,8 @@ from quorate.language.compiler.program import compile_contract
 from quorate.model.contract_call import CallOutcome
 from quorate.receipt.verify import check
 
+pytestmark = pytest.mark.slow
+
 WINDOWS = QUICK_REFUNDS
 T = TypeVar("T")
 
@@ -286,7 +288,6 @@ def built(quorate: Callable[..., str], folder: Path, *form: str) -> str:
 
 
 @pytest.mark.parametrize("form", [(), ("--wasm",)], ids=["bytecode", "wasm"])
-@pytest.mark.slow
 def test_the_command_line_deploys_calls_and_shows(network: Network, tmp_path: Path, form: tuple[str, ...]) -> None:
     quorate = commands(network)
     contract = quorate("contract", "deploy", built(quorate, tmp_path, *form)).split()[-1]

@@ -29,6 +29,8 @@ from quorate.model.submission import DeployOrder
 from quorate.products.contracts.api.endpoints import deploy
 from quorate.receipt.verify import check
 
+pytestmark = pytest.mark.slow
+
 WINDOWS = QUICK_REFUNDS
 USERS = 2
 EPOCH_MS = 31_536_000_000

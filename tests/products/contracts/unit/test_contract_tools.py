@@ -74,6 +74,7 @@ def exact_cycles() -> int:
 
 
 @pytest.mark.parametrize("name", NAMES)
+@pytest.mark.slow
 def test_every_shipped_contract_passes_the_tests_beside_it(run: Cli, name: str) -> None:
     done = run("contract", "test", str(source_of(name)), "--json")
     report = json.loads(done.out)
@@ -112,6 +113,7 @@ def test_every_engine_counts_the_same_cycles(run: Cli, adder: Path, engine: str)
         ("    import sys\n    sys.exit(0)\n", 3, "SystemExit"),
     ],
 )
+@pytest.mark.slow
 def test_a_failure_names_its_line_and_the_rest_goes_on(run: Cli, adder: Path, body: str, line: int, said: str) -> None:
     text = f"def test_wrong(replica):\n{body}{GOOD}"
     done = run("contract", "test", str(with_tests(adder, text)))
@@ -135,6 +137,7 @@ def test_a_failure_names_its_line_and_the_rest_goes_on(run: Cli, adder: Path, bo
         ("def test_it(): ...\n", "one parameter, replica"),
     ],
 )
+@pytest.mark.slow
 def test_a_file_that_is_no_file_of_tests_is_refused(run: Cli, adder: Path, text: str, said: str) -> None:
     done = run("contract", "test", str(with_tests(adder, text)))
     assert done.code == 29
@@ -241,6 +244,7 @@ def test_a_run_is_told_who_the_contract_is_and_what_it_has(run: Cli, tmp_path: P
         assert said in done.err
 
 
+@pytest.mark.slow
 def test_every_engine_meets_the_vectors_of_the_checkout(run: Cli) -> None:
     done = run("contract", "verify-vectors", "--json")
     engines = json.loads(done.out)["engines"]

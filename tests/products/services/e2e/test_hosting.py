@@ -30,6 +30,8 @@ from quorate.model.codec import decode
 from quorate.model.offer import Offer
 from quorate.node.deployment import control
 
+pytestmark = pytest.mark.slow
+
 kubernetes_validate = pytest.importorskip("kubernetes_validate", reason="needs make guests")
 yaml = pytest.importorskip("yaml", reason="needs make guests")
 

@@ -25,6 +25,8 @@ from quorate.products.services.cli.serve_here import name_for
 from quorate.products.services.client.local_store import HereStore
 from quorate.products.services.client.release_builder import packed
 
+pytestmark = pytest.mark.slow
+
 NO_START = '(module (memory (export "memory") 1000) (func (export "_start")))'
 """It has more memory than `--memory-mib 1` allows."""
 

@@ -151,6 +151,7 @@ async def test_a_release_that_does_not_start_says_why(runner: JailedApps) -> Non
     assert not runner.lacks(good)
 
 
+@pytest.mark.slow
 async def test_a_large_module_is_compiled_once_and_an_idle_worker_ends(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

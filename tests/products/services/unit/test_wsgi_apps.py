@@ -86,6 +86,7 @@ def many(tmp_path: Path) -> Path:
 OPTIONS = PackOptions(environment=("COLOUR=red",), fuel=3 * 10**8, state_bytes=100_000)
 
 
+@pytest.mark.slow
 async def test_the_guest_book_keeps_its_lines_and_two_machines_agree(runner: JailedApps) -> None:
     release, pieces, _ = packed(BOOK)
     calls = [web_call("POST /sign", b"line=<%d>" % number, number) for number in range(3)]

@@ -186,6 +186,7 @@ def test_a_read_that_is_older_than_the_visitors_write_is_not_taken() -> None:
 
 
 @pytest.mark.parametrize("lie", ["reply", "moment", "signature"])
+@pytest.mark.slow
 def test_a_member_that_lies_in_reads_is_found_and_avoided(lie: str) -> None:
     def forged(forger: Forger, said: Value) -> Value | None:
         if not isinstance(said, ReadServed):
@@ -377,6 +378,7 @@ async def follow(served: Served, times: dict[int, float], last: int) -> None:
 
 
 @pytest.mark.parametrize("lost_per_mille", [0, 100])
+@pytest.mark.slow
 def test_a_stream_has_every_event_in_order_over_a_takeover_and_beside_a_liar(lost_per_mille: int) -> None:
     def forged(forger: Forger, said: Value) -> Value | None:
         if not isinstance(said, EventsShown):

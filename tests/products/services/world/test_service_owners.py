@@ -390,6 +390,7 @@ def lie(computer: Any) -> None:
         questions.add(kind, answer)
 
 
+@pytest.mark.slow
 def test_a_replay_gives_the_state_after_a_message_whatever_one_member_says(tmp_path: Path) -> None:
     async def story(world: World) -> None:
         services = await book(world, b"a", b"fail")

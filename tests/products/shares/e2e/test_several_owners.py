@@ -21,6 +21,8 @@ from tests.support.repository import ROOT
 from quorate.cli.main import main
 from quorate.client.pseudonyms import new_pseudonym
 
+pytestmark = pytest.mark.slow
+
 np = pytest.importorskip("numpy", reason="needs the extra shares")
 
 NODES, WIRE_LOG = 3, True
@@ -101,7 +103,6 @@ def test_two_clinics_regress_and_no_wire_or_file_has_their_rows(ask: Ask, networ
     assert not any(b"hba1c" in path.read_bytes() for path in network.home.glob("*/wire.log"))
 
 
-@pytest.mark.slow
 def test_the_python_calls_average_three_vectors(network: Network, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("QUORATE_HOME", str(network.home))
     example = runpy.run_path(str(ROOT / "examples/owners/federated.py"))

@@ -20,6 +20,8 @@ from tests.support.repository import ROOT
 
 from quorate.cli.main import main
 
+pytestmark = pytest.mark.slow
+
 pytest.importorskip("numpy", reason="needs the extra shares")
 
 NODES, WIRE_LOG = 3, True

@@ -40,6 +40,8 @@ from quorate.model.mpc_plan import PlanStep
 from quorate.mpc.frames import OVERHEAD_BYTES
 from quorate.products.shares.client.drafts import draft_of
 
+pytestmark = pytest.mark.slow
+
 NODES = 3
 WIRE_LOG = True
 WINDOWS = QUICK_REFUNDS
@@ -189,7 +191,6 @@ def test_a_rogue_gets_no_wrong_answer_accepted_and_no_other_blamed(network: Netw
 
 
 @pytest.mark.parametrize("moment", MOMENTS if LONG > 1 else (MOMENTS[6], "delivery"))
-@pytest.mark.slow
 @pytest.mark.spoils
 def test_a_provider_is_killed(moment: str | int, network: Network, client: Quorate) -> None:
     back_at_work(network, client)

@@ -33,6 +33,7 @@ def among_the_examples(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("function", FUNCTIONS, ids=lambda function: function["name"])
+@pytest.mark.slow
 def test_each_example_runs_and_each_help_warns(function: dict[str, str], capsys: Captured) -> None:
     assert main([*function["example"].split()[1:], "--here"]) == 0
     assert re.search(r"\d\n$", capsys.readouterr().out)
@@ -68,6 +69,7 @@ def test_each_example_runs_and_each_help_warns(function: dict[str, str], capsys:
         ("localnet up --nodes 2 --operators a,b,c", "3 names for 2 providers"),
     ],
 )
+@pytest.mark.slow
 def test_refusals_come_before_the_network_is_asked(command: str, said: str, capsys: Captured) -> None:
     assert main(command.split()) not in (0, 70)
     (line,) = capsys.readouterr().err.splitlines()

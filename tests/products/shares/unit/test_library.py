@@ -43,6 +43,7 @@ def test_statistics_equal_those_of_numpy() -> None:
 
 
 @pytest.mark.parametrize("given", [qs.secret, qs.public])
+@pytest.mark.slow
 def test_models_with_secret_and_public_weights(given: Any) -> None:
     first, bias = np.array([[0.05, -0.03, 0.001], [0.00001, 0.00002, -0.000015]]), np.array([-3, 1.5, 0.25])
     second, scores = np.array([[1.5, -1], [-0.5, 0.75], [0.25, 0.5]]), X @ first + bias
@@ -56,6 +57,7 @@ def test_models_with_secret_and_public_weights(given: Any) -> None:
     assert len(plans) == (1 if given is qs.secret else 2)
 
 
+@pytest.mark.slow
 def test_training_comes_near_the_best_weights() -> None:
     best = np.zeros(3)
     for _ in range(20):

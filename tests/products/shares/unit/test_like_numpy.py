@@ -6,6 +6,8 @@ from typing import Any
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
 np = pytest.importorskip("numpy", reason="needs the extra [shares]")
 qs = pytest.importorskip("quorate.shares")
 

@@ -125,6 +125,7 @@ def test_arrays_are_tables() -> None:
         table({"a": [1, 2], "b": [1]})
 
 
+@pytest.mark.slow
 def test_pandas_and_parquet_are_tables(tmp_path: Path) -> None:
     pandas = pytest.importorskip("pandas", reason="make guests installs it")
     pytest.importorskip("pyarrow", reason="needs the extra parquet")

@@ -158,6 +158,7 @@ def test_a_difference_of_large_sums_loses_nothing() -> None:
     assert found == (1.25, 1.25, sum((10**15 + n) ** 2 for n in range(4)))
 
 
+@pytest.mark.slow
 def test_a_long_loop_rounds_by_itself_and_stays_within_its_places() -> None:
     def train(x, y):
         return qs.repeat(8, lambda w: w + x.T @ (y - qs.clip(x @ w / 4 + 0.5, 0, 1)) * 0.7 / len(x), np.zeros(3))

@@ -239,6 +239,7 @@ CHEATS: dict[str, tuple[Callable[[Any], Any], str]] = {
 
 
 @pytest.mark.parametrize("cheat", CHEATS)
+@pytest.mark.slow
 def test_an_owner_gives_no_key_to_another_job_than_it_signed(cheat: str, monkeypatch: pytest.MonkeyPatch) -> None:
     async def story(world: World) -> None:
         made = await joined_average(world, 3, 3)

@@ -175,6 +175,7 @@ def test_a_lost_frame_begins_a_new_attempt_three_times_at_most() -> None:
 
 
 @pytest.mark.parametrize("way", ["sends_nothing", "reads_nothing", "only_greets"])
+@pytest.mark.slow
 def test_a_party_that_does_not_take_part_is_given_up(way: str, monkeypatch: pytest.MonkeyPatch) -> None:
     async def story(world: World) -> None:
         rogue, draft = world.computers["p00"], small_job(run_ms=10_000)
@@ -271,6 +272,7 @@ def kill_at(world: World, moment: str | int) -> asyncio.Task[None]:
 
 
 @pytest.mark.parametrize("moment", MOMENTS)
+@pytest.mark.slow
 def test_a_provider_is_killed(moment: str | int) -> None:
     async def story(world: World) -> None:
         client, jobs, killed = world.customers[0], [], kill_at(world, moment)

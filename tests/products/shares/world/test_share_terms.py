@@ -171,6 +171,7 @@ def test_a_node_cannot_have_an_honest_operator_shunned() -> None:
     play(story, providers=3, shares=True)
 
 
+@pytest.mark.slow
 def test_two_results_are_a_delivery_and_one_is_not() -> None:
     async def story(world: World) -> None:
         client = world.customers[0]
@@ -190,6 +191,7 @@ def test_two_results_are_a_delivery_and_one_is_not() -> None:
 
 
 @pytest.mark.parametrize(("posting", "reason"), [(2, "price"), (1, "attempt")])
+@pytest.mark.slow
 def test_a_forced_settlement_needs_two_posted_results(posting: int, reason: str) -> None:
     jobs = []
 
@@ -258,6 +260,7 @@ def test_a_member_gets_its_own_part_and_the_node_keeps_all_for_a_month() -> None
 
 
 @pytest.mark.parametrize("seed", range(sample(2, large=4)))
+@pytest.mark.slow
 def test_in_bad_weather_a_job_has_the_right_answer_or_none(seed: int) -> None:
     """The world itself checks the money, and that everything comes to its end."""
 

@@ -146,6 +146,7 @@ def test_a_public_job_gets_a_file_of_keys_only_by_its_name_or_a_yes(given):
     assert request_for("open('.env')", public=True, files=[".env"]).files == [".env"]
 
 
+@pytest.mark.slow
 def test_too_much_is_refused_with_the_way_to_a_data_set():
     os.truncate("sales/jan.csv", 50 * 10**9)
     with pytest.raises(TooLarge, match=r"50 GB.*quorate data add sales`"):

@@ -57,6 +57,7 @@ class Locked:
 
 
 @pytest.mark.parametrize(("name", "encoding"), list(zip(LOCKS, ("utf-16", "utf-8-sig", "utf-8", "utf-8"), strict=True)))
+@pytest.mark.slow
 def test_versions_and_hashes_of_a_lock_hold(name, encoding) -> None:
     text = LOCKS[name].replace("FILE", FAST)
     right = hashlib.sha256(Path("wheels", FAST).read_bytes()).hexdigest()
@@ -67,6 +68,7 @@ def test_versions_and_hashes_of_a_lock_hold(name, encoding) -> None:
         Locked("import fast")
 
 
+@pytest.mark.slow
 def test_a_lock_stays_without_uv_and_without_its_index(monkeypatch) -> None:
     with loopback_index() as index:
         published = index.publish("rare")

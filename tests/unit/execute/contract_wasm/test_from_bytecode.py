@@ -125,6 +125,7 @@ def bank_call(random: Random) -> tuple[str, tuple[Argument, ...]]:
 
 
 @pytest.mark.parametrize(("source", "next_call"), [(NAMING, naming_call), (BANK, bank_call)], ids=["naming", "bank"])
+@pytest.mark.slow
 def test_one_source_in_both_forms_has_one_state_after_every_call(source: str, next_call: object) -> None:
     """S-A19: random sequences of calls, the state keys compared after each."""
     pair, random, seen = Pair(source), Random(19), set()

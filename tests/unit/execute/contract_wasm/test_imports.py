@@ -99,6 +99,7 @@ EDGES = (-1, PAGE, PAGE - 1, PAGE - 16, PAGE - 32, PAGE - 64, PAGE + 1, 2**31 - 
 
 
 @pytest.mark.parametrize("name", abi.IMPORTS)
+@pytest.mark.slow
 def test_an_import_ends_as_its_opcode_does(name: str) -> None:
     random, seen = Random(name), set()
     for _ in range(250):

@@ -152,6 +152,7 @@ def merged(kind: int, values: list[Any]) -> Any:
 
 
 @pytest.mark.parametrize("name", KINDS)
+@pytest.mark.slow
 def test_merging_obeys_its_laws(engine: CallEngine, compiled: CompiledContract, name: str) -> None:
     kind, chance, replica = KINDS[name], random.Random(name), Replica(compiled, engine)
     for _ in range(HISTORIES):
@@ -162,6 +163,7 @@ def test_merging_obeys_its_laws(engine: CallEngine, compiled: CompiledContract, 
 
 
 @pytest.mark.parametrize("name", KINDS)
+@pytest.mark.slow
 def test_the_reference_agrees(engine: CallEngine, compiled: CompiledContract, name: str) -> None:
     kind, chance = KINDS[name], random.Random(name)
     fast, reference = Replica(compiled, engine), Replica(compiled)

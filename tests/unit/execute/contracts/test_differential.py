@@ -153,6 +153,7 @@ def judged(function: object, arguments: tuple[object, ...]) -> tuple[Trap, int]:
 
 
 @pytest.mark.parametrize("part", range(8 if LARGE else 2))
+@pytest.mark.slow
 def test_compiled_programs_do_what_python_does(part: int) -> None:
     """In the full run 1,152 programs, 4,608 runs: each program is called with four sets of arguments."""
     seen = dict.fromkeys(Trap, 0)

@@ -5,12 +5,15 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from tests.support.shipped import replica_of
 
 from quorate.execute.contracts.engines import CallEngine
 from quorate.execute.contracts.replica import Refused, account
+
+pytestmark = pytest.mark.slow
 
 GROUP = b"orchard"
 PEOPLE = [account(name) for name in ("admin", "ann", "ben", "cleo")]

@@ -60,6 +60,7 @@ def text(path: list[Any]) -> bytes:
     return "/".join(map(str, path)).encode()
 
 
+@pytest.mark.slow
 def test_random_texts_are_read_changed_and_cut(contract: Contracted) -> None:
     chance = random.Random(8259)
     for _ in range(25):

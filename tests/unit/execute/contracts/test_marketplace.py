@@ -21,6 +21,8 @@ from tests.support.shipped import replica_of
 from quorate.execute.contracts.engines import CallEngine
 from quorate.execute.contracts.replica import Refused, Replica, account
 
+pytestmark = pytest.mark.slow
+
 PEOPLE = [account(name) for name in ("seller", "buyer", "arbiter", "other")]
 SELLER, BUYER, ARBITER, OTHER = PEOPLE
 FUNDS = 10**6

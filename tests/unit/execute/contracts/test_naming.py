@@ -14,6 +14,8 @@ from tests.support.shipped import replica_of
 from quorate.execute.contracts.engines import CallEngine
 from quorate.execute.contracts.replica import Refused, Replica
 
+pytestmark = pytest.mark.slow
+
 EPOCH = 50
 KEPT = 8
 KEYS = [Ed25519PrivateKey.from_private_bytes(bytes([seed]) * 32) for seed in range(1, 12)]

@@ -28,6 +28,7 @@ from quorate.model.trap import RunStatus
 from quorate.model.units import KIB, MIB
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.processes,
     pytest.mark.skipif(
         bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"

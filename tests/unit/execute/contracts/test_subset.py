@@ -120,6 +120,7 @@ def test_too_deep_is_refused() -> None:
 
 
 @pytest.mark.parametrize("seed", range(4))
+@pytest.mark.slow
 def test_damaged_sources_are_compiled_or_refused(seed: int) -> None:
     """A word taken out, doubled or moved: a contract that loads, or a CompileError; nothing else."""
     source = inside("x = n % 7", "for i in range(x):", "    x += u8(i) if i < 3 and d else i64(8)", "return x ^ d[-1]")

@@ -7,6 +7,7 @@ import random
 from typing import Any
 
 import cbor2
+import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from hypothesis import given
 from hypothesis import strategies as st
@@ -14,6 +15,8 @@ from tests.support.shipped import replica_of
 
 from quorate.execute.contracts.engines import CallEngine
 from quorate.execute.contracts.replica import Replica
+
+pytestmark = pytest.mark.slow
 
 KEYS = sorted(
     (Ed25519PrivateKey.from_private_bytes(bytes([seed]) * 32) for seed in range(1, 4)),

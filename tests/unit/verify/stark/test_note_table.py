@@ -108,6 +108,7 @@ def test_the_page_has_the_rules_of_the_shipped_file_and_these_have_100_bits() ->
     assert broken(*forged()) == []
 
 
+@pytest.mark.slow
 def test_every_rule_is_needed() -> None:
     cubes = Random(FRESH).sample(CUBES, min(len(CUBES), sample(8, large=len(CUBES))))
     for rule in [name for name in RULES if name not in CUBES] + cubes:

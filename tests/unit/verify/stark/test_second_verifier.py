@@ -86,6 +86,7 @@ def assert_same_setup(case: Case) -> None:
 
 
 @both_kinds
+@pytest.mark.slow
 def test_a_good_proof_holds_and_a_change_in_any_region_does_not(hidden: bool) -> None:
     case, proof = specimen(hidden)
     assert verdict(case.program, proof) is None
@@ -208,6 +209,7 @@ def bad_proof(case: Case, proof: StarkProof, random: Random) -> StarkProof:
 
 
 @pytest.mark.parametrize("batch", range(LONG))
+@pytest.mark.slow
 def test_a_batch_of_10_good_and_100_bad_proofs(batch: int) -> None:
     """One good proof is hidden. Two bad ones are proofs of false traces, and every fifth batch hides one of those."""
     random = Random(batch)
