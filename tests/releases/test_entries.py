@@ -1,6 +1,7 @@
 """Supervisors and systemd units of release 0.2.0 start processes by the module names of that release."""
 
 import runpy
+import sys
 from unittest.mock import patch
 
 import pytest
@@ -11,7 +12,8 @@ from quorate.node.deployment import agents, processes
 @pytest.mark.parametrize(
     ("released", "today"), [("quorate.doors.process", processes.ENTRY[-1]), ("quorate.agent.process", agents.ENTRY[-1])]
 )
-def test_a_released_entry_starts_the_process_of_today(released, today):
+def test_a_released_entry_starts_the_process_of_today(released, today, monkeypatch):
+    monkeypatch.delitem(sys.modules, released, raising=False)
     with patch(f"{today}.main") as main:
         runpy.run_module(released, run_name="__main__")
     main.assert_called_once_with()
