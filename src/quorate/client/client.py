@@ -37,6 +37,7 @@ from quorate.api.endpoints import (
     operations,
     require_job_id,
 )
+from quorate.client import clock
 from quorate.client.api_client import ApiClient
 from quorate.client.budget_fit import affordable, may_shrink
 from quorate.client.draft import Draft
@@ -164,7 +165,7 @@ class Client(ProductNamespaces):
         self._keyring = keyring
         self.api = api
         self._draw_verifier = draw_verifier
-        self._now_ms = lambda: time.time_ns() // 1_000_000
+        self._now_ms = clock.now_ms
         self._submitter = Submitter(parties, draw_verifier, keyring, api, self._job_hook, home)
         self._draw = self._submitter.draw
         self._job_keys = self._submitter.keys
