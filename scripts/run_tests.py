@@ -31,7 +31,7 @@ ROOT = Path(__file__).resolve().parent.parent
 EVERYTHING = ["tests", "contracts"]
 CORES = min(4, len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1)
 PYTEST = (sys.executable, "-m", "pytest")
-NICE = ("nice", "-n", "5")
+NICE = ("nice", "-n", str(max(0, 5 - os.nice(0))))
 """The priority of a jailed guest. With a higher one the first run would starve the guests of the second."""
 RUNS = {
     # Worksteal keeps the order of a file, so its fixtures are rarely made twice.

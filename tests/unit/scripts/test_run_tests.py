@@ -67,7 +67,7 @@ def test_every_test_runs_once_and_one_failure_fails_the_whole(tmp_path: Path) ->
     assert done.returncode == 1, done.stdout + done.stderr
     lines = done.stdout.splitlines()
     assert any(re.fullmatch(r"2 runs together: 6 passed, 2 failed in \d+ s", line) for line in lines), done.stdout
-    assert re.fullmatch(r"=+ 1 failed, 2 passed in [\d.]+s =+", lines[-1])
+    assert re.fullmatch(r"=+ 1 failed, 2 passed in [\d.]+s( \([\d:]+\))? =+", lines[-1])
     assert "too late" in done.stdout, "the report of the second run is shown"
     again = run(tmp_path, "--second-chance")
     assert again.returncode == 1
@@ -102,14 +102,14 @@ def test_what_waits_on_a_clock_gets_a_second_chance(tmp_path: Path) -> None:
     assert run(tmp_path, "tests/e2e").returncode == 1
     again = run(tmp_path, "--second-chance")
     assert again.returncode == 0, again.stdout + again.stderr
-    assert re.fullmatch(r"=+ 1 passed in [\d.]+s =+", again.stdout.splitlines()[-1])
+    assert re.fullmatch(r"=+ 1 passed in [\d.]+s( \([\d:]+\))? =+", again.stdout.splitlines()[-1])
 
 
 def test_arguments_make_one_plain_run(tmp_path: Path) -> None:
     checkout(tmp_path)
     done = run(tmp_path, "tests/unit/test_sums.py", "-k", "one or two")
     assert done.returncode == 0, done.stdout + done.stderr
-    assert re.fullmatch(r"=+ 2 passed, 1 deselected in [\d.]+s =+", done.stdout.splitlines()[-1])
+    assert re.fullmatch(r"=+ 2 passed, 1 deselected in [\d.]+s( \([\d:]+\))? =+", done.stdout.splitlines()[-1])
     assert "runs together" not in done.stdout
 
 
