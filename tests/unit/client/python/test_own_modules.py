@@ -6,7 +6,7 @@ import pytest
 from tests.support.scripts import write
 
 from quorate.client.drafting.python.entry_points import script_of
-from quorate.client.drafting.python.script import packed_script
+from quorate.client.drafting.python.script import own_modules, packed_script
 from quorate.client.drafting.python.unsupported_calls import advice_for
 from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.errors import BadScript, MissingPackage, UnsentFiles, UserError
@@ -57,6 +57,35 @@ def test_no_package_is_advised_that_has_the_name_of_an_own_folder() -> None:
     assert "is your own" in advice_for(
         b"Traceback (most recent call last)\nModuleNotFoundError: No module named 'steps'"
     )
+
+
+@pytest.mark.parametrize(
+    ("files", "said"),
+    [
+        ({"a.py": "from .gone import x"}, "needs gone.py, which does not exist"),
+        ({"a.py": "from . import gone"}, "needs gone.py"),
+        ({"a.py": "from ..kit.gone import *"}, "needs ../kit/gone.py"),
+        ({"a.py": "import b", "b.py": "from .numpy import x"}, "needs numpy.py"),
+        ({"a.py": "import b", "b.py": "from ..c import x", "../c.py": ""}, "cannot reach ../c; fix: run it with -m"),
+    ],
+)
+def test_a_relative_import_that_fails_names_its_file_and_no_package(files, said) -> None:
+    write(files)
+    with pytest.raises(MissingPackage, match=f"line 1: this relative import {said}"):
+        sent()
+
+
+@pytest.mark.parametrize("root", [".", "src"])
+def test_an_installed_release_beats_the_checkout_around_an_example(root, monkeypatch, tmp_path) -> None:
+    site = "../python/lib/python3.13/site-packages"
+    write({"pyproject.toml": "", f"{root}/kit/__init__.py": "", "examples/a.py": "import kit"})
+    write({"../python/pyvenv.cfg": "home = /", f"{site}/kit/__init__.py": "", f"{root}/beside.py": "import kit"})
+    write({f"{site}/kit-1.dist-info/RECORD": "kit/__init__.py,,"})
+    monkeypatch.setenv("VIRTUAL_ENV", str(tmp_path / "python"))
+    assert not own_modules(script_of("examples/a.py")).tops
+    assert own_modules(script_of(f"{root}/beside.py")).tops == {"kit"}
+    write({f"{site}/kit-1.dist-info/direct_url.json": "{}"})  # as `pip install .` leaves it
+    assert own_modules(script_of("examples/a.py")).tops == {"kit"}
 
 
 def test_a_long_circle_of_imports_ends() -> None:

@@ -10,9 +10,10 @@ import os
 import re
 import sys
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from enum import IntEnum
 from fnmatch import fnmatchcase
+from functools import cache
 from importlib.machinery import FrozenImporter
 from pathlib import Path
 from typing import NamedTuple
@@ -47,12 +48,14 @@ class Rank(IntEnum):
 
 
 class WantedModule(NamedTuple):
-    """`name` may be a pattern. An import that `is_guessed` need not exist."""
+    """`name` may be a pattern. An import that `is_guessed` need not exist. A `relative` one has the file
+    that it names."""
 
     name: str
     place: str
     reach: Reach
     is_guessed: bool = False
+    relative: Path | None = None
 
 
 class OwnModule(NamedTuple):
@@ -64,9 +67,13 @@ class OwnModule(NamedTuple):
 
 class OwnModules:
     """`found` has each by its path in the job. `foreign` has the imports that none of them serves. They lie in the
-    `used` folders. Their syntax `needs` a version of Python."""
+    `used` folders. Their syntax `needs` a version of Python. A top-level module that `is_released` lies in the
+    user's site-packages, which Python searches before all but the first folders."""
 
-    def __init__(self, layout: ImportFolders, *, has_doctests: bool = False) -> None:
+    def __init__(
+        self, layout: ImportFolders, is_released: Callable[[str], bool], *, has_doctests: bool = False
+    ) -> None:
+        self._is_released = cache(is_released)
         self._layout = layout
         self._has_doctests = has_doctests
         self._roots = dict.fromkeys(layout.spare, Rank.SPARE) | dict.fromkeys(layout.last, Rank.LAST)
@@ -134,6 +141,8 @@ class OwnModules:
         is_bare = is_name and not any(_files_of(root, [one.name]))  # it may be a folder without __init__.py
         for local in _files_of(root, [one.name, ANY] if is_bare else one.name.split(".")):
             top = local.relative_to(root).parts[0].removesuffix(".py")
+            if rank is not Rank.FIRST and self._is_released(top):
+                continue
             wins = rank is Rank.FIRST and (local.parent == root or os.path.isfile(root / top / "__init__.py"))
             if self._layout.holds(local) and (wins or not is_provided(top)):
                 self._read(local, root, min(one.reach, Reach.PERHAPS) if is_bare else one.reach)
@@ -171,7 +180,7 @@ class OwnModules:
             if name.endswith(".*"):
                 name = name.removesuffix(".*")
                 self._want(f"{name}.{one}" for root in list(self._roots) for one in _exported(root, name))
-            self._add(WantedModule(name, place, reach))
+            self._add(WantedModule(name, place, reach, relative=_relative_file(module.local, node, name)))
         if self._has_doctests or b"doctest" in module.source:
             for start, names in _EXAMPLE.findall(module.source.decode(errors="replace")):
                 self._want(f"{start}.{one.split()[0]}".lstrip(".") for one in names.split(",") if one.strip())
@@ -258,6 +267,14 @@ def _files_of(folder: Path, names: list[str]) -> Iterator[Path]:
             continue
         if os.path.isdir(folder / name):
             yield from _files_of(folder / name, names[1:])
+
+
+def _relative_file(importer: Path, statement: ast.stmt, name: str) -> Path | None:
+    """The file that a relative import of `name` asks for."""
+    if not isinstance(statement, ast.ImportFrom) or not statement.level:
+        return None
+    path = (statement.module or name.rpartition(".")[2]).replace(".", "/")
+    return Path(os.path.normpath(importer.joinpath(*[".."] * statement.level, f"{path}.py")))
 
 
 def _matching(folder: Path, pattern: str) -> list[str]:

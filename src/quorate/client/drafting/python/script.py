@@ -3,6 +3,7 @@ it."""
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Callable, Sequence
 from functools import cached_property
@@ -19,7 +20,7 @@ from quorate.client.drafting.python.packages.importer import Importer
 from quorate.client.drafting.python.packages.known import PACKAGE_OF
 from quorate.client.drafting.python.source_analysis import PythonFile, Reach, syntax_of
 from quorate.client.drafting.sources import content_of
-from quorate.errors import BadScript
+from quorate.errors import BadScript, MissingPackage
 from quorate.execute.runtimes.published import PublishedRuntime, published, runtime_named
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.workspace import PACKAGES, path_fault
@@ -57,6 +58,11 @@ class Script(NamedTuple):
     @property
     def layout(self) -> ImportFolders:
         return self.project or ImportFolders(self.folder, self.path.rpartition("/")[0])
+
+    @property
+    def importer(self) -> Importer:
+        folder = None if self.is_alone else self.folder
+        return Importer(self.path, self.whole or self.source, folder, bool(self.function))
 
 
 class PackedScript(NamedTuple):
@@ -107,8 +113,7 @@ def packed_script(script: Script, runtime: str, sent: Sequence[str], note: Calla
 
 
 def read_script(script: Script, sent: Sequence[str], note: Callable[[str], None]) -> ReadScript:
-    whole = script.whole or script.source
-    importer = Importer(script.path, whole, None if script.is_alone else script.folder, bool(script.function))
+    importer = script.importer
     sources = _sources_of(script, importer, sent, note)
     importer = importer._replace(own=frozenset(sources.own.tops))
     own = {name for path in sent if path.endswith(".py") for name in path[:-3].split("/")}
@@ -157,8 +162,12 @@ class ScriptSources:
             del self.files[script.path]
         self.imported = [ImportedModule(name, script.function or MODULE, Reach.SURELY) for name in script.needs]
         most = Reach.PERHAPS if self.own.is_searching else Reach.SURELY
-        for name, place, reach, _ in self.own.foreign:
-            if not (script.notebook and script.notebook.provides(name)):
+        self._lost: list[ScriptFault] = []
+        for name, place, reach, _, relative in self.own.foreign:
+            if relative:  # no package can bring it
+                if not any(relative.stem in path.removesuffix(".py").split("/") for path in sent):
+                    self._lost.append(ScriptFault(min(reach, most), _failed_relative_import(relative, place)))
+            elif not (script.notebook and script.notebook.provides(name)):
                 self.imported.append(ImportedModule(name.partition(".")[0], place, min(reach, most)))
         self._sent = sent
         self._is_newer = is_newer
@@ -170,7 +179,7 @@ class ScriptSources:
         return self.problems_of(is_native=False)
 
     def problems_of(self, *, is_native: bool) -> list[ScriptFault]:
-        problems: list[ScriptFault] = []
+        problems = list(self._lost)
         for _, _, reach, file in self.own.found.values():
             if isinstance(file, BadScript):
                 problems.append(ScriptFault(min(reach, Reach.PERHAPS) if self._is_newer else reach, file))
@@ -183,7 +192,12 @@ class ScriptSources:
 
 def own_modules(script: Script) -> OwnModules:
     """The script itself is the first of them."""
-    own = OwnModules(script.layout, has_doctests=script.module in ("doctest", "pytest"))
+    importer, package = script.importer, (script.module or script.package).partition(".")[0]
+    own = OwnModules(
+        script.layout,
+        lambda top: top != package and importer.has_release_of(top),
+        has_doctests=script.module in ("doctest", "pytest"),
+    )
     local = script.folder / PurePosixPath(script.path).name
     try:
         syntax = script.notebook.syntax if script.notebook else syntax_of(script.path, script.source)
@@ -223,6 +237,15 @@ def _told(problem: ScriptFault, script: Script) -> ScriptFault:
     if script.notebook:
         problem.error.field = script.notebook.place(script.path, problem.error.field)
     return problem
+
+
+def _failed_relative_import(file: Path, place: str) -> MissingPackage:
+    shown = os.path.relpath(file)
+    if os.path.isfile(file) or os.path.isdir(file.with_suffix("")):
+        what = f"this relative import cannot reach {shown.removesuffix('.py')}"
+        return MissingPackage(what, field=place, fix="run it with -m PACKAGE.MODULE from the folder above the package")
+    what = f"this relative import needs {shown}, which does not exist"
+    return MissingPackage(what, field=place, fix="put the file there, or correct the import")
 
 
 def _missing(module: ImportedModule, runtime: str, script: Script) -> ScriptFault:

@@ -66,6 +66,11 @@ def text_of(path: Path) -> str:
         return ""
 
 
+def is_from_index(record: Path) -> bool:
+    """For the .dist-info of a package. conda leaves the folder of its build where others record a direct install."""
+    return not os.path.isfile(record / "direct_url.json") or text_of(record / "INSTALLER").strip() == "conda"
+
+
 def environments(folder: Path, *, is_running: bool = False) -> list[Environment]:
     """Those that may run a script in `folder`, the likeliest first. One that `is_running` has this process's."""
     if is_running:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.client.drafting.python.packages.environments import Environment, environments
+from quorate.client.drafting.python.packages.environments import Environment, environments, is_from_index
 
 
 class Importer(NamedTuple):
@@ -24,3 +24,14 @@ class Importer(NamedTuple):
 
     def environments(self) -> list[Environment]:
         return environments(self.folder, is_running=self.is_running) if self.folder else []
+
+    def has_release_of(self, module: str) -> bool:
+        """Whether its likeliest Python has this top-level module from an index, and not from the user's own folder."""
+        environment = next(iter(self.environments()), None)
+        place = environment.place_of(module) if environment else None
+        if not (environment and place and (place.is_file() or (place / "__init__.py").is_file())):
+            return False
+        from quorate.client.drafting.python.packages.installed import owners_of  # importlib.metadata is slow to import
+
+        records = (environment.records[name] for name in owners_of(place, environment))
+        return any(map(is_from_index, records))
