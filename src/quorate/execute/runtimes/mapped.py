@@ -61,7 +61,7 @@ class MappedRuntime:
             task = replace(task, workspace=workspace, digest=self._runtime.module)
             world = world._replace(enter=self._make_image)
         elif self._runtime.prelude:
-            world = world._replace(enter=partial(self._from_image, source))
+            world = world._replace(enter=partial(self._from_image, source), has_image=True)
         else:
             task = replace(task, workspace=workspace, entry="_start", args=("-c", source))
         ended = self._engine.run_admitted(program, task, world)

@@ -24,6 +24,7 @@ from functools import lru_cache
 PAGE_BYTES = mmap.PAGESIZE
 _PROT_NONE, _PROT_READ_WRITE = 0, 3
 _MAP_PRIVATE, _MAP_FIXED, _MAP_ANONYMOUS, _MAP_NORESERVE = 0x2, 0x10, 0x20, 0x4000
+_MADV_HUGEPAGE = 14
 _MAP_FAILED = ctypes.c_void_p(-1).value
 
 _libc = ctypes.CDLL(None)
@@ -34,6 +35,8 @@ _munmap = _libc.munmap
 _munmap.argtypes = [ctypes.c_void_p, ctypes.c_size_t]
 _mprotect = _libc.mprotect
 _mprotect.argtypes = [ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int]
+_madvise = _libc.madvise
+_madvise.argtypes = [ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int]
 
 
 class MemoryRefused(Exception):
@@ -69,6 +72,7 @@ class LinearMemories:
         self.held_bytes = self.peak_bytes = minimum_bytes
         self.refused = False
         self.host_failed = False
+        self.will_be_covered = False
         self.own: Region | None = None
 
     def create(self, minimum: int, reserved: int, guard: int) -> int:
@@ -86,6 +90,10 @@ class LinearMemories:
         region = self._regions[self._serial] = Region(base, total, guard)
         self.own = region
         self._commit(region, minimum)
+        if self.will_be_covered:
+            # The engine first copies the module's data here, which takes 4,000 page faults for Python. Huge pages
+            # avoid those, and `cover` frees what they waste. A kernel without them refuses, which does no harm.
+            _madvise(region.address, minimum, _MADV_HUGEPAGE)
         return self._serial
 
     def grow(self, handle: int, size: int) -> None:

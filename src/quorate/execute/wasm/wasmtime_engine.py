@@ -128,12 +128,13 @@ NO_LIBRARIES: Libraries = MappingProxyType({})
 
 class GuestWorld(NamedTuple):
     """What a command gets beside its task. `enter` takes the place of the call of its entry, and returns the exit
-    code."""
+    code. If the command `has_image`, `enter` covers its memory with that."""
 
     mounts: Sequence[Mount] = ()
     listener: GuestListener | None = None
     enter: Callable[[wasmtime.Store, wasmtime.Instance, WasiSession], int] | None = None
     taker: SaveTaker | None = None
+    has_image: bool = False
 
 
 PLAIN_WORLD = GuestWorld()
@@ -364,6 +365,7 @@ class WasmtimeEngine:
     def _command(self, store: wasmtime.Store, program: CompiledProgram, task: Task, world: GuestWorld) -> RunEnd:
         session = self._wasi.session = WasiSession(task, store, self._memory, world.mounts, world.listener)
         session.taker = world.taker
+        self._memory.will_be_covered = world.has_image
         try:
             instance, code = self._instantiate(store, program), 0
             if world.enter is None:
