@@ -184,9 +184,17 @@ def _roots(origin: Origin, folder: str, recorded: str) -> Iterator[tuple[str, st
     yield folder, job.folder, pattern
     if recorded.startswith("/") and origin.script_folder:
         yield os.fsdecode(origin.script_folder), job.folder, pattern
+    if recorded.startswith("/") and (above := _home_of_package(origin, folder, pattern.partition("/")[0])):
+        yield above, job.folder, pattern
     whole, home = os.path.normpath(os.path.join(job.folder, pattern)), os.path.expanduser("~")
     if job.home != home and whole.startswith(job.home + "/"):
         yield home, job.home, whole.removeprefix(job.home + "/")
+
+
+def _home_of_package(origin: Origin, folder: str, top: str) -> str:
+    """The folder above the working folder from which the modules in the job's folder `top` came, or empty."""
+    module = next((path for path in origin.renamed if path.startswith(f"{top}/") and path.endswith(".py")), "")
+    return next((str(above) for above in Path(folder).parents if module and os.path.isfile(above / module)), "")
 
 
 def _shown(file: str, folder: str) -> str:

@@ -137,6 +137,14 @@ def test_a_script_that_goes_on_after_a_timeout_is_told_that_speed_matters():
     assert "timeouts run in real time" in notes[0]
 
 
+@pytest.mark.parametrize(
+    ("code", "found"),
+    [(b"open('/dev/random')", ["random"]), (b"os.system('od /dev/urandom')", ["random"]), (b"# /dev/random", [])],
+)
+def test_reading_a_random_device_counts_as_a_draw(code, found):
+    assert world_parts(RunRequest(program="job.py"), code, (), is_native=True)["static_findings"] == found
+
+
 def test_a_script_that_lacks_nothing_gets_no_note():
     source = (
         "import quorate; quorate.progress(0.5); os.system('echo | cat'); subprocess.run(['python', '-V']); time.time()"

@@ -5,10 +5,13 @@ import json
 import pytest
 from tests.support.scripts import write
 
+from quorate.client.array_elements import Element
+from quorate.client.draft_origin import Origin
 from quorate.client.drafting.python.entry_points import script_of
 from quorate.client.drafting.python.script import own_modules, packed_script
 from quorate.client.drafting.python.unsupported_calls import advice_for
 from quorate.client.drafting.run import RunRequest, builder_of
+from quorate.client.run_record import RunRecord
 from quorate.errors import BadScript, MissingPackage, UnsentFiles, UserError
 
 
@@ -86,6 +89,15 @@ def test_an_installed_release_beats_the_checkout_around_an_example(root, monkeyp
     assert own_modules(script_of(f"{root}/beside.py")).tops == {"kit"}
     write({f"{site}/kit-1.dist-info/direct_url.json": "{}"})  # as `pip install .` leaves it
     assert own_modules(script_of("examples/a.py")).tops == {"kit"}
+
+
+def test_a_file_is_missed_beside_a_package_from_above_the_working_folder(tmp_path) -> None:
+    write({"../kit/__init__.py": "", "../kit/rates.txt": "", "../kit/other.txt": "", "../notes.txt": ""})
+    moved = ("kit/__init__.py",)
+    origin = Origin(folder=bytes(tmp_path / "work"), sent=moved, renamed=moved, read_ns=0)
+    record = b"missing\0/kit/rates.txt\0missing\0kit/other.txt\0missing\0/notes.txt\0"
+    unsent = RunRecord(origin, [Element(0, "success", 0, b"", record=record)]).unsent()
+    assert unsent == [("kit/rates.txt", "../kit/rates.txt")]
 
 
 def test_a_long_circle_of_imports_ends() -> None:

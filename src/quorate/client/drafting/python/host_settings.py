@@ -40,6 +40,7 @@ _ASKS_THE_MACHINE = (
     rb"""|(system|[pP]open|run|call|output)\([^)]*(["'](df|id|uname|who|whoami)\b|[ ,]["']?/(usr|etc|proc|bin)\b)"""
 )
 _DRAWS_IN_C = (rb"polars|duckdb|sqlite3|numba|torch", rb"(?i)\b(rand[\w.]*|sample|shuffle|uuid)\(|using sample")
+_RANDOM_DEVICE = rb"(?m)^[^#\n]*/dev/u?random"
 _MAY_BE_LOCAL = (
     rb"(?i)now\(\)|today|local_?time|fromtimestamp|astimezone|mktime|ctime|time\.(strftime|tzname|timezone)"
     rb"|\.timestamp\(|current_(date|time)|timestamptz"
@@ -108,7 +109,7 @@ def _native_parts(request: RunRequest, code: bytes, is_secret: bool) -> dict[str
     if re.search(_MEETS_TIMEOUTS, code):
         request.note("its timeouts run in real time, so slow or busy providers get less done before them")
     draws = all(re.search(words, code) for words in _DRAWS_IN_C) and not re.search(rb"(?i)seed|random_state", code)
-    foreseen = ["random"] if draws else []
+    foreseen = ["random"] if draws or re.search(_RANDOM_DEVICE, code) else []
     parts: dict[str, object] = {"static_findings": foreseen}
     if names := root_names(code):
         parts["root_names"] = names
