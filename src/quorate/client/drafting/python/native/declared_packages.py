@@ -77,6 +77,8 @@ class DeclaredPackages:
 
     def _read_project(self, project: Project) -> None:
         for name in (*project.lines, *project.constraints):
+            if name == project.name:  # an extra such as `all` names the others, with their tools for tests and docs
+                continue
             for line in (*project.lines.get(name, ()), *project.constraints.get(name, ())):
                 self._add_line(line, project.places[name])
         self.options += project.options
