@@ -25,6 +25,8 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     left_out: tuple[str, ...] = ()
     script: str = ""
     script_folder: bytes = b""
+    module_folders: tuple[bytes, ...] = ()
+    """Those above the working folder, of single modules that ask where they lie."""
     job: JobFolders = JobFolders()
     writes: tuple[str, ...] = ()
     skips_missing: bool = False

@@ -182,10 +182,11 @@ def _roots(origin: Origin, folder: str, recorded: str) -> Iterator[tuple[str, st
     from elsewhere lies in the working folder of its job."""
     job, pattern = origin.job, _inner(recorded)
     yield folder, job.folder, pattern
-    if recorded.startswith("/") and origin.script_folder:
-        yield os.fsdecode(origin.script_folder), job.folder, pattern
-    if recorded.startswith("/") and (above := _home_of_package(origin, folder, pattern.partition("/")[0])):
-        yield above, job.folder, pattern
+    if recorded.startswith("/"):
+        of_package = _home_of_package(origin, folder, pattern.partition("/")[0])
+        for other in (*map(os.fsdecode, (origin.script_folder, *origin.module_folders)), of_package):
+            if other:
+                yield other, job.folder, pattern
     whole, home = os.path.normpath(os.path.join(job.folder, pattern)), os.path.expanduser("~")
     if job.home != home and whole.startswith(job.home + "/"):
         yield home, job.home, whole.removeprefix(job.home + "/")

@@ -145,6 +145,16 @@ def test_reading_a_random_device_counts_as_a_draw(code, found):
     assert world_parts(RunRequest(program="job.py"), code, (), is_native=True)["static_findings"] == found
 
 
+@pytest.mark.parametrize(
+    ("code", "is_told"),
+    [(b"print(glob.glob('*'))", True), (b"for p in Path().iterdir(): ...", True), (b"sorted(os.listdir())", False)],
+)
+def test_a_script_that_relies_on_the_order_of_a_folder_is_told(code, is_told):
+    notes = []
+    world_parts(RunRequest(program="job.py", note=notes.append), code, (), is_native=True)
+    assert any("lists folders by name" in note for note in notes) == is_told
+
+
 def test_a_script_that_lacks_nothing_gets_no_note():
     source = (
         "import quorate; quorate.progress(0.5); os.system('echo | cat'); subprocess.run(['python', '-V']); time.time()"

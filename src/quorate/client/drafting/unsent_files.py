@@ -32,6 +32,10 @@ def origin_of(request: RunRequest, workspace: Workspace, script: str, read_ns: i
     elsewhere += [file.path for file in own if not os.path.lexists(name_of(file.path))]
     beside = Path(request.program).resolve().parent
     is_apart = not beside.is_relative_to(Path.cwd()) and b"__file__" in own_code(script, own)
+    asking = [
+        file.path for file in own if file.path in elsewhere and "/" not in file.path and b"__file__" in file.content
+    ]
+    above = [folder for folder in Path.cwd().parents if any(os.path.isfile(folder / name) for name in asking)]
     return Origin(
         folder=b"" if request.is_uploaded else os.getcwdb(),
         sent=(*(file.path for file in own), *(file.path for data in workspace.data for file in data.files)),
@@ -39,6 +43,7 @@ def origin_of(request: RunRequest, workspace: Workspace, script: str, read_ns: i
         renamed=tuple(elsewhere),
         script=script,
         script_folder=os.fsencode(beside) if is_apart else b"",
+        module_folders=tuple(map(os.fsencode, above)),
         seed="" if request.seed is None else str(request.seed),
         skips_missing=request.needed == "skip",
     )

@@ -106,6 +106,20 @@ def test_a_project_that_names_its_own_extras_does_not_ask_for_them() -> None:
     assert list(DeclaredPackages(script_of("a.py").importer).bounds) == ["six"]
 
 
+def test_a_file_is_missed_beside_a_single_module_from_above() -> None:
+    write({"../requirements.txt": ""})
+    write(
+        {
+            "../rates.py": "HERE = __file__",
+            "../rates.txt": "",
+            "a.py": "import sys; sys.path.append('..'); import rates",
+        }
+    )
+    origin = builder_of(RunRequest(program="a.py", runtime="python-small")).build().origin
+    run = Element(0, "success", 0, b"", record=b"missing\0/rates.txt\0")
+    assert RunRecord(origin, [run]).unsent() == [("rates.txt", "../rates.txt")]
+
+
 def test_a_long_circle_of_imports_ends() -> None:
     write({"a.py": "import m0"} | {f"m{number}.py": f"import m{(number + 1) % 400}" for number in range(400)})
     assert len(sent()) == 401

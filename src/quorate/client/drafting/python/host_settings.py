@@ -40,6 +40,7 @@ _ASKS_THE_MACHINE = (
     rb"""|(system|[pP]open|run|call|output)\([^)]*(["'](df|id|uname|who|whoami)\b|[ ,]["']?/(usr|etc|proc|bin)\b)"""
 )
 _DRAWS_IN_C = (rb"polars|duckdb|sqlite3|numba|torch", rb"(?i)\b(rand[\w.]*|sample|shuffle|uuid)\(|using sample")
+_LISTS_UNSORTED = rb"(?m)^(?!.*(sorted|len|set|sum)\()[^#\n]*\b(listdir|scandir|iterdir|[ir]?glob|os\.walk)\("
 _RANDOM_DEVICE = rb"(?m)^[^#\n]*/dev/u?random"
 _MAY_BE_LOCAL = (
     rb"(?i)now\(\)|today|local_?time|fromtimestamp|astimezone|mktime|ctime|time\.(strftime|tzname|timezone)"
@@ -103,6 +104,8 @@ def _note_made_up(request: RunRequest, code: bytes) -> None:
         request.note("the job's clock is made up, so that all providers agree: durations that it measures are not real")
     if re.search(_ASKS_THE_MACHINE, code):
         request.note("it asks about the machine, and gets the job's made-up one: not your user, programs or hardware")
+    if re.search(_LISTS_UNSORTED, code) and b".sort(" not in code:
+        request.note("a job lists folders by name, and your disk in an order of its own; sorted() makes both alike")
 
 
 def _native_parts(request: RunRequest, code: bytes, is_secret: bool) -> dict[str, object]:
