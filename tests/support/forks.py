@@ -1,8 +1,9 @@
 """Starts the processes of test networks as forks of one process that has imported their code already (ADR 0083).
 
 Importing is most of what the start of a node costs. A fork has the arguments, folder, environment, log and session that
-`processes.spawn` gives. But all forks share one salt of Python's hashes, their self-test writes to less memory, and
-their first worker is a fork. So the long mode starts its nodes as users do, like demo and documents in every run.
+`processes.spawn` gives. But all forks share one salt of Python's hashes, their self-test writes to less memory and
+takes the engine for the released one, and their first worker is a fork. So the long mode starts its nodes as users do,
+like demo and documents in every run.
 """
 
 from __future__ import annotations
@@ -22,6 +23,8 @@ from pathlib import Path
 
 import msgspec
 
+from quorate.execute.engine import RELEASED_ENGINE, Engine
+from quorate.execute.wasm.engine_fingerprint import Behaviour
 from quorate.node.deployment.processes import ENTRY, Process, move_in, start_time
 
 LAST_PAGE_OF_256_MIB, LAST_PAGE_OF_1_MIB = bytes.fromhex("41ffff03"), bytes.fromhex("41ff8100")
@@ -71,6 +74,11 @@ def _prepare() -> None:
         prepare(kind)
 
 
+async def _as_released(engine: Engine) -> Behaviour:
+    """`tests/releases/test_released_engine.py` shows this. To show it again would be a third of a provider's start."""
+    return Behaviour(RELEASED_ENGINE, ())
+
+
 def main() -> None:
     from forked_worker import fork_first_worker  # this file runs as a script
 
@@ -80,6 +88,7 @@ def main() -> None:
 
     assert selftest.FILLS.count(LAST_PAGE_OF_256_MIB) == 1
     selftest.FILLS = selftest.FILLS.replace(LAST_PAGE_OF_256_MIB, LAST_PAGE_OF_1_MIB)
+    selftest.behaviour_of = _as_released
     _prepare()
     gc.freeze()
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # so no fork stays a zombie
