@@ -35,6 +35,8 @@ from quorate.node.deployment.configs import Switches
 from quorate.receipt.verify import check_json
 
 SDK = ROOT / "sdk" / "go"
+GO_TEST = "go test -count=1 -vet=all"
+"""With another choice of checks, Go would vet the standard library again."""
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.timeout(900),
@@ -50,7 +52,7 @@ def run(command: str, **variables: str) -> str:
 
 def test_values_receipts_and_the_sealed_job_equal_those_of_python(tmp_path: Path) -> None:
     (proved := tmp_path / "receipt.json").write_bytes(proved_receipt()[0])
-    assert run("go test -count=1 -vet=all ./...", QUORATE_PROVED_RECEIPT=str(proved)).count("ok  ") == 4
+    assert run(f"{GO_TEST} ./...", QUORATE_PROVED_RECEIPT=str(proved)).count("ok  ") == 4
     assert run(f"{run('go env GOROOT').strip()}/bin/gofmt -l .") == ""
     assert [path.name for path in SDK.rglob("*.go") if path.read_text().count("\n") > 500] == ["types.go"]
 
@@ -86,7 +88,7 @@ def test_at_a_real_node(tmp_path: Path) -> None:
             answer(home, "function", "add", name)
         until(lambda: len(client.market(function="matmul").offers) == 4, 120, 0.5)
         serve_counter(home, tmp_path)
-        run("go test -count=1 -tags live .", QUORATE_HOME=str(home), URL=api_url(home / "node"), **given)
+        run(f"{GO_TEST} -tags live .", QUORATE_HOME=str(home), URL=api_url(home / "node"), **given)
         assert check_json((tmp_path / "jury.json").read_bytes(), network=client.parties.network).outcome == "valid"
         report = check_json((tmp_path / "receipt.json").read_bytes(), network=client.parties.network)
         (keyring.folder / "vault.key").unlink()  # Go has sealed with the newest
@@ -99,7 +101,7 @@ def test_the_activations_of_a_split_job_are_not_given_as_its_answer() -> None:
 
     with running(1) as network:
         given = {"QUORATE_HOME": str(network.home), "SPLIT": split_job(network.home)}
-        assert "--- PASS" in run("go test -count=1 -tags live -v -run TestASplitJob .", **given)
+        assert "--- PASS" in run(f"{GO_TEST} -tags live -v -run TestASplitJob .", **given)
 
 
 def test_the_readme_word_for_word(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -121,7 +123,7 @@ def test_both_verifiers_agree_on_genuine_and_damaged_evidence(tmp_path: Path) ->
     from tests.support.evidence_vectors import write_fresh
 
     run(
-        "go test -count=1 ./internal/attestation",
+        f"{GO_TEST} ./internal/attestation",
         QUORATE_VECTORS=write_fresh(tmp_path, Random(FRESH), sample(10, large=30)),
     )
 
@@ -133,4 +135,4 @@ def test_both_verifiers_agree_on_fresh_forgeries_and_plans(tmp_path: Path) -> No
     (tmp_path / "receipts").mkdir()
     published_receipts.write(at_random(Random(FRESH), 150), tmp_path / "receipts")
     (tmp_path / "plans.json").write_text(plan_vectors.text(FRESH, 60))
-    run("go test -count=1 -run Published ./receipt", QUORATE_VECTORS=str(tmp_path))
+    run(f"{GO_TEST} -run Published ./receipt", QUORATE_VECTORS=str(tmp_path))
