@@ -20,6 +20,8 @@ MANY_FIELDS = {kind.__name__ for kind in (Agreement, Genesis, JobCore, Offer)}
 
 def written_out(source: str) -> list[str]:
     """The types that are constructed here by their own names."""
+    if not any(name in source for name in MANY_FIELDS):  # parsing every file takes seconds
+        return []
     calls = (node.func for node in ast.walk(ast.parse(source)) if isinstance(node, ast.Call))
     return [call.id for call in calls if isinstance(call, ast.Name) and call.id in MANY_FIELDS]
 
