@@ -13,7 +13,7 @@ from _measure import (
 )
 from _peers import installed, run_peer
 
-from quorate.execute.contracts.translation import TranslationEngine
+from quorate.execute.contracts.translated_engine import TranslationEngine
 from quorate.language.assembler import assemble
 from quorate.language.host import Call, Context
 from quorate.language.state import ContractState

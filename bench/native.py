@@ -22,7 +22,7 @@ from _measure import QUORATE, ROOT, Figure, children_cpu_s, report
 from _network import Network, network
 from uv import find_uv_bin
 
-from quorate.execute.native.root import root_packages
+from quorate.execute.native.rootfs import root_packages
 
 PAIRS = 3
 MEDIAN_GOAL, WORST_GOAL, SMALL_GOAL, PROMPT_GOAL, FIRST_USE_GOAL = 1.15, 1.3, 1.2, 1.2, 2

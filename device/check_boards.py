@@ -20,9 +20,9 @@ from typing import Any, NamedTuple
 
 from quorate.execute.contracts.engines import CallRequest
 from quorate.execute.contracts.vectors import observe, request_of
-from quorate.language.flat import NeedsRoom, decode_answer, encode_request
+from quorate.language.flat_call_encoding import NeedsRoom, decode_answer, encode_request
 from quorate.language.host import CallEnd, EngineFault
-from quorate.language.replay import ReplayedAnswer, answers_in, file_of
+from quorate.language.replay_files import ReplayedAnswer, answers_in, file_of
 
 HERE = Path(__file__).resolve().parent
 VECTORS = HERE.parent / "tests" / "vectors" / "bytecode"

@@ -17,7 +17,7 @@ from quorate.client import gaussian_noise
 from quorate.execute.models.onnxruntime_session import ModelSession
 from quorate.execute.models.split.cut_points import Crossings
 from quorate.execute.models.split.cutting import Cutter
-from quorate.execute.models.text import TextReader
+from quorate.execute.models.tokenizer import TextReader
 
 ROOT = Path(__file__).resolve().parent.parent
 TRAIN = runpy.run_path(str(ROOT / "examples/models/train.py"))

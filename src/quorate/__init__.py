@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from quorate.client.drafting.builder import NewJob as Job
     from quorate.client.enclave_reports import verify_evidence
     from quorate.client.functions.decorator import job
-    from quorate.client.functions.returns import FunctionFailed
+    from quorate.client.functions.return_values import FunctionFailed
     from quorate.client.legacy_policy import FirstDemands as Policy
     from quorate.client.results import Result
     from quorate.client.split.split_model import Split
@@ -60,7 +60,7 @@ __all__ = [
 _PLACES = {
     "Client": "quorate.client.client",
     "Draft": "quorate.client.draft",
-    "FunctionFailed": "quorate.client.functions.returns",
+    "FunctionFailed": "quorate.client.functions.return_values",
     "Job": "quorate.client.drafting.builder",
     "JobError": "quorate.errors",
     "JobView": "quorate.model.views",

@@ -11,7 +11,7 @@ from tests.support.contract_programs import churn, request, seen_by
 
 from quorate.execute.contracts.engines import CallRequest
 from quorate.language.assembler import assemble
-from quorate.language.flat import NeedsRoom, decode_answer
+from quorate.language.flat_call_encoding import NeedsRoom, decode_answer
 from quorate.language.host import Call, Context
 from quorate.language.state import ContractState
 

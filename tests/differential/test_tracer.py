@@ -25,7 +25,7 @@ from quorate.language.opcodes import Op, Trap
 from quorate.language.verify import load
 from quorate.model.stark import StarkStatement
 from quorate.verify.stark import wire
-from quorate.verify.stark.provable import WITHOUT_PROOF, first_without_proof
+from quorate.verify.stark.provable_functions import WITHOUT_PROOF, first_without_proof
 from quorate.verify.stark.statements import LAST_PROVABLE_TRAP, argument_of
 from quorate.verify.stark.system import Hidden, TracedRun, shipped, traced_run_in
 

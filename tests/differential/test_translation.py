@@ -16,13 +16,13 @@ from tests.support import random_contracts
 from tests.support.long_mode import sample
 
 from quorate.execute.contracts.engines import CallRequest
-from quorate.execute.contracts.translation import CompiledTranslation, TranslationEngine
+from quorate.execute.contracts.translated_engine import CompiledTranslation, TranslationEngine
 from quorate.language.host import CallEnd, CallStatus
 from quorate.language.opcodes import Trap
 from quorate.language.reference import run
-from quorate.language.translate.bounds import called
-from quorate.language.translate.flow import graph_of
+from quorate.language.translate.control_flow import graph_of
 from quorate.language.translate.function import INSIDE_CODE_BYTES_MAX
+from quorate.language.translate.stack_bounds import called
 from quorate.language.verify import VerifiedContract, load
 
 pytestmark = pytest.mark.slow

@@ -17,7 +17,7 @@ from quorate.errors import TooLarge, WrongArguments
 from quorate.execute.contracts.c_interpreter import AREA_BYTES_FIRST, KEPT_BYTES_MAX, MODULE, MachineEngine
 from quorate.execute.contracts.engines import machine_engine
 from quorate.execute.contracts.vectors import observe
-from quorate.language import flat
+from quorate.language import flat_call_encoding
 from quorate.language.assembler import assemble
 from quorate.language.host import Call, CallEnd, CallStatus, Context, EngineFault, Transfer
 from quorate.language.opcodes import Trap
@@ -137,7 +137,7 @@ def test_a_sound_answer_is_read() -> None:
     records = [_record(1, value=b"a"), _record(0, value=b"?"), _record(2, value=b"bc"), _record(4, b"z", b"1", more=3)]
     records += [_record(4, b"kk", b"2"), _record(2, value=b"d"), _record(3, b"t" * 16, struct.pack("<q", 5))]
     removed = struct.pack("<IIBB", 14, 0xFFFFFFFF, 4, 1) + b"gold"
-    seen = flat.decode_answer(_answer(records=b"".join([*records, removed])))
+    seen = flat_call_encoding.decode_answer(_answer(records=b"".join([*records, removed])))
     changes = ((b"g", None), (b"z", b"1"), (b"kk", b"2"))
     assert seen == CallEnd(CallStatus.OK, Trap.NONE, 0, 1, 0, (), (b"a",), b"bcd", changes, (Transfer(b"t" * 16, 5),))
 
@@ -177,7 +177,7 @@ DAMAGED: dict[str, Callable[[], bytes]] = {
 @pytest.mark.parametrize("name", DAMAGED)
 def test_a_damaged_answer_is_no_outcome(name: str) -> None:
     with pytest.raises(EngineFault):
-        flat.decode_answer(DAMAGED[name]())
+        flat_call_encoding.decode_answer(DAMAGED[name]())
 
 
 def _builder() -> ModuleType:

@@ -14,7 +14,7 @@ from tests.support.commands import is_refused, quorate
 from tests.support.images import busybox_image, processes_with, require_containers
 from tests.support.network import Network, running, until
 
-from quorate.client.drafting.run import RunRequest, builder_of
+from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.sealing import Parties, quoted_core
 from quorate.errors import NetworkRunning
 from quorate.execute.jail import machine_name

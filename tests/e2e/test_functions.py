@@ -17,7 +17,7 @@ from tests.support.repository import ROOT
 from tests.support.runtimes import needs_runtime, runtimes_visible
 
 import quorate
-from quorate.client.run_record import NOTES
+from quorate.client.run_record_check import NOTES
 
 pytestmark = pytest.mark.slow
 

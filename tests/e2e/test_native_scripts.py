@@ -15,10 +15,10 @@ from tests.support.scripts import write
 from tests.support.wheels import install, needing, wheel
 
 import quorate
-from quorate.client.drafting.run import RunRequest, builder_of
+from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.local_run import run_here
 from quorate.errors import ContradictoryOptions, IdempotencyConflict, JobCancelled, MissingPackage
-from quorate.execute.native import requirements
+from quorate.execute.native import host_requirements
 from quorate.model.units import HOUR_MS
 
 pytestmark = pytest.mark.slow
@@ -65,7 +65,7 @@ def test_a_script_with_numpy_is_native_and_has_files_and_data(network) -> None:
 def test_an_array_gets_its_cores_on_processors_of_one_maker(network, client) -> None:
     script = "import os\nprint(input(), os.sysconf('SC_NPROCESSORS_ONLN'))"
     draft = client.fit(builder(script, inputs=[b"a", b"b"], cores=2, same_processor=True).build()).draft
-    assert draft.program.entry.endswith(requirements.maker())
+    assert draft.program.entry.endswith(host_requirements.maker())
     assert [one.written for one in client.run(draft).elements()] == [b"a 2\n", b"b 2\n"]
 
 
@@ -177,7 +177,7 @@ def test_an_upload_gets_its_lane_after_its_files_are_gone(client) -> None:
 
 def test_a_key_keeps_the_lane_of_its_job(client, monkeypatch) -> None:
     with monkeypatch.context() as before:
-        before.setenv(requirements.VARIABLE, "off")
+        before.setenv(host_requirements.VARIABLE, "off")
         job = client.submit(client.fit(builder(EITHER).build()).draft, key="old")
     assert client.submit(client.fit(builder(EITHER).build()).draft, key="old") == job
     other = client.submit(client.fit(builder(EITHER).build()).draft, key="new")
@@ -191,7 +191,7 @@ def test_a_key_keeps_the_lane_of_its_job(client, monkeypatch) -> None:
 def test_a_script_falls_back_by_name_if_too_few_offer_native(network, client, monkeypatch) -> None:
     name = network.providers[0]
     with monkeypatch.context() as provider:
-        provider.setenv(requirements.VARIABLE, "off")
+        provider.setenv(host_requirements.VARIABLE, "off")
         network.kill(name)
         network.respawn(name)
     until(lambda: not client.fit(builder(EITHER).build()).draft.origin.is_native, 60, 0.3)

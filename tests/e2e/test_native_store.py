@@ -25,7 +25,7 @@ from quorate.model.wheel_lock import WheelLock
 pytestmark = pytest.mark.slow
 
 ROOT_TREE = "09a8ba2a1fd0b4ed37299a856d19a904dfd396a273547a7b03c6658b7331fc56"
-"""If it changes while `root_digest()` stays, raise RECIPE in execute/native/root.py."""
+"""If it changes while `root_digest()` stays, raise RECIPE in execute/native/rootfs.py."""
 LINK = zipfile.ZipInfo("link")
 LINK.external_attr = (stat.S_IFLNK | 0o777) << 16
 

@@ -21,7 +21,7 @@ from tests.support.runtimes import needs_runtime, runtimes_visible
 from quorate import Job, Quorate
 from quorate.api.error_codes import TABLE
 from quorate.client.credentials.store import CredentialStore
-from quorate.client.drafting.run import RunRequest, builder_of
+from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.errors import WrongResult
 from quorate.model.grant import did_of
 

@@ -30,9 +30,9 @@ from quorate.client.package_download import from_peers
 from quorate.client.tenant_join import join_tenant
 from quorate.errors import QuorateError
 from quorate.execute.native.program import NO_WHEELS, entry, native_program
-from quorate.execute.native.root import root_packages
+from quorate.execute.native.rootfs import root_packages
 from quorate.execute.native.store import NativeStore
-from quorate.execute.packages.files import PackageFiles
+from quorate.execute.packages.file_store import PackageFiles
 from quorate.model.wheel_lock import Wheel, WheelLock
 from quorate.node.config import TcpListener
 from quorate.node.deployment.agents import stop_agents

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.ciphers import Cipher, algorithms
 from tests.support.emulated import IS_EMULATED, emulated
 from tests.support.native import STORE, native_visible, run_native
 
-from quorate.execute.native.root import tool_wheels
+from quorate.execute.native.rootfs import tool_wheels
 from quorate.execute.native.selftest import self_test
 from quorate.execute.pins.pinning import FOLDER, GLIBC_MIN
 from quorate.execute.sandbox.supervisors import JailSupervisors

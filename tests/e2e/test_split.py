@@ -25,7 +25,7 @@ from quorate.execute.models.numpy_arrays import unpacked_arrays
 from quorate.execute.models.onnxruntime_session import ModelSession
 from quorate.model.codec import decode
 from quorate.model.job import Job as SignedJob
-from quorate.model.split import READABLE
+from quorate.model.model_split import READABLE
 from quorate.node.deployment.configs import Switches
 from quorate.receipt.verify import check
 

@@ -19,7 +19,7 @@ from tests.support.native import STORE, native_visible
 from tests.support.network import Network, running
 
 from quorate.client.drafting.request import RunRequest
-from quorate.client.drafting.run import builder_of
+from quorate.client.drafting.request_to_job import builder_of
 from quorate.execute.native.program import lock_of
 
 pytestmark = pytest.mark.slow

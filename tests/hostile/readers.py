@@ -17,7 +17,7 @@ from quorate.attestation.policy import EvidencePolicy
 from quorate.crypto.signing import Identity
 from quorate.errors import QuorateError
 from quorate.execute.wasm.wasi.meter import GuestStopped
-from quorate.hosting.chain import is_entry_of, is_leaf, message_id
+from quorate.hosting.head_chain import is_entry_of, is_leaf, message_id
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.merkle_dag import HeldPieces, put_folder
 from quorate.language import binary

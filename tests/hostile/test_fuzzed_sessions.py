@@ -31,7 +31,7 @@ from quorate.model.codec import decode, encode
 from quorate.model.mpc_session import FAULTS, Greeting
 from quorate.mpc.blame import account, blame, records_of
 from quorate.mpc.frames import GREETING, HEAD, TAG_BYTES, Trio, head_of
-from quorate.privacy.tiers.shares.sides import SharesMember
+from quorate.privacy.tiers.shares.tier import SharesMember
 from quorate.products.shares.client.sessions.replay import replayed
 from quorate.products.shares.node.session import WAITING_MAX, PartySession
 

@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
 PINNED = json.loads((Path(__file__).parent / "0.2.0/execution/pinned.json").read_text())
 WORKER = """import runpy, sys
-from quorate.execute.wasm import settings, data_segments, linking
+from quorate.execute.wasm import settings, data_segments, link_check
 from quorate.execute.wasm.wasi import meter
 {}
 runpy.run_module("quorate.execute.worker", run_name="__main__")"""
@@ -51,7 +51,7 @@ async def test_this_build_and_any_that_behaves_alike_have_the_released_name(chan
         ("settings.SETTINGS['wasm_relaxed_simd_deterministic'] = False", "relaxed SIMD"),
         ("settings.SETTINGS['wasm_function_references'] = True", "function references"),
         ("data_segments.SEGMENTS_MIN += 1", "segments joined"),
-        ("linking.IMPORT_FUEL += 1", "linked"),
+        ("link_check.IMPORT_FUEL += 1", "linked"),
         *((f"meter.{price}_FUEL += 1", "WASI") for price in ("CALL", "VECTOR", "NAME", "ENTRY")),
         ("meter.FUEL_PER_NS += 1", "WASI"),
     ],

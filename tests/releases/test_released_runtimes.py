@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from tests.support.runtimes import copy_runtime, needs_runtime, runtime_pool
 
-from quorate.client.drafting.run import RunRequest, builder_of
+from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.crypto.digests import blob_digest
 from quorate.execute.runtimes import published
 from quorate.execute.runtimes.install import script_task

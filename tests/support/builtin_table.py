@@ -7,7 +7,7 @@ import re
 
 from tests.support.repository import ROOT
 
-from quorate.language.compiler.names import BUILTINS
+from quorate.language.compiler.builtin_names import BUILTINS
 
 PAGE = ROOT / "docs" / "spec" / "contract-python.md"
 BEGIN, END = "<!-- builtins: from the code -->", "<!-- end of builtins -->"

@@ -13,8 +13,8 @@ from tests.support.repository import ROOT
 
 from quorate.execute.contracts.engines import CallRequest
 from quorate.execute.contracts.vectors import observe, request_of
-from quorate.language.flat import NeedsRoom, decode_answer, encode_request
-from quorate.language.replay import ReplayedAnswer, answers_in, file_of
+from quorate.language.flat_call_encoding import NeedsRoom, decode_answer, encode_request
+from quorate.language.replay_files import ReplayedAnswer, answers_in, file_of
 
 SECONDS_MAX = 240
 

@@ -10,7 +10,7 @@ from typing import NamedTuple
 import wasmtime
 
 from quorate.crypto.digests import blob_digest
-from quorate.execute.wasm.linking import import_name
+from quorate.execute.wasm.link_check import import_name
 from quorate.model.units import Digest
 
 

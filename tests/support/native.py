@@ -11,7 +11,7 @@ import pytest
 from tests.support.runtimes import SHELF, runtimes_visible
 
 from quorate.execute.engine import Execution, Limits, Task
-from quorate.execute.native import requirements
+from quorate.execute.native import host_requirements
 from quorate.execute.native.engine import NativeScripts
 from quorate.execute.native.program import NO_WHEELS, native_program
 from quorate.execute.native.store import NativeStore
@@ -26,8 +26,8 @@ STORE = NativeStore(SHELF.folder / "native")
 def native_visible(*runtimes: str) -> Iterator[None]:
     """Inside the block, this process and those that it starts see the lane and all runtimes. Skips the test without."""
     with runtimes_visible(*runtimes), pytest.MonkeyPatch.context() as patch:
-        patch.delenv(requirements.VARIABLE, raising=False)
-        if lack := requirements.lack():
+        patch.delenv(host_requirements.VARIABLE, raising=False)
+        if lack := host_requirements.lack():
             pytest.skip(lack)
         if not STORE.has_root():
             pytest.skip("the runtime native is not installed: quorate runtime add native")

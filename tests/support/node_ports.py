@@ -9,9 +9,9 @@ from tests.support.memory_store import MemoryStore
 from tests.world.disks import MemoryChunks
 from tests.world.wire import Wire
 
-from quorate.adapters.chain import SequencerChain
 from quorate.adapters.clock import SystemClock
 from quorate.adapters.entropy import SystemEntropy
+from quorate.adapters.ledger_routes import SequencerChain
 from quorate.model.network import Genesis
 from quorate.model.units import NodeId
 from quorate.node.ports import Ports

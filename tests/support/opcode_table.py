@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from quorate.language.faults import BinaryFault
 from quorate.language.opcodes import LOAD_EFFECT, STATE_LOADED, STATE_STORED, STORE_EFFECT, TABLE, Mode, Op, Trap
+from quorate.language.refusal_reasons import BinaryFault
 
 
 def _rows(head: str, rows: list[str]) -> str:

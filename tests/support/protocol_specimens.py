@@ -24,7 +24,7 @@ from quorate.model.outcome import Receipt
 from quorate.model.protocols import NEWEST, OLDEST
 from quorate.model.signed_statements import Signed
 from quorate.model.upgrade_views import UpgradeOrder
-from quorate.node.releases import Releases
+from quorate.node.peer_versions import Releases
 from quorate.receipt.verify import to_json
 
 NEWER = "other_version"

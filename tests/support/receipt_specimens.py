@@ -47,11 +47,11 @@ from quorate.model.demands import ProofMethod
 from quorate.model.identity import Suite
 from quorate.model.job_labels import Cause, JobLabels
 from quorate.model.key_recovery import KeysReplaced
+from quorate.model.model_split import READABLE, SplitTerms, split_lines
 from quorate.model.offer import ON_RAY, FunctionOffer, TierPrice, prices_of
 from quorate.model.outcome import Receipt
 from quorate.model.resources import asked
 from quorate.model.signed_statements import Signed
-from quorate.model.split import READABLE, SplitTerms, split_lines
 from quorate.model.tensors import TENSORS
 from quorate.model.transaction import Expire
 from quorate.receipt.parsed_receipt import ParsedReceipt, signed_parts

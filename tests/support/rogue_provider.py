@@ -32,7 +32,7 @@ from quorate.node import wiring
 from quorate.node.config import NodeConfig
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
-from quorate.node.roles.provider.resources import ProviderResources
+from quorate.node.roles.provider.dependencies import ProviderResources
 from quorate.node.roles.provider.role import Provider
 
 WAY = "rogue.way"

@@ -13,7 +13,7 @@ from tests.support.native import STORE, native_visible
 from tests.support.runtimes import runtime_pool, runtimes_visible
 
 from quorate.client import local_run
-from quorate.client.drafting.run import RunRequest, builder_of
+from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.sealing import quoted_core
 from quorate.execute.engine import Module
 from quorate.execute.kind import guest_of

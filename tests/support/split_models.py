@@ -12,7 +12,7 @@ from tests.support.onnx_models import from_hugging_face, np
 from tests.support.repository import ROOT
 
 from quorate import Split, connect
-from quorate.execute.models.graph import parsed_model
+from quorate.execute.models.graph_checks import parsed_model
 
 TRAIN = runpy.run_path(str(ROOT / "examples/models/train.py"))
 LETTER: str = TRAIN["LETTER"]

@@ -31,12 +31,12 @@ from quorate.model.demands import Proof
 from quorate.model.identity import KeyBundle, Suite
 from quorate.model.job import ARRAY_FUEL_MAX, ARRAY_OUTPUT_BYTES_MAX, ELEMENTS_MAX, InputPart, Job, JobCore
 from quorate.model.job_labels import Cause
+from quorate.model.model_split import SplitTerms
 from quorate.model.mpc_owners import Consent, DataOwner, OwnersProposal
 from quorate.model.network import Genesis
 from quorate.model.offer import PRICED_ROWS, Prices
 from quorate.model.program import Program
 from quorate.model.signature import Signature
-from quorate.model.split import SplitTerms
 from quorate.model.tensors import Tensor
 from quorate.model.units import MicroCredits
 from quorate.model.wheel_lock import Wheel

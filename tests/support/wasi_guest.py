@@ -12,7 +12,7 @@ from quorate.crypto.digests import blob_digest
 from quorate.execute.engine import COMMAND, RunEnd, Task
 from quorate.execute.wasm.linear_memory import LinearMemories
 from quorate.execute.wasm.wasi.abi import CALL_SIGNATURES, Errno, Right
-from quorate.execute.wasm.wasi.calls import answer_call
+from quorate.execute.wasm.wasi.dispatch import answer_call
 from quorate.execute.wasm.wasi.file_content import Mount
 from quorate.execute.wasm.wasi.meter import FUEL_RESERVE
 from quorate.execute.wasm.wasi.paths import CREATE, FOLLOW, TRUNCATE

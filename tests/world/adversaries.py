@@ -24,8 +24,8 @@ from tests.world.world import World, play
 from quorate.jobs.requester.state import JobState
 from quorate.model.settlement import Settlement
 from quorate.model.units import ROUNDS_MAX, JobId, NodeId
+from quorate.verify.collusion_odds import odds
 from quorate.verify.methods import method_of
-from quorate.verify.odds import odds
 
 Cell = Literal["caught", "not caught", "sometimes", "no chance"]
 BY_VOTES = ("trust", "rerun", "quorum")

@@ -12,7 +12,7 @@ from tests.world.disks import Disk, Seen
 from tests.world.weather import Weather
 from tests.world.wire import Wire
 
-from quorate.adapters.chain import SequencerChain, ValidatorsChain
+from quorate.adapters.ledger_routes import SequencerChain, ValidatorsChain
 from quorate.api.endpoints.registry import REQUESTER
 from quorate.api.handlers import handlers_of
 from quorate.crypto.signing import Identity

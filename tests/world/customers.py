@@ -18,7 +18,7 @@ from tests.world.clock import VirtualTime
 from tests.world.computers import Computer
 
 from quorate.api import routes
-from quorate.client import client, clock, submitter
+from quorate.client import client, submitter, wall_clock
 from quorate.client.api_client import ApiClient, SignInKey
 from quorate.client.client import Client
 from quorate.client.connection import Broken, HttpAnswer
@@ -110,6 +110,6 @@ def customer(
 def virtual_time() -> Iterator[None]:
     """Clients read the time of the loop."""
     with ExitStack() as patches:
-        for module in (client, clock, submitter):
+        for module in (client, wall_clock, submitter):
             patches.enter_context(patch.object(module, "time", VirtualTime))
         yield

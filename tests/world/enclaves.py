@@ -25,8 +25,8 @@ from quorate.execute.models.split.worker_messages import TailNeeds
 from quorate.execute.models.task import RUNS_MODELS
 from quorate.model.codec import encode
 from quorate.model.demands import ProofMethod
+from quorate.model.model_split import SplitTerms
 from quorate.model.offer import Offer, TierPrice
-from quorate.model.split import SplitTerms
 from quorate.model.tensors import TENSORS, Tensor, Tensors
 from quorate.model.trap import RunStatus
 from quorate.node.ports import Ports

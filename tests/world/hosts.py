@@ -22,7 +22,7 @@ from tests.world.world import World
 
 from quorate.crypto.digests import digest, value_digest
 from quorate.errors import NoNetwork, NotServing
-from quorate.hosting.chain import is_agreed, is_leaf, message_id
+from quorate.hosting.head_chain import is_agreed, is_leaf, message_id
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.merkle_dag import HeldPieces, put_folder, put_release
 from quorate.messaging.envelopes import Message

@@ -20,10 +20,10 @@ from quorate.errors import ContradictoryOptions, InvalidField, NoDeal, OfferRefu
 from quorate.jobs.requester.state import JobState
 from quorate.market.asks.bidder import Show
 from quorate.market.pricing import price_at_most
-from quorate.model.ask import Ask, Bid
 from quorate.model.codec import decode
 from quorate.model.offer import Offer, prices_of
-from quorate.model.price_views import PriceOrder
+from quorate.model.provider_price_views import PriceOrder
+from quorate.model.request_for_offers import Ask, Bid
 from quorate.model.signed_statements import Envelope
 from quorate.model.units import JobId, NodeId
 from quorate.receipt.trust_assumptions import AUCTION, trust_list

@@ -34,7 +34,7 @@ from quorate.mpc.frames import Trio
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.cost import cost_of
 from quorate.privacy.tiers.sealed import output_info
-from quorate.privacy.tiers.shares import sides
+from quorate.privacy.tiers.shares import tier
 from quorate.products.shares.client.drafts import draft_of
 
 COST = cost_of(check(PLAN))
@@ -73,7 +73,7 @@ def test_the_node_cannot_answer_with_zeros(monkeypatch: pytest.MonkeyPatch) -> N
         forged = replace(outcome, delivered=tuple(copies)), keys, lambda digest: asyncio.sleep(0, blobs[digest])
         result = await client.shares.result(*forged)
         assert (result.decrypt(), result.wrong) == (ANSWER, ())
-        monkeypatch.setattr(sides, "compare_digest", lambda one, other: True)
+        monkeypatch.setattr(tier, "compare_digest", lambda one, other: True)
         assert (await client.shares.result(*forged)).decrypt() == b"[0]\n"
 
     played(story)

@@ -22,7 +22,7 @@ from quorate.model.codec import Value
 from quorate.model.dispute import AskCase
 from quorate.model.friends import Tab
 from quorate.model.offer import Offer
-from quorate.model.price_views import PriceOrder
+from quorate.model.provider_price_views import PriceOrder
 from quorate.model.units import Digest, JobId, MicroCredits, NodeId
 from quorate.node.roles.provider.selling import bids as answers
 from quorate.node.roles.requester.buying import channels

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from tests.world.thieves import FRIENDS, PAGE, POOL, PROOFS, THIEVES, Thief, outcome, page_with_thieves
 
-from quorate.verify.odds import panel_odds
+from quorate.verify.collusion_odds import panel_odds
 
 
 @pytest.mark.parametrize("method", PROOFS)

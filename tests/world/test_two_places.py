@@ -30,7 +30,7 @@ from quorate.mpc.plans.cost import cost_of
 from quorate.mpc.sharing import value_at
 from quorate.node.roles.provider import assignment_checks
 from quorate.privacy.tier import Place
-from quorate.privacy.tiers.shares.parts import open_part
+from quorate.privacy.tiers.shares.input_parts import open_part
 from quorate.receipt.verify import check
 
 Change = Callable[[Agreement, Roster], tuple[Agreement, Roster]]

@@ -18,7 +18,7 @@ from quorate.model.outcome import Receipt
 from quorate.model.protocols import NEWEST
 from quorate.model.upgrade import Upgraded
 from quorate.model.upgrade_views import UpgradeOrder
-from quorate.node.releases import Releases
+from quorate.node.peer_versions import Releases
 
 LEDGERS = pytest.mark.parametrize("validators", [0, 4], ids=["sequencer", "validators"])
 

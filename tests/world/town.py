@@ -28,12 +28,12 @@ from quorate.model.protocols import NEWEST
 from quorate.model.units import NodeId
 from quorate.node.config import HOSTING_MICRO
 from quorate.node.node import Node
+from quorate.node.peer_versions import Releases
 from quorate.node.ports import Ports
 from quorate.node.products import CONTRACT_PLUGIN, PROVIDER_PLUGINS
-from quorate.node.releases import Releases
 from quorate.node.role import Role
 from quorate.node.roles.ledger.history_settings import USUAL_PACE, HistorySettings
-from quorate.node.roles.provider.resources import ProviderResources
+from quorate.node.roles.provider.dependencies import ProviderResources
 from quorate.node.roles.provider.role import Provider
 from quorate.node.roles.requester.role import Requester
 from quorate.node.roles.sequencer import Sequencer

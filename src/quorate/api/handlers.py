@@ -26,8 +26,8 @@ from quorate.node.friends import Friends
 from quorate.node.key_handler import KeyHandler
 from quorate.node.ledger_client import LedgerClient
 from quorate.node.node import Node
+from quorate.node.peer_versions import Releases
 from quorate.node.policy_handler import PolicyHandler
-from quorate.node.releases import Releases
 from quorate.node.roles.authority.role import AuthorityRole
 from quorate.node.roles.provider.role import Provider
 from quorate.node.roles.requester.job_handler import JobHandler

@@ -10,7 +10,7 @@ from quorate.cli.proofs.arguments import named_values
 from quorate.client.drafting import bytecode
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.proof_choice import unprovable
-from quorate.client.drafting.run import is_function
+from quorate.client.drafting.request_to_job import is_function
 from quorate.errors import ContradictoryOptions, WrongArguments
 from quorate.verify.methods import method_named
 

@@ -40,8 +40,8 @@ from quorate.cli.progress import ending, follow, progress_display
 from quorate.cli.results import RECEIPT_PAGE, RESULT_PAGE, receipt, result
 from quorate.cli.run import QUOTE_PAGE, RUN_PAGE, SUBMIT_PAGE, quote, run, submit
 from quorate.cli.run_summary import operators_line
-from quorate.client.clock import now_ms
 from quorate.client.formatting.run_endings import failed
+from quorate.client.wall_clock import now_ms
 from quorate.market.amount_formatting import in_credits
 
 if TYPE_CHECKING:

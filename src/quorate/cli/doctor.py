@@ -128,7 +128,7 @@ def _write_bundle(file: Path, output: OutputOptions) -> int:
 def examine() -> dict[str, Any]:
     """What was found, as data for JSON."""
     from quorate.execute.machine_report import machine_report
-    from quorate.execute.pool.slots import slots_default
+    from quorate.execute.pool.worker_count import slots_default
     from quorate.node.deployment import control
 
     home = home_folder()
@@ -194,10 +194,10 @@ def container_facts(home: Path) -> dict[str, str]:
 
 def native_facts() -> dict[str, Any]:
     """Whether the self-test of the native lane has just passed, and the walls that it saw. `cure` is for a shell."""
-    from quorate.execute.native import requirements as machine
+    from quorate.execute.native import host_requirements as machine
     from quorate.execute.native.selftest import self_test
     from quorate.execute.native.store import NativeStore
-    from quorate.execute.sandbox.requirements import APPARMOR, apparmor_cure, lack_of_namespaces
+    from quorate.execute.sandbox.host_requirements import APPARMOR, apparmor_cure, lack_of_namespaces
     from quorate.execute.sandbox.supervisors import JailSupervisors
 
     store = NativeStore()
@@ -370,7 +370,7 @@ async def _lack_of_enclave() -> str:
 async def _shown(home: Path) -> Passed:
     from quorate.execute.pool.placement import PoolSettings
     from quorate.execute.pool.pool import WorkerPool
-    from quorate.execute.pool.slots import slots_default
+    from quorate.execute.pool.worker_count import slots_default
     from quorate.node.roles.provider.selftest import self_test
 
     config = NodeConfig(

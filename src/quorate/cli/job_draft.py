@@ -25,9 +25,9 @@ from quorate.client.array_elements import lines_of
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import QUORUM, AskedLimits
+from quorate.client.drafting.input_sources import content_of, is_contract
 from quorate.client.drafting.python.script_lanes import refuse_native_options
-from quorate.client.drafting.run import RunRequest, builder_of, is_function, is_model, refuse_script_options
-from quorate.client.drafting.sources import content_of, is_contract
+from quorate.client.drafting.request_to_job import RunRequest, builder_of, is_function, is_model, refuse_script_options
 from quorate.errors import ContradictoryOptions, InvalidField, UserError
 from quorate.execute.wasm.compile_limits import inspect
 from quorate.model.demands import allowed_parts, operators_named

@@ -88,7 +88,7 @@ def _own(given: list[str]) -> list[str]:
 def ended_with(error: QuorateError, given: list[str]) -> int:
     """Prints the error; the answer is its exit code."""
     from quorate.api.error_codes import exit_code, problem_of
-    from quorate.cli.plain_errors import for_people
+    from quorate.cli.error_sentences import for_people
 
     _name_options(error)
     problem = problem_of(error)

@@ -12,7 +12,7 @@ from quorate import errors
 from quorate.cli import render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
-from quorate.model.split import RECOVERED_PERCENT_MAX
+from quorate.model.model_split import RECOVERED_PERCENT_MAX
 
 if TYPE_CHECKING:
     from quorate.client.split.split_model import Split

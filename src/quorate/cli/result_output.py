@@ -14,14 +14,14 @@ from quorate import errors
 from quorate.api.error_codes import exit_code
 from quorate.cli import products, render, run_summary
 from quorate.cli.bytecode_output import shown_call
+from quorate.cli.error_sentences import sentence_of
 from quorate.cli.global_options import OutputOptions
 from quorate.cli.output_files import require_place, write_whole
-from quorate.cli.plain_errors import sentence_of
 from quorate.client.formatting.run_endings import RunTerms, limit_reached, program_error, stopped
 from quorate.client.models.results import ModelResult
 from quorate.client.models.split_results import SplitResult
 from quorate.client.result_files import SavedFile, save_files
-from quorate.client.run_record import RunRecord
+from quorate.client.run_record_check import RunRecord
 from quorate.model.contract_call import CALL_OUTCOME
 from quorate.model.media_types import is_of_media
 from quorate.model.trap import RunStatus

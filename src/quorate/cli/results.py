@@ -173,7 +173,7 @@ def _write_receipt(job: str | None, out: Path, privacy: str | None, output: Outp
 
 
 async def _write_proof(client: Client, job: str, receipt_file: Path) -> Path:
-    from quorate.client.proofs.files import PROOF_SUFFIX, proof_beside
+    from quorate.client.proofs.file_detection import PROOF_SUFFIX, proof_beside
 
     if receipt_file.suffix == PROOF_SUFFIX:
         raise errors.InvalidField("that is the name of the proof", field="out", fix="let it end with .json")

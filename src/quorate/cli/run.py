@@ -104,7 +104,7 @@ def run(
 ) -> int:
     """Run a program here or on other machines, print its output, and save the files that it made."""
     from quorate.cli.job_draft import tier_asked, with_options
-    from quorate.client.drafting.run import builder_of
+    from quorate.client.drafting.request_to_job import builder_of
     from quorate.client.drafting.unsent_files import RunAgain
 
     if runner := products.job_runner(tier_asked(options)):

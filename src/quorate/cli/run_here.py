@@ -28,7 +28,7 @@ from quorate.client.client import Client
 from quorate.client.draft import Draft
 from quorate.client.local_run import Kept, RanHere, arun_here
 from quorate.client.result_files import save_files
-from quorate.client.run_record import RunRecord
+from quorate.client.run_record_check import RunRecord
 from quorate.errors import ContradictoryOptions, UnsentFiles, UserError, WorldError
 from quorate.execute.engine import Glimpse
 from quorate.model.contract_call import CALL_OUTCOME

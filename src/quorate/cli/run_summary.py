@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from quorate.cli import render
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, QUORUM, SMALL_QUORUM
 from quorate.execute.kinds import kind_of
-from quorate.execute.native.root import PYTHON_VERSION
+from quorate.execute.native.rootfs import PYTHON_VERSION
 from quorate.market.amount_formatting import in_credits
 from quorate.model.codec import decode
 from quorate.model.contract_call import CALL_OUTCOME

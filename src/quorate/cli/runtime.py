@@ -131,7 +131,7 @@ def _plain(known: PublishedRuntime, store: RuntimeStore) -> dict[str, Any]:
 
 
 def _plain_native() -> dict[str, Any]:
-    from quorate.execute.native.root import PYTHON_VERSION, root_digest, root_packages
+    from quorate.execute.native.rootfs import PYTHON_VERSION, root_digest, root_packages
     from quorate.execute.native.store import NativeStore
     from quorate.execute.packages.cache import counted_bytes, limit_bytes
 

@@ -117,8 +117,8 @@ def _command(given: list[str], start: int, known: Mapping[str, bool]) -> Command
 
 
 def _is_script(program: str, items: Sequence[Phrase]) -> bool:
+    from quorate.client.drafting.input_sources import is_contract
     from quorate.client.drafting.python.entry_points import is_python
-    from quorate.client.drafting.sources import is_contract
 
     is_other = any(_OTHER_KINDS.match(" ".join(item.words)) for item in items if item.option)
     return not is_other and is_python(program) and not is_contract(Path(program))

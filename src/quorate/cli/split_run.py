@@ -11,7 +11,7 @@ from quorate.cli.global_options import OutputOptions
 from quorate.cli.job_options import JobOptions
 from quorate.cli.quote import fitted_soon, print_quote_of
 from quorate.cli.run_summary import operators_line, price_line
-from quorate.client.drafting.run import companions_of, is_model
+from quorate.client.drafting.request_to_job import companions_of, is_model
 from quorate.errors import ContradictoryOptions
 from quorate.execute.models.split.worker_messages import CutPlaces
 from quorate.execute.models.workers import require_packages

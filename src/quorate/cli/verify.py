@@ -20,7 +20,7 @@ from quorate.cli.help_pages import epilogue
 from quorate.cli.proofs.verify import NO_DEMANDS, ProofDemands, check_proof, print_proof_check
 from quorate.cli.verify_enclave import NO_EVIDENCE, EvidenceOptions, is_report, print_check
 from quorate.cli.verify_request import VerifyRequest, is_proof_file, read_receipt, read_some, refuse_options
-from quorate.client.proofs.files import PROOF_FILE_BYTES_MAX, is_proof, proof_beside
+from quorate.client.proofs.file_detection import PROOF_FILE_BYTES_MAX, is_proof, proof_beside
 from quorate.model.units import Digest, Millis, digest_named
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from quorate import errors
 from quorate.cli.global_options import OutputOptions
 from quorate.cli.proofs.verify import NO_DEMANDS, ProofDemands
 from quorate.cli.verify_enclave import EvidenceOptions
-from quorate.client.proofs.files import PROOF_FILE_BYTES_MAX, PROOF_SUFFIX, is_proof, proof_beside
+from quorate.client.proofs.file_detection import PROOF_FILE_BYTES_MAX, PROOF_SUFFIX, is_proof, proof_beside
 
 
 @dataclass(frozen=True)

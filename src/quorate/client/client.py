@@ -37,7 +37,7 @@ from quorate.api.endpoints import (
     operations,
     require_job_id,
 )
-from quorate.client import clock
+from quorate.client import wall_clock
 from quorate.client.api_client import ApiClient
 from quorate.client.budget_fit import affordable, may_shrink
 from quorate.client.draft import Draft
@@ -46,7 +46,7 @@ from quorate.client.drafting.defaults import Fitted, best_offered, least_demandi
 from quorate.client.drafting.lane_choice import in_webassembly
 from quorate.client.drafting.sold_functions import as_sold
 from quorate.client.draw_verifier import DrawVerifier
-from quorate.client.friends import node_named
+from quorate.client.friend_names import node_named
 from quorate.client.job_hook import ATTEMPTS, OnSubmitted
 from quorate.client.keyring import USER, Keyring, keyring_of
 from quorate.client.money import VALID_MS, account_named, checked_amount, order_of
@@ -114,9 +114,9 @@ if TYPE_CHECKING:
     from quorate.client.models.results import ModelResult
     from quorate.client.policies import OwnPolicies
     from quorate.client.reservations import Reservations
-    from quorate.model.departure import DepartureView, ServiceView
     from quorate.model.market_views import MarketOrder, MarketView
-    from quorate.model.price_views import PriceView
+    from quorate.model.node_departure import DepartureView, ServiceView
+    from quorate.model.provider_price_views import PriceView
 
 WAIT_MS = 10_000
 COLLUDERS_PER_MILLE = 200
@@ -165,7 +165,7 @@ class Client(ProductNamespaces):
         self._keyring = keyring
         self.api = api
         self._draw_verifier = draw_verifier
-        self._now_ms = clock.now_ms
+        self._now_ms = wall_clock.now_ms
         self._submitter = Submitter(parties, draw_verifier, keyring, api, self._job_hook, home)
         self._draw = self._submitter.draw
         self._job_keys = self._submitter.keys
@@ -793,7 +793,7 @@ class Client(ProductNamespaces):
         follows the load, and never falls under the floor. `proof_micro` is the price of the smallest proof, and
         `proves` says whether it sells proofs at all."""
         from quorate.api.endpoints.prices import own_price, set_price
-        from quorate.model.price_views import PriceOrder
+        from quorate.model.provider_price_views import PriceOrder
 
         order = PriceOrder(floor_micro, standing_micro, auto, proof_micro, proves)
         if order == PriceOrder():

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from msgspec.structs import replace
 
 from quorate.api import endpoints
-from quorate.client import clock
+from quorate.client import wall_clock
 from quorate.client.api_client import ApiClient
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, MATCH_MS, TRANSFER_MS, VERIFY_MS
 from quorate.client.draw_verifier import DrawVerifier
@@ -45,7 +45,7 @@ async def submit_jury(
         said = f"the jury may cost up to {most:,} micro-credits, and the pledge is {pledge:,}"
         fix = f"give a budget of {most + pledge}"
         raise UnaffordableJob(said, field="budget", limit=f"{budget_micro:,}", fix=fix)
-    now_ms = clock.now_ms()
+    now_ms = wall_clock.now_ms()
     # A juror may raise its price before the escrow opens.
     jury_micro = min(budget_micro - pledge, 2 * most)
     copy = jury_job(case, parties, genesis, jury_micro, now_ms, draw(KEY_BYTES))

@@ -23,9 +23,9 @@ from quorate.model.dataset import DataUse
 from quorate.model.demands import Demands, Proof, Timeouts
 from quorate.model.job_labels import UNLABELLED, Cause, JobLabels, require_labels
 from quorate.model.job_listing import checked_name
+from quorate.model.model_split import SplitTerms
 from quorate.model.program import Program
 from quorate.model.resources import Resources
-from quorate.model.split import SplitTerms
 from quorate.model.units import AMOUNT_MAX, Digest, Fuel, MicroCredits, Millis
 from quorate.model.workspace import RunInput
 from quorate.privacy.tier import Tier

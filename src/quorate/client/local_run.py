@@ -12,12 +12,12 @@ from pathlib import Path
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
 from quorate.client.array_elements import Element, element_of
-from quorate.client.clock import now_ms
 from quorate.client.datasets import blocks_at_node
 from quorate.client.draft import Draft
 from quorate.client.drafting.lane_choice import LaneChoice, LanePlace, open_lanes, prepare_machine
 from quorate.client.node_address import api_client_for
 from quorate.client.sealing import Parties, quoted_core
+from quorate.client.wall_clock import now_ms
 from quorate.errors import AboveCap, InvalidField, JobFailed, RunTimeout
 from quorate.execute.arrays import Arrays
 from quorate.execute.containers.engine import Containers, temporary_place
@@ -34,7 +34,7 @@ from quorate.execute.native.program import lock_of
 from quorate.execute.native.store import NativeStore
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
-from quorate.execute.pool.slots import slots_default
+from quorate.execute.pool.worker_count import slots_default
 from quorate.execute.runtimes.published import runtime_of
 from quorate.execute.runtimes.store import RuntimeStore
 from quorate.execute.sandbox.engine import WithSandbox

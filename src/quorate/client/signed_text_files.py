@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from pathlib import Path
 
-from quorate.client.drafting.sources import content_of
+from quorate.client.drafting.input_sources import content_of
 from quorate.crypto.signing import Identity
 from quorate.errors import TooFewSignatures
 from quorate.model.grant import did_of

@@ -22,7 +22,7 @@ from cachetools import FIFOCache
 from quorate.api import endpoints
 from quorate.api.endpoints import JobName, NamedBlob, access
 from quorate.api.error_codes import error_named
-from quorate.client import clock
+from quorate.client import wall_clock
 from quorate.client.api_client import ApiClient
 from quorate.client.draft import Draft, ModelTerms
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
@@ -208,7 +208,7 @@ class Submitter:
         if not 0 <= colluders_per_mille <= 1000:
             limit = "0 to 1000 per mille"
             raise InvalidField(str(colluders_per_mille), field="colluders", limit=limit, fix="such as 200")
-        core = quoted_core(self._prepared(draft), self._parties, Millis(clock.now_ms()))
+        core = quoted_core(self._prepared(draft), self._parties, Millis(wall_clock.now_ms()))
         draft.tier.public.require_options(core)
         if method_of(draft.proof).is_proved and (verifier := self._draw_verifier.genesis.verifier):
             from quorate.verify.stark.network_system import system_named
@@ -281,7 +281,7 @@ class Submitter:
 
     def _seal_all(self, drafts: Sequence[Draft]) -> list[SealedJob]:
         vault = self._keyring.vault(self.draw) if any(draft.tier.wraps_keys for draft in drafts) else None
-        now = Millis(clock.now_ms())
+        now = Millis(wall_clock.now_ms())
         sealed = [seal(self._prepared(draft), self._parties, now, self.draw, vault) for draft in drafts]
         for each, draft in zip(sealed, drafts, strict=True):
             if draft.split:

@@ -12,7 +12,7 @@ from collections.abc import Collection
 import msgspec
 
 from quorate.credentials.dids import document_bytes, documents_of
-from quorate.credentials.tokens import read_credential, read_list
+from quorate.credentials.token_parser import read_credential, read_list
 from quorate.credentials.verify import ProvedClaims, TrustFiles, proved
 from quorate.errors import BadCredential
 

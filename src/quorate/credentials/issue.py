@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
-from quorate.credentials import openvc
-from quorate.credentials.openvc import IssuerKey
-from quorate.credentials.tokens import CREDENTIAL_BYTES_MAX, FILE_PREFIX, KINDS, RESERVED, TYPE_PREFIX
+from quorate.credentials import sd_jwt_library
+from quorate.credentials.sd_jwt_library import IssuerKey
+from quorate.credentials.token_parser import CREDENTIAL_BYTES_MAX, FILE_PREFIX, KINDS, RESERVED, TYPE_PREFIX
 from quorate.credentials.verify import STATUSES, Claims
 from quorate.errors import InvalidField, RevokedCredential, TooLarge
 from quorate.model.credential_views import CredentialStatus
@@ -61,7 +61,7 @@ def credential(said: IssuerWord, issuer: str, key: IssuerKey, place: int) -> str
         "exp": said.expires_ms // 1000,
         "status": {"status_list": {"idx": place, "uri": list_name(issuer)}},
     }
-    text = openvc.signed_credential(fields, said.claims, key)
+    text = sd_jwt_library.signed_credential(fields, said.claims, key)
     if len(text) > CREDENTIAL_BYTES_MAX:
         limit = f"{CREDENTIAL_BYTES_MAX:,} bytes"
         raise TooLarge(f"{len(text):,} bytes", field="credential", limit=limit, fix="give fewer or shorter claims")
@@ -69,11 +69,11 @@ def credential(said: IssuerWord, issuer: str, key: IssuerKey, place: int) -> str
 
 
 def changed(statuses: bytes, place: int, status: CredentialStatus) -> bytes:
-    if STATUSES[openvc.status_at(statuses, place, 2)] == "revoked" and status != "revoked":
+    if STATUSES[sd_jwt_library.status_at(statuses, place, 2)] == "revoked" and status != "revoked":
         raise RevokedCredential("is revoked, and that is final", field="credential", fix="issue a new one")
-    return openvc.with_status(statuses, place, STATUSES.index(status))
+    return sd_jwt_library.with_status(statuses, place, STATUSES.index(status))
 
 
 def status_list(statuses: bytes, issuer: str, key: IssuerKey, at_ms: int) -> str:
     fields = {"iss": issuer, "sub": list_name(issuer), "iat": at_ms // 1000, "iat_ms": at_ms}
-    return openvc.signed_statuses(fields, statuses, key)
+    return sd_jwt_library.signed_statuses(fields, statuses, key)

@@ -15,9 +15,9 @@ from typing import TypeAlias
 
 import msgspec
 
-from quorate.credentials import openvc
+from quorate.credentials import sd_jwt_library
 from quorate.credentials.dids import Documents, PublicJwk, day_of, keys_of, require_in_force, signing_key
-from quorate.credentials.tokens import KINDS, RESERVED, TYPE_PREFIX, CredentialFields, ListText, read_credential
+from quorate.credentials.token_parser import KINDS, RESERVED, TYPE_PREFIX, CredentialFields, ListText, read_credential
 from quorate.errors import BadCredential, MissingExtra, RevokedCredential
 from quorate.model.credential_views import CredentialStatus
 from quorate.model.identity import KeyBundle
@@ -81,14 +81,14 @@ def statuses_of(text: ListText, documents: Documents, at_ms: int) -> bytes:
 
 @lru_cache(maxsize=1024)
 def _statuses(token: str, jwk: PublicJwk, issued_s: int) -> bytes:
-    if len(statuses := openvc.verified_statuses(token, jwk, issued_s)) > STATUSES_BYTES_MAX:
+    if len(statuses := sd_jwt_library.verified_statuses(token, jwk, issued_s)) > STATUSES_BYTES_MAX:
         raise BadCredential(f"unpacks to {len(statuses):,} bytes", field="status list", limit=f"{STATUSES_BYTES_MAX:,}")
     return statuses
 
 
 @lru_cache(maxsize=16_384)
 def _claims(presentation: str, jwk: PublicJwk) -> tuple[tuple[str, str], ...]:
-    fields = openvc.verified_fields(presentation, jwk).items()
+    fields = sd_jwt_library.verified_fields(presentation, jwk).items()
     return tuple(sorted((name, value) for name, value in fields if name not in RESERVED and isinstance(value, str)))
 
 
@@ -113,7 +113,10 @@ def status_of(fields: CredentialFields, trust: TrustFiles, at_ms: int) -> Creden
     if not lists:
         raise BadCredential(f"no list of {fields.iss} is here", field="status list", fix=fix)
     index, newest = fields.status.status_list.idx, lists[-1][0].fields
-    found = [(one.fields.issued_ms, openvc.status_at(data, index, one.fields.status_list.bits)) for one, data in lists]
+    found = [
+        (one.fields.issued_ms, sd_jwt_library.status_at(data, index, one.fields.status_list.bits))
+        for one, data in lists
+    ]
     if any(status == STATUSES.index("revoked") for _, status in found):
         return "revoked"
     if newest.exp is not None and 1000 * newest.exp <= at_ms:

@@ -13,12 +13,12 @@ import msgspec
 
 from quorate.client.array_elements import Element
 from quorate.client.client import Client
+from quorate.client.formatting.mpc_results import plain_value, value_lines
 from quorate.client.formatting.units import file_size, readable
-from quorate.client.formatting.values import plain_value, value_lines
 from quorate.client.models.formatting import shown_outputs
 from quorate.client.models.results import ModelResult
 from quorate.client.results import Result
-from quorate.client.run_record import RunRecord
+from quorate.client.run_record_check import RunRecord
 from quorate.dashboard.page import PageRequest
 from quorate.errors import BadCommitment, JobError, MissingExtra, PeerError, UnknownBlob, UserError, WrongResult
 from quorate.model.claim import Vote

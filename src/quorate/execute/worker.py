@@ -32,8 +32,8 @@ from quorate.errors import BadContract, InvalidField, QuorateError, UserError
 from quorate.execute import frames, jail
 from quorate.execute.contracts.runner import CallRunner, LoadedContract, is_contract
 from quorate.execute.engine import CONTRACT, TURN_BYTES, TURN_MS, Limits, RunEnd, Task
-from quorate.execute.shared_buffer import SharedBuffer
-from quorate.execute.wasm.linking import import_name
+from quorate.execute.shared_memory_buffer import SharedBuffer
+from quorate.execute.wasm.link_check import import_name
 from quorate.execute.wasm.machine_code import CODE
 from quorate.execute.wasm.settings import ensure_stack
 from quorate.execute.wasm.wasi.data_sets import RecentBlocks

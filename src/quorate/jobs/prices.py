@@ -12,8 +12,8 @@ from quorate.market.offer_fit import misfit
 from quorate.market.pricing import NO_METER, Meter, price, price_at_most, prices_for
 from quorate.model.demands import Proof
 from quorate.model.job import JobCore
+from quorate.model.model_split import SplitTerms
 from quorate.model.offer import Offer, Prices
-from quorate.model.split import SplitTerms
 from quorate.model.views import TierLine
 from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import COMPARED, tier_of

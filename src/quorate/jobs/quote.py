@@ -23,8 +23,8 @@ from quorate.model.agreement import RosterEntry
 from quorate.model.buying import ANSWER_MS, FIRM, NOW
 from quorate.model.demands import Proof, ProofMethod
 from quorate.model.job import JobCore
+from quorate.model.model_split import split_lines
 from quorate.model.offer import Offer
-from quorate.model.split import split_lines
 from quorate.model.units import NodeId
 from quorate.model.views import OfferLine, Quote, Risk, Setting, WayLine
 from quorate.model.workspace import RUN_INPUT
@@ -32,8 +32,8 @@ from quorate.privacy.tiers import tier_of
 from quorate.receipt.mpc_session import collusion
 from quorate.receipt.trust_assumptions import OPERATORS, TLS, clusters, data_sets, machine
 from quorate.verify import methods
+from quorate.verify.collusion_odds import panel_odds
 from quorate.verify.methods import method_of
-from quorate.verify.odds import panel_odds
 
 PROGRAM_SEEN = "Program and arguments are not sealed: the requester's node and everyone who is asked may read them."
 PLAN_SEEN = "The plan is not sealed: the requester's node and everyone who is asked may read its public numbers."

@@ -21,8 +21,8 @@ from typing import Final, NamedTuple
 import msgspec
 from blake3 import blake3
 
-from quorate.language.faults import BinaryFault, refusal
 from quorate.language.opcodes import CELL_MAX, LOCALS_MAX
+from quorate.language.refusal_reasons import BinaryFault, refusal
 
 MAGIC: Final = b"MHRB"
 VERSION: Final = 1

@@ -5,8 +5,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from quorate.language.faults import BinaryFault, refusal
 from quorate.language.opcodes import CELL_MAX, CELL_MIN, TABLE, Immediate, Op
+from quorate.language.refusal_reasons import BinaryFault, refusal
 
 SLEB_BYTES_MAX = 10
 _FIXED_BYTES = {Immediate.NONE: 0, Immediate.TARGET: 2, Immediate.FUNCTION: 1, Immediate.MODE: 1}

@@ -16,7 +16,6 @@ import msgspec
 from quorate.language import binary as binaries
 from quorate.language.binary import Binary, Export
 from quorate.language.decoding import Instruction, decode
-from quorate.language.faults import BinaryFault, refusal
 from quorate.language.opcodes import (
     ENDS,
     JUMPS,
@@ -29,6 +28,7 @@ from quorate.language.opcodes import (
     cells_after,
     cells_before,
 )
+from quorate.language.refusal_reasons import BinaryFault, refusal
 
 HEIGHT_MAX: Final = 253
 """The greatest height of an operand stack. Devices store the height in one byte, and two values of this byte have

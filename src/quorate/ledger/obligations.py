@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from quorate.ledger.stakes import seats_of
 from quorate.ledger.state import Escrow, State, Undrawn
-from quorate.model.departure import OBLIGATIONS_MAX, AskObligations, Obligation, Obligations
+from quorate.model.node_departure import OBLIGATIONS_MAX, AskObligations, Obligation, Obligations
 from quorate.model.units import NodeId
 
 

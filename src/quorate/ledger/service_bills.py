@@ -12,7 +12,7 @@ from collections import Counter
 
 from msgspec.structs import replace
 
-from quorate.hosting.chain import enough_signed
+from quorate.hosting.head_chain import enough_signed
 from quorate.hosting.money import ServiceUse, costs_of, left_today, spent_today
 from quorate.ledger.account_history import movement, noted
 from quorate.ledger.expiry import refunded

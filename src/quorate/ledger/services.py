@@ -14,9 +14,9 @@ from typing import Any
 import msgspec
 
 from quorate.crypto.digests import digest
-from quorate.hosting.chain import first_head, milestone_of
+from quorate.hosting.head_chain import first_head, milestone_of
 from quorate.hosting.money import can_work, with_idleness
-from quorate.hosting.takeover import is_valid_vow, next_start
+from quorate.hosting.view_change import is_valid_vow, next_start
 from quorate.ledger.account_history import movement, noted
 from quorate.ledger.accounts import refuse_out_of_term
 from quorate.ledger.rate_limits import MOVES, TERMS, used

@@ -9,12 +9,10 @@ from __future__ import annotations
 from quorate.model import service_reads, service_replication
 from quorate.model.agreement import EscrowOpened
 from quorate.model.anchor import Anchored, AnchorNews, AskAnchor
-from quorate.model.ask import AskReply
 from quorate.model.assignment import Ack, Assignment, Brief, CancelAck, CancelOrder, Started
 from quorate.model.channel import AskChannel, AskVoucher, ChannelDrawn, ChannelNews, ChannelOpened, Voucher
 from quorate.model.claim import Commit, Delivery, DeliveryAck, Opening, RoundAbort, RoundClose
 from quorate.model.codec import Value, type_tag, type_tag_in
-from quorate.model.departure import AskObligations, Goodbye, Obligations
 from quorate.model.dispute import AskCase, AskExhibits, CaseNews, Refuted
 from quorate.model.enclave import EnclaveChallenge, MemberEvidence
 from quorate.model.evm import AskEvmSignature, EvmSignatureGiven
@@ -24,8 +22,10 @@ from quorate.model.ledger_events import Deployed, PanelDrawn, Registered, Window
 from quorate.model.live_log import AskLog, LogPart, Pulse
 from quorate.model.money import AccountNews, AskAccount
 from quorate.model.network_membership import AskMembers, Joined, MemberNews, Removed
+from quorate.model.node_departure import AskObligations, Goodbye, Obligations
 from quorate.model.note import AskNotes, NoteNews
 from quorate.model.preemption import KeepMachines, MachinesKept, Stopping
+from quorate.model.request_for_offers import AskReply
 from quorate.model.score_feed import AskScores, ScoreNews
 from quorate.model.service import AskServices, ServiceChanged, ServiceNews
 from quorate.model.service_admin_calls import SealedCall, SealedReply

@@ -8,8 +8,8 @@ import msgspec
 
 from quorate.errors import InvalidField
 from quorate.model.codec import Part
+from quorate.model.model_split import READABLE
 from quorate.model.network_membership import check_name
-from quorate.model.split import READABLE
 from quorate.model.units import COHORT_MAX, Measurement, Ms, Word
 
 ProofMethod = Literal["trust", "rerun", "quorum", "attestation", "spot", "stark", "own"]

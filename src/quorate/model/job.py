@@ -18,9 +18,9 @@ from quorate.model.demands import Demands, Level, Proof, Timeouts
 from quorate.model.dispute import Dispute
 from quorate.model.job_labels import Cause, JobLabels, require_labels
 from quorate.model.media_types import Media, require_media
+from quorate.model.model_split import SplitTerms
 from quorate.model.program import Program
 from quorate.model.resources import PLAIN, Resources
-from quorate.model.split import SplitTerms
 from quorate.model.units import (
     LOG_BYTES_MAX,
     MIB,

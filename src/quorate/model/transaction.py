@@ -5,7 +5,6 @@ from typing import Annotated
 import msgspec
 
 from quorate.model.agreement import Agreement, Roster
-from quorate.model.ask import BIDS_MAX, Ask
 from quorate.model.claim import Opening
 from quorate.model.codec import Part, Value
 from quorate.model.contract import BYTECODE_BYTES_MAX, Deployment
@@ -14,6 +13,7 @@ from quorate.model.discovery import KNOWN_MAX
 from quorate.model.dispute import JOB_BYTES_MAX
 from quorate.model.identity import KeyBundle
 from quorate.model.offer import Prices
+from quorate.model.request_for_offers import BIDS_MAX, Ask
 from quorate.model.signed_statements import Signed
 from quorate.model.units import COHORT_MAX, KIB, ROUNDS_MAX, Bytes32, Count, Hash, Members, Micro, Ms, Node, Word
 

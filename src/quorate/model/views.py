@@ -10,9 +10,9 @@ import msgspec
 
 from quorate.model.codec import Value
 from quorate.model.live_log import StreamName
+from quorate.model.model_split import SplitTerms
 from quorate.model.offer import DeviceClass, Offer
 from quorate.model.outcome import ENDINGS
-from quorate.model.split import SplitTerms
 from quorate.model.units import Count, Small
 
 SpotMark = Literal["", "right", "wrong", "doubted"]

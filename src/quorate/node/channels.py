@@ -10,8 +10,8 @@ from quorate.messaging.envelopes import Message
 from quorate.messaging.registry import event_type
 from quorate.model.channel import AskChannel, ChannelDrawn, ChannelNews, ChannelOpened, DrawChannel, Voucher
 from quorate.model.codec import Value, decode
-from quorate.model.departure import Obligations
 from quorate.model.effects import Post, Send
+from quorate.model.node_departure import Obligations
 from quorate.model.signed_statements import Proven
 from quorate.model.transaction import Answer
 from quorate.model.units import Digest, NodeId

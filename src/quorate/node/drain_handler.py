@@ -8,8 +8,8 @@ from __future__ import annotations
 import asyncio
 
 from quorate.errors import JobsUnderWay, NoNetwork, NotAMember, PolicyRefused, TooFewCredits
-from quorate.model.departure import DepartureView, Obligations, ServiceView
 from quorate.model.money import Holdings, MoneyOrder
+from quorate.model.node_departure import DepartureView, Obligations, ServiceView
 from quorate.model.transaction import Remove, TakeStake
 from quorate.model.units import CLOCK_SKEW_MS_MAX, MicroCredits, Millis
 from quorate.node.channel_handler import ChannelHandler

@@ -19,7 +19,7 @@ from typing import Literal, Protocol
 from quorate.errors import NoNetwork, NotServing
 from quorate.messaging.envelopes import Message, Outgoing
 from quorate.model.codec import decode
-from quorate.model.departure import AskObligations, Obligations
+from quorate.model.node_departure import AskObligations, Obligations
 from quorate.model.signed_statements import Hello, ServiceState
 from quorate.model.units import Digest, NodeId
 from quorate.node.loop_turn import Turn, in_turn

@@ -26,25 +26,25 @@ from quorate.crypto.signing import Identity
 from quorate.errors import OtherVersion, QuorateError
 from quorate.messaging.envelopes import EnvelopeCodec, Message, Outgoing
 from quorate.model.codec import Value, decode, type_tag
-from quorate.model.departure import Goodbye, Obligations
 from quorate.model.network import Genesis
 from quorate.model.network_membership import MemberNews
+from quorate.model.node_departure import Goodbye, Obligations
 from quorate.model.signed_statements import Hello, Proven
 from quorate.model.transaction import Answer
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, Millis, NodeId
 from quorate.node.blob_fetcher import Fetcher
 from quorate.node.contacts import Contacts
-from quorate.node.data_store import DataStore
+from quorate.node.data_set_store import DataStore
 from quorate.node.discovery import Discovery
 from quorate.node.disk_space import Disk
 from quorate.node.drain_state import DrainState
 from quorate.node.evidence_store import EvidenceStore
 from quorate.node.fault_log import FaultLog, ends_node
 from quorate.node.inbox import Inbox, RawEnvelope
+from quorate.node.loop_pacing import TURN_ITEMS_MAX, TURN_ITEMS_MIN, TURN_MS, Pacing
 from quorate.node.loop_turn import Turn, Work, attempted
 from quorate.node.membership import Membership
 from quorate.node.outbox import Outbox
-from quorate.node.pacing import TURN_ITEMS_MAX, TURN_ITEMS_MIN, TURN_MS, Pacing
 from quorate.node.peer_clocks import PeerClocks
 from quorate.node.policies import NodePolicies
 from quorate.node.ports import Ports

@@ -13,7 +13,7 @@ from quorate.model.codec import Value
 from quorate.model.signed_statements import Signed
 from quorate.model.units import NodeId
 from quorate.node.fault_log import FaultLog, ends_node
-from quorate.node.pacing import Pacing
+from quorate.node.loop_pacing import Pacing
 from quorate.ports import Chain, Handler, Transport
 
 log = logging.getLogger("quorate.node")

@@ -14,8 +14,8 @@ from functools import cache
 from typing import IO, Any
 
 from quorate.errors import UnknownBlob
-from quorate.execute.native.root import root_packages, tool_wheels
-from quorate.execute.packages.files import PackageFiles, PinnedPackage
+from quorate.execute.native.rootfs import root_packages, tool_wheels
+from quorate.execute.packages.file_store import PackageFiles, PinnedPackage
 from quorate.execute.runtimes.published import published
 from quorate.model.units import Digest, NodeId
 from quorate.node.blob_fetcher import Fetcher

@@ -12,7 +12,7 @@ from typing import ClassVar, NamedTuple, TypeAlias
 
 from quorate.messaging.envelopes import Message
 from quorate.model.codec import Value
-from quorate.model.departure import Obligations
+from quorate.model.node_departure import Obligations
 from quorate.model.signed_statements import Proven, Signed
 from quorate.model.transaction import Answer
 from quorate.model.units import Digest, NodeId
@@ -37,7 +37,7 @@ class Role:
 
     name: ClassVar[str] = ""
     gives_way: ClassVar[bool] = False
-    """Whether other tasks may run between two messages of a turn (`node/pacing.py`)."""
+    """Whether other tasks may run between two messages of a turn (`node/loop_pacing.py`)."""
 
     def message_handlers(self) -> Mapping[type[Value], MessageHandler]:
         """The messages that this role reads, and what reads them. Several roles may read the same kind of message."""

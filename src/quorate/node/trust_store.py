@@ -18,7 +18,14 @@ from pathlib import Path
 from typing import TypeVar
 
 from quorate.credentials.dids import DidDocument, document_bytes, read_document, require_no_step_back
-from quorate.credentials.tokens import LIST_BYTES_MAX, TYPE_PREFIX, ListText, presented, read_credential, read_list
+from quorate.credentials.token_parser import (
+    LIST_BYTES_MAX,
+    TYPE_PREFIX,
+    ListText,
+    presented,
+    read_credential,
+    read_list,
+)
 from quorate.credentials.verify import (
     IssuersClaims,
     TrustFiles,

@@ -13,12 +13,12 @@ from typing import IO, TYPE_CHECKING, NamedTuple
 import msgspec
 
 from quorate.adapters.blobs import FileBlobs
-from quorate.adapters.chain import SequencerChain, ValidatorsChain
 from quorate.adapters.chunk_folder import ChunkFolder
 from quorate.adapters.clock import SystemClock, kernel_time
 from quorate.adapters.copies.mirrored_blobs import CopiedBlobs
 from quorate.adapters.copies.s3 import Bucket
 from quorate.adapters.entropy import SystemEntropy
+from quorate.adapters.ledger_routes import SequencerChain, ValidatorsChain
 from quorate.adapters.storage.sqlite import SqliteStore, copy_store
 from quorate.adapters.transport.limits import check_room
 from quorate.adapters.transport.mesh_settings import Credentials, MeshSettings
@@ -60,17 +60,17 @@ from quorate.node.home import is_local
 from quorate.node.listen_addresses import host_towards
 from quorate.node.node import Node
 from quorate.node.package_transfer import lend_runtime_package
+from quorate.node.peer_versions import Releases
 from quorate.node.plugins import LocalWorkers
 from quorate.node.ports import Ports
 from quorate.node.products import CONTRACT_PLUGIN, PROVIDER_PLUGINS, WORKER_PLUGINS
-from quorate.node.releases import Releases
 from quorate.node.role import Role
 from quorate.node.roles.authority.role import AuthorityRole, Office
 from quorate.node.roles.ledger.history_settings import USUAL_PACE
 from quorate.node.roles.provider.available_memory import within_caps
+from quorate.node.roles.provider.dependencies import ProviderResources
 from quorate.node.roles.provider.functions import FunctionStore, SoldFunctions
 from quorate.node.roles.provider.prover_processes import ProverProcesses
-from quorate.node.roles.provider.resources import ProviderResources
 from quorate.node.roles.provider.role import Provider
 from quorate.node.roles.provider.selftest import measured_offer
 from quorate.node.roles.requester.role import Requester

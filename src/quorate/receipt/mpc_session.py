@@ -8,7 +8,7 @@ from quorate.model.demands import Demands
 from quorate.model.sentence_wording import SHOWN, Wording
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.parsed_receipt import ParsedReceipt
-from quorate.verify.odds import odds
+from quorate.verify.collusion_odds import odds
 
 COLLUDERS_PER_MILLE = 100
 

@@ -21,9 +21,9 @@ from quorate.model.settlement import Payment, Settlement
 from quorate.model.units import NodeId
 from quorate.receipt.channel import check_voucher
 from quorate.receipt.contract_call import CallEffect, check_outcome, effect_of
+from quorate.receipt.job_and_agreement import checkpoint_of
 from quorate.receipt.jury import without_refutation
 from quorate.receipt.parsed_receipt import ParsedReceipt, require, short
-from quorate.receipt.terms import checkpoint_of
 from quorate.verify.verdicts import vote_of
 
 PENDING = "not settled yet: the ledger has not confirmed who was paid"

@@ -12,11 +12,11 @@ from quorate.crypto.checkpoints import last_era, tolerance, trust_of
 from quorate.execute.kinds import kind_of
 from quorate.model.demands import OWN_SEQUENCER
 from quorate.model.job import JobCore
+from quorate.model.model_split import split_lines
 from quorate.model.offer import ON_RAY, Offer
 from quorate.model.outcome import Receipt
 from quorate.model.resources import PLAIN
 from quorate.model.sentence_wording import CARRIED, SHOWN, Wording
-from quorate.model.split import split_lines
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.enclaves import root_lines
 from quorate.receipt.mpc_session import session_lines

@@ -45,14 +45,7 @@ from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, Millis
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.channel import CHOSE, UNPAID, is_paid
 from quorate.receipt.enclaves import advisories
-from quorate.receipt.jury import finding
-from quorate.receipt.mpc_session import session_lines
-from quorate.receipt.newer_releases import refuse_newer_file, refuse_newer_value
-from quorate.receipt.parsed_receipt import ParsedReceipt, StepFailed, require
-from quorate.receipt.proofs import NOT_AT_HAND, SEAL, check_proof, proof_digest
-from quorate.receipt.rounds import check_ballots, check_delivery, check_members, check_verdict
-from quorate.receipt.settlement import PENDING, check_settlement
-from quorate.receipt.terms import (
+from quorate.receipt.job_and_agreement import (
     check_agreement,
     check_escrow,
     check_form,
@@ -62,6 +55,13 @@ from quorate.receipt.terms import (
     check_roster,
     check_signatures,
 )
+from quorate.receipt.jury import finding
+from quorate.receipt.mpc_session import session_lines
+from quorate.receipt.newer_releases import refuse_newer_file, refuse_newer_value
+from quorate.receipt.parsed_receipt import ParsedReceipt, StepFailed, require
+from quorate.receipt.proofs import NOT_AT_HAND, SEAL, check_proof, proof_digest
+from quorate.receipt.rounds import check_ballots, check_delivery, check_members, check_verdict
+from quorate.receipt.settlement import PENDING, check_settlement
 from quorate.receipt.trust_assumptions import simulated_list, trust_lines
 from quorate.verify.methods import OWN, method_of
 

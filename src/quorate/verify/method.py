@@ -16,7 +16,7 @@ from quorate.model.job import JobCore
 from quorate.model.network import Genesis
 from quorate.model.sentence_wording import CARRIED, SHOWN, Wording
 from quorate.model.verdict import Verdict
-from quorate.verify.odds import Odds, odds
+from quorate.verify.collusion_odds import Odds, odds
 
 ProofOption = Literal["replication", "threshold", "one_in"]
 

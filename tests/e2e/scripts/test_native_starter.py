@@ -16,8 +16,8 @@ from tests.support.scripts import output_of, run_script, write
 import quorate
 from quorate.client.drafting.python.host_settings import world_parts
 from quorate.client.drafting.python.time_zone import zone_of
-from quorate.client.drafting.run import RunRequest
-from quorate.client.run_record import RunRecord
+from quorate.client.drafting.request_to_job import RunRequest
+from quorate.client.run_record_check import RunRecord
 
 pytestmark = pytest.mark.slow
 

@@ -9,7 +9,7 @@ from nbformat.v4 import new_code_cell, new_markdown_cell, new_notebook
 from tests.support.scripts import run_script, write
 from tests.support.wheels import wheel
 
-from quorate.client.drafting.run import RunRequest, builder_of
+from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.errors import UserError
 
 pytestmark = pytest.mark.slow

@@ -5,7 +5,7 @@ import os
 import pytest
 from tests.support.scripts import output_of, run_script, write
 
-from quorate.client.drafting.run import RunRequest, builder_of
+from quorate.client.drafting.request_to_job import RunRequest, builder_of
 
 both = pytest.mark.parametrize("runtime", ["python-small", "python"])
 

@@ -25,7 +25,7 @@ import quorate.proofs as qp
 from quorate import errors
 from quorate.api import error_codes
 from quorate.client.proofs.endorsements import ENDORSEMENT_TYPE, issuer_at, new_issuer
-from quorate.client.proofs.files import PROOF_FILE_BYTES_MAX, is_proof
+from quorate.client.proofs.file_detection import PROOF_FILE_BYTES_MAX, is_proof
 from quorate.client.proofs.prove import plan
 from quorate.client.proofs.purposes import nonce_of, purpose_of
 from quorate.crypto.digests import blob_digest

@@ -12,7 +12,7 @@ from quorate import Job, errors
 from quorate.cli.job_draft import draft_of
 from quorate.cli.job_options import JobOptions
 from quorate.client.draft import Draft
-from quorate.client.drafting.sources import is_contract
+from quorate.client.drafting.input_sources import is_contract
 from quorate.execute.contracts.outcomes import arguments_of
 from quorate.model.stark import CYCLES_MAX, PROVE_MS
 

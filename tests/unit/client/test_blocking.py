@@ -90,6 +90,6 @@ def test_help_shows_plain_methods_with_their_documentation() -> None:
 
 
 def test_the_client_loads_no_product() -> None:
-    code = "import sys, quorate.client.blocking, quorate.client.drafting.run; print(*sys.modules)"
+    code = "import sys, quorate.client.blocking, quorate.client.drafting.request_to_job; print(*sys.modules)"
     loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, timeout=60)
     assert [name for name in loaded.stdout.split() if name.startswith("quorate.products")] == []

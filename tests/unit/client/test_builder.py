@@ -30,7 +30,7 @@ from quorate.errors import (
     UnreadableFile,
     UnusedDependency,
 )
-from quorate.execute.wasm.linking import import_name
+from quorate.execute.wasm.link_check import import_name
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.resources import PLAIN
 from quorate.model.units import MIB

@@ -11,7 +11,7 @@ from tests.support.data_sets import PEEK, noise, sealed_set
 
 from quorate.client.data_files import DataSource
 from quorate.client.draft import Draft
-from quorate.client.drafting.run import RunRequest, builder_of
+from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.crypto.data_sealing import DataCipher
 from quorate.errors import ContradictoryOptions, InvalidField, TooLarge, UnknownData, UnreadableFile
 from quorate.model.dataset import CHUNK_BYTES, DATA_BYTES_MAX

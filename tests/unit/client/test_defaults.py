@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import AskedLimits, best_offered, within_caps, within_offers
-from quorate.client.drafting.run import RunRequest, builder_of
+from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.errors import CohortTooLarge, ContradictoryOptions, InvalidField
 from quorate.model.codec import decode
 from quorate.model.job import DEFAULT_LIMITS

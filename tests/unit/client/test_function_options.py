@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.client.drafting.run import builder_of
+from quorate.client.drafting.request_to_job import builder_of
 from quorate.client.functions.options import FunctionOptions
 from quorate.errors import UnknownData
 from quorate.model.codec import decode

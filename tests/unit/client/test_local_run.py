@@ -25,7 +25,7 @@ from tests.support.wheels import needing, wheel
 import quorate
 from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.python.unsupported_calls import advice_for
-from quorate.client.drafting.run import RunRequest, builder_of
+from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.local_run import run_here
 from quorate.client.result_files import save_files
 from quorate.errors import InvalidField, RunTimeout

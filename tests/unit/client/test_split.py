@@ -33,8 +33,8 @@ from quorate.errors import (
 )
 from quorate.execute.models.numpy_arrays import packed_arrays, unpacked_arrays
 from quorate.model.codec import decode
+from quorate.model.model_split import READABLE
 from quorate.model.mpc_plan import Plan
-from quorate.model.split import READABLE
 from quorate.model.units import JobId
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.reference import evaluate

@@ -6,7 +6,7 @@ import shutil
 import pytest
 from tests.support.compilers import need_go, need_rust
 
-from quorate.client.drafting.run import RunRequest, builder_of
+from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.drafting.toolchains import built
 from quorate.client.drafting.wasm_programs import is_command
 from quorate.errors import CompileError, InvalidField, MissingCompiler, UnreadableFile

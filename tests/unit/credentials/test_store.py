@@ -16,7 +16,7 @@ import pytest
 from quorate.client.credentials.store import CredentialStore
 from quorate.credentials import dids, issue
 from quorate.credentials.evidence_bundle import evidence_bundle_of, proved_by
-from quorate.credentials.openvc import IssuerKey
+from quorate.credentials.sd_jwt_library import IssuerKey
 from quorate.credentials.verify import claims_of, holding
 from quorate.crypto.did import did_key
 from quorate.crypto.signing import Identity

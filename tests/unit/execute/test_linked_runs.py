@@ -28,7 +28,7 @@ from quorate.errors import (
     UnusedDependency,
 )
 from quorate.execute.engine import COMMAND, WASM_PAGE_BYTES, Limits, RunEnd, Task
-from quorate.execute.wasm.linking import IMPORT_FUEL, LIBRARY_FUEL
+from quorate.execute.wasm.link_check import IMPORT_FUEL, LIBRARY_FUEL
 from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine, wat_to_wasm
 from quorate.model.trap import RunStatus
 from quorate.model.units import Digest

@@ -18,7 +18,7 @@ from quorate.errors import (
     UserError,
 )
 from quorate.execute.wasm.compile_limits import GuardLimits, inspect, inspect_together
-from quorate.execute.wasm.linking import dependency_named, foreign_imports, import_name, link_order
+from quorate.execute.wasm.link_check import dependency_named, foreign_imports, import_name, link_order
 from quorate.execute.wasm.sections import FunctionType, Import, Outline
 from quorate.model.units import Digest
 

@@ -24,7 +24,7 @@ from quorate.errors import ExternalWeights, MalformedBytes, NotAModel, Unsupport
 from quorate.execute import jail
 from quorate.execute.engine import Limits
 from quorate.execute.models import selftest
-from quorate.execute.models.graph import DOMAINS
+from quorate.execute.models.graph_checks import DOMAINS
 from quorate.execute.models.numpy_arrays import packed_arrays, unpacked_arrays
 from quorate.execute.models.onnxruntime_session import ModelSession
 from quorate.execute.models.task import ModelTask

@@ -9,7 +9,7 @@ from quorate.execute.engine import Batch, Task
 from quorate.execute.pool import placement
 from quorate.execute.pool.placement import PoolSettings, Speeds, pick, to_forget
 from quorate.execute.pool.pool import WorkerPool
-from quorate.execute.pool.slots import slots_default
+from quorate.execute.pool.worker_count import slots_default
 
 QUICK, SLOW = b"q" * 32, b"s" * 32
 

@@ -19,7 +19,7 @@ from quorate.execute.engine import Module, Task
 from quorate.execute.pool.compiler import compile_module
 from quorate.execute.pool.folder_lock import FolderLock
 from quorate.execute.wasm.code_cache import ArtefactStore
-from quorate.execute.wasm.linking import import_name
+from quorate.execute.wasm.link_check import import_name
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.model.trap import RunStatus
 

@@ -12,7 +12,7 @@ import ziglang
 
 from quorate.errors import UnsupportedMachine
 from quorate.execute.sandbox import cgroups
-from quorate.execute.sandbox.requirements import apparmor_cure, lack_of_namespaces
+from quorate.execute.sandbox.host_requirements import apparmor_cure, lack_of_namespaces
 from quorate.execute.sandbox.syscall_filter import allowed_calls
 
 RESTRICTED = {"sys/kernel/apparmor_restrict_unprivileged_userns": "1"}

@@ -16,7 +16,7 @@ from quorate.execute.arrays import Arrays
 from quorate.execute.engine import COMMAND, Batch, Limits, Saves, Task
 from quorate.execute.frames import Saved
 from quorate.execute.runtimes.published import SCRIPT_ENTRY
-from quorate.execute.shared_buffer import SharedBuffer, new_shared_buffer
+from quorate.execute.shared_memory_buffer import SharedBuffer, new_shared_buffer
 from quorate.execute.wasm.wasi.abi import Errno, Right
 from quorate.execute.wasm.wasi.paths import TRUNCATE
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm

@@ -10,7 +10,7 @@ from random import Random
 import pytest
 
 from quorate.execute.engine import Glimpse, Tail
-from quorate.execute.shared_buffer import SHARED_BUFFER_BYTES, SharedBuffer, new_shared_buffer
+from quorate.execute.shared_memory_buffer import SHARED_BUFFER_BYTES, SharedBuffer, new_shared_buffer
 from quorate.model.live_log import TAIL_BYTES
 from quorate.model.units import AMOUNT_MAX
 

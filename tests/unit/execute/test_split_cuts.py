@@ -12,14 +12,14 @@ from tests.support.split_models import LETTER, TRAIN, array, example, weights_of
 
 from quorate.client import gaussian_noise
 from quorate.errors import BadCut, InvalidField, WideBottleneck, WrongTensor
-from quorate.execute.models.graph import outline_of_model, parsed_model
+from quorate.execute.models.graph_checks import outline_of_model, parsed_model
 from quorate.execute.models.numpy_arrays import packed_arrays
 from quorate.execute.models.onnxruntime_session import ModelSession
 from quorate.execute.models.split.cut_model import CutModel
 from quorate.execute.models.split.samples import samples_of
 from quorate.execute.models.split.tails import tail_input
 from quorate.execute.models.split.worker_messages import CutModelAt, Recovery
-from quorate.execute.models.text import TextReader
+from quorate.execute.models.tokenizer import TextReader
 
 OWN_TEXTS = files("quorate.client.split").joinpath("samples.txt").read_bytes()
 NOISE = gaussian_noise.deviation(64_000) / gaussian_noise.GRID

@@ -23,7 +23,7 @@ from quorate.language.binary import (
     decode,
     encode,
 )
-from quorate.language.faults import BinaryFault
+from quorate.language.refusal_reasons import BinaryFault
 from quorate.language.state import ContractState
 from quorate.language.verify import load
 

@@ -9,8 +9,8 @@ from tests.support.shipped import NAMES, compiled
 from quorate.errors import BadContract
 from quorate.execute.contracts.vectors import request_of
 from quorate.language.assembler import assemble
-from quorate.language.costs import least_cycles
 from quorate.language.host import Call, Context
+from quorate.language.least_cycles import least_cycles
 from quorate.language.reference import run
 from quorate.language.state import ContractState
 from quorate.language.verify import load

@@ -10,7 +10,7 @@ from tests.support.bytecode_vectors.form import FOLDER, read
 
 from quorate.errors import TooLarge, UnknownFunction, WrongArguments
 from quorate.execute.contracts.engines import translation_engine
-from quorate.execute.contracts.translation import CompiledTranslation, TranslationEngine
+from quorate.execute.contracts.translated_engine import CompiledTranslation, TranslationEngine
 from quorate.execute.contracts.vectors import SELF_ID, SENDER, differences
 from quorate.language import reference
 from quorate.language.assembler import assemble
@@ -18,9 +18,9 @@ from quorate.language.host import Call, CallEnd, CallStatus, Context, EngineFaul
 from quorate.language.opcodes import CELL_MAX, CELL_MIN, Trap
 from quorate.language.state import ContractState
 from quorate.language.translate import layout
-from quorate.language.translate.bounds import counted
 from quorate.language.translate.emission import StopReason
 from quorate.language.translate.module import translate
+from quorate.language.translate.stack_bounds import counted
 from quorate.language.verify import load
 
 CONTEXT = Context.of(SELF_ID, SENDER, 9, {SELF_ID: 100})

@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from quorate.language.translate.flow import Edges, Flow, dominators, predecessors
+from quorate.language.translate.control_flow import Edges, Flow, dominators, predecessors
 
 pytestmark = pytest.mark.slow
 

@@ -10,9 +10,9 @@ from tests.support.bytecode_vectors.form import FOLDER, read, reference, vectors
 from tests.support.bytecode_vectors.probes import COST, Probe
 
 from quorate.execute.contracts.vectors import differences, observe
-from quorate.language.faults import BinaryFault
 from quorate.language.host import CallEnd
 from quorate.language.opcodes import TABLE, Op, Trap
+from quorate.language.refusal_reasons import BinaryFault
 
 VECTORS = vectors()
 

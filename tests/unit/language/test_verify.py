@@ -13,10 +13,10 @@ from quorate.language.assembler import with_stacks
 from quorate.language.binary import Binary, Export, Function, encode
 from quorate.language.decoding import Instruction, decode, encode_sleb
 from quorate.language.decoding import encode as encode_instruction
-from quorate.language.faults import BinaryFault
 from quorate.language.host import Call, Context
 from quorate.language.opcodes import CELL_MAX, CELL_MIN, TABLE, Immediate, Op
 from quorate.language.reference import run
+from quorate.language.refusal_reasons import BinaryFault
 from quorate.language.state import ContractState
 from quorate.language.verify import load
 

@@ -10,7 +10,7 @@ from tests.support.ledger_services import GIGA_FUEL, MEBIBYTE_DAY, MINUTE, TERMS
 from tests.support.ledger_world import BALANCE
 from tests.support.long_mode import FRESH, sample
 
-from quorate.hosting.chain import first_head
+from quorate.hosting.head_chain import first_head
 from quorate.hosting.money import DAY_USED, GIGA, NO_MONEY, usual_day_micro, why_halted
 from quorate.model.units import AMOUNT_MAX, DAY_MS, HOUR_MS, MIB
 

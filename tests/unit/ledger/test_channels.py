@@ -15,7 +15,7 @@ from quorate.ledger.obligations import obligations_of
 from quorate.market.channel import check_voucher
 from quorate.model.channel import Voucher
 from quorate.model.codec import decode
-from quorate.model.departure import AskObligations
+from quorate.model.node_departure import AskObligations
 
 
 def test_a_draw_pays_the_difference_and_the_payee_ends_the_channel_at_once() -> None:

@@ -11,13 +11,13 @@ from tests.support.ledger_services import MINUTE, TERMS, Hosted, host, hosts, op
 from tests.support.ledger_world import BALANCE, BOND, World
 
 from quorate.execute.engine import RELEASED_ENGINE
-from quorate.hosting.chain import first_head, milestone_of
+from quorate.hosting.head_chain import first_head, milestone_of
 from quorate.ledger import invariants
 from quorate.ledger.obligations import obligations_of
 from quorate.ledger.services import event_of, rows_for
 from quorate.ledger.state import with_account
 from quorate.model.codec import encode
-from quorate.model.departure import AskObligations
+from quorate.model.node_departure import AskObligations
 from quorate.model.service import AskServices
 from quorate.model.transaction import WithdrawOffer
 from quorate.model.units import DAY_MS, HOUR_MS

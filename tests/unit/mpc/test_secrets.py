@@ -15,21 +15,21 @@ from quorate.mpc.dealer import deal, join
 from quorate.mpc.faults import NoHonestPair
 from quorate.mpc.frames import Trio
 from quorate.mpc.local_parties import run_three
-from quorate.privacy.tiers.shares import parts
+from quorate.privacy.tiers.shares import input_parts
 
 ONE, OTHER = b"1" * 32, b"2" * 32
 
 
 def held(content_key: bytes) -> Counter[bytes]:
     """How many members have each secret."""
-    wraps = [parts.member_secret(content_key, place) for place in PLACES]
+    wraps = [input_parts.member_secret(content_key, place) for place in PLACES]
     return Counter(wrap[at : at + 32] for wrap in wraps for at in range(0, len(wrap), 32))
 
 
 def test_a_member_has_neither_the_seed_of_the_other_pair_nor_that_of_the_deal() -> None:
     assert sorted(held(ONE).values()) == [1] * 6 + [2] * 3 + [3]
-    assert not {ONE, parts.deal_seed(ONE), *held(OTHER)} & set(held(ONE))
-    assert parts.deal_seed(ONE) != parts.deal_seed(OTHER)
+    assert not {ONE, input_parts.deal_seed(ONE), *held(OTHER)} & set(held(ONE))
+    assert input_parts.deal_seed(ONE) != input_parts.deal_seed(OTHER)
 
 
 def test_no_part_tells_the_key_of_the_result() -> None:
@@ -50,4 +50,4 @@ def test_masks_and_greetings_need_the_pair_seed() -> None:
 
 def test_the_proof_of_a_share_needs_the_key_and_covers_status_and_share() -> None:
     given = (ONE, "success", b"a"), (OTHER, "success", b"a"), (ONE, "session_failed", b"a"), (ONE, "success", b"b")
-    assert len({parts.share_proof(*each) for each in given}) == len(given)
+    assert len({input_parts.share_proof(*each) for each in given}) == len(given)

@@ -14,8 +14,8 @@ from quorate.crypto.data_sealing import chunk_list, use_of
 from quorate.errors import DiskFull
 from quorate.model.dataset import DataUse, stored_bytes
 from quorate.model.units import DAY_MS
-from quorate.node import data_store
-from quorate.node.data_store import DataStore
+from quorate.node import data_set_store
+from quorate.node.data_set_store import DataStore
 
 SIZE = 1_000
 SETS = {name: sealed_set({"file": noise(SIZE)}, name) for name in "abcd"}
@@ -100,7 +100,7 @@ async def test_a_set_goes_with_its_last_holder(room: Room) -> None:
 
 
 async def test_the_number_of_sets_is_limited(room: Room, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(data_store, "SETS_MAX", 1)
+    monkeypatch.setattr(data_set_store, "SETS_MAX", 1)
     await room.fetch("ab")
     await room.hold("c")
     with pytest.raises(DiskFull, match="too many"):

@@ -12,8 +12,8 @@ from tests.support.policy_texts import ANYTHING, STAYS, policy_text, rule
 from quorate.errors import BadText, InvalidField
 from quorate.policy.facts import SAMPLE, JobQuestion, Question
 from quorate.policy.job_start import judged
+from quorate.policy.lint import facts_given, reviewed, supposed, tried, warnings_of
 from quorate.policy.read import Policy, read_policy
-from quorate.policy.review import facts_given, reviewed, supposed, tried, warnings_of
 from quorate.policy.rulebook import Rulebook
 from quorate.policy.rules import SILENCE, Decision, decide, decide_each
 

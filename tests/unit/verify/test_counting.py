@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 
 from quorate.errors import InvalidField
 from quorate.model.demands import Proof
+from quorate.verify.collusion_odds import odds
 from quorate.verify.methods import method_of
-from quorate.verify.odds import odds
 from quorate.verify.verdicts import count
 
 # Thresholds

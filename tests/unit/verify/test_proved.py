@@ -30,7 +30,7 @@ from quorate.model.transaction import PROVED_INPUT_BYTES_MAX, ProofFiles
 from quorate.verify.methods import OWN
 from quorate.verify.proved_claims import ProvedClaim, RunResult, checked, nonce_of, proof_in
 from quorate.verify.stark.network_system import system_named
-from quorate.verify.stark.provable import WITHOUT_PROOF
+from quorate.verify.stark.provable_functions import WITHOUT_PROOF
 from quorate.verify.stark.system import ProofSystem, ProofTerms, shipped
 
 deal = cache(ProvedDeal)

@@ -14,7 +14,7 @@ from quorate.language.opcodes import TABLE, Op
 from quorate.language.verify import load
 from quorate.model.stark import ARGUMENT_BYTES_MAX, StarkArgument, StarkStatement
 from quorate.verify.stark import statements
-from quorate.verify.stark.provable import WITHOUT_PROOF, require_provable
+from quorate.verify.stark.provable_functions import WITHOUT_PROOF, require_provable
 from quorate.verify.stark.statements import argument_of, line_of
 
 INCOME, YEARS = argument_of("income", 90_000, hidden=True), argument_of("years", 9)

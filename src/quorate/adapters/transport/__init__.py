@@ -1,8 +1,8 @@
 """Messages between nodes. `zenoh` implements `quorate.ports.Transport`. From the top down:
 
-    zenoh                       the port; `stream` repeats what a broken link lost, `ranges` fetches blobs
-    routes                      who is there (`attendance`) and who sent a frame: `direct`, or `relayed` by `hubs`
-    zenoh_session               the library and its threads (`bridge`, `lane`); `session_options`, `key_names`
+    zenoh          the port; `reliable_stream` repeats what a broken link lost, `blob_ranges` fetches blobs
+    mesh_base      who is there (`reachability`) and who sent a frame: `direct_mesh`, or `hubs` and `relayed_frames`
+    zenoh_session  the library and its threads (`send_queue`); `session_options`, `key_names`
 
 `limits` and `handler_queue` hold what every transport needs. Importing this package imports no transport.
 """

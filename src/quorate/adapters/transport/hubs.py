@@ -12,9 +12,9 @@ from collections.abc import Mapping
 from math import inf
 
 from quorate.adapters.transport.limits import MEMBERS_MAX
+from quorate.adapters.transport.mesh_base import Above
 from quorate.adapters.transport.mesh_settings import MeshSettings
-from quorate.adapters.transport.relayed import SIDES, RelayedRoutes
-from quorate.adapters.transport.routes import Above
+from quorate.adapters.transport.relayed_frames import SIDES, RelayedRoutes
 from quorate.adapters.transport.session_options import hub_options, spoke_options
 from quorate.crypto.digests import digest
 from quorate.crypto.signing import Identity

@@ -17,14 +17,14 @@ from functools import partial
 from typing import BinaryIO
 
 from quorate.adapters.transport.blob_ranges import Ranges
-from quorate.adapters.transport.direct import DirectRoutes
+from quorate.adapters.transport.direct_mesh import DirectRoutes
 from quorate.adapters.transport.handler_queue import HandlerQueue
 from quorate.adapters.transport.hubs import HubRoutes, SpokeRoutes
 from quorate.adapters.transport.key_names import Channel
 from quorate.adapters.transport.limits import MESSAGE_BYTES_MAX, check_message, check_range
+from quorate.adapters.transport.mesh_base import Above, Routes
 from quorate.adapters.transport.mesh_settings import MeshSettings, check_credentials, check_settings
 from quorate.adapters.transport.reliable_stream import KEPT_BYTES_MAX, NAME_BYTES, Stream
-from quorate.adapters.transport.routes import Above, Routes
 from quorate.errors import WorldError
 from quorate.model.discovery import check_pattern, check_replies
 from quorate.model.units import Digest, Millis, NodeId

@@ -18,16 +18,16 @@ from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.output_files import require_place, write_whole
 from quorate.cli.times import typed_time_ms
 from quorate.client.credentials.store import CredentialStore
-from quorate.client.drafting.sources import content_of
+from quorate.client.drafting.input_sources import content_of
 from quorate.client.keyring import pseudonym_keyring
-from quorate.credentials.tokens import read_credential
+from quorate.credentials.token_parser import read_credential
 from quorate.model.credential_views import CREDENTIAL_DAYS, CredentialKind, CredentialView, IssuerPapers
 from quorate.model.grant import DID, did_of
 from quorate.node.config import home_folder
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
-    from quorate.client.credentials.node_audit import NodeAudit
+    from quorate.client.credentials.known_answer_audit import NodeAudit
     from quorate.client.drafting.builder import Builder
 
 EXAMPLE = "quorate credential issue node provider-1 --claim region=TG --claim owner=Lome"
@@ -360,8 +360,8 @@ def audit(
     every
         Go on at random times, so many seconds apart on average.
     """
-    from quorate.client.credentials.node_audit import audits, challenge
-    from quorate.client.drafting.run import RunRequest, builder_of
+    from quorate.client.credentials.known_answer_audit import audits, challenge
+    from quorate.client.drafting.request_to_job import RunRequest, builder_of
 
     if every is not None and not 0 < every < 1e9:
         raise errors.InvalidField(str(every), field="every", limit="more than 0 seconds", fix="such as 3600")

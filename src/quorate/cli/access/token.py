@@ -10,7 +10,7 @@ from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.client.access import in_range, token_named
-from quorate.client.clock import now_ms
+from quorate.client.wall_clock import now_ms
 from quorate.model.access_views import TOKEN_DAYS, TokenOrder, TokenView
 
 REFUSALS = (errors.InvalidField, errors.NotSignedIn, errors.NotAllowed, errors.UnknownAccess, *WORLD)

@@ -128,10 +128,10 @@ for story in products.DEMOS:
 
 def _best_runtime(narrator: Narrator) -> str:
     """Installs real CPython where this machine can jail it, and else one in WebAssembly."""
-    from quorate.execute.native import requirements
+    from quorate.execute.native import host_requirements
 
-    if not requirements.is_hidden():
-        lack = requirements.lack() or foreground.run(lambda: _try_native(narrator))
+    if not host_requirements.is_hidden():
+        lack = host_requirements.lack() or foreground.run(lambda: _try_native(narrator))
         if not lack:
             return NATIVE
         narrator.step(f"The script will run in {RUNTIME}, because {NATIVE} cannot run here")
@@ -173,7 +173,7 @@ def add_runtime(narrator: Narrator) -> None:
 
 
 def _draft(runtime: str, narrator: Narrator) -> Draft:
-    from quorate.client.drafting.run import RunRequest, builder_of
+    from quorate.client.drafting.request_to_job import RunRequest, builder_of
 
     narrator.step(f"$ quorate run {SCRIPT} --file {TABLE}" + ("" if runtime == RUNTIME else f" --runtime {runtime}"))
     with contextlib.chdir(example(FOLDER, SCRIPT).parent):

@@ -14,7 +14,7 @@ from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.machines.network_upgrade import asked_releases, release_cells, say_protocol
-from quorate.client.clock import now_ms
+from quorate.client.wall_clock import now_ms
 from quorate.model.admission_views import (
     USUAL_MINUTES,
     InvitationOrder,

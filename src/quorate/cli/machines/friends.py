@@ -14,7 +14,7 @@ from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.job_options import whole_number
 from quorate.cli.machines.money import Amount
 from quorate.client.formatting.friends import friend_line
-from quorate.client.friends import node_named
+from quorate.client.friend_names import node_named
 from quorate.model.friends import FriendList, FriendOrder, Repayment
 
 Request = TypeVar("Request")

@@ -15,7 +15,7 @@ from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.machines.admission import REFUSALS, say_invitation
 from quorate.cli.machines.node_join import JOIN_REFUSALS, become_member, read_invitation
-from quorate.client.clock import now_ms
+from quorate.client.wall_clock import now_ms
 from quorate.model.admission_views import USUAL_MINUTES, InvitationOrder
 from quorate.model.views import LedgerView
 from quorate.node.config import home_folder

@@ -12,7 +12,7 @@ from quorate.api.endpoints import prices
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
-from quorate.model.price_views import PriceOrder
+from quorate.model.provider_price_views import PriceOrder
 
 price_app = App(
     name="price",

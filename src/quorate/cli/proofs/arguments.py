@@ -13,8 +13,8 @@ _SECRETS_BYTES_MAX = 4 << 20
 
 def named_values(words: Iterable[str], option: str) -> dict[str, str | bytes]:
     """A value that begins with @ stands for the bytes of that file."""
+    from quorate.client.proofs.arguments import named_texts
     from quorate.client.proofs.programs import whole
-    from quorate.client.proofs.values import named_texts
     from quorate.model.stark import ARGUMENT_BYTES_MAX
 
     return {

@@ -15,9 +15,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from quorate.client.keyring import Keyring
-from quorate.credentials import dids, issue, openvc
-from quorate.credentials.openvc import IssuerKey
-from quorate.credentials.tokens import read_credential
+from quorate.credentials import dids, issue, sd_jwt_library
+from quorate.credentials.sd_jwt_library import IssuerKey
+from quorate.credentials.token_parser import read_credential
 from quorate.errors import ContradictoryOptions, InvalidField, TooLarge, WrongKey
 from quorate.files.keys import read_secret, write_secret
 from quorate.files.private import await_lock, make_private_folder, replace_file, world_error
@@ -38,7 +38,7 @@ class CredentialIssuer:
     @contextmanager
     def _locked(self) -> Iterator[None]:
         """Two commands at once must not take one place, or lose a revocation."""
-        openvc.require_library()
+        sd_jwt_library.require_library()
         try:
             make_private_folder(self._path)
             with (self._path / "lock").open("w") as lock:

@@ -7,12 +7,12 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from quorate.client.clock import now_ms
 from quorate.client.credentials.issuer import CredentialIssuer
 from quorate.client.keyring import USER, keyring_of
-from quorate.credentials import openvc
+from quorate.client.wall_clock import now_ms
+from quorate.credentials import sd_jwt_library
 from quorate.credentials.issue import IssuerWord, require_sound
-from quorate.credentials.tokens import TYPE_PREFIX, read_credential, subject_of_file
+from quorate.credentials.token_parser import TYPE_PREFIX, read_credential, subject_of_file
 from quorate.credentials.verify import TrustFiles, proved, signed_content
 from quorate.errors import BadCredential, InvalidField, RevokedCredential
 from quorate.model.credential_views import (
@@ -105,7 +105,7 @@ class CredentialStore:
         return self._view(text, trust, at_ms)
 
     def _views(self, texts: Iterable[str]) -> list[CredentialView]:
-        openvc.require_library()
+        sd_jwt_library.require_library()
         trust, now_ms = self.folder.trust(), self._now_ms()
         return sorted((self._view(text, trust, now_ms) for text in texts), key=lambda view: view.issued_ms)
 

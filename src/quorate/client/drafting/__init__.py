@@ -1,1 +1,1 @@
-"""Makes a draft from what a user has: programs, scripts, files and options. Nothing is sent. Begin at `run`."""
+"""Makes a draft from what a user has: programs, scripts, files and options. Begin at `request_to_job`."""

@@ -25,10 +25,10 @@ from quorate.client.drafting.defaults import (
     AskedLimits,
     wheels_ms,
 )
+from quorate.client.drafting.input_sources import Source, content_of, module_of
 from quorate.client.drafting.lane_choice import first_packed
 from quorate.client.drafting.proof_choice import AskedProof, unprovable
 from quorate.client.drafting.sold_functions import USUAL_LIMITS, voted_on
-from quorate.client.drafting.sources import Source, content_of, module_of
 from quorate.client.lanes import ScriptLanes
 from quorate.client.legacy_policy import FirstDemands
 from quorate.crypto.data_sealing import uses_of
@@ -36,7 +36,7 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused
 from quorate.execute.functions.task import function_program
 from quorate.execute.kinds import kind_of
-from quorate.execute.wasm.linking import import_name
+from quorate.execute.wasm.link_check import import_name
 from quorate.model import job as model
 from quorate.model.contract_call import CALL_OUTCOME
 from quorate.model.demands import Demands, ProofMethod, Timeouts, allowed_parts, operators_named

@@ -7,11 +7,11 @@ from pathlib import Path
 from typing import NamedTuple, TypeAlias
 
 from quorate.client.drafting import contract_calls
+from quorate.client.drafting.input_sources import is_contract, module_of
 from quorate.client.drafting.proof_choice import unprovable
-from quorate.client.drafting.sources import is_contract, module_of
 from quorate.client.drafting.wasm_programs import is_command
+from quorate.client.proofs.arguments import NamedValues, value_for
 from quorate.client.proofs.programs import FileOrBytes, ProvableProgram, name_of, program_of, start_of
-from quorate.client.proofs.values import NamedValues, value_for
 from quorate.errors import NotProvable, TooLarge, WrongArguments
 from quorate.execute.contract_declaration import WASM_MAGIC
 from quorate.execute.contracts.outcomes import arguments_value
@@ -26,7 +26,7 @@ from quorate.model.program import Program
 from quorate.model.stark import CLASSES, CYCLES_MAX
 from quorate.model.transaction import PROVED_INPUT_BYTES_MAX
 from quorate.model.units import Fuel, Millis
-from quorate.verify.stark.provable import require_provable
+from quorate.verify.stark.provable_functions import require_provable
 
 CallValues: TypeAlias = NamedValues | Sequence[int | bytes | str]
 

@@ -12,7 +12,7 @@ from typing import NamedTuple
 import msgspec
 
 from quorate.client.drafting.container_pins import can_pin
-from quorate.client.drafting.sources import content_of
+from quorate.client.drafting.input_sources import content_of
 from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField, PolicyRefused, TooLarge
 from quorate.execute.containers.archive import FIELD, SavedImage, read_image

@@ -19,7 +19,7 @@ from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import enough_operators, processor_ms_of_run, wheels_ms
 from quorate.client.lanes import Choices, Packing, ScriptLane, ScriptLanes
 from quorate.errors import BadScript, ContradictoryOptions, MissingPackage, QuorateError, UserError, WorldError
-from quorate.execute.native import requirements
+from quorate.execute.native import host_requirements
 from quorate.execute.native.program import lock_of
 from quorate.execute.runtimes.published import published, runtime_of
 from quorate.execute.sandbox.command import LAYERS
@@ -205,7 +205,7 @@ def packed_draft(draft: Draft, packing: Packing, *, is_chosen: bool = False) -> 
 
 async def prepare_machine(note: Callable[[str], None]) -> str:
     """Installs the root at its first need. Returns why this machine cannot run the lane, with the fix."""
-    if lack := requirements.lack():
+    if lack := host_requirements.lack():
         return lack
     from quorate.client.package_download import from_peers
     from quorate.execute.native.install import install_root

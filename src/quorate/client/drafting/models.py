@@ -12,11 +12,11 @@ import msgspec
 
 from quorate.client.draft import ModelTerms, ResourceLimits
 from quorate.client.drafting.defaults import AskedLimits
-from quorate.client.drafting.sources import Source, content_of
+from quorate.client.drafting.input_sources import Source, content_of
 from quorate.client.model_worker import MEMORY_BYTES, with_worker
 from quorate.crypto.digests import blob_digest
 from quorate.errors import ContradictoryOptions, InvalidField, NotAModel, TooLarge
-from quorate.execute.models.outline import ModelOutline
+from quorate.execute.models.signature import ModelOutline
 from quorate.execute.models.task import MODEL, InputForm, InputRead, ReadInput
 from quorate.execute.models.workers import ModelWorker, require_packages
 from quorate.execute.warm_workers.workers import LOAD_S, WorkerStopped

@@ -15,7 +15,7 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from quorate.client.drafting.sources import module_of
+from quorate.client.drafting.input_sources import module_of
 from quorate.errors import CompileError, InvalidField, MissingCompiler, UnreadableFile
 
 RUST_TARGETS = ("wasm32-wasip1", "wasm32-wasi")

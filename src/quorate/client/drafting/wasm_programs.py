@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Literal
 import msgspec
 
 from quorate import errors
-from quorate.client.drafting.sources import module_of
+from quorate.client.drafting.input_sources import module_of
 from quorate.crypto.digests import blob_digest
 from quorate.execute.wasm.compile_limits import DEFAULT, GuardLimits, inspect, inspect_together
 from quorate.execute.wasm.import_policy import BUFFER_ENTRY, ENTRY_DEFAULT, check_program, given_for, takes_buffer
-from quorate.execute.wasm.linking import foreign_imports, link_order
+from quorate.execute.wasm.link_check import foreign_imports, link_order
 from quorate.execute.wasm.sections import Outline
 from quorate.execute.wasm.wasi.abi import MODULE
 from quorate.model.program import Program

@@ -19,9 +19,9 @@ from typing import Any, Generic, ParamSpec, TypeVar, overload
 
 from quorate.client.draft import Draft
 from quorate.client.drafting.python.script import Script
-from quorate.client.drafting.run import builder_of, python_runnable
-from quorate.client.functions.calls import FunctionCalls
-from quorate.client.functions.classes import OwnClasses, require_returnable
+from quorate.client.drafting.request_to_job import builder_of, python_runnable
+from quorate.client.functions.argument_classes import OwnClasses, require_returnable
+from quorate.client.functions.call_batch import FunctionCalls
 from quorate.client.functions.options import FunctionOptions
 from quorate.client.functions.source_excerpt import excerpt_of, origin_of
 from quorate.errors import InvalidField, WrongArguments

@@ -10,7 +10,7 @@ import msgspec
 
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import AskedLimits
-from quorate.client.drafting.run import RunRequest
+from quorate.client.drafting.request_to_job import RunRequest
 from quorate.client.keyring import keyring_of
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.model.buying import WAYS

@@ -9,8 +9,8 @@ from quorate.client.models.results import ModelResult, arrays_in
 from quorate.client.models.split_files import KeptSplit, OwnSplits
 from quorate.errors import MalformedBytes, MissingExtra, MissingTail, QuorateError
 from quorate.execute.models.task import RunModel
+from quorate.model.model_split import SplitTerms
 from quorate.model.output import Output
-from quorate.model.split import SplitTerms
 from quorate.model.tensors import Tensors
 from quorate.model.trap import RunStatus
 from quorate.model.units import JobId

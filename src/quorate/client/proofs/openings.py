@@ -8,8 +8,8 @@ from typing import Annotated, TypeAlias
 import msgspec
 from msgspec import Meta
 
+from quorate.client.proofs.arguments import NamedValues, value_by_form
 from quorate.client.proofs.programs import FileOrBytes, name_of, whole
-from quorate.client.proofs.values import NamedValues, value_by_form
 from quorate.errors import BadCommitment, BadText, TooLarge
 from quorate.language.host import Argument
 from quorate.model.units import MIB

@@ -6,10 +6,10 @@ import secrets
 
 import msgspec
 
+from quorate.client.proofs.arguments import NamedValues, value_for
 from quorate.client.proofs.openings import ProofOpening
 from quorate.client.proofs.programs import FileOrBytes, ProvableProgram, program_of
 from quorate.client.proofs.purposes import NO_PURPOSE, nonce_of, purpose_of
-from quorate.client.proofs.values import NamedValues, value_for
 from quorate.errors import InvalidField, WrongArguments
 from quorate.language.binary import ArgumentKind, Export
 from quorate.language.host import Argument, Call
@@ -17,7 +17,7 @@ from quorate.language.opcodes import CELL_MAX
 from quorate.model.codec import encode
 from quorate.model.stark import StarkProof, StarkStatement
 from quorate.verify.stark import statements
-from quorate.verify.stark.provable import export_of, require_provable
+from quorate.verify.stark.provable_functions import export_of, require_provable
 from quorate.verify.stark.system import SALT_BYTES, Hidden, ProofTerms, shipped
 
 HIDDEN_ROWS_MIN = 1024

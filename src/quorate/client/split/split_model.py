@@ -21,8 +21,8 @@ import msgspec
 from quorate.client import gaussian_noise
 from quorate.client.draft import Draft, SplitEnds
 from quorate.client.drafting.builder import Builder
+from quorate.client.drafting.input_sources import Source, content_of
 from quorate.client.drafting.models import TOKENIZER, ModelStart, form_of, model_program, model_terms, read_model
-from quorate.client.drafting.sources import Source, content_of
 from quorate.client.model_worker import MEMORY_BYTES, with_worker
 from quorate.client.models import split_files
 from quorate.client.products import layers_on_shares
@@ -31,15 +31,15 @@ from quorate.client.split.wording import WORDS_OF, found_line
 from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import BadCut, BadEpsilon, ContradictoryOptions, NotAModel, ReadableActivations, WideBottleneck
 from quorate.execute.frames import Frame
-from quorate.execute.models.outline import ModelOutline
+from quorate.execute.models.signature import ModelOutline
 from quorate.execute.models.split import worker_messages
 from quorate.execute.models.task import InputRead, ReadInput
 from quorate.execute.models.workers import ModelWorker
 from quorate.execute.warm_workers.workers import WorkerStopped
 from quorate.model.codec import encode
 from quorate.model.job import INPUT_BYTES_MAX
+from quorate.model.model_split import BOTTLENECK_VALUES_MAX, READABLE, RECOVERED_PERCENT_MAX, SplitTerms, epsilon_text
 from quorate.model.program import Program
-from quorate.model.split import BOTTLENECK_VALUES_MAX, READABLE, RECOVERED_PERCENT_MAX, SplitTerms, epsilon_text
 from quorate.model.tensors import Tensor, Tensors
 from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.node.config import home_folder

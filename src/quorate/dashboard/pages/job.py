@@ -8,11 +8,11 @@ import contextlib
 from quorate import errors
 from quorate.client.drafting.excluded_files import some
 from quorate.client.formatting.units import short
-from quorate.client.proofs.files import PROOF_SUFFIX
+from quorate.client.proofs.file_detection import PROOF_SUFFIX
 from quorate.dashboard import job_labels, results
 from quorate.dashboard.page import Download, Headline, Page, PageRequest, done, sentence
+from quorate.model.model_split import split_lines
 from quorate.model.mpc_owners import OWNERS_MEDIA
-from quorate.model.split import split_lines
 from quorate.model.views import JobView
 from quorate.privacy.tiers import tier_called
 from quorate.receipt.verify import STEPS, to_json

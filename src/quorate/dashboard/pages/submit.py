@@ -17,10 +17,10 @@ from quorate.client.draft import Draft
 from quorate.client.drafting import bytecode
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import QUORUM, AskedLimits, Fitted
-from quorate.client.drafting.run import SUFFIXES, RunRequest, builder_of, refuse_script_options
-from quorate.client.drafting.sources import is_contract
+from quorate.client.drafting.input_sources import is_contract
+from quorate.client.drafting.request_to_job import SUFFIXES, RunRequest, builder_of, refuse_script_options
 from quorate.client.formatting.units import money
-from quorate.client.proofs.values import named_texts
+from quorate.client.proofs.arguments import named_texts
 from quorate.dashboard.page import Elsewhere, Headline, Page, PageRequest
 from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, QuorateError, UnaffordableJob, UserError
 from quorate.model.buying import NOW

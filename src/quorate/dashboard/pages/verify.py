@@ -6,7 +6,7 @@ import asyncio
 
 from quorate.api.endpoints import digest_named
 from quorate.client.enclave_reports import FILE_BYTES_MAX, EvidenceQuestion
-from quorate.client.proofs.files import PROOF_FILE_BYTES_MAX, is_proof
+from quorate.client.proofs.file_detection import PROOF_FILE_BYTES_MAX, is_proof
 from quorate.dashboard.page import Headline, Page, PageRequest, sentence
 from quorate.dashboard.results import checked
 from quorate.errors import InvalidField

@@ -22,7 +22,7 @@ from quorate.execute.jail import machine_name
 from quorate.execute.pins.pinning import pinned, pins_digest
 from quorate.execute.sandbox.command import JailCommand
 from quorate.execute.sandbox.engine import SandboxEngine, log
-from quorate.execute.sandbox.requirements import lack_of_jail
+from quorate.execute.sandbox.host_requirements import lack_of_jail
 from quorate.execute.sandbox.selftest import SHELL, probe_walls
 from quorate.execute.wasm.code_cache import cache_folder
 from quorate.execute.wasm.machine_code import forbids_execution

@@ -16,8 +16,8 @@ from wasmtime import _bindings as bindings
 
 from quorate.errors import TooLarge, UnknownFunction
 from quorate.execute.contract_wasm import abi
-from quorate.execute.contract_wasm.calls import ContractSession
 from quorate.execute.contract_wasm.declaration import Interface, interface_of
+from quorate.execute.contract_wasm.host_functions import ContractSession
 from quorate.execute.wasm.compile_limits import CONTRACTS
 from quorate.execute.wasm.wasi.meter import FUEL_RESERVE
 from quorate.execute.wasm.wasmtime_engine import (

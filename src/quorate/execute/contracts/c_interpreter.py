@@ -17,7 +17,7 @@ from wasmtime import _bindings as bindings
 
 from quorate.execute.engine import WASM_PAGE_BYTES
 from quorate.execute.wasm.settings import COMPACT_SETTINGS, HOST_SETTINGS, address_space_is_wide
-from quorate.language.flat import ANSWER_BYTES, NeedsRoom, answer_size, decode_answer, encode_request
+from quorate.language.flat_call_encoding import ANSWER_BYTES, NeedsRoom, answer_size, decode_answer, encode_request
 from quorate.language.host import Call, CallEnd, Context, EngineFault
 from quorate.language.state import ContractState
 from quorate.model.units import MIB

@@ -52,7 +52,7 @@ def machine_engine() -> CallEngine:
 
 def translation_engine() -> CallEngine:
     """Each contract translated to WebAssembly."""
-    from quorate.execute.contracts.translation import TranslationEngine
+    from quorate.execute.contracts.translated_engine import TranslationEngine
 
     engine = TranslationEngine()
 

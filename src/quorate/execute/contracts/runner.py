@@ -110,7 +110,7 @@ class CallRunner:
 
 def _translator() -> Callable[[bytes], Calling]:
     """Returns a function that translates and compiles a binary, so that it can be called."""
-    from quorate.execute.contracts.translation import TranslationEngine
+    from quorate.execute.contracts.translated_engine import TranslationEngine
     from quorate.language.verify import load
 
     engine = TranslationEngine()

@@ -12,9 +12,9 @@ import numpy as np
 
 from quorate.errors import TooLarge, WrongTensor
 from quorate.execute.models.numpy_arrays import tensors_of, unpacked_arrays
-from quorate.execute.models.outline import ModelOutline
+from quorate.execute.models.signature import ModelOutline
 from quorate.execute.models.task import InputRead, ReadInput
-from quorate.execute.models.text import TextReader
+from quorate.execute.models.tokenizer import TextReader
 from quorate.model.codec import encode
 from quorate.model.tensors import Tensors
 

@@ -11,7 +11,7 @@ import re
 from typing import Any
 
 from quorate.errors import NotAModel, UnsupportedOperator, WrongTensor
-from quorate.execute.models.graph import EXPORT_AGAIN, outline_of_model, parsed_model
+from quorate.execute.models.graph_checks import EXPORT_AGAIN, outline_of_model, parsed_model
 from quorate.execute.models.numpy_arrays import NamedArrays
 
 os.environ["ORT_DISABLE_TELEMETRY"] = "1"
@@ -60,7 +60,7 @@ def _options() -> Any:
     options.execution_mode = onnxruntime.ExecutionMode.ORT_SEQUENTIAL
     options.log_severity_level = _SILENT
     options.enable_cpu_mem_arena = False  # an arena doubles, and would reach a memory limit at half of it
-    options.add_session_config_entry("session.load_model_format", "ONNX")  # the format that `graph` has checked
+    options.add_session_config_entry("session.load_model_format", "ONNX")  # the format that was checked
     return options
 
 

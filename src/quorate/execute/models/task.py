@@ -6,7 +6,7 @@ from typing import Literal, TypeAlias
 
 from quorate.execute.engine import Task
 from quorate.execute.frames import Frame
-from quorate.execute.models.outline import ModelOutline
+from quorate.execute.models.signature import ModelOutline
 
 MODEL = "model"
 RUNS_MODELS = "model:pure"

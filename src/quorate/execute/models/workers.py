@@ -9,7 +9,7 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField, MissingExtra
 from quorate.execute.child_process import PYTHON
 from quorate.execute.engine import Execution, Task
-from quorate.execute.models.outline import ModelOutline
+from quorate.execute.models.signature import ModelOutline
 from quorate.execute.models.task import LoadModel, ModelLoaded, ModelTask, RunModel
 from quorate.execute.warm_workers.process import WarmWorkerEnded
 from quorate.execute.warm_workers.workers import LOAD_S, WarmWorker, WorkerStopped

@@ -10,7 +10,7 @@ import msgspec
 
 from quorate.execute.cpu_share import WHOLE_CORE
 from quorate.execute.engine import Batch, Execution, RunEnd, Task
-from quorate.execute.native import requirements
+from quorate.execute.native import host_requirements
 from quorate.execute.native.command import DATA, script_command
 from quorate.execute.native.data_sets import OpenedData
 from quorate.execute.native.program import entry, lock_of
@@ -41,7 +41,7 @@ class NativeScripts(SandboxEngine):
         return task.profile == NATIVE
 
     async def start(self) -> None:
-        self.lack = requirements.lack()
+        self.lack = host_requirements.lack()
         self._data.sweep()
 
     async def close(self) -> None:
@@ -81,7 +81,7 @@ class OfferedScripts(NativeScripts):
         self._watching: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
-        if not requirements.is_hidden():
+        if not host_requirements.is_hidden():
             self._data.sweep()
             self._watching = asyncio.create_task(self._watch(await self._poll()))
 
@@ -102,11 +102,11 @@ class OfferedScripts(NativeScripts):
             self.capabilities = ()
             self.lack = "the native lane is not turned on; fix: quorate runtime add native"
         elif not self.capabilities:
-            lack = requirements.lack() or await self_test(self.store, self.supervisors)
+            lack = host_requirements.lack() or await self_test(self.store, self.supervisors)
             if lack and lack != self.lack:
                 log.error("the native lane is not offered: %s", lack)
             self.lack = lack
             if lack:
                 return RETRY_S
-            self.capabilities = tuple(f"{NATIVE}:{entry(maker)}" for maker in sorted({"", requirements.maker()}))
+            self.capabilities = tuple(f"{NATIVE}:{entry(maker)}" for maker in sorted({"", host_requirements.maker()}))
         return POLL_S

@@ -12,12 +12,12 @@ from collections.abc import Callable
 from pathlib import Path
 
 from quorate.errors import UnreadableFile, UnsupportedMachine
-from quorate.execute.native import conda_unpack, requirements
-from quorate.execute.native.root import PYTHON_VERSION, root_packages, tool_wheels
+from quorate.execute.native import conda_unpack, host_requirements
+from quorate.execute.native.rootfs import PYTHON_VERSION, root_packages, tool_wheels
 from quorate.execute.native.store import NativeStore
-from quorate.execute.native.trees import PLAIN, TOOLS, TREE, link_trees, normalise, prepare
+from quorate.execute.native.wheel_trees import PLAIN, TOOLS, TREE, link_trees, normalise, prepare
 from quorate.execute.packages.cache import CacheRecord, for_each, in_thread
-from quorate.execute.packages.files import PackageFiles, PackageSource, PinnedPackage, entry_name
+from quorate.execute.packages.file_store import PackageFiles, PackageSource, PinnedPackage, entry_name
 from quorate.execute.runtimes.published import published
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.units import MIB
@@ -146,7 +146,7 @@ def _is_intact(root: Path) -> bool:
 
 
 def _require_machine() -> None:
-    if lack := requirements.lack():
+    if lack := host_requirements.lack():
         raise _unsupported(lack)
 
 

@@ -6,7 +6,7 @@ from __future__ import annotations
 from functools import cache
 
 from quorate.crypto.digests import blob_digest, digest
-from quorate.execute.native.root import PYTHON_VERSION, root_digest
+from quorate.execute.native.rootfs import PYTHON_VERSION, root_digest
 from quorate.execute.pins.pinning import pins_digest
 from quorate.model.codec import decode, encode
 from quorate.model.program import GIVEN, NATIVE, Program

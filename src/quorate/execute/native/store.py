@@ -19,11 +19,11 @@ from pathlib import Path
 
 from quorate.errors import InvalidField, UnsupportedMachine
 from quorate.execute.native.jailed import BLOCK_BYTES
-from quorate.execute.native.root import PYTHON_VERSION, root_digest
-from quorate.execute.native.trees import TREE, link_trees, prepare
+from quorate.execute.native.rootfs import PYTHON_VERSION, root_digest
 from quorate.execute.native.wheel_tags import supported_tags
+from quorate.execute.native.wheel_trees import TREE, link_trees, prepare
 from quorate.execute.packages.cache import CacheRecord, FolderCache, for_each, in_thread
-from quorate.execute.packages.files import PackageFiles, PackageSource
+from quorate.execute.packages.file_store import PackageFiles, PackageSource
 from quorate.execute.runtimes.store import RuntimeStore
 from quorate.execute.sandbox.command import JailMount
 from quorate.execute.sandbox.supervisors import JailSupervisors

@@ -18,7 +18,7 @@ from quorate.execute import frames, linux_calls
 from quorate.execute.child_process import ChildProcess
 from quorate.execute.engine import Execution, Glimpse, Task
 from quorate.execute.pool.frozen_workers import ticks_of
-from quorate.execute.shared_buffer import SharedBuffer, new_shared_buffer
+from quorate.execute.shared_memory_buffer import SharedBuffer, new_shared_buffer
 from quorate.execute.wasm.code_cache import PreparedFiles
 from quorate.model.dataset import block_count
 from quorate.model.trap import RunStatus

@@ -1,4 +1,4 @@
-"""Sends small modules to workers, and keeps the code that they compile from them. Large ones go through `prepare`.
+"""Sends small modules to workers, and keeps the code that they compile from them. Large ones go through `precompile`.
 
 Compiled code is stored only if it comes from a worker that had not run any guest. It is loaded only with a valid MAC.
 """

@@ -24,7 +24,7 @@ class PoolSettings(NamedTuple):
     """The settings of a pool. `slots` 0 means one for each core, at most four. `warm` is how many idle workers are
     kept. `contract_engine` is one of `CONTRACT_ENGINES`. The pool polls its workers every `poll_s`. A worker that
     made no progress in `halted_polls` polls counts as halted. A module above `framed_bytes_max` is prepared
-    (`prepare`); a smaller one is sent to the worker, which compiles it. A `governor` holds each worker to a share of
+    (`precompile`); a smaller one is sent to the worker, which compiles it. A `governor` holds each worker to a share of
     a core."""
 
     slots: int = 0

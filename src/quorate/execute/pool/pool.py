@@ -35,10 +35,10 @@ from quorate.execute.pool.child import Booking, Child, WorkerStep
 from quorate.execute.pool.compiler import CompileFailed
 from quorate.execute.pool.module_loader import ModuleLoading
 from quorate.execute.pool.placement import PoolSettings, Speeds, pick, shortfall
-from quorate.execute.pool.prepare import Installed, Preparations
-from quorate.execute.pool.slots import slots_default
+from quorate.execute.pool.precompile import Installed, Preparations
 from quorate.execute.pool.task_frames import feed
 from quorate.execute.pool.timeouts import WorkerClocks
+from quorate.execute.pool.worker_count import slots_default
 from quorate.execute.wasm.code_cache import ArtefactStore, PreparedFiles
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB

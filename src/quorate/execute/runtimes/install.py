@@ -20,7 +20,7 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import DiskFull, UnsupportedMachine, WorldError
 from quorate.execute.engine import COMMAND, OUTPUT_BYTES_MAX, Limits, Task
 from quorate.execute.packages.cache import FolderCache
-from quorate.execute.packages.files import PackageFiles, PackageSource, entry_name
+from quorate.execute.packages.file_store import PackageFiles, PackageSource, entry_name
 from quorate.execute.pool.compiler import CompileFailed, compile_module
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool

@@ -11,7 +11,7 @@ import msgspec
 from quorate.errors import InvalidField, UnsupportedMachine
 from quorate.execute.engine import Engine, Execution, Glimpse, Task
 from quorate.execute.pool.placement import PoolSettings
-from quorate.execute.pool.slots import slots_default
+from quorate.execute.pool.worker_count import slots_default
 from quorate.execute.warm_workers.workers import WarmWorker, WarmWorkers, WorkerKey
 from quorate.model.claim import FUEL_PER_CPU_MS
 from quorate.model.trap import RunStatus

@@ -1,6 +1,6 @@
 """Profiles: which imports a module may have, and how it is started. Every other import is refused by name.
 
-`pure` (the default): no imports but functions of dependencies (`linking`), which a command may have too. Two shapes of
+`pure` (the default): no imports but functions of dependencies (`link_check`), which a command may have too. Two shapes of
 entry (default name `run`):
 
 * buffer: `run(pointer: i32, length: i32) -> i64` with exports `memory` and `alloc(length: i32) -> i32`. The input is
@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from quorate.errors import ForbiddenImport, InvalidField, MalformedModule, MissingEntry
 from quorate.execute.engine import COMMAND, PROFILES, PURE, Task
-from quorate.execute.wasm.linking import foreign_imports
+from quorate.execute.wasm.link_check import foreign_imports
 from quorate.execute.wasm.sections import NUMBERS_FORMAT, FunctionType, Outline
 from quorate.execute.wasm.wasi.abi import CALL_NEEDS, CALL_SIGNATURES, MODULE
 from quorate.model.program import GIVEN, GivenWord

@@ -14,7 +14,7 @@ import wasmtime
 from wasmtime import _bindings as bindings
 
 from quorate.execute.wasm.wasi.abi import CALL_SIGNATURES, MODULE, Errno
-from quorate.execute.wasm.wasi.calls import answer_call
+from quorate.execute.wasm.wasi.dispatch import answer_call
 from quorate.execute.wasm.wasi.session import WasiSession
 
 _NO_FINALIZER = ctypes.CFUNCTYPE(None, ctypes.c_void_p)()

@@ -42,7 +42,7 @@ from quorate.execute.wasm.compile_limits import DEFAULT as GUARD_DEFAULT
 from quorate.execute.wasm.compile_limits import GuardLimits, inspect, inspect_together
 from quorate.execute.wasm.data_segments import joined
 from quorate.execute.wasm.linear_memory import LinearMemories
-from quorate.execute.wasm.linking import IMPORT_FUEL, LIBRARY_FUEL, dependency_named, link_fuel, link_order
+from quorate.execute.wasm.link_check import IMPORT_FUEL, LIBRARY_FUEL, dependency_named, link_fuel, link_order
 from quorate.execute.wasm.machine_code import executable_path, outline_in
 from quorate.execute.wasm.memory_creator import creator_of, engine_with
 from quorate.execute.wasm.sections import NUMBERS_FORMAT, Outline

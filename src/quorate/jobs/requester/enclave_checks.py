@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from quorate.crypto.digests import digest
 from quorate.errors import EvidenceRefused, InvalidField
-from quorate.jobs.requester import reserves, rounds
+from quorate.jobs.requester import rounds, spare_members
 from quorate.jobs.requester.state import JobState, JobStep, Slot, note, slot_of, with_round, with_slot
 from quorate.jobs.requester.timeouts import PROBE_MS, QUIET_MS
 from quorate.model.claim import Opening
@@ -56,7 +56,7 @@ def received(state: JobState, sender: NodeId, found: MemberEvidence, now: Millis
         return state, ()  # a late or repeated answer
     if fault := _fault(state, sender, found):
         why = f"its evidence is refused: {fault}"
-        if reserves.may_step_back(state, slot):
+        if spare_members.may_step_back(state, slot):
             return rounds.lose(state, slot, why, now)
         return note(state, now, f"{sender.hex()[:8]}: {why}"), ()
     slot = replace(slot, vouched_ms=now, unanswered=0) if found.nonce else replace(slot, final=found)

@@ -15,7 +15,7 @@ import msgspec
 
 from quorate.crypto.digests import remembered_digest
 from quorate.jobs.events import Received
-from quorate.jobs.requester import endings, reserves, split_votes
+from quorate.jobs.requester import endings, spare_members, split_votes
 from quorate.jobs.requester.state import (
     GOODBYE,
     Arrival,
@@ -58,7 +58,7 @@ def start(state: JobState, now: Millis) -> JobStep:
     """Starts the next round with a new cohort, or ends the job if rounds or members are used up."""
     if state.settlement is not None:
         return endings.undelivered(state, now)
-    cohort, width = reserves.next_cohort(state)
+    cohort, width = spare_members.next_cohort(state)
     if not cohort or split_votes.is_hopeless(state):
         return split_votes.collect_or_reject(state, now)
     slots = tuple(Slot(member=member, asked_ms=now, assigned_ms=now, probed_ms=now, heard_ms=now) for member in cohort)
@@ -115,7 +115,11 @@ def _acked(state: JobState, slot: Slot, ack: Ack, event: Received, now: Millis) 
     if ack.assignment != remembered_digest(assignment(state, state.current, slot.member)):
         return state, ()
     if ack.refusal:
-        return lose(state, slot, f"refused: {ack.refusal}", now) if reserves.may_step_back(state, slot) else (state, ())
+        return (
+            lose(state, slot, f"refused: {ack.refusal}", now)
+            if spare_members.may_step_back(state, slot)
+            else (state, ())
+        )
     if slot.ack is not None:
         return state, ()
     return with_round(state, with_slot(state.current, msgspec.structs.replace(slot, ack=event.signed))), ()
@@ -255,10 +259,10 @@ def without_departed(state: JobState, departed: frozenset[NodeId], now: Millis) 
 
 def _dispensable(state: JobState, departed: frozenset[NodeId]) -> Slot | None:
     live = state.current.live
-    slot = next((slot for slot in live if slot.member in departed and reserves.may_step_back(state, slot)), None)
+    slot = next((slot for slot in live if slot.member in departed and spare_members.may_step_back(state, slot)), None)
     if slot is None:
         return None
-    others = {*(slot.member for slot in live), *reserves.spare(state)} - departed
+    others = {*(slot.member for slot in live), *spare_members.spare(state)} - departed
     return slot if len(others) >= method_of(state.terms.proof).needed(state.current.width) else None
 
 
@@ -266,7 +270,7 @@ def _opens_no_further(state: JobState, departed: frozenset[NodeId]) -> bool:
     if state.stage != "opening" or state.decided_ms:
         return False
     unopened = {slot.member for slot in state.current.live if slot.opening is None}
-    return unopened <= departed and bool(reserves.next_cohort(state)[0])
+    return unopened <= departed and bool(spare_members.next_cohort(state)[0])
 
 
 def _fill(state: JobState, now: Millis) -> JobStep:
@@ -275,7 +279,7 @@ def _fill(state: JobState, now: Millis) -> JobStep:
     current = state.current
     if state.terms.is_joint and not any(slot.commit for slot in current.live):
         return endings.break_off(state, now)
-    spare = reserves.spare(state)[: current.width - len(current.live)]
+    spare = spare_members.spare(state)[: current.width - len(current.live)]
     fresh = tuple(Slot(member=member, asked_ms=now, assigned_ms=now, probed_ms=now, heard_ms=now) for member in spare)
     if fresh:
         state = with_round(state, msgspec.structs.replace(current, slots=(*current.slots, *fresh)))
@@ -383,7 +387,7 @@ def _silence_borne(state: JobState, last_ms: Millis) -> int:
     """How long a member may be silent before it loses its place. If no other member can do its work, the round waits
     until a provider that died has started again, and a long round waits as long as it had run. A silent member of a
     call is reported soon, because the next call on the contract needs it too."""
-    if reserves.spare(state) or reserves.next_cohort(state)[0]:
+    if spare_members.spare(state) or spare_members.next_cohort(state)[0]:
         return SILENCE_MS
     return max(SILENCE_MS if state.value.core.is_drawn_by_ledger else RETURN_MS, last_ms - state.stage_ms)
 
@@ -404,7 +408,7 @@ def _lost(state: JobState, slot: Slot, heard: Mapping[NodeId, Millis], now: Mill
     if (
         not slot.started_ms
         and now >= slot.assigned_ms + state.value.core.timeouts.transfer_ms
-        and reserves.spare(state)
+        and spare_members.spare(state)
     ):
         return "transfer clock"
     return ""

@@ -14,7 +14,6 @@ from quorate.crypto.digests import body_digest, digest, value_digest
 from quorate.jobs.decoded_bodies import agreement_of, job_of
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
-from quorate.model.ask import Ask
 from quorate.model.channel import Voucher
 from quorate.model.claim import ClaimBody, Opening, RoundAbort, RoundClose, Vote
 from quorate.model.codec import decode
@@ -23,6 +22,7 @@ from quorate.model.enclave import MemberEvidence
 from quorate.model.job import Job
 from quorate.model.offer import Offer
 from quorate.model.outcome import Ending, ending_of
+from quorate.model.request_for_offers import Ask
 from quorate.model.settlement import Payment, Settlement
 from quorate.model.signed_statements import Proven, Signed
 from quorate.model.stark import StarkStatement

@@ -6,8 +6,8 @@ import ast
 from typing import Final
 
 from quorate.language.compiler import conditions, expressions
-from quorate.language.compiler.kinds import Kind, Pushed
 from quorate.language.compiler.scope import NameScope
+from quorate.language.compiler.value_types import Kind, Pushed
 from quorate.language.opcodes import Op
 
 _PLAIN: Final[dict[type[ast.operator], Op]] = {

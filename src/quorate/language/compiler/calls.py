@@ -6,10 +6,10 @@ import ast
 from typing import Final
 
 from quorate.language.compiler import conditions, expressions
-from quorate.language.compiler.kinds import Declared, Kind, Pushed
+from quorate.language.compiler.builtin_names import BUILTINS, Builtin
 from quorate.language.compiler.module import SourceFunction
-from quorate.language.compiler.names import BUILTINS, Builtin
 from quorate.language.compiler.scope import TOO_SHORT, NameScope
+from quorate.language.compiler.value_types import Declared, Kind, Pushed
 from quorate.language.opcodes import Mode, Op
 
 _OPS: Final[dict[str, tuple[tuple[Op, int], ...]]] = {

@@ -6,8 +6,8 @@ import ast
 from typing import Final
 
 from quorate.language.compiler import expressions
-from quorate.language.compiler.kinds import Kind, Pushed, join
 from quorate.language.compiler.scope import NameScope
+from quorate.language.compiler.value_types import Kind, Pushed, join
 from quorate.language.opcodes import Op
 
 COMPARISONS: Final[dict[type[ast.cmpop], Op]] = {

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from quorate.language.compiler.kinds import Kind
+from quorate.language.compiler.value_types import Kind
 from quorate.language.opcodes import ENDS, Mode, Op
 
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 import ast
 from typing import Final
 
+from quorate.language.compiler.builtin_names import BUILTINS
 from quorate.language.compiler.constants import Constant
 from quorate.language.compiler.emit import Symbol
-from quorate.language.compiler.kinds import Declared, Kind, Pushed
 from quorate.language.compiler.module import Field
-from quorate.language.compiler.names import BUILTINS
 from quorate.language.compiler.scope import NOT_NATURAL, NameScope
 from quorate.language.compiler.subset import outside
+from quorate.language.compiler.value_types import Declared, Kind, Pushed
 from quorate.language.opcodes import Mode, Op
 
 INT_BYTES: Final = 8

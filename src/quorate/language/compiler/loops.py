@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
 from quorate.language.compiler import conditions, expressions
-from quorate.language.compiler.kinds import Declared, Kind
 from quorate.language.compiler.scope import Loop, NameScope
+from quorate.language.compiler.value_types import Declared, Kind
 from quorate.language.opcodes import Op
 
 BlockCompiler = Callable[[NameScope, Sequence[ast.stmt]], None]

@@ -7,10 +7,10 @@ import ast
 from typing import Final, NamedTuple
 
 from quorate.language.binary import CELLS_MAX, MEMORY_MAX, NAME, PARAMETERS_MAX, RESULTS_MAX, STATE_MAX
+from quorate.language.compiler.builtin_names import BUILTINS, PLAIN, RESERVED
 from quorate.language.compiler.constants import Constant, constant
-from quorate.language.compiler.kinds import Declared, Kind, SourceSignature, declared, results
-from quorate.language.compiler.names import BUILTINS, PLAIN, RESERVED
 from quorate.language.compiler.subset import outside, parse, refuse
+from quorate.language.compiler.value_types import Declared, Kind, SourceSignature, declared, results
 from quorate.language.opcodes import CELL_MAX
 from quorate.language.state import KEY_BYTES_MAX
 

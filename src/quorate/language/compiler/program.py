@@ -11,14 +11,14 @@ from quorate.errors import BadContract, CompileError
 from quorate.language import binary as binaries
 from quorate.language.assembler import with_stacks
 from quorate.language.binary import EXPORTS_MAX, FUNCTIONS_MAX, Binary, Export, ExportParameter
-from quorate.language.compiler import arithmetic, calls, conditions, expressions, views
+from quorate.language.compiler import arithmetic, byte_slices, calls, conditions, expressions
 from quorate.language.compiler.emit import JUMP_OPS, Item, Symbol
-from quorate.language.compiler.kinds import Kind, Pushed, SourceSignature
 from quorate.language.compiler.layout import Layout
 from quorate.language.compiler.module import SourceFunction, SourceModule
 from quorate.language.compiler.peephole import optimise
 from quorate.language.compiler.scope import NameScope, SharedParts
 from quorate.language.compiler.statements import function_body
+from quorate.language.compiler.value_types import Kind, Pushed, SourceSignature
 from quorate.language.decoding import encode
 from quorate.language.opcodes import Op
 from quorate.language.verify import load
@@ -36,7 +36,7 @@ FORMS: Final[dict[type[ast.expr], Callable[[NameScope, Any], Pushed]]] = {
     ast.Compare: conditions.compare,
     ast.IfExp: conditions.choice,
     ast.Call: calls.call,
-    ast.Subscript: views.subscript,
+    ast.Subscript: byte_slices.subscript,
 }
 """For each form of expression of the subset, what compiles it."""
 

@@ -7,14 +7,14 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
 from quorate.errors import CompileError
+from quorate.language.compiler.builtin_names import BUILTINS
 from quorate.language.compiler.constants import Constant, constant
 from quorate.language.compiler.emit import EmittedCode
-from quorate.language.compiler.kinds import Declared, Kind, Pushed, declared
 from quorate.language.compiler.layout import Layout
 from quorate.language.compiler.module import SourceFunction, SourceModule
-from quorate.language.compiler.names import BUILTINS
-from quorate.language.compiler.naturals import Naturals
+from quorate.language.compiler.sign_analysis import Naturals
 from quorate.language.compiler.subset import refuse
+from quorate.language.compiler.value_types import Declared, Kind, Pushed, declared
 from quorate.language.opcodes import LOCALS_MAX, Op
 
 ASSERTION: Final = -1

@@ -6,10 +6,10 @@ import ast
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from quorate.language.compiler import calls, conditions, expressions, loops, views
-from quorate.language.compiler.kinds import Declared, Kind
+from quorate.language.compiler import byte_slices, calls, conditions, expressions, loops
 from quorate.language.compiler.scope import ASSERTION, NameScope
 from quorate.language.compiler.subset import outside
+from quorate.language.compiler.value_types import Declared, Kind
 from quorate.language.opcodes import Mode, Op
 
 DISCARDED: Final = "_"
@@ -138,7 +138,7 @@ def _assign_item(scope: NameScope, target: ast.Subscript, value: ast.expr) -> No
     if not isinstance(target.value, ast.Name) or target.value.id != "state":
         if isinstance(target.slice, ast.Slice):
             raise scope.error(target, "a part is not assigned to", "write `memory.copy(target[a:b], source)`")
-        views.write(scope, target, value)
+        byte_slices.write(scope, target, value)
         return
     _need_state(scope, target)
     expressions.wanted(scope, target.slice, Kind.BYTES, "a key")

@@ -7,7 +7,7 @@ from typing import Final
 
 from quorate.language.opcodes import CELL_MIN, Op, Trap
 from quorate.language.translate.emission import Emitter, number_of
-from quorate.language.translate.values import ValueCell
+from quorate.language.translate.operand_stack import ValueCell
 from quorate.language.translate.writer import W, WasmCode
 
 _HALF: Final = 1 << 31

@@ -14,10 +14,10 @@ from quorate.errors import TooLarge
 from quorate.language.binary import Binary
 from quorate.language.decoding import Instruction
 from quorate.language.opcodes import TABLE, Op, Trap
-from quorate.language.translate.bounds import Counted
-from quorate.language.translate.flow import Graph
+from quorate.language.translate.control_flow import Graph
 from quorate.language.translate.layout import CELL_BYTES, CELLS, Locals, exchange_of, locals_inside, locals_of
-from quorate.language.translate.values import Comparison, ConstantCell, Numbers, Operands, ValueCell
+from quorate.language.translate.operand_stack import Comparison, ConstantCell, Numbers, Operands, ValueCell
+from quorate.language.translate.stack_bounds import Counted
 from quorate.language.translate.writer import I32, I64, TypeCodes, W, WasmCode
 
 MODULE_BYTES_MAX: Final = 1 << 20

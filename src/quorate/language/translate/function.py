@@ -7,18 +7,18 @@ from typing import Final
 from quorate.language.decoding import Instruction
 from quorate.language.machine import CALL_DEPTH_MAX
 from quorate.language.opcodes import Mode, Op, Trap
-from quorate.language.translate import arithmetic, layout, plain, storage
+from quorate.language.translate import arithmetic, layout, simple_instructions, storage
+from quorate.language.translate.control_flow import BasicBlock
 from quorate.language.translate.emission import HOSTED, Emitter, Parts, StopReason
-from quorate.language.translate.flow import BasicBlock
-from quorate.language.translate.structure import dispatched, structured
-from quorate.language.translate.values import Comparison, ConstantCell, StackCell
+from quorate.language.translate.operand_stack import Comparison, ConstantCell, StackCell
+from quorate.language.translate.structured_control import dispatched, structured
 from quorate.language.translate.writer import I32, I64, ModuleWriter, W, WasmCode
 from quorate.language.verify import VerifiedContract, effect_of, mode_of
 
 INSIDE_CODE_BYTES_MAX: Final = 64
 INSIDE_LEVELS_MAX: Final = 2
 """A callee of at most so many bytes is written inside its caller, and so deep."""
-_SIMPLE: Final = {**arithmetic.EMISSIONS, **plain.EMISSIONS}
+_SIMPLE: Final = {**arithmetic.EMISSIONS, **simple_instructions.EMISSIONS}
 
 
 def is_hosted(instruction: Instruction) -> bool:
@@ -96,10 +96,10 @@ class FunctionTranslation:
         op = instruction.op
         if op in _SIMPLE:
             _SIMPLE[op](self.e)
-        elif op in plain.COMPARISONS:
+        elif op in simple_instructions.COMPARISONS:
             following = self.contract.code.get(instruction.after)
             jumps = following is not None and following.op in (Op.JZ, Op.JNZ) and self.e.unused > 0
-            plain.compare(self.e, op, only_for_a_jump=jumps)
+            simple_instructions.compare(self.e, op, only_for_a_jump=jumps)
         elif is_hosted(instruction):
             self.host(instruction)
         elif op in (Op.LOAD, Op.STORE):

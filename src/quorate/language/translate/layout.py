@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 from quorate.language.binary import Binary, Function
 from quorate.language.opcodes import LOCALS_MAX
-from quorate.language.translate.bounds import Counted
+from quorate.language.translate.stack_bounds import Counted
 from quorate.language.verify import HEIGHT_MAX
 
 SITE: Final = 0

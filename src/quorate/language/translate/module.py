@@ -12,10 +12,10 @@ from typing import Final, NamedTuple
 from quorate.errors import TooLarge
 from quorate.language.translate import layout
 from quorate.language.translate.arithmetic import product_overflows
-from quorate.language.translate.bounds import called, counted
+from quorate.language.translate.control_flow import Graph, graph_of
 from quorate.language.translate.emission import OTHER_ENGINE, Emitter, Parts, Room, Site, check_size
-from quorate.language.translate.flow import Graph, graph_of
 from quorate.language.translate.function import FunctionTranslation, entry
+from quorate.language.translate.stack_bounds import called, counted
 from quorate.language.translate.writer import I32, I64, FunctionImport, ModuleWriter, TypeCodes, W, WasmCode
 from quorate.language.verify import VerifiedContract
 

@@ -7,7 +7,7 @@ from typing import Final
 from quorate.language.opcodes import ID_BYTES, WIDTH, Mode, Trap
 from quorate.language.translate import layout
 from quorate.language.translate.emission import Emitter, number_of
-from quorate.language.translate.values import ConstantCell, Local, ValueCell
+from quorate.language.translate.operand_stack import ConstantCell, Local, ValueCell
 from quorate.language.translate.writer import W
 
 _LOADS: Final = {

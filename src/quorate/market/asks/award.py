@@ -18,10 +18,10 @@ from quorate.market.asks.buyer import AskState
 from quorate.market.matching import Match, MatchRequest, NoMatch, Removal, Scores, match, terms_among
 from quorate.market.offer_book import Listing
 from quorate.market.pricing import job_price_at_most, priced, prices_for
-from quorate.model.ask import Ask
 from quorate.model.buying import WAYS
 from quorate.model.codec import decode
 from quorate.model.offer import Offer
+from quorate.model.request_for_offers import Ask
 from quorate.model.units import AMOUNT_MAX, ROUNDS_MAX, MicroCredits, NodeId
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of

@@ -14,7 +14,7 @@ from typing import NamedTuple
 from quorate.errors import BadPlan, CouldOverflow
 from quorate.model.mpc_plan import AXES_MAX, VALUE_ELEMENTS_MAX, Plan, PlanConstant, PlanInput, PlanOperation
 from quorate.mpc.plans.circuit import MASKED, MASKED_BITS_MAX, VALUE_BITS_MAX, Circuit, Gate
-from quorate.mpc.plans.rules import FORMS, require
+from quorate.mpc.plans.gate_rules import FORMS, require
 
 ALL_OPERANDS_MAX = 1 << 15
 

@@ -30,7 +30,7 @@ from quorate.errors import (
     WorldError,
 )
 from quorate.files.private import create_private_file, sync_folder, world_error
-from quorate.model.departure import bad_backup
+from quorate.model.node_departure import bad_backup
 from quorate.node.config import load_config, load_genesis
 from quorate.node.deployment.backup_files import KEPT, is_database, kept_files
 from quorate.node.deployment.configs import save_config

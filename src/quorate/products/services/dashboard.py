@@ -6,8 +6,8 @@ import asyncio
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.client.clock import now_ms
 from quorate.client.formatting.units import money, plural
+from quorate.client.wall_clock import now_ms
 from quorate.dashboard.page import Care, Headline, Page, PageRequest, Section, Tone, done, if_allowed, sentence
 from quorate.dashboard.results import end_of
 from quorate.errors import InvalidField, MissingKey, NotAllowed, NotServing, PeerError

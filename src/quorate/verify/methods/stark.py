@@ -15,8 +15,8 @@ from quorate.model.sentence_wording import SHOWN, Wording
 from quorate.model.stark import CYCLES_MAX
 from quorate.model.trap import RunStatus
 from quorate.model.verdict import Verdict
+from quorate.verify.collusion_odds import Odds, odds
 from quorate.verify.method import Method
-from quorate.verify.odds import Odds, odds
 
 AT_HOME: Final = "quorate proof make --secret hides arguments, on your own machine"
 

@@ -19,7 +19,7 @@ from quorate.model.stark import CLASSES, PROOF_BYTES_MAX, StarkArgument, StarkPr
 from quorate.model.units import MIB, Digest
 from quorate.verify.stark import statements, wire
 from quorate.verify.stark.limits import ProverLimits
-from quorate.verify.stark.provable import export_of, require_provable
+from quorate.verify.stark.provable_functions import export_of, require_provable
 from quorate.verify.stark.wire import WireField, WireRefusal
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from quorate.model.contract import FunctionSignature, Parameter
 from quorate.model.demands import Proof
 from quorate.model.views import Risk
 from quorate.products.contracts.cli.calls import example_of, members, who_could_own
-from quorate.verify.odds import panel_odds
+from quorate.verify.collusion_odds import panel_odds
 
 
 @pytest.mark.parametrize(

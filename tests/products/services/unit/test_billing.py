@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from tests.support.long_mode import FRESH
 from tests.support.values import made
 
-from quorate.hosting.chain import first_head
+from quorate.hosting.head_chain import first_head
 from quorate.model.service import NO_BILLS, ServiceRecord, ServiceSeat, ServiceTerms
 from quorate.model.service_bill import MemberTally
 from quorate.model.units import HOUR_MS, MIB

@@ -25,7 +25,7 @@ from quorate.model.service_release import Release
 from quorate.model.units import MIB
 from quorate.products.services.client.release_builder import packed
 from quorate.products.services.runtime import workers
-from quorate.products.services.runtime.images import AppStore
+from quorate.products.services.runtime.prepared_releases import AppStore
 from quorate.products.services.runtime.runner_interface import AppState
 from quorate.products.services.runtime.workers import DIED, JailedApps
 

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from tests.support.values import made
 
 from quorate.crypto.digests import digest
-from quorate.hosting.chain import first_head, milestone_of
+from quorate.hosting.head_chain import first_head, milestone_of
 from quorate.model.codec import encode
 from quorate.model.service import ServiceRecord, ServiceSeat
 from quorate.model.service_release import Release

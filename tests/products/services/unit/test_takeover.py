@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from tests.support.long_mode import FRESH, sample
 from tests.support.values import made
 
-from quorate.hosting.takeover import Takeover, next_start
+from quorate.hosting.view_change import Takeover, next_start
 from quorate.model.service import ServiceRecord, ServiceSeat
 from quorate.model.service_slot import (
     AgreedSlot,

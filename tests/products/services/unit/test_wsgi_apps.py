@@ -13,7 +13,7 @@ from tests.support.runtimes import SHELF, needs_runtime
 from quorate.execute.pool.placement import PoolSettings
 from quorate.hosting.merkle_dag import listing_of
 from quorate.products.services.client.release_builder import PackOptions, packed
-from quorate.products.services.runtime.images import AppStore
+from quorate.products.services.runtime.prepared_releases import AppStore
 from quorate.products.services.runtime.workers import JailedApps
 
 BOOK = Path(__file__).parents[4] / "examples/services/book/app.py"

@@ -18,7 +18,7 @@ from tests.world.weather import Weather
 from tests.world.world import Story, World, play
 
 from quorate.crypto.digests import digest, value_digest
-from quorate.hosting.chain import message_id, milestone_of, read_statement
+from quorate.hosting.head_chain import message_id, milestone_of, read_statement
 from quorate.model.codec import Value, decode
 from quorate.model.service import ChangeService
 from quorate.model.service_reads import (

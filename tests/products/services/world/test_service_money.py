@@ -15,7 +15,7 @@ from tests.world.world import World, play
 
 from quorate.api.endpoints.drain import LEAVING
 from quorate.errors import JobsUnderWay
-from quorate.hosting.chain import message_id
+from quorate.hosting.head_chain import message_id
 from quorate.hosting.money import DAY_USED
 from quorate.model.service import ChangeService, ServiceTerms
 from quorate.model.service_replication import MessageSent

@@ -17,7 +17,7 @@ from tests.world.world import Story, World, play
 
 from quorate.crypto.digests import digest
 from quorate.errors import NotServing
-from quorate.hosting.chain import message_id
+from quorate.hosting.head_chain import message_id
 from quorate.model.service_admin_calls import AskHead, AskOrdered, HeadShown, MessageDone
 from quorate.model.service_replication import MessageSent
 from quorate.model.service_slot import SeatSignature, ServiceLetter

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 import pytest
 from tests.support.meshes import NETWORK_ID, node, nodes
 
-from quorate.adapters.transport import direct
+from quorate.adapters.transport import direct_mesh
 from quorate.adapters.transport.address_book import AddressBook
 from quorate.adapters.transport.mesh_settings import MeshSettings
 from quorate.adapters.transport.reachability import RETURN_S
@@ -16,10 +16,10 @@ from quorate.adapters.transport.reachability import RETURN_S
 
 def test_a_member_with_ever_new_addresses_seldom_reopens_the_session(monkeypatch: pytest.MonkeyPatch) -> None:
     now, renew = 0.0, Mock()
-    monkeypatch.setattr(direct, "time", Mock(monotonic=lambda: now))
-    monkeypatch.setattr(direct.DirectRoutes, "renew", renew)
+    monkeypatch.setattr(direct_mesh, "time", Mock(monotonic=lambda: now))
+    monkeypatch.setattr(direct_mesh.DirectRoutes, "renew", renew)
     settings = MeshSettings(NETWORK_ID, node(0), "", Mock(), members=frozenset({node(0), node(1)}))
-    routes = direct.DirectRoutes(settings, Mock())
+    routes = direct_mesh.DirectRoutes(settings, Mock())
     for port in range(7700, 7720):
         for is_up in (True, False):
             routes.token(Mock(), node(1), f"run_1_10.0.0.2:{port}", is_up)
@@ -34,8 +34,8 @@ def test_a_member_with_ever_new_addresses_seldom_reopens_the_session(monkeypatch
 @pytest.mark.parametrize("is_seen", [False, True])
 def test_a_newcomer_that_is_not_seen_is_dialled_once_more(monkeypatch: pytest.MonkeyPatch, is_seen: bool) -> None:
     clock = Mock(return_value=0.0)
-    monkeypatch.setattr(direct, "time", Mock(monotonic=clock))
-    routes = direct.DirectRoutes(MeshSettings(NETWORK_ID, node(0), "", Mock(), members=nodes(0, 2)), Mock())
+    monkeypatch.setattr(direct_mesh, "time", Mock(monotonic=clock))
+    routes = direct_mesh.DirectRoutes(MeshSettings(NETWORK_ID, node(0), "", Mock(), members=nodes(0, 2)), Mock())
     routes.set_members(nodes(0, 1, 2))
     if is_seen:
         routes.token(Mock(), node(1), "run_1_", True)
@@ -51,7 +51,7 @@ async def test_a_damaged_address_book_is_written_anew(tmp_path: Path, damaged: b
     (tmp_path / "book").write_bytes(damaged)
     settings = MeshSettings(NETWORK_ID, node(0), "", Mock(), members=nodes(0, 1, 2), addresses_path=tmp_path / "book")
     assert AddressBook(settings).load() == {}
-    routes = direct.DirectRoutes(settings, Mock())
+    routes = direct_mesh.DirectRoutes(settings, Mock())
     for number in (1, 2, 3):
         routes.token(Mock(), node(number), f"run_1_10.0.0.{number}:7700", True)
     routes.set_members(nodes(0, 1))

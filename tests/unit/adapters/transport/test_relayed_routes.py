@@ -69,7 +69,7 @@ def test_replayed_and_forged_asks_make_no_grants_and_keep_no_member_out(routes: 
 
 
 def test_new_asks_are_bounded_for_each_member_and_for_all(routes: SpokeRoutes, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorate.adapters.transport.relayed.NEW_A_TICK", 2)
+    monkeypatch.setattr("quorate.adapters.transport.relayed_frames.NEW_A_TICK", 2)
     routes.set_members(nodes(0, 1, 2, 3))
     asks = [(number, keys_of(number).ask(node(0))) for number in (1, 1, 1, 2, 3)]
     assert len(answers(routes, *asks)) == 2

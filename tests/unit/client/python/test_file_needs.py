@@ -8,7 +8,7 @@ from tests.support.scripts import write
 
 from quorate.client.drafting.python.file_needs import settled
 from quorate.client.drafting.python.script import script_at
-from quorate.client.drafting.run import RunRequest, builder_of
+from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.errors import InvalidField, TooLarge, UnsentFiles
 from quorate.model.workspace import FILES_MAX
 

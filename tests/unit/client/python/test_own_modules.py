@@ -11,8 +11,8 @@ from quorate.client.drafting.python.entry_points import script_of
 from quorate.client.drafting.python.native.declared_packages import DeclaredPackages
 from quorate.client.drafting.python.script import own_modules, packed_script
 from quorate.client.drafting.python.unsupported_calls import advice_for
-from quorate.client.drafting.run import RunRequest, builder_of
-from quorate.client.run_record import RunRecord
+from quorate.client.drafting.request_to_job import RunRequest, builder_of
+from quorate.client.run_record_check import RunRecord
 from quorate.errors import BadScript, MissingPackage, UnsentFiles, UserError
 
 

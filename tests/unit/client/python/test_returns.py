@@ -7,7 +7,7 @@ import builtins
 import pytest
 
 from quorate.client.array_elements import Element
-from quorate.client.functions.returns import FunctionFailed, end_of_call
+from quorate.client.functions.return_values import FunctionFailed, end_of_call
 from quorate.guest.calling import RAISED, RETURNED
 from quorate.guest.values import pack
 

@@ -12,7 +12,7 @@ import pytest
 from tests.support.wheels import needing, wheel
 
 from quorate.client.drafting.python.script import packed_script, script_at
-from quorate.client.drafting.run import RunRequest, builder_of
+from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.errors import BadScript, InvalidField, MissingPackage, WorldError
 
 

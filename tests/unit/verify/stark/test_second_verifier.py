@@ -27,7 +27,7 @@ from quorate.language.assembler import assemble
 from quorate.language.binary import address_of, decode
 from quorate.language.host import Call
 from quorate.model.stark import StarkProof, StarkStatement
-from quorate.verify.stark.provable import export_of
+from quorate.verify.stark.provable_functions import export_of
 from quorate.verify.stark.statements import argument_of, require_canonical, require_fit
 from quorate.verify.stark.system import shipped
 from quorate.verify.stark.wire import WireRefusal

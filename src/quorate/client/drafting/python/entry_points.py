@@ -9,12 +9,12 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from quorate.client.drafting.files import Named, placed
+from quorate.client.drafting.input_sources import content_of
 from quorate.client.drafting.python.import_paths import ImportFolders, layout_of, modules_below, package_root
 from quorate.client.drafting.python.local_modules import OwnModules, is_provided
 from quorate.client.drafting.python.script import MODULE, Script, script_at
 from quorate.client.drafting.python.source_analysis import PythonFile, Reach, parsed
 from quorate.client.drafting.python.starter import Start
-from quorate.client.drafting.sources import content_of
 from quorate.errors import BadScript, InvalidField
 from quorate.model.job import INPUT_BYTES_MAX
 

@@ -18,11 +18,11 @@ from importlib.machinery import FrozenImporter
 from pathlib import Path
 from typing import NamedTuple
 
+from quorate.client.drafting.input_sources import content_of
 from quorate.client.drafting.python.computed_names import ANY, ComputedNames
 from quorate.client.drafting.python.import_paths import ImportFolders, modules_below, package_root
 from quorate.client.drafting.python.packages.known import PACKAGE_OF
 from quorate.client.drafting.python.source_analysis import PythonFile, Reach, syntax_of
-from quorate.client.drafting.sources import content_of
 from quorate.errors import BadScript, TooLarge
 from quorate.execute.runtimes.published import published
 from quorate.model.job import INPUT_BYTES_MAX

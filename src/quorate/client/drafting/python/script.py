@@ -12,14 +12,14 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from quorate import guest
 from quorate.client.drafting.files import Named, placed
-from quorate.client.drafting.python.checks import ImportedModule, ScriptFault, native_problems_in, problems_in
+from quorate.client.drafting.input_sources import content_of
 from quorate.client.drafting.python.import_paths import ImportFolders, advice_on_own, layout_of
 from quorate.client.drafting.python.local_modules import OwnModule, OwnModules
 from quorate.client.drafting.python.packages.choice import editable_places, packages_for
-from quorate.client.drafting.python.packages.importer import Importer
+from quorate.client.drafting.python.packages.importing_script import Importer
 from quorate.client.drafting.python.packages.known import PACKAGE_OF
+from quorate.client.drafting.python.preflight_checks import ImportedModule, ScriptFault, native_problems_in, problems_in
 from quorate.client.drafting.python.source_analysis import PythonFile, Reach, syntax_of
-from quorate.client.drafting.sources import content_of
 from quorate.errors import BadScript, MissingPackage
 from quorate.execute.runtimes.published import PublishedRuntime, published, runtime_named
 from quorate.model.job import INPUT_BYTES_MAX

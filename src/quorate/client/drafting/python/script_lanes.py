@@ -16,7 +16,7 @@ from quorate.client.drafting.request import RunRequest
 from quorate.client.job_paths import JobFolders
 from quorate.client.lanes import Choices, Packing, ScriptLane, ScriptLanes
 from quorate.errors import ContradictoryOptions, InvalidField, UserError
-from quorate.execute.native import requirements
+from quorate.execute.native import host_requirements
 from quorate.execute.native.program import MAKERS, NO_WHEELS, native_program
 from quorate.execute.runtimes.published import PublishedRuntime, published
 from quorate.model.program import NATIVE
@@ -34,13 +34,13 @@ _PICKLED = re.compile(rb"(numpy|pandas|pyarrow|scipy|sklearn|statsmodels|network
 
 def has_lanes(request: RunRequest) -> bool:
     """Whether the script of the request may run natively. Raises a UserError."""
-    if request.runtime == NATIVE and requirements.is_hidden():
-        raise InvalidField(f"native is hidden by {requirements.VARIABLE}=off", field="runtime", fix="unset that")
+    if request.runtime == NATIVE and host_requirements.is_hidden():
+        raise InvalidField(f"native is hidden by {host_requirements.VARIABLE}=off", field="runtime", fix="unset that")
     names = ("", NATIVE, *(each.name for each in published()))
-    if request.runtime not in names and not requirements.is_hidden():
+    if request.runtime not in names and not host_requirements.is_hidden():
         what = f"no runtime is called {request.runtime[:40]!r}"
         raise InvalidField(what, field="runtime", limit=", ".join(names[1:]), fix="choose one of them")
-    return request.runtime in ("", NATIVE) and not requirements.is_hidden()
+    return request.runtime in ("", NATIVE) and not host_requirements.is_hidden()
 
 
 def refuse_native_options(request: RunRequest) -> None:

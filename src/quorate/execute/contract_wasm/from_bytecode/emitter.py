@@ -10,8 +10,8 @@ from quorate.language.opcodes import Trap
 from quorate.language.state import KEY_BYTES_MAX
 from quorate.language.translate.emission import Emitter, Parts, StopReason, number_of
 from quorate.language.translate.layout import Locals, locals_of
+from quorate.language.translate.operand_stack import ValueCell
 from quorate.language.translate.storage import check_range
-from quorate.language.translate.values import ValueCell
 from quorate.language.translate.writer import I32, I64, TypeCodes, W, WasmCode
 
 

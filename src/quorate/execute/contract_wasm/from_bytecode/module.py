@@ -18,10 +18,10 @@ from quorate.language.host import EMIT_BYTES_MAX
 from quorate.language.opcodes import Op, Trap
 from quorate.language.translate import layout
 from quorate.language.translate.arithmetic import product_overflows
-from quorate.language.translate.bounds import Counted, counted
 from quorate.language.translate.emission import Parts, Room, check_size
 from quorate.language.translate.function import is_hosted
 from quorate.language.translate.module import graphs_of
+from quorate.language.translate.stack_bounds import Counted, counted
 from quorate.language.translate.writer import I32, I64, FunctionImport, ModuleWriter, TypeCodes, W, WasmCode
 from quorate.language.verify import VerifiedContract, load
 from quorate.model.contract_call import ARGUMENT_BYTES_MAX

@@ -10,7 +10,7 @@ from quorate.execute.contract_wasm.to_bytecode.arithmetic import ARITHMETIC
 from quorate.execute.contract_wasm.to_bytecode.body import LOCAL_USES, OPENERS, DecodedBody
 from quorate.execute.contract_wasm.to_bytecode.module import ValidModule, too_large
 from quorate.execute.contract_wasm.to_bytecode.operands import GrowingCode
-from quorate.execute.contract_wasm.to_bytecode.slots import slots_of
+from quorate.execute.contract_wasm.to_bytecode.slot_allocation import slots_of
 from quorate.language.opcodes import LOCALS_MAX
 
 UNREACHABLE: Final = 0

@@ -14,9 +14,9 @@ import numpy as np
 from quorate.errors import InvalidField, UserError
 from quorate.execute.models.inputs import NPY, NPZ, saved_arrays, text_in
 from quorate.execute.models.numpy_arrays import NamedArrays
-from quorate.execute.models.outline import ModelOutline, ModelPort
+from quorate.execute.models.signature import ModelOutline, ModelPort
 from quorate.execute.models.split.worker_messages import CutModelAt
-from quorate.execute.models.text import TextReader
+from quorate.execute.models.tokenizer import TextReader
 
 SAMPLES_MIN, SAMPLES_MAX, OWN_ARRAYS = 16, 2000, 64
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from quorate.execute.frames import Frame
-from quorate.execute.models.graph import outline_of_model, parsed_model
+from quorate.execute.models.graph_checks import outline_of_model, parsed_model
 from quorate.execute.models.numpy_arrays import packed_arrays, unpacked_arrays
 from quorate.execute.models.split import worker_messages
 from quorate.execute.models.split.cut_model import CutModel

@@ -34,9 +34,9 @@ from quorate.messaging.registry import event_type
 from quorate.model.agreement import EscrowOpened
 from quorate.model.channel import ChannelDrawn, ChannelOpened
 from quorate.model.codec import Value, decode
-from quorate.model.departure import AskObligations
 from quorate.model.dispute import Refuted
 from quorate.model.ledger_events import Registered, WindowsOpened
+from quorate.model.node_departure import AskObligations
 from quorate.model.service import OpenService, ServiceChanged
 from quorate.model.settlement import Settlement
 from quorate.model.signature import Stamp

@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 
 from quorate.execute.engine import MEMORY_BYTES_MAX
-from quorate.execute.pool.slots import slots_default
+from quorate.execute.pool.worker_count import slots_default
 from quorate.model.device_profiles import NODE_BYTES, profile_named
 from quorate.model.units import MIB
 from quorate.node.config import NodeConfig

@@ -18,8 +18,8 @@ from quorate.jobs.member import lease
 from quorate.jobs.member.lease import LeaseEvent, LeaseState
 from quorate.model.claim import Opening
 from quorate.model.codec import decode
-from quorate.model.departure import Obligations
 from quorate.model.effects import Effect
+from quorate.model.node_departure import Obligations
 from quorate.model.transaction import ForceReveal
 from quorate.model.units import Digest
 from quorate.node.rows import pack

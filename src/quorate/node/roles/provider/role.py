@@ -27,11 +27,11 @@ from quorate.model.assignment import Assignment, Brief, CancelOrder
 from quorate.model.claim import INLINE_BYTES_MAX, Commit, Delivery, DeliveryAck, Opening, RoundAbort, RoundClose
 from quorate.model.codec import Value, decode, encode, type_tag
 from quorate.model.dataset import DataUse
-from quorate.model.departure import Obligations
 from quorate.model.effects import Bill, Check, Effect, Fetch, Post, Prove, Run, Send, Stop
 from quorate.model.enclave import EnclaveChallenge
 from quorate.model.ledger_events import WindowsOpened
 from quorate.model.live_log import AskLog
+from quorate.model.node_departure import Obligations
 from quorate.model.offer import Offer
 from quorate.model.settlement import Settlement
 from quorate.model.signed_statements import Proven, Signed
@@ -58,6 +58,7 @@ from quorate.node.role import MessageHandler, Role, RoleCondition
 from quorate.node.roles.provider.assignment_checks import policy_refusal, refusal_of
 from quorate.node.roles.provider.blob_cache import BlobCache
 from quorate.node.roles.provider.credential_publisher import CredentialPublisher
+from quorate.node.roles.provider.dependencies import ProviderResources
 from quorate.node.roles.provider.enclave import EnclaveHost
 from quorate.node.roles.provider.job_heartbeats import JobHeartbeats
 from quorate.node.roles.provider.lease_spans import LeaseSpans
@@ -65,7 +66,6 @@ from quorate.node.roles.provider.lease_storage import LEASE, lost_reveals, uncou
 from quorate.node.roles.provider.offer_publisher import OfferPublisher
 from quorate.node.roles.provider.pending_briefs import Briefs, HeldBrief
 from quorate.node.roles.provider.proof_queue import ProofQueue
-from quorate.node.roles.provider.resources import ProviderResources
 from quorate.node.roles.provider.runs import Ended, Runs, named
 from quorate.node.roles.provider.runtime_recompiler import prepare_again
 from quorate.node.roles.provider.selling.bids import Answers

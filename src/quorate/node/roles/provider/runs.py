@@ -27,8 +27,8 @@ from quorate.node.bandwidth import bandwidth_of
 from quorate.node.node import Node
 from quorate.node.roles.provider.blob_cache import BlobCache
 from quorate.node.roles.provider.data_sets import DataUnavailable, MemberData, wanted_set
+from quorate.node.roles.provider.dependencies import ProviderResources
 from quorate.node.roles.provider.enclave import EnclaveHost
-from quorate.node.roles.provider.resources import ProviderResources
 from quorate.node.roles.provider.selling.slot_scheduler import NoSlot, SlotScheduler
 from quorate.node.roles.provider.wheels import MemberWheels, WheelsUnavailable
 from quorate.privacy.enclave_evidence import vouched_body

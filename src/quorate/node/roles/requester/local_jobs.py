@@ -27,7 +27,7 @@ from quorate.model.views import LivePart, LiveView, MemberPulse, OwnMachine
 from quorate.node.fault_log import ends_node
 from quorate.node.node import Node
 from quorate.node.roles.provider.data_sets import DataUnavailable, MemberData, wanted_set
-from quorate.node.roles.provider.resources import ProviderResources
+from quorate.node.roles.provider.dependencies import ProviderResources
 from quorate.node.roles.provider.role import Provider
 from quorate.node.roles.provider.runs import named
 from quorate.node.roles.provider.selling.slot_scheduler import NoSlot

@@ -32,11 +32,11 @@ from quorate.model.agreement import EscrowOpened
 from quorate.model.assignment import Ack, Brief, CancelAck, CancelOrder, Started
 from quorate.model.claim import Commit, Delivery, Opening
 from quorate.model.codec import Value, decode, type_tag
-from quorate.model.departure import Obligations
 from quorate.model.dispute import Refuted
 from quorate.model.effects import Bill, Cover, Effect, Fetch, FindOffers, Keep, Post, Run, Send, Stop, VerifyProof
 from quorate.model.enclave import MemberEvidence
 from quorate.model.live_log import LogPart, Pulse
+from quorate.model.node_departure import Obligations
 from quorate.model.offer import DeviceClass, Offer
 from quorate.model.preemption import Stopping
 from quorate.model.settlement import Settlement
@@ -50,7 +50,7 @@ from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.plugins import ContractPlugin
 from quorate.node.role import MessageHandler, Role, RoleCondition
-from quorate.node.roles.provider.resources import ProviderResources
+from quorate.node.roles.provider.dependencies import ProviderResources
 from quorate.node.roles.requester.blob_access import BlobAccess
 from quorate.node.roles.requester.buying.asks import Asks
 from quorate.node.roles.requester.buying.auctions import Auctions

@@ -13,7 +13,7 @@ import os
 
 from quorate.errors import QuorateError
 from quorate.execute.native.program import lock_of
-from quorate.execute.packages.files import PackageFiles
+from quorate.execute.packages.file_store import PackageFiles
 from quorate.model.units import Digest, NodeId
 from quorate.model.wheel_lock import Wheel, WheelLock
 from quorate.node.package_transfer import file_range, wait_while

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from quorate.privacy.tier import Tier, TierCells, TierWords
 from quorate.privacy.tiers.sealed import SEALED
-from quorate.privacy.tiers.shares.sides import RESULTS, SharesMember, SharesOwner, SharesPublic
+from quorate.privacy.tiers.shares.tier import RESULTS, SharesMember, SharesOwner, SharesPublic
 
 SHARES = Tier(
     name="shares",

@@ -26,11 +26,11 @@ from quorate.model.offer import Offer
 from quorate.model.sentence_wording import Wording
 from quorate.model.units import Digest, NodeId
 from quorate.mpc.plans.checker import check
-from quorate.mpc.plans.owned import PRESENT, require_closed
 from quorate.mpc.plans.schedule import ELEMENT_BYTES
+from quorate.mpc.plans.several_owners import PRESENT, require_closed
 from quorate.privacy.tier import OpenedInput, Place
 from quorate.privacy.tiers.sealed import input_info
-from quorate.privacy.tiers.shares import parts
+from quorate.privacy.tiers.shares import input_parts
 
 
 class OwnedInputs:
@@ -115,7 +115,7 @@ def _info(job: Job, agreement: Digest, owner: NodeId, member: NodeId, public: by
 def owner_wraps(job: Job, agreement: Digest, owner: NodeId, key: bytes, offers: Sequence[Offer]) -> tuple[bytes, ...]:
     """One owner's secrets for the three places. They open in this agreement of this job, and nowhere else."""
     return tuple(
-        wrap(one.seal_key, parts.member_secret(key, at), _info(job, agreement, owner, one.provider, one.seal_key))
+        wrap(one.seal_key, input_parts.member_secret(key, at), _info(job, agreement, owner, one.provider, one.seal_key))
         for at, one in enumerate(offers, 1)
     )
 
@@ -138,13 +138,15 @@ def open_parts(job: Job, place: Place, wrapped: bytes, blob: bytes) -> OpenedInp
         piece = stream.read(part.size_bytes)
         if sealed and at < len(proposal.owners):
             info = _info(job, place.agreement, proposal.owners[at].account, place.member, place.seal_key.public)
-            found[at] = parts.opened_part(part, inputs.id, place.number, unwrap(place.seal_key, sealed, info), piece)
+            found[at] = input_parts.opened_part(
+                part, inputs.id, place.number, unwrap(place.seal_key, sealed, info), piece
+            )
     if len(found) < proposal.least:
         raise BadSeal(f"the keys of {len(found)} owners", field="wrap", limit=f"at least {proposal.least}")
     secrets = unwrap(
         place.seal_key, keys.proposer, input_info(job, place.agreement, place.member, place.seal_key.public)
     )
-    own = parts.opened_with(job, place.number, secrets, stream.read())
+    own = input_parts.opened_with(job, place.number, secrets, stream.read())
     if any(len(one.plaintext) != inputs.plain_bytes[at] for at, one in found.items()):
         raise BadSeal("an owner's shares have another size than the plan takes", field="parts")
     if sum(inputs.plain_bytes) > job.core.limits.memory_bytes:  # the zeros would fill this process

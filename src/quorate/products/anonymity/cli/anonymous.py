@@ -6,8 +6,8 @@ from quorate.cli import foreground, render
 from quorate.cli.global_options import OutputOptions
 from quorate.cli.hooks import Work
 from quorate.cli.job_options import JobOptions
-from quorate.client.clock import now_ms
 from quorate.client.draft import Draft
+from quorate.client.wall_clock import now_ms
 from quorate.products.anonymity.client.anonymous import (
     AnonymousClient,
     aconnect_anonymously,

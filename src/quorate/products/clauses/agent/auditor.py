@@ -19,7 +19,7 @@ from quorate.products.clauses.audit import tiles
 from quorate.products.clauses.audit.entry_files import date_of, kind_of, line_of
 from quorate.products.clauses.audit.index import LogIndex, entries_at, entry_at
 from quorate.products.clauses.audit.lineage import links_of, links_through
-from quorate.products.clauses.audit.orphans import OrphanSearch
+from quorate.products.clauses.audit.orphan_entries import OrphanSearch
 from quorate.products.clauses.rules.log_entries import Entry, FileName, entry_bytes
 
 SHOWN_MAX = 100

@@ -7,7 +7,7 @@ from typing import Any
 
 from quorate.errors import Gone
 from quorate.products.clauses.agent.context import AgentContext
-from quorate.products.clauses.audit.files import unsalted
+from quorate.products.clauses.audit.attachments import unsalted
 from quorate.products.clauses.rules.case_state import CaseState
 from quorate.products.clauses.rules.clause import Clause, Input
 from quorate.products.clauses.rules.conditions import event_input, step_output

@@ -12,7 +12,7 @@ from quorate.model.identity import KeyBundle
 from quorate.node.trust_store import TrustStore
 from quorate.ports import Clock, Folder, Store
 from quorate.products.clauses.agent.journal import AgentJournal
-from quorate.products.clauses.audit.files import LogFiles
+from quorate.products.clauses.audit.attachments import LogFiles
 from quorate.products.clauses.rules.log_entries import entry_of
 from quorate.texts.signed import Resolver
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from asyncio import to_thread
 
 from quorate.client.credentials.store import CredentialStore
-from quorate.credentials.tokens import read_credential
+from quorate.credentials.token_parser import read_credential
 from quorate.model.credential_views import (
     CredentialCheck,
     CredentialFile,

@@ -11,8 +11,8 @@ from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.contract_calls import function_named
 from quorate.client.drafting.defaults import AskedLimits
+from quorate.client.drafting.input_sources import module_of
 from quorate.client.drafting.python.script import Script, packed_script
-from quorate.client.drafting.sources import module_of
 from quorate.client.drafting.wasm_programs import is_command
 from quorate.errors import BadText, NotProvable
 from quorate.execute.native.program import native_program

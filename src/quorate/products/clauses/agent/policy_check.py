@@ -19,8 +19,8 @@ from quorate.model.policy_views import PolicyChange, PolicyComparison, PolicyVer
 from quorate.node.trust_store import TrustStore
 from quorate.policy.facts import JobQuestion, job_facts
 from quorate.policy.job_start import JobRuling, judged, shadow_lines
+from quorate.policy.lint import differs, facts_given, reviewed, supposed, tried, under, warnings_of
 from quorate.policy.read import Policy, read_policy
-from quorate.policy.review import differs, facts_given, reviewed, supposed, tried, under, warnings_of
 from quorate.policy.rulebook import Rulebook
 from quorate.policy.rules import NO_POLICY
 from quorate.products.clauses.agent.context import AgentContext

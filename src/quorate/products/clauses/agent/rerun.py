@@ -28,8 +28,8 @@ from quorate.products.clauses.agent.drafts import run_builder
 from quorate.products.clauses.agent.read_access import withheld_from
 from quorate.products.clauses.agent.text_store import TextStore
 from quorate.products.clauses.api.audits import RerunHandler
+from quorate.products.clauses.audit.attachments import unsalted
 from quorate.products.clauses.audit.export_check import ExportPins, check_export
-from quorate.products.clauses.audit.files import unsalted
 from quorate.products.clauses.audit.manifest import contents_of
 from quorate.products.clauses.audit.zips import unzipped
 from quorate.products.clauses.rules.clause import Clause

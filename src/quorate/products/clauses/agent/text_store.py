@@ -14,7 +14,7 @@ from quorate.policy.rulebook import content_of
 from quorate.ports import Row
 from quorate.products.clauses.agent.context import AgentContext
 from quorate.products.clauses.agent.drafts import require_runnable
-from quorate.products.clauses.audit.files import SALT_BYTES, salted
+from quorate.products.clauses.audit.attachments import SALT_BYTES, salted
 from quorate.products.clauses.rules.clause import SALT, Clause
 from quorate.products.clauses.rules.log_entries import NO_LABELS, EntryLabels, FileName, TextPublished, TextWithdrawn
 from quorate.products.clauses.rules.parser import checked_clause, read_clause

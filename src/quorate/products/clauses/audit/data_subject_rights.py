@@ -13,12 +13,12 @@ from typing import NamedTuple
 
 import msgspec
 
-from quorate.credentials.openvc import require_library
-from quorate.credentials.tokens import subject_of_file
+from quorate.credentials.sd_jwt_library import require_library
+from quorate.credentials.token_parser import subject_of_file
 from quorate.credentials.verify import ProvedClaims, TrustFiles, holding
 from quorate.crypto.signing import Identity
 from quorate.errors import BadText, PolicyRefused
-from quorate.products.clauses.audit.files import unsalted
+from quorate.products.clauses.audit.attachments import unsalted
 from quorate.products.clauses.rules.log_entries import (
     Entry,
     FileDeleted,

@@ -13,8 +13,7 @@ from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.output_files import write_whole
-from quorate.client.clock import now_ms
-from quorate.client.drafting.sources import content_of, module_of
+from quorate.client.drafting.input_sources import content_of, module_of
 from quorate.client.formatting.units import plural
 from quorate.client.keyring import keyring_of
 from quorate.client.signed_text_files import (
@@ -25,10 +24,11 @@ from quorate.client.signed_text_files import (
     text_at,
     with_signatures,
 )
+from quorate.client.wall_clock import now_ms
 from quorate.node.config import home_folder
 from quorate.node.home import is_local
 from quorate.node.trust_store import TrustStore
-from quorate.products.clauses.audit.files import SALT_BYTES
+from quorate.products.clauses.audit.attachments import SALT_BYTES
 from quorate.products.clauses.rules.clause import SALT, Clause
 from quorate.products.clauses.rules.cover import office_choice, steps_behind
 from quorate.products.clauses.rules.dry_run import TriedEvent, tried_events

@@ -12,10 +12,10 @@ from quorate.cli import render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.output_files import write_whole
-from quorate.client.clock import now_ms
-from quorate.client.drafting.sources import content_of
+from quorate.client.drafting.input_sources import content_of
 from quorate.client.keyring import keyring_of
 from quorate.client.signed_text_files import signatures_path
+from quorate.client.wall_clock import now_ms
 from quorate.node.config import home_folder
 from quorate.products.clauses.api.clauses import send_event
 from quorate.products.clauses.cli.agent_requests import AgentName, say_next, with_agent

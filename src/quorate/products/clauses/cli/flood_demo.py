@@ -28,7 +28,7 @@ from quorate.cli.help_pages import epilogue
 from quorate.cli.output_files import write_whole
 from quorate.client.blocking import connect
 from quorate.client.keyring import pseudonym_keyring
-from quorate.credentials.openvc import require_library
+from quorate.credentials.sd_jwt_library import require_library
 from quorate.node.config import TcpListener
 from quorate.node.deployment import control, localnet
 from quorate.node.deployment.configs import Switches

@@ -15,19 +15,19 @@ from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.output_files import write_whole
-from quorate.client.clock import now_ms
 from quorate.client.formatting.units import plural
 from quorate.client.keyring import keyring_of
 from quorate.client.policies import rulebook_in
 from quorate.client.signed_text_files import own_name, signatures_path, text_at, with_signatures
+from quorate.client.wall_clock import now_ms
 from quorate.model.grant import DID
 from quorate.model.policy_views import PolicyView
 from quorate.node.config import home_folder
 from quorate.node.home import has_listener, has_no_user, home_path, is_of_tenant
 from quorate.node.trust_store import TrustStore
 from quorate.policy.facts import Fields, JobQuestion
+from quorate.policy.lint import facts_given, reviewed, supposed, tried, warnings_of
 from quorate.policy.read import Policy, is_order, read_order, read_policy, unbound_names
-from quorate.policy.review import facts_given, reviewed, supposed, tried, warnings_of
 from quorate.policy.rulebook import content_of, view_of
 from quorate.products.clauses.cli.agent_requests import AgentName, start_if_needed, with_agent
 from quorate.products.clauses.cli.templates import known_names

@@ -11,7 +11,7 @@ from quorate import errors
 from quorate.cli import render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
-from quorate.client.drafting.sources import content_of
+from quorate.client.drafting.input_sources import content_of
 from quorate.client.signed_text_files import FILE_BYTES_MAX, signed_at
 from quorate.model.case_views import TextKind, TextView
 from quorate.products.clauses.cli.agent_requests import AgentName, say_next, start_if_needed, with_agent

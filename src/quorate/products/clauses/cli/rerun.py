@@ -12,7 +12,7 @@ from quorate import errors
 from quorate.cli import foreground
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
-from quorate.client.drafting.sources import content_of
+from quorate.client.drafting.input_sources import content_of
 from quorate.products.clauses.audit.entry_files import date_of
 from quorate.products.clauses.audit.zips import EXPORT_BYTES_MAX
 from quorate.products.clauses.cli.agent_requests import AgentName

@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 from quorate.cli import render
+from quorate.client.drafting.input_sources import content_of
 from quorate.client.drafting.python.native.packing import native_packing
 from quorate.client.drafting.python.script import ReadScript, Script, packed_for, read_script
-from quorate.client.drafting.sources import content_of
 from quorate.client.signed_text_files import FILE_BYTES_MAX
 from quorate.errors import BadText, MissingPackage
 from quorate.execute.native.program import lock_of

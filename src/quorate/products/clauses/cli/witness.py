@@ -15,7 +15,7 @@ from quorate.cli import broken_pipe, foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.client.api_client import ApiClient
-from quorate.client.drafting.sources import content_of
+from quorate.client.drafting.input_sources import content_of
 from quorate.client.signed_text_files import text_at
 from quorate.model.access import DoorAddress
 from quorate.node.config import home_folder

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 
-from quorate.credentials.tokens import presented, subject_of_file
+from quorate.credentials.token_parser import presented, subject_of_file
 from quorate.credentials.verify import ProvedClaims, TrustFiles, demanded
 from quorate.errors import BadCredential, RevokedCredential
 from quorate.products.clauses.rules.clause import Clause, Demand, Step

@@ -17,9 +17,9 @@ from quorate.cli.help_pages import epilogue
 from quorate.errors import InvalidField
 from quorate.language import reference
 from quorate.language.binary import encode
-from quorate.language.costs import least_cycles
 from quorate.language.declaration import contract_of
 from quorate.language.host import Call, CallEnd
+from quorate.language.least_cycles import least_cycles
 from quorate.products.contracts.cli.inputs import NO_ONE, context_of, load_or_compile, local_arguments, read_state
 from quorate.products.contracts.cli.prices import Tariff, prices_of, tariff, tariffs_of_network
 

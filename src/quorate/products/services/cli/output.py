@@ -10,7 +10,7 @@ from cyclopts import Parameter
 from quorate.cli import render
 from quorate.cli.global_options import OutputOptions
 from quorate.cli.job_options import whole_number
-from quorate.client.clock import now_ms
+from quorate.client.wall_clock import now_ms
 from quorate.hosting.money import ends_ms, spent_today
 
 if TYPE_CHECKING:

@@ -7,10 +7,10 @@ import contextlib
 import secrets
 from collections.abc import Callable, Mapping
 
-from quorate.client.clock import now_ms
+from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import value_digest
 from quorate.errors import BadScript, CannotRunHere
-from quorate.hosting.chain import message_id
+from quorate.hosting.head_chain import message_id
 from quorate.hosting.merkle_dag import put_release
 from quorate.model.service_release import Release, ReleaseOrder
 from quorate.model.service_slot import MessageOutcome, MessageSlot, ServiceMessage

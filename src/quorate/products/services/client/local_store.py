@@ -10,7 +10,7 @@ from pathlib import Path
 
 from quorate.crypto.digests import KEY_BYTES, blob_digest
 from quorate.errors import WorldError
-from quorate.hosting.chain import first_head, roots_of
+from quorate.hosting.head_chain import first_head, roots_of
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.merkle_dag import EMPTY_FOLDER, EMPTY_FOLDER_PIECE, reached
 from quorate.model.codec import decode, encode

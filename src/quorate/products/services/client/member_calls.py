@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from quorate.client.api_client import ApiClient
 from quorate.crypto.digests import blob_digest, value_digest
 from quorate.errors import BadSignature, NoNetwork, NotServing, QuorateError, UnknownBlob, UserError, WrongResult
-from quorate.hosting.chain import first_head, is_entry_of, message_id
+from quorate.hosting.head_chain import first_head, is_entry_of, message_id
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.merkle_dag import RELEASE, Branch, Pieces, lacking
 from quorate.model.codec import V, Value

@@ -11,14 +11,14 @@ from typing import NamedTuple
 from packaging.requirements import InvalidRequirement, Requirement
 from packaging.utils import canonicalize_name
 
+from quorate.client.drafting.input_sources import content_of
 from quorate.client.drafting.python.packages.collector import PackageGathering
-from quorate.client.drafting.python.packages.importer import Importer
+from quorate.client.drafting.python.packages.importing_script import Importer
 from quorate.client.drafting.python.packages.inline_metadata import declared
 from quorate.client.drafting.python.packages.package import Package
 from quorate.client.drafting.python.packages.project import Project
 from quorate.client.drafting.python.script import Script, ScriptSources, report_faults
 from quorate.client.drafting.python.source_analysis import parsed
-from quorate.client.drafting.sources import content_of
 from quorate.errors import BadScript, MissingEntry
 from quorate.execute.runtimes.published import PublishedRuntime
 from quorate.model.job import INPUT_BYTES_MAX

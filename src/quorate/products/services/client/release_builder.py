@@ -10,7 +10,7 @@ from typing import Literal, NamedTuple
 
 from quorate.client.drafting.excluded_files import PRIVATE_KEY, Sieve, has_secret_name, some
 from quorate.client.drafting.files import Named, gathered
-from quorate.client.drafting.sources import content_of, module_of
+from quorate.client.drafting.input_sources import content_of, module_of
 from quorate.client.drafting.toolchains import built
 from quorate.errors import ContradictoryOptions, InvalidField, MalformedBytes, TooLarge, UnreadableFile
 from quorate.execute.engine import COMMAND

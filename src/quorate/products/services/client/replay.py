@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.errors import InvalidField, WrongResult
-from quorate.hosting.chain import first_head, milestone_of, roots_of
+from quorate.hosting.head_chain import first_head, milestone_of, roots_of
 from quorate.hosting.merkle_dag import HeldPieces, Pieces, item_branch, listing_of, reached, read_file
 from quorate.model.service import ServiceSeat
 from quorate.model.service_slot import MessageSlot, ServiceHead

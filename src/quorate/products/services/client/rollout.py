@@ -10,7 +10,7 @@ from typing import cast
 
 from quorate.client.formatting.units import file_size
 from quorate.errors import BadScript, NoNetwork, QuorateError, StateConflict, WrongResult
-from quorate.hosting.chain import message_id
+from quorate.hosting.head_chain import message_id
 from quorate.hosting.merkle_dag import HeldPieces, release_of
 from quorate.model.service import ServiceSeat
 from quorate.model.service_admin_calls import (

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 
-from quorate.hosting.chain import message_id
+from quorate.hosting.head_chain import message_id
 from quorate.model.service import ServiceRecord
 from quorate.model.service_release import Release
 from quorate.model.service_slot import SLOT_BYTES_MAX, SLOT_MESSAGES_MAX, MessageSlot, ServiceHead, ServiceMessage

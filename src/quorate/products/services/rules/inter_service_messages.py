@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from quorate.errors import MalformedBytes
-from quorate.hosting.chain import enough_signed
+from quorate.hosting.head_chain import enough_signed
 from quorate.hosting.keys import ServiceKey
 from quorate.model.codec import decode, encode
 from quorate.model.service import ServiceRecord

@@ -13,7 +13,7 @@ from itertools import groupby
 from msgspec.structs import replace
 
 from quorate.crypto.digests import digest, value_digest
-from quorate.hosting.chain import leaf_tree, message_id, rest_digest, slot_digest
+from quorate.hosting.head_chain import leaf_tree, message_id, rest_digest, slot_digest
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.merkle_dag import RELEASE, Branch, Pieces, reached, release_of
 from quorate.model.service_release import TICK_MS_MIN, Release

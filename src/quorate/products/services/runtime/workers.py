@@ -20,7 +20,7 @@ from quorate.model.service_release import Release
 from quorate.model.web import OWN_PATHS, WebHeader, WebRequest, sentence
 from quorate.products.services.runtime import messages
 from quorate.products.services.runtime.fork_server import forked_process, kill
-from quorate.products.services.runtime.images import AppStore, PreparedApp
+from quorate.products.services.runtime.prepared_releases import AppStore, PreparedApp
 from quorate.products.services.runtime.runner_interface import AppCall, AppEnd, AppRunner, AppState
 
 SLOWEST_FUEL_PER_S = 10**8

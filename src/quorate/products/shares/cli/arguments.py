@@ -11,11 +11,11 @@ from typing import Any
 
 from quorate import shares as qs
 from quorate.cli.job_options import TableOptions
-from quorate.client.drafting.sources import content_of
+from quorate.client.drafting.input_sources import content_of
 from quorate.errors import BadTable, InvalidField
 from quorate.model.units import MIB
 from quorate.products.shares.client.tables import Column, DataTable, column_of
-from quorate.products.shares.client.tables.columns import FOUND_PLACES_MAX
+from quorate.products.shares.client.tables.fixed_point import FOUND_PLACES_MAX
 
 MODEL_BYTES_MAX = 64 * MIB
 

@@ -8,7 +8,7 @@ from typing import Any
 from quorate.cli import render
 from quorate.cli.global_options import OutputOptions
 from quorate.cli.run_summary import operators_line
-from quorate.client.formatting.values import plain_value, value_lines
+from quorate.client.formatting.mpc_results import plain_value, value_lines
 from quorate.client.results import Result
 from quorate.model.mpc_session import TWO_CAN_READ
 

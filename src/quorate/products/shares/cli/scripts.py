@@ -15,7 +15,7 @@ import types
 from collections.abc import Iterator
 from pathlib import Path
 
-from quorate.client.drafting.sources import content_of
+from quorate.client.drafting.input_sources import content_of
 from quorate.errors import BadScript, InvalidField, QuorateError
 from quorate.model.units import MIB
 from quorate.products.shares.client.program import SharesProgram

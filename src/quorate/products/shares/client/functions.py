@@ -9,7 +9,7 @@ from typing import Any, NoReturn, TypeVar
 from quorate.errors import InvalidField, NotOnShares
 from quorate.model.mpc_plan import STEPS_MAX
 from quorate.products.shares.client.tables import column_of
-from quorate.products.shares.client.tables.columns import PLACES_MAX
+from quorate.products.shares.client.tables.fixed_point import PLACES_MAX
 from quorate.products.shares.client.tracing.leak_check import marked
 from quorate.products.shares.client.tracing.refusals import unsupported
 from quorate.products.shares.client.tracing.secret import SUPPORTED, TRACING, Secret, apply, secrets_in, shared

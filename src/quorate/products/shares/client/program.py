@@ -28,7 +28,7 @@ from quorate.mpc.plans.reference import evaluate
 from quorate.products.shares.client.drafts import PlanOptions, draft_of
 from quorate.products.shares.client.functions import whole_number
 from quorate.products.shares.client.sessions.postprocessing import finished
-from quorate.products.shares.client.tables.columns import PLACES_MAX
+from quorate.products.shares.client.tables.fixed_point import PLACES_MAX
 from quorate.products.shares.client.tracing.secret import TRACING
 from quorate.products.shares.client.tracing.tracer import Traced, trace
 

@@ -12,7 +12,7 @@ from quorate.products.clauses.agent.rerun import first_difference
 from quorate.products.clauses.audit.file_retention import due_files
 from quorate.products.clauses.audit.index import FileUse
 from quorate.products.clauses.audit.lineage import links_of, links_through
-from quorate.products.clauses.audit.orphans import OrphanSearch
+from quorate.products.clauses.audit.orphan_entries import OrphanSearch
 from quorate.products.clauses.rules import log_entries as told
 
 LABELS = told.EntryLabels(clause="flood@1", region="TG", domain="water", risk="flood", model="-")

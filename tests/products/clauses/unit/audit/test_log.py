@@ -11,7 +11,7 @@ from quorate.adapters.disk_folder import DiskFolder
 from quorate.crypto.merkle import SHA256
 from quorate.errors import BrokenLog, InvalidField, LogForked, TooLarge, UnknownBlob, UnreadableFile, WorldError
 from quorate.products.clauses.audit import tiles
-from quorate.products.clauses.audit.files import LogFiles, salted, unsalted
+from quorate.products.clauses.audit.attachments import LogFiles, salted, unsalted
 from quorate.products.clauses.audit.log import AuditLog
 from quorate.products.clauses.audit.signed_checkpoints import NoteSigner, check_growth, check_inclusion, checked_head
 

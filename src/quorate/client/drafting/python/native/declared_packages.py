@@ -13,13 +13,13 @@ from packaging.requirements import InvalidRequirement, Requirement
 from packaging.specifiers import InvalidSpecifier, SpecifierSet
 
 from quorate.client.drafting.python.native.lock_files import LockEntry, address_in, entries_in, holds
-from quorate.client.drafting.python.packages.importer import Importer
+from quorate.client.drafting.python.packages.importing_script import Importer
 from quorate.client.drafting.python.packages.inline_metadata import declared, uv_table
 from quorate.client.drafting.python.packages.known import HEADLESS
 from quorate.client.drafting.python.packages.package import allows, name_of
 from quorate.client.drafting.python.packages.project import LOCK_FILES, Project, nearest_project, normalised
 from quorate.errors import InvalidField, MissingPackage
-from quorate.execute.native.root import PYTHON_VERSION
+from quorate.execute.native.rootfs import PYTHON_VERSION
 
 
 class DeclaredPackages:

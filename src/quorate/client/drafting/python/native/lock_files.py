@@ -12,7 +12,7 @@ from packaging.markers import Marker
 
 from quorate.client.drafting.python.packages.project import normalised
 from quorate.errors import MissingPackage
-from quorate.execute.native.root import PYTHON_VERSION
+from quorate.execute.native.rootfs import PYTHON_VERSION
 
 _JOB = {
     "python_version": PYTHON_VERSION,

@@ -12,7 +12,7 @@ from quorate.client.drafting.python.native.imported_packages import WantedPackag
 from quorate.client.drafting.python.native.uv import FoundWheel, Uv, UvAnswer, UvQuestion
 from quorate.client.drafting.python.packages.known import HEADLESS, WELL_KNOWN
 from quorate.errors import InvalidField, MissingPackage
-from quorate.execute.native.root import PYTHON_VERSION
+from quorate.execute.native.rootfs import PYTHON_VERSION
 
 PLATFORM = f"Python {PYTHON_VERSION} on Linux x86-64"
 _NO_WHEEL = re.compile(r"(?:Wheels are (?:required|available) for|found wheels for) `([\w-]+)")

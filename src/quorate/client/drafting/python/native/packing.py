@@ -12,7 +12,7 @@ from pathlib import Path
 import msgspec
 
 from quorate.client.drafting.excluded_files import some
-from quorate.client.drafting.python.checks import ImportedModule, ScriptFault
+from quorate.client.drafting.input_sources import content_of
 from quorate.client.drafting.python.import_paths import advice_on_own
 from quorate.client.drafting.python.native.declared_packages import DeclaredPackages
 from quorate.client.drafting.python.native.imported_packages import CARRIED_BYTES_MAX, WantedPackages
@@ -24,14 +24,14 @@ from quorate.client.drafting.python.packages.known import WELL_KNOWN, WITH_PANDA
 from quorate.client.drafting.python.packages.package import Package
 from quorate.client.drafting.python.packages.project import normalised
 from quorate.client.drafting.python.packages.wheels import package_in
+from quorate.client.drafting.python.preflight_checks import ImportedModule, ScriptFault
 from quorate.client.drafting.python.script import ReadScript
 from quorate.client.drafting.python.source_analysis import Reach
-from quorate.client.drafting.sources import content_of
 from quorate.client.lanes import Packing
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BadScript, MissingPackage, UserError
 from quorate.execute.native.program import native_program
-from quorate.execute.native.root import PYTHON_VERSION
+from quorate.execute.native.rootfs import PYTHON_VERSION
 from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
 from quorate.model.program import DEPENDENCIES_MAX
 from quorate.model.wheel_lock import WheelLock

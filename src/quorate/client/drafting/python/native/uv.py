@@ -22,7 +22,7 @@ from packaging.utils import parse_wheel_filename
 from uv import find_uv_bin
 
 from quorate.errors import MissingPackage, WorldError
-from quorate.execute.native.root import PYTHON_VERSION
+from quorate.execute.native.rootfs import PYTHON_VERSION
 from quorate.execute.native.wheel_tags import supported_tags
 from quorate.execute.packages.pip import run_pip
 from quorate.execute.wasm.code_cache import cache_folder

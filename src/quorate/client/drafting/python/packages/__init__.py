@@ -2,7 +2,7 @@
 
     choice           the way in: decides what a script needs
     collector        collects the packages of one job from the sources below
-    importer         the script that they are for
+    importing_script the script that they are for
     inline_metadata  what the script declares in its `# /// script` block
     project          what pyproject.toml, requirements.txt and a lock file declare
     environments     where the user's Pythons keep their packages

@@ -15,16 +15,16 @@ from pathlib import Path
 from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
 
-from quorate.client.drafting.python.checks import ImportedModule, ScriptFault
 from quorate.client.drafting.python.import_paths import advice_on_own
 from quorate.client.drafting.python.packages.environments import Environment
-from quorate.client.drafting.python.packages.importer import Importer
+from quorate.client.drafting.python.packages.importing_script import Importer
 from quorate.client.drafting.python.packages.inline_metadata import declared
 from quorate.client.drafting.python.packages.installed import files_below, installed, owners_of, with_files, with_needs
 from quorate.client.drafting.python.packages.package import Package, allows, also_fit, applies, name_of
 from quorate.client.drafting.python.packages.project import Project, normalised
 from quorate.client.drafting.python.packages.resolution import Supply, resolved
 from quorate.client.drafting.python.packages.wheels import Index
+from quorate.client.drafting.python.preflight_checks import ImportedModule, ScriptFault
 from quorate.client.drafting.python.source_analysis import Reach
 from quorate.client.drafting.python.unsupported_calls import obstacle_named
 from quorate.errors import MissingPackage, TooLarge, UserError, WorldError

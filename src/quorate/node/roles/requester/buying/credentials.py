@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import NamedTuple
 
-from quorate.credentials.tokens import CREDENTIAL_BYTES_MAX
+from quorate.credentials.token_parser import CREDENTIAL_BYTES_MAX
 from quorate.credentials.verify import IssuersClaims, TrustFiles, claims_of, holding
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BadCredential, QuorateError

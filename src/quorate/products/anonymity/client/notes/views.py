@@ -6,8 +6,8 @@ from typing import Literal
 
 import msgspec
 
-from quorate.client.clock import now_ms
 from quorate.client.money import VALID_MS
+from quorate.client.wall_clock import now_ms
 from quorate.model.units import CLOCK_SKEW_MS_MAX
 from quorate.products.anonymity.client.notes.files import NoteFolder
 from quorate.products.anonymity.client.notes.trees import LoadedTree

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from quorate.credentials.dids import documents_of
 from quorate.credentials.evidence_bundle import EvidenceBundle, read_evidence_bundle
-from quorate.credentials.tokens import read_list
+from quorate.credentials.token_parser import read_list
 from quorate.credentials.verify import ProvedClaims, TrustFiles, claims_of, holding, proved
 from quorate.errors import MissingExtra
 from quorate.policy.facts import Fields

@@ -22,7 +22,7 @@ from quorate.model.job_labels import Cause, JobLabels
 from quorate.model.outcome import Receipt
 from quorate.model.program import BYTECODE
 from quorate.model.workspace import RUN_INPUT
-from quorate.products.clauses.audit.files import unsalted
+from quorate.products.clauses.audit.attachments import unsalted
 from quorate.products.clauses.audit.links.context import Story, VerifiedStep
 from quorate.products.clauses.rules.clause import SEALED_SOURCE, Input, Step
 from quorate.products.clauses.rules.conditions import arguments_of, event_input, output_words, step_output

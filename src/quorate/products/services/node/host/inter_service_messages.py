@@ -11,7 +11,7 @@ from functools import partial
 from itertools import islice
 
 from quorate.errors import NoNetwork
-from quorate.hosting.chain import message_id
+from quorate.hosting.head_chain import message_id
 from quorate.hosting.keys import has_signed
 from quorate.messaging.envelopes import Message
 from quorate.model.codec import decode

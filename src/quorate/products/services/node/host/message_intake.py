@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
-from quorate.hosting.chain import leaf_proof, leaf_tree, message_id
+from quorate.hosting.head_chain import leaf_proof, leaf_tree, message_id
 from quorate.hosting.money import why_halted
 from quorate.model.service import ServiceRecord
 from quorate.model.service_replication import MessageRefused, MessageSent, MessageServed

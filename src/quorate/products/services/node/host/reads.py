@@ -13,7 +13,7 @@ from typing import TypeVar
 from weakref import WeakKeyDictionary
 
 from quorate.errors import QuorateError
-from quorate.hosting.chain import milestone_of, read_statement
+from quorate.hosting.head_chain import milestone_of, read_statement
 from quorate.hosting.merkle_dag import FOLDER, Branch, reached
 from quorate.messaging.envelopes import Message
 from quorate.model.codec import Value, decode

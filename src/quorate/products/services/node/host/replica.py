@@ -11,7 +11,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from quorate.errors import MalformedBytes, QuorateError
-from quorate.hosting.chain import first_head, milestone_of, roots_of
+from quorate.hosting.head_chain import first_head, milestone_of, roots_of
 from quorate.hosting.merkle_dag import RELEASE, RELEASE_BRANCHES_MAX, Branch, lacking
 from quorate.model.codec import decode, encode
 from quorate.model.service import ServiceRecord

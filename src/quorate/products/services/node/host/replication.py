@@ -9,7 +9,7 @@ from functools import partial
 import msgspec
 
 from quorate.errors import WorldError
-from quorate.hosting.chain import is_agreed, is_led, milestone_of, slot_digest
+from quorate.hosting.head_chain import is_agreed, is_led, milestone_of, slot_digest
 from quorate.hosting.keys import has_signed
 from quorate.hosting.money import why_halted
 from quorate.model.service_replication import SeatBeat, SlotOpened, SlotRan

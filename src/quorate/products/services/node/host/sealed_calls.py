@@ -9,7 +9,7 @@ from itertools import islice
 from typing import Any, TypeVar
 
 from quorate.errors import NotAllowed, NotServing, QuorateError
-from quorate.hosting.chain import message_id
+from quorate.hosting.head_chain import message_id
 from quorate.hosting.merkle_dag import RELEASE, RELEASE_BRANCHES_MAX, Branch, lacking, release_of
 from quorate.model.codec import Value, decode, type_tag, type_tag_in
 from quorate.model.service_admin_calls import (

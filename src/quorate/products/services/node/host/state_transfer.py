@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import MalformedBytes, NoNetwork, NotServing, PeerError
-from quorate.hosting.chain import is_entry_of, milestone_of, roots_of
+from quorate.hosting.head_chain import is_entry_of, milestone_of, roots_of
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.merkle_dag import RELEASE, Branch, lacking
 from quorate.model.codec import V, Value

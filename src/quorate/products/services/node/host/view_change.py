@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import logging
 
-from quorate.hosting.takeover import is_valid_vow, next_start
+from quorate.hosting.view_change import is_valid_vow, next_start
 from quorate.model.codec import Value
 from quorate.model.effects import Post
 from quorate.model.service import NameLeader

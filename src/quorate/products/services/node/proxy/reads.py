@@ -7,7 +7,7 @@ from collections import Counter
 
 from msgspec.structs import replace
 
-from quorate.hosting.chain import read_statement
+from quorate.hosting.head_chain import read_statement
 from quorate.hosting.keys import has_signed
 from quorate.model.codec import Value, encode
 from quorate.model.service_reads import AskRead, PassReason, ReadPassed, ReadServed

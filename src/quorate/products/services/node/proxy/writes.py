@@ -6,7 +6,7 @@ from collections import Counter
 from functools import lru_cache
 
 from quorate.crypto.digests import value_digest
-from quorate.hosting.chain import is_agreed, is_leaf, message_id
+from quorate.hosting.head_chain import is_agreed, is_leaf, message_id
 from quorate.model.codec import Value
 from quorate.model.service import ServiceRecord
 from quorate.model.service_replication import MessageRefused, MessageSent, MessageServed

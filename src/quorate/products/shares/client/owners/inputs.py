@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from quorate.client.drafting.sources import content_of
+from quorate.client.drafting.input_sources import content_of
 from quorate.crypto.digests import digest, keyed
 from quorate.errors import BadTable, OwnerRange, OwnerShape, RowsNotAligned
 from quorate.model.units import DIGEST_BYTES, Digest

@@ -29,8 +29,8 @@ from quorate.model.proposal_files import JobFile, JoinedFile, LastWord, LastWord
 from quorate.model.units import Digest, JobId
 from quorate.mpc.dealer import deal_own
 from quorate.privacy.tiers import tier_named, tier_of
+from quorate.privacy.tiers.shares.input_parts import deal_seed, seal_part
 from quorate.privacy.tiers.shares.owners import owner_wraps
-from quorate.privacy.tiers.shares.parts import deal_seed, seal_part
 from quorate.products.shares.client.owners.inputs import OwnNumbers, numbers_of
 from quorate.products.shares.client.owners.noise import EPSILON_BUDGET, epsilon_of_all
 from quorate.products.shares.client.owners.proposal_folder import (

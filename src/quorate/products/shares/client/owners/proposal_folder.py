@@ -15,8 +15,8 @@ import os
 from pathlib import Path
 from typing import TypeVar
 
-from quorate.client.clock import now_ms
-from quorate.client.drafting.sources import content_of
+from quorate.client.drafting.input_sources import content_of
+from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import blob_digest, value_digest
 from quorate.crypto.signing import Identity, node_id, verify
 from quorate.errors import BadCommitment, BadProposal, BadSignature, InvalidField, QuorateError, UnreadableFile

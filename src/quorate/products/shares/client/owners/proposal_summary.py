@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 
 from quorate.errors import BadProposal, RevealingPlan
 from quorate.mpc.plans.circuit import PRIMES
-from quorate.mpc.plans.owned import Term, sum_plan, sums_in
+from quorate.mpc.plans.several_owners import Term, sum_plan, sums_in
 from quorate.products.shares.client.owners.noise import DELTA, DEVIATIONS_OF_ROOM, own_deviation
 from quorate.products.shares.client.owners.proposal_folder import ProposalFolder
 from quorate.products.shares.client.tables import Column, folded

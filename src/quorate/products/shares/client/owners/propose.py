@@ -17,8 +17,8 @@ import numpy as np
 
 from quorate.api.error_codes import error_named
 from quorate.client.client import Client
-from quorate.client.clock import now_ms
 from quorate.client.money import account_named
+from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import KEY_BYTES, value_digest
 from quorate.errors import BadEpsilon, InvalidField, NameTaken, UnknownAccount, WrongArguments
 from quorate.model.codec import encode
@@ -31,7 +31,7 @@ from quorate.model.proposal_files import ProposalFile, ProposalSheet, ProposedCo
 from quorate.model.units import AMOUNT_MAX, Millis, NodeId
 from quorate.model.views import Quote
 from quorate.mpc.plans.checker import check
-from quorate.mpc.plans.owned import owned_plan, require_closed, sum_plan
+from quorate.mpc.plans.several_owners import owned_plan, require_closed, sum_plan
 from quorate.products.shares.client.drafts import plan_draft
 from quorate.products.shares.client.functions import whole_number
 from quorate.products.shares.client.owners.noise import DEVIATIONS_OF_ROOM, own_deviation
@@ -40,7 +40,7 @@ from quorate.products.shares.client.owners.proposal_summary import ProposedWork
 from quorate.products.shares.client.program import SharesProgram
 from quorate.products.shares.client.sessions.postprocessing import Earlier, packed
 from quorate.products.shares.client.tables import DataTable, column_of, table
-from quorate.products.shares.client.tables.columns import FOUND_PLACES_MAX
+from quorate.products.shares.client.tables.fixed_point import FOUND_PLACES_MAX
 
 HOURS, HOURS_MAX = 72, 24 * 30
 TRIED_MAX = 64

@@ -9,11 +9,17 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from quorate.client.drafting.sources import content_of
+from quorate.client.drafting.input_sources import content_of
 from quorate.errors import BadTable, InvalidField, MissingExtra
 from quorate.model.units import MIB
-from quorate.products.shares.client.tables.columns import Column, array_of, categories_of, column_of, require_present
 from quorate.products.shares.client.tables.csv_files import Sheet
+from quorate.products.shares.client.tables.fixed_point import (
+    Column,
+    array_of,
+    categories_of,
+    column_of,
+    require_present,
+)
 
 __all__ = ["Column", "DataTable", "column_of", "folded", "table"]
 

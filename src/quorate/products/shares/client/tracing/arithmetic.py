@@ -14,7 +14,7 @@ import numpy as np
 
 from quorate.model.mpc_plan import PlanOperation
 from quorate.products.shares.client.sessions.postprocessing import EXACT_ELEMENTS_MAX, fraction_of
-from quorate.products.shares.client.tracing.numbers import scaled_of
+from quorate.products.shares.client.tracing.public_numbers import scaled_of
 from quorate.products.shares.client.tracing.recorder import Scaled
 
 SPARE_BITS = 2

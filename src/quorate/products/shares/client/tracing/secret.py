@@ -21,7 +21,7 @@ from quorate.products.shares.client.tables import Column, column_of
 from quorate.products.shares.client.tracing import arithmetic, axes, derived_functions, refusals
 from quorate.products.shares.client.tracing.derived_functions import COMPOSED
 from quorate.products.shares.client.tracing.leak_check import require_marked
-from quorate.products.shares.client.tracing.numbers import public_array, scaled_of, within_reach
+from quorate.products.shares.client.tracing.public_numbers import public_array, scaled_of, within_reach
 from quorate.products.shares.client.tracing.recorder import Recording, Scaled
 
 EXPONENT_MAX = 128

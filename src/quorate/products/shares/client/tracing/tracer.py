@@ -17,7 +17,7 @@ from quorate.model.codec import encode
 from quorate.model.mpc_plan import Plan
 from quorate.products.shares.client.sessions.postprocessing import Earlier, packed
 from quorate.products.shares.client.tables import Column, DataTable, column_of, table
-from quorate.products.shares.client.tables.columns import FOUND_PLACES_MAX
+from quorate.products.shares.client.tables.fixed_point import FOUND_PLACES_MAX
 from quorate.products.shares.client.tracing.arithmetic import bits_for
 from quorate.products.shares.client.tracing.leak_check import marked
 from quorate.products.shares.client.tracing.recorder import Recording, Scaled

@@ -7,7 +7,7 @@ from typing import Final
 
 from quorate.language.opcodes import Op, Trap
 from quorate.language.translate.emission import Emitter, number_of
-from quorate.language.translate.values import Comparison
+from quorate.language.translate.operand_stack import Comparison
 from quorate.language.translate.writer import W
 
 COMPARISONS: Final = {

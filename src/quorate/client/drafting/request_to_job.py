@@ -21,6 +21,7 @@ import msgspec
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.excluded_files import Sieve
 from quorate.client.drafting.files import gathered, listed, placed
+from quorate.client.drafting.input_sources import module_of
 from quorate.client.drafting.python.entry_points import is_python, script_of, start_of
 from quorate.client.drafting.python.file_needs import settled
 from quorate.client.drafting.python.host_settings import own_code, world_parts
@@ -29,7 +30,6 @@ from quorate.client.drafting.python.script_lanes import Starting, choices_of, ha
 from quorate.client.drafting.python.starter import STARTER, Start, starter_file
 from quorate.client.drafting.python.working_folder import folders_for, usual_folders
 from quorate.client.drafting.request import RunRequest as RunRequest
-from quorate.client.drafting.sources import module_of
 from quorate.client.drafting.unsent_files import origin_of, send_unsent
 from quorate.client.job_paths import JobFolders
 from quorate.client.keyring import keyring_of

@@ -7,8 +7,8 @@ import ast
 
 from quorate.language.compiler import expressions
 from quorate.language.compiler.emit import Symbol
-from quorate.language.compiler.kinds import Kind, Pushed
 from quorate.language.compiler.scope import BYTE_RANGE, INDEX_RANGE, NameScope
+from quorate.language.compiler.value_types import Kind, Pushed
 from quorate.language.opcodes import Mode, Op
 
 BYTE_MAX = 255

@@ -11,7 +11,7 @@ from quorate.errors import InvalidField, WorldError
 from quorate.execute import jail
 from quorate.execute.engine import FUEL_MAX, Limits
 from quorate.execute.native import jailed
-from quorate.execute.native.root import REWRITER
+from quorate.execute.native.rootfs import REWRITER
 from quorate.execute.sandbox.command import JailCommand, JailMount
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.trap import RunStatus

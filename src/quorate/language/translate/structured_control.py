@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from quorate.language.translate.flow import Flow
+from quorate.language.translate.control_flow import Flow
 from quorate.language.translate.writer import W, WasmCode
 
 WriteBlock = Callable[[int], tuple[int, ...]]

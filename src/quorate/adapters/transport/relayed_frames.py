@@ -17,9 +17,9 @@ from math import inf
 
 from quorate.adapters.transport.key_names import PAUSE, Channel
 from quorate.adapters.transport.limits import MEMBERS_MAX
+from quorate.adapters.transport.mesh_base import Above, Routes
 from quorate.adapters.transport.mesh_settings import MeshSettings
 from quorate.adapters.transport.reachability import RETURN_S
-from quorate.adapters.transport.routes import Above, Routes
 from quorate.adapters.transport.send_queue import Lane
 from quorate.adapters.transport.zenoh_session import Session
 from quorate.crypto.digests import blob_digest

@@ -17,8 +17,8 @@ from quorate.execute.wasm.settings import COMPACT_SETTINGS, address_space_is_wid
 from quorate.language import reference
 from quorate.language.host import Call, CallEnd, Context, EngineFault
 from quorate.language.state import ContractState
+from quorate.language.translate.host_run import TranslatedRun
 from quorate.language.translate.module import IMPORT, Translation, translate
-from quorate.language.translate.session import TranslatedRun
 from quorate.language.verify import VerifiedContract
 
 WASM_STACK_BYTES_MAX: Final = 1 << 20

@@ -18,7 +18,7 @@ from quorate.execute.child_process import ForkServer
 from quorate.execute.engine import Module
 from quorate.execute.pool.compiler import CompileFailed
 from quorate.execute.pool.placement import PoolSettings
-from quorate.execute.pool.prepare import Preparations
+from quorate.execute.pool.precompile import Preparations
 from quorate.execute.runtimes.published import IMAGE, PublishedRuntime, runtime_of
 from quorate.execute.runtimes.store import RuntimeStore, opened, parts_of
 from quorate.execute.wasm.code_cache import ArtefactStore, PreparedFiles

@@ -12,9 +12,9 @@ import time
 from collections.abc import Mapping
 
 from quorate.adapters.transport.key_names import BYE, PAUSE, Channel
+from quorate.adapters.transport.mesh_base import Above, Routes
 from quorate.adapters.transport.mesh_settings import MeshSettings
 from quorate.adapters.transport.reachability import RETURN_S
-from quorate.adapters.transport.routes import Above, Routes
 from quorate.adapters.transport.session_options import peer_options
 from quorate.adapters.transport.zenoh_session import Session
 from quorate.errors import InvalidField

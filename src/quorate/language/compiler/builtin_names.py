@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from quorate.language.compiler.kinds import Declared, Kind
+from quorate.language.compiler.value_types import Declared, Kind
 
 _INT, _BOOL = Kind.INT, Kind.BOOL
 _BYTES, _BUFFER = Kind.BYTES, Kind.BUFFER

@@ -1,4 +1,4 @@
-"""The base of both shapes of a mesh: `direct` links between all nodes, or links to `hubs`."""
+"""The base of both shapes of a mesh: direct links between all nodes, or links to `hubs`."""
 
 from __future__ import annotations
 

@@ -9,7 +9,7 @@ import numpy as np
 import tokenizers
 
 from quorate.errors import NotAModel, WrongTensor
-from quorate.execute.models.outline import ModelPort
+from quorate.execute.models.signature import ModelPort
 
 _FIELDS = {"input_ids": "ids", "attention_mask": "attention_mask", "token_type_ids": "type_ids"}
 """The usual names of inputs, and where a tokenizer has them. A model with one input gets the ids under any name."""

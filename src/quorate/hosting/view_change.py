@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from quorate.hosting.chain import is_agreed, is_led
+from quorate.hosting.head_chain import is_agreed, is_led
 from quorate.hosting.keys import has_signed
 from quorate.model.service import ServiceRecord
 from quorate.model.service_slot import Milestone, SignedVow, Vow

@@ -26,7 +26,7 @@ from quorate.model.views import SessionQuote
 from quorate.privacy.claims import FUEL_BUCKET_MIN, bucket, claim, plain_outcome
 from quorate.privacy.tier import Dealing, JobKeys, OpenedInput, Place, PlanInputs, Sealed
 from quorate.privacy.tiers.sealed import HiddenInput, SealedMember, SealedOwner, SealedPublic, output_info
-from quorate.privacy.tiers.shares import parts
+from quorate.privacy.tiers.shares import input_parts
 
 RESULTS = 2
 
@@ -38,28 +38,30 @@ class SharesOwner(SealedOwner):
         """Each call deals fresh shares, so the shares of two attempts never fit together."""
         secret = InputSecret(draw(KEY_BYTES), draw(SALT_BYTES))
         given = msgspec.msgpack.decode(plaintext, type=PlanInputs)
-        dealt = _dealt(given, parts.deal_seed(secret.content_key))
-        sealed = (parts.seal_part(secret.content_key, number, part, core) for number, part in enumerate(dealt, 1))
+        dealt = _dealt(given, input_parts.deal_seed(secret.content_key))
+        sealed = (input_parts.seal_part(secret.content_key, number, part, core) for number, part in enumerate(dealt, 1))
         named, blobs = zip(*sealed, strict=True)
         if given.of_owners:
             blobs = tuple(others + own for others, own in zip(given.of_owners, blobs, strict=True))
             pairs = zip(named, blobs, strict=True)
             named = tuple(replace(part, digest=blob_digest(blob), size_bytes=len(blob)) for part, blob in pairs)
-        return HiddenInput(secret, parts.parts_digest(named), blobs, named)
+        return HiddenInput(secret, input_parts.parts_digest(named), blobs, named)
 
     def secret_for(self, keys: JobKeys, number: int) -> bytes:
-        return parts.member_secret(keys.secret.content_key, number)
+        return input_parts.member_secret(keys.secret.content_key, number)
 
     def dealing(self, keys: JobKeys, blobs: Sequence[bytes] = ()) -> Dealing:
         key = keys.secret.content_key
-        seeds = {pair: parts.pair_seed(key, *pair) for pair in combinations(PLACES, 2)}
-        opened = (parts.opened_with(keys.job, at, self.secret_for(keys, at), blob) for at, blob in enumerate(blobs, 1))
-        return Dealing(parts.deal_seed(key), seeds, tuple(part.plaintext for part in opened))
+        seeds = {pair: input_parts.pair_seed(key, *pair) for pair in combinations(PLACES, 2)}
+        opened = (
+            input_parts.opened_with(keys.job, at, self.secret_for(keys, at), blob) for at, blob in enumerate(blobs, 1)
+        )
+        return Dealing(input_parts.deal_seed(key), seeds, tuple(part.plaintext for part in opened))
 
     def share_in(self, keys: JobKeys, number: int, output: Output) -> bytes:
         proof, share = output.stdout[:DIGEST_BYTES], output.stdout[DIGEST_BYTES:]
         part_key = self.secret_for(keys, number)[:KEY_BYTES]
-        if not compare_digest(proof, parts.share_proof(part_key, output.status, share)):
+        if not compare_digest(proof, input_parts.share_proof(part_key, output.status, share)):
             raise BadSeal(f"place {number} has not made it", field="result")
         return share
 
@@ -90,7 +92,7 @@ class SharesMember(SealedMember):
 
     def open(self, job: Job, place: Place, wrapped: bytes, blob: bytes) -> OpenedInput:
         if not has_owners(job.core):
-            return parts.open_part(job, place, wrapped, blob)
+            return input_parts.open_part(job, place, wrapped, blob)
         from quorate.privacy.tiers.shares.owners import open_parts
 
         return open_parts(job, place, wrapped, blob)
@@ -105,7 +107,7 @@ class SharesMember(SealedMember):
             execution = _for_a_proposer(execution, record)
         common = job.core.program.digest + execution.opened
         context = opened.tag_key, remembered_digest(job), place.agreement
-        proof = parts.share_proof(opened.secret.content_key, str(execution.status), execution.output)
+        proof = input_parts.share_proof(opened.secret.content_key, str(execution.status), execution.output)
         output, log = plain_outcome(msgspec.structs.replace(execution, output=proof + execution.output))
         blobs = (
             seal_to(job.core.result_key, output, output_info(job, place.agreement, place.member, "result"), draw),
@@ -147,7 +149,7 @@ class SharesPublic(SealedPublic):
         if len(job.parts) != PARTS or len(set(job.inputs)) != PARTS:
             raise BadCommitment(f"they are not {PARTS} different ones", field="parts")
         if (job.input_digest, job.input_bytes) != (
-            parts.parts_digest(job.parts),
+            input_parts.parts_digest(job.parts),
             max(one.size_bytes for one in job.parts),
         ):
             raise BadCommitment("they are not those that the ownership proof covers", field="parts")

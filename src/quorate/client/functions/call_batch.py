@@ -16,11 +16,11 @@ from quorate.client.draft import Draft
 from quorate.client.drafting.unsent_files import RunAgain
 from quorate.client.formatting.run_endings import blame_hold
 from quorate.client.functions.options import FunctionOptions
-from quorate.client.functions.returns import FunctionEnd, FunctionFailed, end_of_call
+from quorate.client.functions.return_values import FunctionEnd, FunctionFailed, end_of_call
 from quorate.client.local_run import in_lane_here, run_here
 from quorate.client.missing_file_reruns import PRICE_WAIT_S, RunAllowance
 from quorate.client.result_files import save_files
-from quorate.client.run_record import RunRecord
+from quorate.client.run_record_check import RunRecord
 from quorate.errors import InvalidField, JobError, WorldError
 from quorate.model.outcome import Receipt
 from quorate.model.views import JobView

@@ -12,7 +12,7 @@ from typing import Any
 from google.protobuf.message import DecodeError, Message
 
 from quorate.errors import ExternalWeights, MissingExtra, NotAModel, UnsupportedOperator
-from quorate.execute.models.outline import ModelOutline, ModelPort
+from quorate.execute.models.signature import ModelOutline, ModelPort
 from quorate.model.tensors import NUMBER_BYTES, TENSORS_MAX
 
 DOMAINS = ("", "ai.onnx", "ai.onnx.ml")

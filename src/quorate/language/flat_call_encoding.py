@@ -12,7 +12,6 @@ from typing import Final, NamedTuple
 
 from quorate.errors import TooLarge, UnknownFunction, WrongArguments
 from quorate.language.binary import RESULTS_MAX, ArgumentKind
-from quorate.language.faults import BinaryFault, refusal
 from quorate.language.host import (
     EMIT_BYTES_MAX,
     LOG_BYTES_MAX,
@@ -27,6 +26,7 @@ from quorate.language.host import (
     Transfer,
 )
 from quorate.language.opcodes import CELL_MAX, CELL_MIN, ID_BYTES, Trap
+from quorate.language.refusal_reasons import BinaryFault, refusal
 from quorate.language.state import KEY_BYTES_MAX, Change, ContractState
 
 _REQUEST = struct.Struct("<IIIIIIQQ16s16sI32s")

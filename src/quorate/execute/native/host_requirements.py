@@ -21,7 +21,7 @@ def is_hidden() -> bool:
 def lack() -> str:
     """Why this machine cannot run the lane, as far as it shows without a run. Empty if nothing is missing."""
     from quorate.execute.runtimes.store import RuntimeStore  # a client that only sends a job needs neither
-    from quorate.execute.sandbox.requirements import lack_of_jail
+    from quorate.execute.sandbox.host_requirements import lack_of_jail
 
     if is_hidden():
         return f"{VARIABLE} is off; fix: unset it"
