@@ -1,7 +1,7 @@
 """Profiles: which imports a module may have, and how it is started. Every other import is refused by name.
 
-`pure` (the default): no imports but functions of dependencies (`link_check`), which a command may have too. Two shapes of
-entry (default name `run`):
+`pure` (the default): no imports but functions of dependencies (`link_check`), which a command may have too. Two shapes
+of entry (default name `run`):
 
 * buffer: `run(pointer: i32, length: i32) -> i64` with exports `memory` and `alloc(length: i32) -> i32`. The input is
   written where `alloc` says; the result of `run` is `pointer << 32 | length` of the output, unsigned.
