@@ -13,7 +13,7 @@ from tests.support.repository import ROOT
 from tests.support.values import made
 
 from quorate import Job, JobView, Policy, Receipt, UserError
-from quorate.api.body_formats import form_of
+from quorate.api.http_forms import form_of
 from quorate.client.drafting.builder import Builder
 from quorate.execute.bytecode.compiler.program import Compiled, compile_contract
 from quorate.execute.bytecode.host import Call, Context

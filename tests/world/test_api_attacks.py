@@ -18,8 +18,8 @@ from tests.world.world import World, play
 
 from quorate import errors
 from quorate.api import endpoints, routes
-from quorate.api.body_formats import JobChanges, form_of
 from quorate.api.endpoints import JobName, access
+from quorate.api.http_forms import JobChanges, form_of
 from quorate.model.submission import Await
 
 

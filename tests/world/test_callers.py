@@ -22,10 +22,10 @@ from tests.world.tenants import person
 from tests.world.world import World, play
 
 from quorate.access.caller import GIVEN
-from quorate.api.body_formats import Parameters
 from quorate.api.description import api_description
 from quorate.api.endpoints import Endpoint
 from quorate.api.graphql.schema import root_of, schema_text
+from quorate.api.http_forms import Parameters
 from quorate.api.products import ENDPOINTS
 from quorate.client.api_client import request_of
 from quorate.client.connection import HttpAnswer

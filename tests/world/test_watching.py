@@ -13,10 +13,10 @@ from tests.world.test_retention import later, live, restart, rows
 from tests.world.world import World, play
 
 from quorate.api import endpoints
-from quorate.api.body_formats import JobChanges
 from quorate.api.endpoints import OWNER, Caller, monitoring, operations
 from quorate.api.endpoints.drain import drain
 from quorate.api.endpoints.monitoring import EventPlace, JobEventPlace, LastPeriods, Newest
+from quorate.api.http_forms import JobChanges
 from quorate.errors import InvalidField, NotServing
 from quorate.model.monitoring_views import JobChange
 from quorate.node.roles.requester import job_feed, job_history

@@ -13,8 +13,8 @@ from typing import Any
 import msgspec
 
 from quorate.api import error_codes
-from quorate.api.body_formats import BODY, JobChanges, Parameters, is_value
 from quorate.api.endpoints import Endpoint
+from quorate.api.http_forms import BODY, JobChanges, Parameters, is_value
 from quorate.api.products import ENDPOINTS
 from quorate.model.codec import Value
 from quorate.model.schema import Describer

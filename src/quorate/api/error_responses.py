@@ -8,7 +8,7 @@ import msgspec
 from starlette.responses import Response
 
 from quorate.api import error_codes
-from quorate.api.body_formats import PRIVATE
+from quorate.api.http_forms import PRIVATE
 from quorate.model.json_form import to_json
 
 

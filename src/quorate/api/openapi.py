@@ -8,8 +8,8 @@ from typing import Any
 
 from quorate.access.caller import Scope
 from quorate.api import error_codes, idempotency
-from quorate.api.body_formats import BYTES, CBOR, EVENTS, JSON, TEXT
 from quorate.api.description import api_description
+from quorate.api.http_forms import BYTES, CBOR, EVENTS, JSON, TEXT
 from quorate.model.json_form import is_wide
 
 INFO = {

@@ -1,7 +1,7 @@
 """The routes of the HTTP API: one for each endpoint, and /openapi.json, /docs and /graphql.
 
 A route finds out who calls and whether they may. Only then does it read the request, call the endpoint and write its
-answer, as `body_formats.py` says. Errors are sent as problem details.
+answer, as `http_forms.py` says. Errors are sent as problem details.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ from starlette.types import Receive, Scope, Send
 
 from quorate.access import caller as access
 from quorate.api import bodies, docs_page, idempotency, openapi
-from quorate.api.body_formats import BODY, CBOR, JSON, PRIVATE, JobChanges, Parameters, Upload, form_of, is_value
 from quorate.api.description import parameters_of
 from quorate.api.endpoints import Caller, Endpoint, put_blob
 from quorate.api.endpoints.registry import ACCESS, EVERY_NODE, Handlers
 from quorate.api.error_responses import refusal
+from quorate.api.http_forms import BODY, CBOR, JSON, PRIVATE, JobChanges, Parameters, Upload, form_of, is_value
 from quorate.api.parameters import read_parameters
 from quorate.api.products import ENDPOINTS
 from quorate.api.server_sent_events import EventStream, written_events

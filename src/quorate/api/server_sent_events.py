@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator, Coroutine
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
-from quorate.api.body_formats import EVENTS, PRIVATE, JobChanges, form_of
+from quorate.api.http_forms import EVENTS, PRIVATE, JobChanges, form_of
 from quorate.model.views import JobView
 
 

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Annotated
 
 from msgspec import Meta
 
-from quorate.api.body_formats import Parameters, Upload
 from quorate.api.endpoints.registry import REQUESTER, Caller, Scope, digest_named
+from quorate.api.http_forms import Parameters, Upload
 from quorate.crypto.digests import EMPTY_BLOB, blob_digest
 from quorate.errors import InvalidField, TooLarge, UnknownBlob
 from quorate.model.units import DIGEST_BYTES, Digest

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from quorate.api.body_formats import Parameters
 from quorate.api.endpoints.registry import HEX, ApiRole, Caller, Scope
+from quorate.api.http_forms import Parameters
 from quorate.errors import InvalidField
 from quorate.model.channel import ChannelList, ChannelView
 from quorate.model.money import MoneyOrder

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Annotated
 
 from msgspec import Meta
 
-from quorate.api.body_formats import Parameters
 from quorate.api.endpoints.registry import REQUESTER, Caller, Scope, digest_named
+from quorate.api.http_forms import Parameters
 from quorate.model.dataset import DataOrder
 from quorate.model.views import ChunkCheck, HeldData
 

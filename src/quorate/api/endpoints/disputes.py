@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Annotated
 
 from msgspec import Meta
 
-from quorate.api.body_formats import Parameters
 from quorate.api.endpoints.jobs import JobName, any_job_id
 from quorate.api.endpoints.registry import REQUESTER, ApiRole, Caller, Scope
+from quorate.api.http_forms import Parameters
 from quorate.model.dispute import CaseNews
 from quorate.model.score_feed import NEWEST, ScoreFeed
 

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Annotated
 
 from msgspec import Meta
 
-from quorate.api.body_formats import Parameters
 from quorate.api.endpoints.registry import HEX, REQUESTER, Caller, Scope
+from quorate.api.http_forms import Parameters
 from quorate.errors import InvalidField, QuorateError, UnknownJob
 from quorate.model.claim import INLINE_BYTES_MAX
 from quorate.model.codec import encode

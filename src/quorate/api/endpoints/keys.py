@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Annotated
 from msgspec import Meta
 
 from quorate.access.caller import ALL_HOLDERS
-from quorate.api.body_formats import Parameters
 from quorate.api.endpoints.registry import ApiRole, Caller, Scope, digest_named
+from quorate.api.http_forms import Parameters
 from quorate.errors import NotAllowed
 from quorate.model.key_recovery import AccountKeys, KeysProof, ReplaceKeys
 from quorate.model.money import MoneyOrder

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Annotated
 
 from msgspec import Meta
 
-from quorate.api.body_formats import Parameters
 from quorate.api.endpoints.registry import REQUESTER, Caller, Scope
+from quorate.api.http_forms import Parameters
 from quorate.errors import InvalidField
 from quorate.model.market_views import MarketFilter, MarketOrder, MarketView
 

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Annotated
 
 from msgspec import Meta
 
-from quorate.api.body_formats import JobChanges, Parameters
 from quorate.api.endpoints.jobs import JobName, find_job
 from quorate.api.endpoints.registry import REQUESTER, Caller, Scope
+from quorate.api.http_forms import JobChanges, Parameters
 from quorate.errors import InvalidField
 from quorate.model.job_listing import NAME_CHARACTERS_MAX, STATE_WORDS, JobFilter
 from quorate.model.monitoring_views import PERIODS_KEPT, Counts, Period, ProviderList, Timeline

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Annotated
 
 from msgspec import Meta
 
-from quorate.api.body_formats import Parameters
 from quorate.api.endpoints.registry import EVERY_NODE, ApiRole, Caller, Scope, digest_named
+from quorate.api.http_forms import Parameters
 from quorate.errors import NotServing
 from quorate.model.monitoring_views import BackupView, Health
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from quorate.api.body_formats import Parameters
 from quorate.api.endpoints.registry import ApiRole, Caller, Scope, digest_named
+from quorate.api.http_forms import Parameters
 from quorate.model.preemption import ReservationList, ReservationOrder, ReservationView, ReservationWish
 
 if TYPE_CHECKING:

@@ -27,12 +27,12 @@ from graphql import (
 )
 from starlette.responses import Response
 
-from quorate.api.body_formats import JSON, PRIVATE, JobChanges, Parameters
 from quorate.api.endpoints import Caller, Endpoint
 from quorate.api.endpoints.registry import Handlers
 from quorate.api.error_codes import Problem, problem_of
 from quorate.api.graphql.limits import LIMITS, beyond, parsed_query, require_within
 from quorate.api.graphql.schema import INPUT, schema_text
+from quorate.api.http_forms import JSON, PRIVATE, JobChanges, Parameters
 from quorate.api.parameters import read_parameters
 from quorate.api.products import ENDPOINTS
 from quorate.api.server_sent_events import EventStream

@@ -24,7 +24,7 @@ from typing import TypeAlias
 
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
 from quorate.jobs.ledger_refusals import FIX, refusal_line, refusal_words
-from quorate.jobs.requester import enclave_checks, endings, local_jobs, proofs, rounds, split_votes, vouchers
+from quorate.jobs.requester import enclave_challenges, endings, local_jobs, proofs, rounds, split_votes, vouchers
 from quorate.jobs.requester.state import (
     CancelAsked,
     Covered,
@@ -268,7 +268,7 @@ def _round_tick(state: JobState, event: JobEvent, now: Millis) -> JobStep:
         return waited
     # A member whose clock ran out loses its place to a reserve, and the round gets more time.
     state, replaced = rounds.without_departed(state, event.departed, now)
-    state, challenges = enclave_checks.tick(state, event.heard, now)
+    state, challenges = enclave_challenges.tick(state, event.heard, now)
     state, effects = rounds.tick(state, event.heard, now)
     if state.stage == "round" and now >= phase_deadline(state):
         return endings.expire(state, now)
@@ -285,11 +285,11 @@ def _received(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     if isinstance(event.value, Stopping):
         return endings.note_preemption(state, event.sender, event.value, now), ()
     if isinstance(event.value, MemberEvidence):
-        return enclave_checks.received(state, event.sender, event.value, now)
+        return enclave_challenges.received(state, event.sender, event.value, now)
     if (
         isinstance(event.value, Opening)
         and state.rounds
-        and not enclave_checks.is_vouched_for(state, event.sender, event.value)
+        and not enclave_challenges.is_vouched_for(state, event.sender, event.value)
     ):
         return state, ()
     if isinstance(event.value, Opening) and needs_check(event.value.body, state.terms):

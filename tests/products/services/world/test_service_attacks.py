@@ -23,7 +23,7 @@ from quorate.model.service_slot import MessageSlot, SeatSignature, ServiceLetter
 from quorate.model.web import WebHeader, WebRequest
 from quorate.products.services.node.host import uploads
 from quorate.products.services.node.host.service_host import ServiceHost
-from quorate.products.services.node.records import ServiceRecords
+from quorate.products.services.node.record_cache import ServiceRecords
 from quorate.products.services.rules.inter_service_messages import letter_message, named_letter
 
 

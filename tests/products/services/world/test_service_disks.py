@@ -26,7 +26,7 @@ from quorate.model.web import sentence
 from quorate.products.services.node.host import replica, state_transfer
 from quorate.products.services.node.host.hosted_service import HostedService
 from quorate.products.services.node.host.service_host import ServiceHost
-from quorate.products.services.node.records import ServiceRecords
+from quorate.products.services.node.record_cache import ServiceRecords
 
 
 def on_disk(computer: Computer) -> bytes:

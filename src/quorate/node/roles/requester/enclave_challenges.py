@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from functools import partial
 from typing import NamedTuple
 
-from quorate.jobs.requester.enclave_checks import challenge
+from quorate.jobs.requester.enclave_challenges import challenge
 from quorate.jobs.requester.receipt import drawn_members
 from quorate.jobs.requester.state import JobState
 from quorate.model.enclave import EvidenceOrder, GatheredEvidence, MemberEvidence

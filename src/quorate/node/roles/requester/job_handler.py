@@ -19,7 +19,7 @@ from quorate.jobs.decoded_bodies import job_of
 from quorate.jobs.explain import explain
 from quorate.jobs.quote import quoted_here, way_lines
 from quorate.jobs.requester import lifecycle, local_jobs
-from quorate.jobs.requester.enclave_checks import require_evidence
+from quorate.jobs.requester.enclave_challenges import require_evidence
 from quorate.jobs.requester.state import CancelAsked, JobState, Wrap, Wrapped, note
 from quorate.market.placement import require_here
 from quorate.model.enclave import EvidenceOrder, GatheredEvidence

@@ -6,8 +6,8 @@ from typing import Annotated, Literal, Protocol, TypeAlias
 
 import msgspec
 
-from quorate.api.body_formats import Parameters
 from quorate.api.endpoints.registry import ApiRole, Caller, Scope
+from quorate.api.http_forms import Parameters
 from quorate.model.case_views import (
     AgentView,
     CaseList,

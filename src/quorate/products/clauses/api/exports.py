@@ -6,8 +6,8 @@ from typing import Annotated, Protocol
 
 import msgspec
 
-from quorate.api.body_formats import Parameters
 from quorate.api.endpoints.registry import ApiRole, Caller, Scope
+from quorate.api.http_forms import Parameters
 from quorate.products.clauses.api.agent_relay import RELAY
 from quorate.products.clauses.api.clauses import CaseWord
 

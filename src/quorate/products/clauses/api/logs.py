@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Annotated, Protocol, TypeAlias
 
 import msgspec
 
-from quorate.api.body_formats import Parameters
 from quorate.api.endpoints.registry import ApiRole, Caller, Scope, digest_named
+from quorate.api.http_forms import Parameters
 from quorate.model.anchor import AnchorProof
 from quorate.model.audit_views import LogView
 from quorate.model.money import MoneyOrder

@@ -5,8 +5,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from quorate.api.body_formats import Parameters
 from quorate.api.endpoints.registry import ApiRole, Caller, Scope
+from quorate.api.http_forms import Parameters
 from quorate.model.money import MoneyOrder
 from quorate.model.service_admin_calls import SealedCall, SealedReply
 from quorate.model.service_api import KeyForMember, ServiceListing, ServiceVisit

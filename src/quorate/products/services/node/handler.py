@@ -21,7 +21,7 @@ from quorate.node.ledger_client import LedgerClient, refusal_of_move
 from quorate.node.node import Node
 from quorate.products.services.node.member_calls import MemberCalls
 from quorate.products.services.node.proxy.backend import NetworkBackend
-from quorate.products.services.node.records import ASK_AGAIN_S, TRIES, ServiceRecords
+from quorate.products.services.node.record_cache import ASK_AGAIN_S, TRIES, ServiceRecords
 
 
 class ServiceHandler:

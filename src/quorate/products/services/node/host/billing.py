@@ -20,7 +20,7 @@ from quorate.model.units import HOUR_MS, Digest, Millis, NodeId
 from quorate.node.loop_turn import Asker, Turn
 from quorate.node.node import Node
 from quorate.products.services.node.host.hosted_service import HostedService
-from quorate.products.services.node.records import ServiceRecords
+from quorate.products.services.node.record_cache import ServiceRecords
 from quorate.products.services.rules.billing import LOOK_MS, TALLY_MS, BillWatch
 
 

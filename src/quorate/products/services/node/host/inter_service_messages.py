@@ -23,7 +23,7 @@ from quorate.node.loop_turn import Turn
 from quorate.node.timers import set_within
 from quorate.products.services.node.host.hosted_service import HostContext, HostedService
 from quorate.products.services.node.host.rows import UNSENT
-from quorate.products.services.node.records import ServiceRecords
+from quorate.products.services.node.record_cache import ServiceRecords
 from quorate.products.services.rules.inter_service_messages import letter_message, named_letter
 
 UNDER_WAY_MAX = 256

@@ -16,7 +16,7 @@ from quorate.node.loop_turn import Turn
 from quorate.products.services.node.host.member_context import MemberContext
 from quorate.products.services.node.host.pending_messages import FORGOTTEN_MS, WaitingMessage, WaitingMessages
 from quorate.products.services.node.host.replica import ServiceReplica
-from quorate.products.services.node.records import ServiceRecords
+from quorate.products.services.node.record_cache import ServiceRecords
 from quorate.products.services.rules.admission import has_room, is_warranted
 from quorate.products.services.rules.failure_detector import BEAT_MS, CROWDED_OUT_MS, UNANSWERED_MS
 

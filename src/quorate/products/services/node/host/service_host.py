@@ -37,7 +37,7 @@ from quorate.products.services.node.host.reads import MemberReading
 from quorate.products.services.node.host.rows import RECORD, SCAN_ROWS, SEALED_KINDS, keys_of
 from quorate.products.services.node.host.sealed_calls import SealedQuestions
 from quorate.products.services.node.member_calls import MemberCalls
-from quorate.products.services.node.records import ServiceRecords
+from quorate.products.services.node.record_cache import ServiceRecords
 from quorate.products.services.runtime.runner_interface import AppRunner
 from quorate.products.services.runtime.workers import app_runners
 

@@ -18,7 +18,7 @@ from quorate.products.services.node.host.member_context import MemberContext
 from quorate.products.services.node.host.message_intake import MessageIntake
 from quorate.products.services.node.host.replica import ServiceReplica
 from quorate.products.services.node.host.replication import SlotOrder
-from quorate.products.services.node.records import ServiceRecords
+from quorate.products.services.node.record_cache import ServiceRecords
 from quorate.products.services.rules import failure_detector, voting_rules
 from quorate.products.services.rules.failure_detector import (
     ABSENT_MS,

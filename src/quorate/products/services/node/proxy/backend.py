@@ -22,7 +22,7 @@ from quorate.products.services.node.proxy.reads import read_app
 from quorate.products.services.node.proxy.static_sites import SiteCache
 from quorate.products.services.node.proxy.upstream import Upstream
 from quorate.products.services.node.proxy.writes import send_message
-from quorate.products.services.node.records import ServiceRecords
+from quorate.products.services.node.record_cache import ServiceRecords
 from quorate.products.services.rules.backend import Served, count_in
 
 UPSTREAMS_MAX = 1_024
