@@ -1,0 +1,105 @@
+"""The one reader of the files that people save or paste, whatever their editor or shell has made of the text.
+
+`read_text` takes byte order marks, UTF-16 and the line ends of Windows and of old Macs. `read_bytes` changes nothing,
+and is for data. Text is read here before it is signed: the parsers of signed bytes take plain UTF-8 alone.
+"""
+
+from __future__ import annotations
+
+import codecs
+import os
+import re
+from contextlib import suppress
+from typing import BinaryIO, TypeAlias
+
+from quorate.errors import QuorateError, TooLarge, UnreadableFile
+
+Saved: TypeAlias = "bytes | bytearray | str | os.PathLike[str] | BinaryIO"
+"""The content itself, a path, or an open stream such as standard input."""
+RIGHT_FILE = "check that it is the right file"
+
+_WIDE_STARTS = (
+    (rb"\xff\xfe\0\0|\0\0\xfe\xff", "utf-32"),  # before UTF-16, whose mark is the start of this one
+    (rb"\xff\xfe|\xfe\xff", "utf-16"),
+    (rb"(?:[^\0]\0){2}", "utf-16-le"),
+    (rb"(?:\0[^\0]){2}", "utf-16-be"),
+)
+_CONTROLS = rb"[\0-\x08\x0e-\x19]"
+
+
+def read_bytes(source: Saved, field: str, bytes_max: int, fix: str = RIGHT_FILE) -> bytes:
+    """All bytes, unchanged. Raises UnreadableFile, or TooLarge with the advice `fix`."""
+    try:
+        data, size = _bounded(source, bytes_max)
+    except OSError as fault:
+        said = f"{name_of(source)}: {fault.strerror}"
+        raise UnreadableFile(said, field=field, fix="name a file that you can read") from None
+    if max(size, len(data)) > bytes_max:
+        said = f"{name_of(source)} is too large" + (f": {size:,} bytes" if size > bytes_max else "")
+        raise TooLarge(said, field=field, limit=f"{bytes_max:,} bytes", fix=fix)
+    return data
+
+
+def _bounded(source: Saved, bytes_max: int) -> tuple[bytes, int]:
+    """The content and its size. A file that is too large is not read; a pipe tells no size."""
+    if isinstance(source, bytes | bytearray):
+        return bytes(source), len(source)
+    if not isinstance(source, str | os.PathLike):
+        return source.read(bytes_max + 1), 0
+    with open(expanded(source), "rb") as file:
+        size = os.fstat(file.fileno()).st_size
+        return b"" if size > bytes_max else file.read(bytes_max + 1), size
+
+
+def read_text(
+    source: Saved, field: str, bytes_max: int, fix: str = RIGHT_FILE, error: type[QuorateError] = UnreadableFile
+) -> str:
+    """The text, with LF for each line end. Raises the errors of `read_bytes`, and `error` for what is no text."""
+    return decode_text(read_bytes(source, field, bytes_max, fix), name_of(source), field, error)
+
+
+def decode_text(data: bytes, name: str, field: str, error: type[QuorateError] = UnreadableFile) -> str:
+    """Other encodings are refused, because nothing in a file tells them apart, and a guess might get signed. The error
+    shows no content, which may be a secret."""
+    plain = plain_bytes(data)
+    try:
+        return plain.decode()
+    except UnicodeDecodeError as fault:
+        line = plain.count(b"\n", 0, fault.start) + 1
+    if plain.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        cause = "it begins as UTF-16, and goes on as something else"
+    else:
+        cause = f"line {line} is not UTF-8"
+    raise error(f"{name} is no text that can be read: {cause}", field=field, fix="save it as plain text in UTF-8")
+
+
+def plain_bytes(data: bytes) -> bytes:
+    """`as_utf8`, with LF for each line end. A lone CR ends a line only in a text without LF: elsewhere, editors
+    disagree on it, and it could turn the rest of a comment into a rule."""
+    data = as_utf8(data)
+    if b"\n" not in data:
+        return data.replace(b"\r", b"\n")
+    # Windows doubles the CR when a program writes CRLF to a file in text mode.
+    return data.replace(b"\r\r\n", b"\n").replace(b"\r\n", b"\n")
+
+
+def as_utf8(data: bytes) -> bytes:
+    """Unicode text as UTF-8 without a byte order mark. All other bytes stay as they are."""
+    if b"\0" in data[:2] or data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        for encoding in (encoding for start, encoding in _WIDE_STARTS if re.match(start, data)):
+            with suppress(UnicodeDecodeError):
+                if not re.search(_CONTROLS, narrow := data.decode(encoding).encode()):
+                    return narrow.removeprefix(codecs.BOM_UTF8)
+    return data.removeprefix(codecs.BOM_UTF8)
+
+
+def expanded(path: str | os.PathLike[str]) -> str:
+    """`~` is the home folder, unless a file of that very name exists."""
+    text = os.fspath(path)
+    return os.path.expanduser(text) if text.startswith("~") and not os.path.lexists(text) else text
+
+
+def name_of(source: Saved) -> str:
+    if isinstance(source, str | os.PathLike):
+        return os.fspath(source)
+    return "it" if isinstance(source, bytes | bytearray) else "standard input"
