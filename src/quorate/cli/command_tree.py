@@ -11,10 +11,12 @@ from cyclopts import App, Group, Parameter
 
 from quorate import __version__
 from quorate.cli import products
+from quorate.cli.converters import respell
 from quorate.cli.global_options import EVERYWHERE, PLAIN, OutputOptions
 from quorate.cli.hooks import Command
 from quorate.cli.job_commands import JOB_COMMANDS
 from quorate.cli.render import say_json
+from quorate.node.home import home_path
 
 if TYPE_CHECKING:
     from cyclopts.help import HelpPanel
@@ -149,6 +151,7 @@ app = App(
     group_commands=Group("Commands", sort_key=1),
     version=__version__,
     default_parameter=OPTIONS,
+    config=respell,
     exit_on_error=False,
     print_error=False,
     result_action="return_value",
@@ -209,5 +212,5 @@ def everywhere(
         pseudonym_folder(purpose)  # an empty word must not fall back to the first identity
         os.environ[AS_VARIABLE] = purpose
     if home is not None:
-        os.environ["QUORATE_HOME"] = str(home.absolute())
+        os.environ["QUORATE_HOME"] = str(Path(home_path(str(home))))
     return app(tokens)

@@ -179,7 +179,7 @@ class JobOptions(TableOptions):
     """The same in seconds. A module without imports has smaller defaults: 30 s, 64 MiB, 1e10 fuel, 1 MiB of output."""
     memory_mib: Annotated[int | None, Parameter(group=LIMITS)] = None
     """The most memory of the program and its files, in MiB (default 1024, or what the providers offer)."""
-    fuel: Annotated[int | None, Parameter(group=LIMITS, converter=whole_number)] = None
+    fuel: Annotated[int | None, Parameter(group=LIMITS)] = None
     """The most instructions of the program, such as 1e11 (default: what the budget buys, at most 1e13)."""
     array_seconds: Annotated[float | None, Parameter(group=LIMITS)] = None
     """The longest that all runs of an array may take together, in seconds (default: the limit of one run, or the
@@ -211,13 +211,13 @@ class JobOptions(TableOptions):
     """The longest that votes may take after the first one, in seconds (default 60)."""
     prove_seconds: Annotated[float | None, Parameter(group=CLOCKS)] = None
     """With --proof stark: the longest that proving may take, in seconds (default 300)."""
-    budget: Annotated[int | None, Parameter(group=CLOCKS, converter=whole_number)] = None
+    budget: Annotated[int | None, Parameter(group=CLOCKS)] = None
     """The most that may be held for the job until it is paid, in micro-credits (default 100,000,000)."""
 
     buy: Annotated[Literal["now", Way] | None, Parameter(group=BUYING)] = None
     """now (the default): at the standing prices. negotiate: name a --price. auction: the lowest sealed bids win.
     stoppable: cheaper, but may be stopped. reserved: machines are kept for you. friend: from a friend's node."""
-    price: Annotated[int | None, Parameter(group=BUYING, converter=whole_number)] = None
+    price: Annotated[int | None, Parameter(group=BUYING)] = None
     """The most that one provider may ask for the run, in micro-credits, if it uses all of its limits."""
     bid_seconds: Annotated[float | None, Parameter(group=BUYING)] = None
     """The longest that providers have to answer or to bid, in seconds (default 30)."""

@@ -94,12 +94,18 @@ def silence(stream: IO[str]) -> None:
 
 def say_json(plain: Any) -> None:
     """The answer as one JSON document, with digests in hexadecimal."""
-    print(json.dumps(plain, indent=2, ensure_ascii=False, default=_plain), flush=True)
+    print(_json_text(plain, 2), flush=True)
 
 
 def say_json_line(plain: Any) -> None:
     """One document of a stream, on a line of its own."""
-    print(json.dumps(plain, ensure_ascii=False, default=_plain), flush=True)
+    print(_json_text(plain, None), flush=True)
+
+
+def _json_text(plain: Any, indent: int | None) -> str:
+    """A file name that is not UTF-8 holds lone surrogates. As escapes they are valid, and `os.fsencode` undoes them."""
+    text = json.dumps(plain, indent=indent, ensure_ascii=False, default=_plain)
+    return text.encode(errors="backslashreplace").decode()
 
 
 def _plain(item: Any) -> Any:

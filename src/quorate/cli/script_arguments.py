@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from quorate.cli.confirmation import command_of
+from quorate.cli.converters import typed_path
 from quorate.cli.usage_errors import TAKE_PROGRAMS, WrongUsage
 
 if TYPE_CHECKING:
@@ -63,6 +64,7 @@ def divided(given: list[str]) -> list[str]:
         return given
     program = " ".join(command.program[-2:]) if command.program[-2:-1] == ["-m"] else command.program[-1]
     is_plain = command.program == [program] and not any(item.words[0].startswith("-") for item in command.between)
+    program = typed_path(program)
     if is_plain or not _is_script(program, list(_items(command.head, known))):
         return given
     _refuse_doubts(command, program, known, subcommand)

@@ -11,6 +11,7 @@ from typing import Any, Literal, NamedTuple, TypeVar
 from starlette.datastructures import ImmutableMultiDict, UploadFile
 
 from quorate.client.client import Client
+from quorate.client.typed_numbers import whole_number
 from quorate.errors import InvalidField, NotAllowed, PolicyRefused, QuorateError
 
 Tone = Literal["good", "busy", "warn", "bad", "plain"]
@@ -78,11 +79,13 @@ class PageRequest:
         return "".join(self.texts(name)[-1:]).strip()
 
     def number(self, name: str) -> int | None:
-        """None if the field is empty. Advice on limits has numbers such as 25e6."""
-        text = re.sub(r"(?<=\d)e(\d\d?)$", lambda found: "0" * int(found[1]), self.text(name))
-        if text and not (text.isascii() and text.isdigit() and len(text) <= DIGITS_MAX):
-            raise InvalidField(repr(text[:40]), field=name, limit=f"{DIGITS_MAX} digits", fix="give a whole number")
-        return int(text) if text else None
+        """None if the field is empty. It takes the spellings of the option with this name."""
+        if not (text := self.text(name)):
+            return None
+        if not 0 <= (number := whole_number(text, name)) < 10**DIGITS_MAX:
+            limit = f"{DIGITS_MAX} digits, not negative"
+            raise InvalidField(repr(text[:40]), field=name, limit=limit, fix="give a whole number")
+        return number
 
     def files(self, name: str) -> list[UploadFile]:
         return [value for value in self.fields.getlist(name) if isinstance(value, UploadFile) and value.filename]

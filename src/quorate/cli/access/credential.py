@@ -16,7 +16,6 @@ from quorate.cli import broken_pipe, foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.output_files import require_place, write_whole
-from quorate.cli.times import typed_time_ms
 from quorate.client.credentials.store import CredentialStore
 from quorate.client.drafting.input_sources import content_of
 from quorate.client.keyring import pseudonym_keyring
@@ -24,6 +23,7 @@ from quorate.credentials.token_parser import read_credential
 from quorate.model.credential_views import CREDENTIAL_DAYS, CredentialKind, CredentialView, IssuerPapers
 from quorate.model.grant import DID, did_of
 from quorate.node.config import home_folder
+from quorate.texts.strict_parsers import time_ms
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -172,7 +172,9 @@ def show(
     if credential is not None:
         text = store.text(_given(credential))
         view = store.check(
-            text, issuer or [read_credential(text).fields.iss], None if at is None else typed_time_ms(at, "at")
+            text,
+            issuer or [read_credential(text).fields.iss],
+            None if at is None else time_ms(at, "at", errors.InvalidField),
         )
         return _say(view, f"held at {at}" if at else "holds", output)
     if issuer or at is not None:

@@ -12,14 +12,12 @@ from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
-from quorate.cli.job_options import whole_number
 from quorate.model.access_views import INVITATION_DAYS, NEWCOMER_MICRO, Quotas, RoleName, TenantInvitation, TenantView
 
 if TYPE_CHECKING:
     from quorate.client.access import Access
 
 T = TypeVar("T")
-Number = Annotated[int | None, Parameter(converter=whole_number)]
 Name = Annotated[str, Parameter(help="The name of the tenant.")]
 REFUSALS = (errors.InvalidField, errors.NotSignedIn, errors.NotAllowed, errors.UnknownAccess, *WORLD)
 ADD = "quorate tenant add research --jobs-open 200 --spend-day 5000000"
@@ -36,17 +34,17 @@ app.command("quorate.cli.access.log:app", name="log", help="Show or export the a
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class TenantOptions:
-    jobs_open: Number = None
+    jobs_open: int | None = None
     """The most jobs at once (at first: 1,000)."""
-    spend_day: Number = None
+    spend_day: int | None = None
     """The most micro-credits for jobs in a day of UTC (at first: no limit)."""
-    upload_day: Number = None
+    upload_day: int | None = None
     """The most bytes of programs, inputs and data sets in a day (at first: 4 GiB)."""
-    streams: Number = None
+    streams: int | None = None
     """The most open streams of events (at first: 100)."""
-    rate: Number = None
+    rate: int | None = None
     """Points a second for each person and token; reading a status takes one (at first: 1,000)."""
-    credits: Number = None
+    credits: int | None = None
     """Micro-credits for each newcomer who may submit. The tenant's pool pays them (at first: 500,000,000)."""
 
     @property

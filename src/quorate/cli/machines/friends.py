@@ -11,7 +11,6 @@ from quorate.api.endpoints import Endpoint, friends
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
-from quorate.cli.job_options import whole_number
 from quorate.cli.machines.money import Amount
 from quorate.client.formatting.friends import friend_line
 from quorate.client.friend_names import node_named
@@ -42,7 +41,7 @@ def add(
     /,
     *,
     free: bool = False,
-    credit: Annotated[int, Parameter(converter=whole_number)] = 0,
+    credit: int = 0,
     vouch: bool = False,
     of: Whose = "",
     output: OutputOptions = PLAIN,

@@ -15,7 +15,6 @@ from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.job_ids import member_names, named
-from quorate.cli.job_options import whole_number
 from quorate.client.client import Client
 from quorate.client.keyring import USER
 from quorate.market.amount_formatting import in_credits
@@ -25,9 +24,7 @@ from quorate.node.config import home_folder, load_config
 LEAVING_LINES = 3
 Amount = Annotated[
     int,
-    Parameter(
-        help="How many micro-credits, such as 5000 or 5,000. A million of them are one credit.", converter=whole_number
-    ),
+    Parameter(help="How many micro-credits, such as 5000 or 5,000. A million of them are one credit."),
 ]
 Owner = Annotated[
     str,

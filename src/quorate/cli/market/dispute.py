@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING
 
-from cyclopts import App, Parameter
+from cyclopts import App
 
 from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.job_ids import member_names, named
-from quorate.cli.job_options import whole_number
 from quorate.cli.progress import ending
 
 if TYPE_CHECKING:
@@ -39,7 +38,7 @@ def dispute(
     job: str,
     /,
     *,
-    budget: Annotated[int | None, Parameter(converter=whole_number)] = None,
+    budget: int | None = None,
     output: OutputOptions = PLAIN,
 ) -> int:
     """Have a public result judged by a jury that the ledger picks.

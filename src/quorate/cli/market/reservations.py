@@ -12,7 +12,6 @@ from quorate.cli import render
 from quorate.cli.foreground import with_client
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
-from quorate.cli.job_options import whole_number
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -41,7 +40,7 @@ def add(
     until: str,
     from_: Annotated[str, Parameter(name="--from")] = "",
     machines: int = 1,
-    budget: Annotated[int, Parameter(converter=whole_number)] = 0,
+    budget: int = 0,
     output: OutputOptions = PLAIN,
 ) -> int:
     """Reserve machines at the cheapest provider. Every minute is paid, used or not.
@@ -57,15 +56,14 @@ def add(
     budget
         The most that all minutes may cost, in micro-credits (default 100,000,000).
     """
-    from quorate.cli.market.buy_options import moment_of
     from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
+    from quorate.texts.strict_parsers import time_ms
 
-    now = datetime.now().astimezone()
-    start = moment_of(from_, "from", now) if from_ else None
-    times_ms = [int(at.timestamp() * 1000) if at else 0 for at in (moment_of(until, "until", start or now), start)]
+    until_ms = time_ms(until, "until", errors.InvalidField)
+    from_ms = time_ms(from_, "from", errors.InvalidField) if from_ else 0
 
     async def work(client: Client) -> int:
-        view = await client.reservations.add(times_ms[0], times_ms[1], machines, budget or BUDGET_DEFAULT_MICRO)
+        view = await client.reservations.add(until_ms, from_ms, machines, budget or BUDGET_DEFAULT_MICRO)
         if output.json:
             render.say_json(view)
         else:

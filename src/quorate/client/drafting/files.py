@@ -70,7 +70,7 @@ def placed(named: Named) -> tuple[str, Path]:
     text = os.fspath(named)
     if "=" in text and not os.path.lexists(text):
         name, _, source = text.partition("=")
-        return name, Path(source).expanduser()
+        return name, Path(os.path.expanduser(source))
     whole, here = Path(os.path.abspath(text)), Path.cwd()
     below = whole.is_relative_to(here) and here != here.parent
     return "/".join(whole.relative_to(here).parts) if below else whole.name, Path(text)

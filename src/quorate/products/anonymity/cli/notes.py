@@ -5,15 +5,14 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import Annotated, TypeVar
+from typing import TypeVar
 
-from cyclopts import App, Parameter
+from cyclopts import App
 
 from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
-from quorate.cli.job_options import whole_number
 from quorate.cli.machines.money import Owner, folder_of
 from quorate.cli.output_files import require_place, write_whole
 from quorate.client.client import Client
@@ -64,7 +63,7 @@ def add(
     count: int | None = None,
     /,
     *,
-    amount: Annotated[int | None, Parameter(converter=whole_number)] = None,
+    amount: int | None = None,
     result: str | None = None,
     of: Owner = "",
     output: OutputOptions = PLAIN,

@@ -12,7 +12,6 @@ from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
-from quorate.cli.job_options import whole_number
 from quorate.model.ticket import AMOUNTS_MICRO, PUZZLE_BITS_MAX, TicketTerms
 
 if TYPE_CHECKING:
@@ -33,7 +32,7 @@ def buy(
     count: int = 1,
     /,
     *,
-    amount: Annotated[int, Parameter(converter=whole_number)] = AMOUNTS_MICRO[0],
+    amount: int = AMOUNTS_MICRO[0],
     output: OutputOptions = PLAIN,
 ) -> int:
     """Buy tickets from your account. Buy them well before you use them, or the time links you to your job.

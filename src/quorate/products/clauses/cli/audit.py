@@ -11,12 +11,12 @@ from quorate import errors
 from quorate.cli import render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
-from quorate.cli.times import typed_time_ms
 from quorate.client.formatting.units import plural
 from quorate.model.audit_views import EntryKind
 from quorate.products.clauses.audit.entry_files import date_of
 from quorate.products.clauses.cli.agent_requests import AgentName, with_agent
 from quorate.products.clauses.client.audits import Audits
+from quorate.texts.strict_parsers import time_ms
 
 T = TypeVar("T")
 FINDINGS_SHOWN = 10
@@ -58,7 +58,7 @@ def search(
     step: Annotated[str, Parameter(help="The name of a step.")] = "",
     job: Annotated[str, Parameter(help="The id of a job, or its first digits.")] = "",
     digest: Annotated[str, Parameter(help="The SHA-256 of a file that the entry names, or its first digits.")] = "",
-    since: Annotated[str, Parameter(help="A day in UTC, or a time such as 2027-01-31T06:00:00Z.")] = "",
+    since: Annotated[str, Parameter(help="A day or a time in UTC, such as 2027-01-31T06:00, or 2d ago.")] = "",
     until: Annotated[str, Parameter(help="The same. This moment is left out.")] = "",
     before: Annotated[int, Parameter(help="Only entries below this place.")] = 0,
     limit: Annotated[int, Parameter(help="The most to show.")] = 10,
@@ -68,7 +68,7 @@ def search(
     """Show the newest entries that fit all filters, and when the ledger has dated each."""
     labels = {"clause": clause, "region": region, "domain": domain, "risk": risk, "model": model, "kind": kind}
     ids = {"case": case, "step": step, "job": job, "digest": digest}
-    span = {f"{name}_ms": typed_time_ms(text, name) for name, text in (("since", since), ("until", until)) if text}
+    span = {f"{name}_ms": time_ms(text, name) for name, text in (("since", since), ("until", until)) if text}
     span["before"] = before
     found = with_audits(agent, lambda audits: audits.search(**labels, **ids, **span, limit=limit))
     if output.json:

@@ -9,7 +9,6 @@ from cyclopts import Parameter
 
 from quorate.cli import render
 from quorate.cli.global_options import OutputOptions
-from quorate.cli.job_options import whole_number
 from quorate.client.wall_clock import now_ms
 from quorate.hosting.money import ends_ms, spent_today
 
@@ -33,7 +32,6 @@ STATES: dict[StandingCode, str] = {
 SpendDay = Annotated[
     int | None,
     Parameter(
-        converter=whole_number,
         help="The most micro-credits that a day may cost. Above it, visitors get 503 until 00:00 UTC "
         "(default: enough for a message in every minute).",
     ),

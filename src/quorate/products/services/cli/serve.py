@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import os
-import re
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING
 
 from cyclopts import App, Group, Parameter
 
@@ -13,9 +12,9 @@ from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
-from quorate.cli.job_options import whole_number
+from quorate.client.typed_numbers import span_ms, whole_number
 from quorate.model.addresses import PORT_MAX
-from quorate.model.units import DAY_MS, HOUR_MS, MIB, MINUTE_MS
+from quorate.model.units import MIB
 from quorate.products.services.cli import output as lines
 from quorate.products.services.cli.output import SpendDay
 
@@ -25,7 +24,6 @@ if TYPE_CHECKING:
     from quorate.products.services.client.release_builder import PackOptions
 
 OF_VERSION, OF_SERVICE = Group("Of this version", sort_key=1), Group("Of the service; they stay", sort_key=2)
-UNITS_MS = {"ms": 1, "s": 1_000, "m": MINUTE_MS, "h": HOUR_MS, "d": DAY_MS}
 
 app = App(
     name="serve",
@@ -64,7 +62,7 @@ class VersionOptions:
     """The most memory of one request (default: 128 for Python, else 64)."""
     state_mib: int = 0
     """The most that /state may hold (default: 64)."""
-    fuel: Annotated[int, Parameter(converter=whole_number)] = 0
+    fuel: int = 0
     """The most fuel of one request (default: 5e9)."""
 
     def packing(self) -> PackOptions:
@@ -96,14 +94,11 @@ class HostingOptions:
     def wish(self) -> HostingWish:
         from quorate.products.services.client.hosting_options import HostingWish
 
-        found = re.fullmatch(r"([0-9]{1,9})(?:\.\.([0-9]{1,9}))?", self.copies or "")
-        if self.copies is not None and not found:
-            raise errors.InvalidField(ascii(self.copies[:40]), field="copies", fix="such as 2, or 0..8")
         return HostingWish(
             days=self.days,
             spend_day_micro=self.spend_day,
             members=self.members,
-            copies=(int(found[1]), int(found[2] or found[1])) if found else None,
+            copies=None if self.copies is None else _copies(self.copies),
             domains=self.domain or None,
         )
 
@@ -206,9 +201,18 @@ def _say_served(serving: Serving, url: str) -> None:
 def _every_ms(text: str) -> int:
     if not text:
         return 0
-    if not (found := re.fullmatch(r"([1-9][0-9]{0,5})(ms|s|m|h|d)", text)):
-        raise errors.InvalidField(ascii(text[:40]), field="every", fix="write a number and ms, s, m, h or d: 50ms")
-    return int(found[1]) * UNITS_MS[found[2]]
+    every_ms = span_ms(text, "every")
+    if not every_ms or every_ms.denominator != 1:
+        fix = "write a span of whole milliseconds with its unit, such as 50ms, 1.5s or 5m"
+        raise errors.InvalidField(ascii(text[:40]), field="every", fix=fix)
+    return int(every_ms)
+
+
+def _copies(text: str) -> tuple[int, int]:
+    counts = [whole_number(part, "copies") for part in text.split("..", 1)]
+    if min(counts) < 0:
+        raise errors.InvalidField(ascii(text[:40]), field="copies", fix="such as 2, or 0..8")
+    return counts[0], counts[-1]
 
 
 def _variable(text: str) -> str:
