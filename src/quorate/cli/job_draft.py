@@ -136,8 +136,9 @@ def tier_asked(options: JobOptions) -> Tier:
     if tier.is_joint or tier.is_split:
         _refuse_script_options(options)
     for name in () if tier.is_joint else FOR_SHARES:
-        if getattr(options, name):
-            raise ContradictoryOptions("given without --privacy shares", field=name, fix="add that, or leave it out")
+        if getattr(options, name) not in (None, "", ()):
+            option = name.replace("_", "-")
+            raise ContradictoryOptions("given without --privacy shares", field=option, fix="add that, or leave it out")
     for name in () if tier.is_split else FOR_SPLIT:
         if getattr(options, name) is not None:
             raise ContradictoryOptions("given without --privacy split", field=name, fix="add that, or leave it out")

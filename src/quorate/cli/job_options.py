@@ -40,7 +40,8 @@ OUT_HELP = (
     "the current folder, where nothing is replaced."
 )
 EXIT_CODE_HELP = "If the program ends with an exit code of its own, end with that one instead of 51."
-FOR_SHARES = ("secret", "places", "range", "categories", "decimal")
+FOR_READING = ("decimal", "separator", "quotes", "header_row", "encoding", "sheet", "missing", "totals")
+FOR_SHARES = ("secret", "places", "range", "categories", *FOR_READING)
 FOR_BUYING = ("buy", "price", "bid_seconds", "batch", "from_", "until", "machines", "resume")
 FOR_SPLIT = ("cut", "epsilon", "samples")
 FOR_NETWORKS = (
@@ -78,18 +79,40 @@ def whole_number(_: object, tokens: Sequence[Token]) -> int:
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
-class TableOptions:
-    """The options that say how a table is read."""
+class ReadingOptions:
+    """The options that say how the file of a table is read, by one owner or by several."""
+
+    decimal: Annotated[str, Parameter(group=TABLES)] = ""
+    """The decimal mark, a point or a comma (default: what the cells of each column show)."""
+    separator: Annotated[str, Parameter(group=TABLES)] = ""
+    """What stands between cells: one character, tab or space (default: what the file shows)."""
+    quotes: Annotated[str, Parameter(group=TABLES)] = ""
+    """enclose: double quotes stand around a cell. text: they are ordinary characters."""
+    header_row: Annotated[int | None, Parameter(group=TABLES)] = None
+    """The row with the names of the columns, from 1. With 0 there is none, and they are called 1, 2 and so on."""
+    encoding: Annotated[str, Parameter(group=TABLES)] = ""
+    """The encoding of the table, such as cp1250 or shift-jis (default: what the file shows)."""
+    sheet: Annotated[str, Parameter(group=TABLES)] = ""
+    """The sheet of a workbook, by its name or its number from 1."""
+    missing: Annotated[str, Parameter(group=TABLES)] = ""
+    """drop: leave out rows with a gap in a used column. drop-text: also those with text for a number. zero: a gap
+    counts as 0. Without it, gaps are refused."""
+    totals: Annotated[str, Parameter(group=TABLES)] = ""
+    """keep or drop the rows that add up others (default: a clear one is dropped, and a doubtful one refused)."""
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class TableOptions(ReadingOptions):
+    """Also what the columns hold. With several owners, the proposal says that."""
 
     places: Annotated[tuple[str, ...], Parameter(group=TABLES)] = ()
-    """The decimal places to keep: 2 for all columns, or cost=2 for one (default: as written, up to 9). Repeat it."""
+    """The decimal places to keep: 2 for all columns, or cost=2 for one (default: as written). Repeat it."""
     range: Annotated[tuple[str, ...], Parameter(group=TABLES)] = ()
     """The lowest and highest value of a column, such as age=0,120. Operators see it (default: the next power of two).
     Repeat it."""
     categories: Annotated[tuple[str, ...], Parameter(group=TABLES)] = ()
     """The texts that a column may hold, such as smoker=no,yes. They count as 0, 1 and so on. Repeat it."""
-    decimal: Annotated[str, Parameter(group=TABLES)] = ""
-    """The decimal mark of a CSV file, a point or a comma (default: what the file shows)."""
 
 
 @Parameter(name="*")
