@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import base64
+import re
+from itertools import accumulate, islice
 
 import msgspec
 
+from quorate.access.pasted_text import the_only, unquoted
 from quorate.crypto.digests import digest
 from quorate.errors import InvalidField
 from quorate.model.access import DoorAddress
@@ -14,6 +17,7 @@ from quorate.model.units import KIB, Bytes32, Hash, Node
 PREFIX = "qi1_"
 LINE_CHARACTERS_MAX = 32 * KIB
 _CHECK_BYTES = 4
+_STARTS_MAX, _PIECES_MAX = 8, 600
 
 
 class InvitationLine(msgspec.Struct, frozen=True, array_like=True):
@@ -38,16 +42,27 @@ class InvitationLine(msgspec.Struct, frozen=True, array_like=True):
 
 
 def read_line(text: str) -> InvitationLine:
-    """Raises InvalidField, which quotes nothing of the secret."""
-    try:
-        data = base64.urlsafe_b64decode(text.strip()[len(PREFIX) : LINE_CHARACTERS_MAX] + "==")
-        line = msgspec.msgpack.decode(data[_CHECK_BYTES:], type=InvitationLine)
-    except (ValueError, RecursionError, msgspec.MsgspecError):
-        line = None
-    if line is None or line.text != text.strip():
+    """Finds the line in a pasted text. Raises a UserError, which quotes nothing of the secret."""
+    text = unquoted(text)
+    starts = (found.start() for found in islice(re.finditer(r"\s?".join(PREFIX), text), _STARTS_MAX))
+    lines = {line for start in starts if (line := _line_at_start(text[start : start + 2 * LINE_CHARACTERS_MAX]))}
+    if not lines:
         limit, fix = f"one word that begins with {PREFIX}", "copy all that quorate tenant invite has printed"
         raise InvalidField("damaged, or not one of a tenant", field="invitation", limit=limit, fix=fix)
-    return line
+    return the_only(lines)
+
+
+def _line_at_start(text: str) -> InvitationLine | None:
+    """Only the checksum tells where a wrapped line ends, and the letter goes on."""
+    pieces = re.split(r"[^A-Za-z0-9_\s-]", text, maxsplit=1)[0].split()
+    for word in accumulate(pieces[:_PIECES_MAX]):
+        try:
+            data = base64.urlsafe_b64decode(word[len(PREFIX) : LINE_CHARACTERS_MAX] + "==")
+            line = msgspec.msgpack.decode(data[_CHECK_BYTES:], type=InvitationLine)
+        except (ValueError, RecursionError, msgspec.MsgspecError):
+            continue
+        return line if line.text == word else None
+    return None
 
 
 def _check(data: bytes) -> bytes:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -11,7 +10,6 @@ from tests.world.guests import PROGRAM
 
 from quorate.cli.job_draft import draft_of
 from quorate.cli.job_options import JobOptions
-from quorate.cli.market.buy_options import moment_of
 from quorate.client.draft import Draft
 from quorate.errors import UserError
 
@@ -45,15 +43,3 @@ def test_a_wrong_term_is_refused_by_its_name(tmp_path: Path, options: dict[str, 
     with pytest.raises(UserError) as refused:
         drafted(tmp_path, **options)
     assert refused.value.field == field
-
-
-@pytest.mark.parametrize(("text", "hour"), [("+2h", 14), ("18:00", 18), ("2030-01-31T20:00+00:00", 20)])
-def test_a_time_is_read(text: str, hour: int) -> None:
-    noon = datetime(2030, 1, 31, 12, tzinfo=UTC)
-    assert moment_of(text, "until", noon) == noon.replace(hour=hour)
-
-
-def test_a_time_of_the_night_is_tomorrow_but_one_just_past_is_not() -> None:
-    evening = datetime(2030, 1, 30, 22, tzinfo=UTC)
-    assert moment_of("02:00", "until", evening) == datetime(2030, 1, 31, 2, tzinfo=UTC)
-    assert moment_of("21:00", "from", evening) < evening

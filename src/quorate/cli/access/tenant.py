@@ -108,18 +108,21 @@ def invite(
         *WORLD,
     )
 )
-def join(invitation: str, /, *, output: OutputOptions = PLAIN) -> int:
+def join(invitation: Annotated[str, Parameter(allow_leading_hyphen=True)], /, *, output: OutputOptions = PLAIN) -> int:
     """Join a tenant. From then on, your commands go to its node, and its people see your jobs there.
 
     Parameters
     ----------
     invitation
-        The word that `quorate tenant invite` has printed.
+        The word that `quorate tenant invite` has printed, a file with it, or - for standard input.
     """
+    from quorate.access.invitations import read_line
+    from quorate.cli.invitation_input import invitation_from
     from quorate.client.tenant_join import join_tenant
 
+    line = invitation_from(invitation, read_line)
     foreground.on_interruption("interrupted; run the same command again within ten minutes")
-    session = foreground.run(lambda: join_tenant(invitation))
+    session = foreground.run(lambda: join_tenant(line.text))
     has = foreground.with_client(lambda client: client.account())
     if output.json:
         about = {"tenant": session.tenant, "role": session.role}

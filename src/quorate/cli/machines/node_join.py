@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import sys
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Annotated, Literal
 
@@ -14,6 +13,7 @@ from quorate.cli import foreground, render
 from quorate.cli.cap_options import CapOptions
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
+from quorate.cli.invitation_input import invitation_from
 from quorate.cli.listener_options import ListenerOptions
 from quorate.cli.machines.network_create import no_main_network
 from quorate.cli.machines.node_control import INVITATION_VARIABLE, say_node
@@ -28,7 +28,6 @@ if TYPE_CHECKING:
     from quorate.model.admission import Welcome
     from quorate.node.deployment.join import JoinSettings
 
-LINE_BYTES_MAX = 4_096
 JOIN_REFUSALS = (
     errors.InvitationRefused,
     errors.WrongNetwork,
@@ -169,15 +168,4 @@ def read_invitation(given: str) -> Invitation:
     if not line:
         fix = f"give the line of quorate network invite, a file with it, or set {INVITATION_VARIABLE}"
         raise errors.InvalidField("missing", field="invitation", fix=fix)
-    if line == "-":
-        line = sys.stdin.buffer.readline(LINE_BYTES_MAX).decode(errors="replace")
-    elif os.path.exists(line):
-        with open(line, errors="replace") as file:
-            lines = file.read(LINE_BYTES_MAX).split("\n")
-        # `network create` prints other lines first.
-        line = next((one for one in lines if one.startswith("join with:")), lines[0])
-    elif ":" not in line:
-        fix = "check the path, or paste the whole line that quorate network invite has printed"
-        raise errors.InvalidField("neither a file nor HOST:PORT/HASH/SECRET", field="invitation", fix=fix)
-    # People paste the whole command too.
-    return Invitation.parse(line.rpartition(" join ")[2].strip().strip("'"))
+    return invitation_from(line, Invitation.parse)

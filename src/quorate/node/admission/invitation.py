@@ -4,12 +4,31 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass, field
+from itertools import islice
 
+from quorate.access.invitations import PREFIX
+from quorate.access.pasted_text import the_only, unquoted
 from quorate.errors import InvalidField
 from quorate.model.addresses import parse_endpoint
 from quorate.model.admission import SECRET_BYTES
 
-_LINE = re.compile(rf"([^/\s]{{1,300}})/([0-9a-f]{{64}})(?:/([0-9a-f]{{{2 * SECRET_BYTES}}}))?")
+_HOST_CHARACTERS_MAX = 400
+_LINES_MAX = 32
+_DIGIT = r"(?:\s?[0-9a-fA-F])"
+_FROM_PORT = re.compile(
+    rf":((?:\s?[0-9]){{1,5}})\s?/({_DIGIT}{{64}})(?:\s?/({_DIGIT}{{{2 * SECRET_BYTES}}})|(?!\s?/))(?![0-9A-Za-z])"
+)
+_IPV6 = r"\[[0-9a-fA-F:.\n]+\]"
+_COMMAND = "|".join(r"\s?".join(words) for words in ("nodejoin", "ledgerjoin"))
+_HOSTS = (
+    rf"({_IPV6})\Z",
+    rf"(?:{_COMMAND})\s[\"']?([\w.-]+\n[\w.-]+)\Z",
+    r"(?<![\w.-])(\d+(?:\.\d+){3})\Z",
+    r"(?<![\w.-])(\d[\d.]{0,14}\n[\d.]+)\Z",
+    r"((?:[\w.-]|(?<=\w-)\n|\n(?=[.-]))*)\Z",
+)
+"""A word before a line break may be the start of the host, or the end of a sentence. It belongs to the host inside
+brackets, behind the command, in a number, and at a hyphen."""
 
 
 @dataclass(frozen=True)
@@ -23,13 +42,24 @@ class Invitation:
 
     @classmethod
     def parse(cls, line: str) -> Invitation:
-        """Raises InvalidField, which does not quote the secret."""
-        found = _LINE.fullmatch(line.strip())
-        if found is None:
-            limit = f"HOST:PORT/HASH/SECRET, with 64 and {2 * SECRET_BYTES} hexadecimal digits"
-            fix = "paste the whole line that quorate network invite has printed"
-            raise InvalidField("incomplete or mistyped", field="invitation", limit=limit, fix=fix)
-        return cls(str(parse_endpoint(found[1], "invitation")), bytes.fromhex(found[2]), bytes.fromhex(found[3] or ""))
+        """Finds the invitation in a pasted text. Raises a UserError, which does not quote the secret."""
+        text, invitations = unquoted(line), set()
+        for found in islice(_FROM_PORT.finditer(text), _LINES_MAX):
+            port, fingerprint, secret = ("".join(part.split()) for part in found.groups(""))
+            address = parse_endpoint(f"{_host_before(text, found.start())}:{port}", "invitation")
+            invitations.add(cls(str(address), bytes.fromhex(fingerprint), bytes.fromhex(secret)))
+        if invitations:
+            return the_only(invitations)
+        if PREFIX in text:
+            raise InvalidField("it is for a person, not a machine", field="invitation", fix="quorate tenant join")
+        limit = f"HOST:PORT/HASH/SECRET, with 64 and {2 * SECRET_BYTES} hexadecimal digits"
+        fix = "paste the whole line that quorate network invite has printed"
+        raise InvalidField("incomplete or mistyped", field="invitation", limit=limit, fix=fix)
 
     def __str__(self) -> str:
         return f"{self.address}/{self.fingerprint.hex()}" + (f"/{self.secret.hex()}" if self.secret else "")
+
+
+def _host_before(text: str, end: int) -> str:
+    before = text[max(0, end - _HOST_CHARACTERS_MAX) : end].rstrip()
+    return next(found[1] for form in _HOSTS if (found := re.search(form, before))).replace("\n", "")

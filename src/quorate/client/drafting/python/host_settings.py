@@ -89,7 +89,7 @@ def world_parts(
 
 
 def _is_own_code(path: str) -> bool:
-    return path.endswith(".value" if path.startswith(PACKAGES) else (".py", ".ipynb"))
+    return path.lower().endswith(".value" if path.startswith(PACKAGES) else (".py", ".ipynb"))
 
 
 def works_against_time(code: str) -> bool:

@@ -1,0 +1,31 @@
+"""Undoes what mail and chat do to an invitation: they quote it, indent it, and break its line anywhere."""
+
+from __future__ import annotations
+
+import re
+from typing import TypeVar
+
+from quorate.errors import InvalidField, TooLarge
+from quorate.model.units import MIB
+
+PASTE_BYTES_MAX = MIB
+_INVISIBLE = dict.fromkeys(map(ord, "\ufeff\u200b\u200c\u200d\u200e\u200f\u2060\u00ad"))
+T = TypeVar("T")
+
+
+def unquoted(text: str) -> str:
+    """The words of the text, with one space or one line end between them."""
+    if len(text) > PASTE_BYTES_MAX:
+        raise TooLarge("is too long", field="invitation", limit=f"{PASTE_BYTES_MAX:,} bytes", fix="give only its line")
+    # Quoted-printable mail ends a broken line with =, and a shell with a backslash.
+    whole = re.sub(r"[=\\]\r?\n", "", text.translate(_INVISIBLE))
+    lines = (" ".join(re.sub("[>|]", " ", line).split()) for line in whole.splitlines())
+    return "\n".join(filter(None, lines))
+
+
+def the_only(found: set[T]) -> T:
+    """A reply may quote the same invitation again. Of different ones, none is chosen."""
+    if len(found) > 1:
+        what = f"the text has {len(found)} different ones"
+        raise InvalidField(what, field="invitation", fix="give only the one that is meant for you")
+    return next(iter(found))

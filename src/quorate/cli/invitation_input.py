@@ -1,0 +1,55 @@
+"""Takes an invitation of any kind from a word of the command line, a file or standard input."""
+
+from __future__ import annotations
+
+import os
+import select
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from io import BufferedReader
+from typing import TypeVar, cast
+
+from quorate.access.invitations import PREFIX
+from quorate.access.pasted_text import PASTE_BYTES_MAX
+from quorate.errors import InvalidField
+from quorate.files.saved_text import plain_bytes, read_bytes
+
+PASTE_PAUSE_S = 0.2
+T = TypeVar("T")
+
+
+def invitation_from(given: str, parse: Callable[[str], T]) -> T:
+    """Raises a UserError, which quotes nothing of the secret."""
+    if given == "-":
+        return _from_standard_input(parse)
+    if os.path.exists(given):
+        return parse(_text(read_bytes(given, "invitation", PASTE_BYTES_MAX, "save only its line")))
+    if ":" not in given and PREFIX not in given and "\n" not in given:
+        fix = "check the path, or paste the whole line that was printed for you"
+        raise InvalidField("neither a file nor an invitation", field="invitation", fix=fix)
+    return parse(given)
+
+
+def _text(data: bytes) -> str:
+    """An invitation is ASCII, so the encoding of the letter around it does not matter."""
+    return plain_bytes(data).decode(errors="replace")
+
+
+def _from_standard_input(parse: Callable[[str], T]) -> T:
+    """A person or a program may write the line and leave the stream open, so this does not wait for its end."""
+    data = bytearray()
+    while len(data) <= PASTE_BYTES_MAX and (more := cast(BufferedReader, sys.stdin.buffer).read1(PASTE_BYTES_MAX)):
+        data += more
+        if data.endswith(b"\n") and _has_paused():
+            if sys.stdin.isatty():
+                break
+            with suppress(InvalidField):
+                return parse(_text(bytes(data)))
+    return parse(_text(read_bytes(data, "invitation", PASTE_BYTES_MAX, "give only its line")))
+
+
+def _has_paused() -> bool:
+    with suppress(OSError):  # a stream in memory has no descriptor
+        return not select.select([sys.stdin], [], [], PASTE_PAUSE_S)[0]
+    return False
