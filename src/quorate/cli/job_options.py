@@ -4,15 +4,13 @@ The annotations are not postponed, because cyclopts would evaluate them five tim
 """
 
 import math
-import re
-from collections.abc import Sequence
 from dataclasses import dataclass
-from decimal import Decimal
 from pathlib import Path
 from typing import Annotated, Literal
 
-from cyclopts import Group, Parameter, Token
+from cyclopts import Group, Parameter
 
+from quorate.client.typed_numbers import real_number
 from quorate.errors import InvalidField
 from quorate.model.buying import Way
 from quorate.model.demands import ProofMethod
@@ -65,16 +63,6 @@ OPTION_OF_FIELD = {
     "prove_ms": "--prove-seconds",
 }
 """The option for each field of a job."""
-
-
-def whole_number(_: object, tokens: Sequence[Token]) -> int:
-    """Reads 5000, 5,000 and 5e3 alike. A comma that may be a decimal one, as in 5,5, is refused."""
-    text = tokens[0].value.replace("_", "")
-    if re.fullmatch(r"[1-9]\d{0,2}(,\d{3})+", text):
-        text = text.replace(",", "")
-    if not re.fullmatch(r"-?\d{1,30}(\.\d{1,30})?([eE]\+?\d{1,2})?", text) or Decimal(text) != int(Decimal(text)):
-        raise ValueError("give a whole number, such as 5000 or 1e11")
-    return int(Decimal(text))
 
 
 @Parameter(name="*")
@@ -287,8 +275,8 @@ def per_mille(share: str) -> int:
     """A share given as 20% or 0.2, in thousandths."""
     text, scale = (share[:-1], 10) if share.endswith("%") else (share, 1000)
     try:
-        value = float(text) * scale
-    except ValueError:
+        value = real_number(text, "percent") * scale
+    except InvalidField:
         value = math.nan
     if not 0 <= value <= 1000:
         raise InvalidField(repr(share[:20]), field="colluders", limit="0% to 100%, or 0 to 1", fix="such as 20% or 0.2")

@@ -16,7 +16,7 @@ from quorate.errors import InvalidField, TooLarge
 from quorate.node.admission.invitation import Invitation
 
 HASH, SECRET = bytes(range(100, 132)), bytes(range(200, 216))
-TENANT = InvitationLine(HASH, HASH[:16], SECRET * 2, "https://lab.example:7070", "certificate " * 20, "lab")
+TENANT = InvitationLine(HASH, HASH, SECRET * 2, "https://lab.example:7070", "certificate " * 20, "lab")
 MACHINES = [Invitation(f"{host}:7700", HASH, SECRET) for host in ("10.20.30.40", "[fd00::1]", "big-lab.example", "lab")]
 KINDS = [(str(one), "node", Invitation.parse, one) for one in (*MACHINES, Invitation("lab:7700", HASH))]
 KINDS.append((TENANT.text, "tenant", read_line, TENANT))

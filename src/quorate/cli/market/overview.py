@@ -56,7 +56,11 @@ def market(*, only: Only = EVERYTHING, by: MarketOrder = "near", output: OutputO
     """
 
     async def work(client: Client) -> int:
-        found = await client.market(only.kind, only.function, only.privacy, only.region, by=by, pays_micro=only.pays)
+        # The mesh finds a region by its digest, so each letter case is a question of its own.
+        for region in dict.fromkeys((only.region, only.region.upper(), only.region.lower())):
+            found = await client.market(only.kind, only.function, only.privacy, region, by=by, pays_micro=only.pays)
+            if found.offers:
+                break
         if output.json:
             render.say_json(asdict(found))
         else:
