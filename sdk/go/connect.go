@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"quorate/fault"
@@ -85,6 +86,10 @@ func (c *Client) readHome(options *Options) (bool, error) {
 	own, _ := os.UserHomeDir()
 	data := cmp.Or(os.Getenv("XDG_DATA_HOME"), filepath.Join(own, ".local", "share"))
 	home := cmp.Or(options.Home, os.Getenv("QUORATE_HOME"), filepath.Join(data, "quorate"))
+	// No shell expands the ~ of a unit file or a Dockerfile.
+	if _, err := os.Stat(home); err != nil && strings.HasPrefix(home+"/", "~/") {
+		home = own + home[1:]
+	}
 	genesis, err := os.ReadFile(filepath.Join(home, "network.cbor"))
 	if err != nil {
 		return false, fault.NoNetwork.In("QUORATE_HOME", "%v", err).WithFix("quorate localnet up")

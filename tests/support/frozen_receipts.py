@@ -20,6 +20,8 @@ from quorate.receipt.verify import check_json
 RELEASE = ROOT / "tests" / "releases" / "0.2.0"
 NEWER = "another_format"
 """It has the format number 2. Release 0.2.0 called that invalid, and it is OtherVersion."""
+SAVED_AGAIN = ("a_letter_is_escaped", "a_letter_as_an_escape")
+"""Their values are those of a valid receipt. Release 0.2.0 called them invalid."""
 
 
 def cases_in(folder: str) -> list[dict[str, Any]]:
@@ -42,7 +44,8 @@ def changed_verdicts(home: Path) -> list[str]:
             data, network = file_of(case, RELEASE / folder), case["network"] and bytes.fromhex(case["network"])
             report = check_json(data, network=network) if folder == "receipts" else check_service_receipt(data, network)
             step = report.steps[-1].number if report.outcome == "invalid" else -1
-            if (report.outcome, step) != (case["outcome"], case["step"]):
+            due = ("valid", -1) if case["name"] in SAVED_AGAIN else (case["outcome"], case["step"])
+            if (report.outcome, step) != due:
                 changed.append(f"{case['name']}: {report.line}")
     for case in cases_in("verified"):
         code, answer = verified(home, case["file"], *case["options"])

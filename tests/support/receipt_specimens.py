@@ -142,7 +142,7 @@ def of_the_table() -> Iterator[Specimen]:
         ("a_field_is_unknown", b'"hubs": ', b'"more": 1, "hubs": ', 0),
         ("a_number_is_a_text", b'"round": 1', b'"round": "1"', 0),
         ("a_number_has_a_point", b'"round": 1', b'"round": 1.0', 0),
-        ("a_letter_is_escaped", b'"town"', b'"\\u0074own"', 0),
+        ("a_letter_is_escaped", b'"town"', b'"\\u0074own"', "valid"),
         ("base64_lacks_its_padding", b'="', b'"', 0),
         ("the_head_names_another_network", b'"network": "', b'"network": "0', 0),
         ("the_file_is_cut", b"\n}\n", b"", 0),

@@ -3,7 +3,6 @@ package receipt
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -163,10 +162,9 @@ func (e *answerExam) checkTrust() {
 
 const serviceFormat = "quorate service receipt 1"
 
-var ofAService = regexp.MustCompile(`^\s*\{\s*"format"\s*:\s*"quorate service receipt `)
-
-// isOfAService looks as far into the file as `quorate verify` does.
-func isOfAService(data []byte) bool { return ofAService.Match(data[:min(len(data), 256)]) }
+func isOfAService(data []byte) bool {
+	return fitting(data, values.Receipt{}) == nil && strings.HasPrefix(formatIn(data), "quorate service receipt ")
+}
 
 type serviceFile struct {
 	Format  string                `json:"format"`
@@ -178,8 +176,7 @@ func ServiceToJSON(receipt *values.ServiceReceipt) []byte {
 	return values.FileJSON.Marshal(serviceFile{serviceFormat, *receipt})
 }
 
-// ServiceFromJSON reads a file of `quorate service receipt`. It may differ from the output of ServiceToJSON only in
-// white space.
+// ServiceFromJSON reads a file of `quorate service receipt`. It must have the values of the output of ServiceToJSON.
 func ServiceFromJSON(data []byte) (*values.ServiceReceipt, error) { return readFile(data, serviceIn) }
 
 func serviceIn(data []byte) (*values.ServiceReceipt, error) {

@@ -3,9 +3,7 @@
 package receipt
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -167,18 +165,16 @@ func fitting(data []byte, receipt values.Value) error {
 	return nil
 }
 
-// isSameJSON reports whether data differs from written only in white space.
-func isSameJSON(data, written []byte) bool {
-	var plain bytes.Buffer
-	return json.Compact(&plain, data) == nil && bytes.Equal(plain.Bytes(), written)
-}
-
-// FromJSON reads the file of a job's receipt. It may differ from the output of ToJSON only in white space.
+// FromJSON reads the file of a job's receipt. It must have the values of the output of ToJSON.
 func FromJSON(data []byte) (*values.Receipt, error) { return readFile(data, receiptIn) }
 
 func readFile[R any](data []byte, read func([]byte) (*R, error)) (*R, error) {
+	if err := fitting(data, values.Receipt{}); err != nil {
+		return nil, err
+	}
+	data = readableJSON(data)
 	receipt, err := read(data)
-	if err != nil && fitting(data, values.Receipt{}) == nil {
+	if err != nil {
 		return nil, cmp.Or(ofOtherRelease(data), err)
 	}
 	return receipt, err
@@ -189,9 +185,6 @@ func receiptIn(data []byte) (*values.Receipt, error) {
 		return nil, fault.MalformedBytes.In("receipt", "it is of a service, not of a job").WithFix("use ServiceFromJSON")
 	}
 	var read file
-	if err := fitting(data, read.Receipt); err != nil {
-		return nil, err
-	}
 	if err := values.FileJSON.Unmarshal(data, &read); err != nil {
 		return nil, err
 	}

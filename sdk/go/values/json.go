@@ -43,7 +43,7 @@ func (f JSONForm) Unmarshal(data []byte, into any) error {
 	return must.Try(func() { f.read(plain, reflect.ValueOf(into).Elem(), "json") })
 }
 
-// encoding/json escapes more than Python does, and a receipt file has only one form.
+// encoding/json escapes more than Python does, and both are to write the same file.
 func appendQuoted(out []byte, text string) []byte {
 	out = append(out, '"')
 	for _, letter := range []byte(text) {

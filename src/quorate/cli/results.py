@@ -175,7 +175,7 @@ def _write_receipt(job: str | None, out: Path, privacy: str | None, output: Outp
 async def _write_proof(client: Client, job: str, receipt_file: Path) -> Path:
     from quorate.client.proofs.file_detection import PROOF_SUFFIX, proof_beside
 
-    if receipt_file.suffix == PROOF_SUFFIX:
+    if receipt_file.suffix.lower() == PROOF_SUFFIX:
         raise errors.InvalidField("that is the name of the proof", field="out", fix="let it end with .json")
     require_place(receipt_file)
     write_whole(path := proof_beside(receipt_file), await client.proof(job), secret=False)

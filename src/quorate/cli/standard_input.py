@@ -1,4 +1,4 @@
-"""Decides whether standard input is meant for the program, and reads it.
+"""Decides whether standard input is meant for the program, and reads the options that take a file or `-`.
 
 A command often inherits a pipe that nobody will ever write to or close, as under `ssh` or a test runner. Waiting for it
 would hang. A slow command in front of `|` looks the same at first, and going on without its data would give a wrong
@@ -12,9 +12,10 @@ import os
 import select
 import stat
 import sys
+from pathlib import Path
 
 from quorate.cli import render
-from quorate.errors import TooLarge
+from quorate.files.saved_text import read_bytes
 from quorate.model.job import INPUT_BYTES_MAX
 
 PATIENCE_S = 1.0
@@ -55,10 +56,21 @@ def _is_output_of_a_process(pipe: os.stat_result) -> bool:
     return False
 
 
+def file_or_input(file: Path | str, option: str, bytes_max: int, fix: str) -> bytes:
+    """The bytes of a file, or of standard input for `-`. Raises UnreadableFile, or TooLarge with the advice `fix`."""
+    return read_bytes(sys.stdin.buffer if str(file) == "-" else file, option, bytes_max, fix)
+
+
+def warn_unless_utf8(lines: list[bytes], option: str) -> None:
+    """Such a line may be meant as bytes, or come from an editor that saves in a code page."""
+    for number, line in enumerate(lines, 1):
+        try:
+            line.decode()
+        except UnicodeDecodeError:
+            said = f"line {number} of --{option} is not UTF-8, and is taken as bytes; if it is text, save it as UTF-8"
+            render.note_field("warning", said)
+            return
+
+
 def read_all(option: str) -> bytes:
-    """Standard input to its end. Raises TooLarge for `option`."""
-    data = sys.stdin.buffer.read(INPUT_BYTES_MAX + 1)
-    if len(data) > INPUT_BYTES_MAX:
-        fix = "save it to a file, and send that with quorate data add"
-        raise TooLarge("standard input is too long", field=option, limit=render.size(INPUT_BYTES_MAX), fix=fix)
-    return data
+    return file_or_input("-", option, INPUT_BYTES_MAX, "save it to a file, and send that with quorate data add")

@@ -22,6 +22,7 @@ from quorate.cli.verify_enclave import NO_EVIDENCE, EvidenceOptions, is_report, 
 from quorate.cli.verify_request import VerifyRequest, is_proof_file, read_receipt, read_some, refuse_options
 from quorate.client.proofs.file_detection import PROOF_FILE_BYTES_MAX, is_proof, proof_beside
 from quorate.model.units import Digest, Millis, digest_named
+from quorate.receipt.json_files import format_in
 
 if TYPE_CHECKING:
     from quorate.receipt.service import AnswerCheck
@@ -105,13 +106,13 @@ def verify(
 def _is_answer(asked: VerifyRequest) -> bool:
     from quorate.model.service_receipt import SERVICE_FORMAT
 
-    return SERVICE_FORMAT.encode() in asked.data[:256]
+    return format_in(asked.data) == SERVICE_FORMAT
 
 
 def _is_note(asked: VerifyRequest) -> bool:
     from quorate.model.note import NOTE_FORMAT
 
-    return NOTE_FORMAT.encode() in asked.data[:256]
+    return format_in(asked.data) == NOTE_FORMAT
 
 
 def _verify_note(asked: VerifyRequest) -> int:

@@ -11,6 +11,7 @@ from quorate.cli.global_options import OutputOptions
 from quorate.cli.proofs.verify import NO_DEMANDS, ProofDemands
 from quorate.cli.verify_enclave import EvidenceOptions
 from quorate.client.proofs.file_detection import PROOF_FILE_BYTES_MAX, PROOF_SUFFIX, is_proof, proof_beside
+from quorate.files.saved_text import as_utf8, read_bytes
 
 
 @dataclass(frozen=True)
@@ -40,7 +41,7 @@ class VerifyRequest:
 
 def is_proof_file(path: Path, demands: ProofDemands) -> bool:
     """Who asks about a proof must never hear that some other kind of file is valid."""
-    if path.suffix == PROOF_SUFFIX or (demands != NO_DEMANDS and path.suffix != ".json"):
+    if path.suffix.lower() == PROOF_SUFFIX or (demands != NO_DEMANDS and path.suffix.lower() != ".json"):
         return True
     return path.is_file() and is_proof(read_some(path, 32))
 
@@ -55,7 +56,7 @@ def read_some(path: Path, most: int) -> bytes:
         with path.open("rb") as file:
             return file.read(most)
     except OSError as fault:
-        field, writer = ("proof", "proof make") if path.suffix == PROOF_SUFFIX else ("receipt", "receipt JOB")
+        field, writer = ("proof", "proof make") if path.suffix.lower() == PROOF_SUFFIX else ("receipt", "receipt JOB")
         said = f"{path}: {fault.strerror}"
         raise errors.UnreadableFile(said, field=field, fix=f"quorate {writer} writes one") from None
 
@@ -63,9 +64,8 @@ def read_some(path: Path, most: int) -> bytes:
 def read_receipt(path: Path) -> bytes:
     from quorate.receipt.verify import JSON_BYTES_MAX
 
-    data = read_some(path, JSON_BYTES_MAX + 1)
-    if len(data) > JSON_BYTES_MAX:
-        raise errors.TooLarge(
-            f"{path} is too large", field="receipt", limit=f"{JSON_BYTES_MAX} bytes", fix="name a receipt"
-        )
-    return data
+    try:
+        return as_utf8(read_bytes(path, "receipt", JSON_BYTES_MAX, "name a receipt"))
+    except errors.UnreadableFile as fault:
+        fault.fix = "quorate receipt JOB writes one"
+        raise

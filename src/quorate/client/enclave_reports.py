@@ -16,7 +16,8 @@ from quorate.attestation.cca import anchor_of
 from quorate.attestation.certificate_chains import moment, unwrapped
 from quorate.attestation.known_attacks import AS_OF, breaks_of
 from quorate.attestation.policy import DEBUG, SIMULATED, WEAK_STATUSES, EvidencePolicy, Measured
-from quorate.errors import EvidenceRefused, InvalidField, MalformedEvidence, TooLarge, UnreadableFile
+from quorate.errors import EvidenceRefused, InvalidField, MalformedEvidence
+from quorate.files.saved_text import as_utf8, read_bytes
 from quorate.model.attestation import (
     CERTIFICATE_BYTES_MAX,
     CERTIFICATES_MAX,
@@ -151,19 +152,13 @@ def _family(report: bytes) -> HardwareFamily:
 
 def _binary(data: bytes) -> bytes:
     """Some tools write a report in hex."""
-    return bytes.fromhex(data.decode()) if _HEX.fullmatch(data.strip()) else data
+    digits = b"".join(as_utf8(data).split())
+    return bytes.fromhex(digits.decode()) if _HEX.fullmatch(digits) else data
 
 
 def _content(file: EvidenceFile, field: str) -> bytes:
-    if not isinstance(file, bytes):
-        try:
-            with open(file, "rb") as opened:
-                file = opened.read(FILE_BYTES_MAX + 1)
-        except OSError as fault:
-            raise UnreadableFile(f"{file!s}: {fault.strerror}", field=field) from None
-    if len(file) > FILE_BYTES_MAX:
-        raise TooLarge("the file is too large", field=field, limit=f"{FILE_BYTES_MAX} bytes")
-    return file
+    """Line ends stay, because the file may be binary or signed."""
+    return as_utf8(read_bytes(file, field, FILE_BYTES_MAX))
 
 
 def _from_hex(text: str, field: str) -> bytes:

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import msgspec
-
 from quorate.client.api_client import ApiClient, SignInKey
 from quorate.client.keyring import USER, keyring_of
 from quorate.crypto.digests import value_digest
 from quorate.errors import InvalidField, NoNetwork
 from quorate.model.access import DoorAddress
-from quorate.node.config import load_genesis
+from quorate.node.config import load_genesis, read_settings
 from quorate.node.home import DOOR, is_of_tenant
 
 ADDRESS_FILE = "door.json"
@@ -20,11 +18,12 @@ ADDRESS_FILE = "door.json"
 def address_in(folder: Path) -> DoorAddress | None:
     path = folder / ADDRESS_FILE
     try:
-        return msgspec.json.decode(path.read_bytes(), type=DoorAddress)
+        path.stat()
     except (FileNotFoundError, NotADirectoryError):
         return None
-    except (OSError, UnicodeDecodeError, msgspec.MsgspecError) as fault:
+    except OSError as fault:
         raise InvalidField(f"{path}: {fault}", field="door", fix="correct the file") from None
+    return read_settings(path, DoorAddress, "door")
 
 
 def api_client_of_process(home: Path, name: str) -> ApiClient:

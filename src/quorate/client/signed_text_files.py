@@ -1,17 +1,19 @@
 """Clauses, policies and orders on disk. The signatures of `flood.toml` lie beside it, in `flood.toml.signed`.
 
-That file is the DSSE envelope, with a copy of the text. The signatures count only while the text is the same, byte for
-byte. Authorities on different machines pass both files on.
+That file is the DSSE envelope, with a copy of the text. The signatures count only while the text is the same, apart
+from its encoding and line ends. What is checked and published is always that copy, byte for byte. Authorities on
+different machines pass both files on.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 
-from quorate.client.drafting.input_sources import content_of
 from quorate.crypto.signing import Identity
-from quorate.errors import TooFewSignatures
+from quorate.errors import BadText, TooFewSignatures, UserError
+from quorate.files.saved_text import decode_text, expanded, plain_bytes, read_bytes, read_text
 from quorate.model.grant import did_of
 from quorate.model.units import MIB
 from quorate.texts.signed import ENVELOPE_BYTES_MAX, Resolver, SignedText, read_signed
@@ -24,8 +26,25 @@ def signatures_path(path: Path) -> Path:
     return path.with_name(f"{path.name}.signed")
 
 
-def text_at(path: Path) -> bytes:
-    return content_of(path, "file", TEXT_BYTES_MAX)
+def text_to_sign(path: Path) -> bytes:
+    """The bytes that others have signed, or else the text in UTF-8 with LF."""
+    return _forms_at(path)[0]
+
+
+def text_at(path: Path, field: str = "file") -> bytes:
+    """The bytes by whose digest others know this text."""
+    return _forms_at(path, field)[-1]
+
+
+def _forms_at(path: Path, field: str = "file") -> tuple[bytes, ...]:
+    """The bytes for which the file may stand. Its envelope settles that. Without one, a file with CRLF has two forms:
+    the plain one, and its own, which release 0.2.0 signed and published."""
+    data = read_bytes(path, field, TEXT_BYTES_MAX, "shorten it, or split it into several texts")
+    plain = decode_text(data, str(path), field, BadText).encode()
+    with suppress(UserError):  # whoever needs the signatures reports a damaged envelope
+        if (kept := kept_signatures(Path(expanded(path)))) and plain_bytes(kept.payload) == plain:
+            return (kept.payload,)
+    return (plain, data) if data != plain and data.replace(b"\r\n", b"\n") == plain else (plain,)
 
 
 def kept_signatures(path: Path) -> SignedText | None:
@@ -33,7 +52,7 @@ def kept_signatures(path: Path) -> SignedText | None:
     beside = signatures_path(path)
     if not beside.exists():
         return None
-    return read_signed(content_of(beside, "file", ENVELOPE_BYTES_MAX), None, str(beside))
+    return read_signed(read_text(beside, "file", ENVELOPE_BYTES_MAX, error=BadText).encode(), None, str(beside))
 
 
 def with_signatures(path: Path, payload_type: str, data: bytes) -> SignedText:

@@ -18,13 +18,15 @@ Saved: TypeAlias = "bytes | bytearray | str | os.PathLike[str] | BinaryIO"
 """The content itself, a path, or an open stream such as standard input."""
 RIGHT_FILE = "check that it is the right file"
 
-_WIDE_STARTS = (
-    (rb"\xff\xfe\0\0|\0\0\xfe\xff", "utf-32"),  # before UTF-16, whose mark is the start of this one
-    (rb"\xff\xfe|\xfe\xff", "utf-16"),
-    (rb"(?:[^\0]\0){2}", "utf-16-le"),
-    (rb"(?:\0[^\0]){2}", "utf-16-be"),
+_WIDE_FORMS = (
+    (rb"\xff\xfe\0\0|\0\0\xfe\xff", codecs.utf_32_decode),  # before UTF-16, whose mark is the start of this one
+    (rb"\xff\xfe|\xfe\xff", codecs.utf_16_decode),
+    (rb"(?:[^\0]\0){2}", codecs.utf_16_le_decode),
+    (rb"(?:\0[^\0]){2}", codecs.utf_16_be_decode),
 )
+"""The decoders are not looked up by name, because a jailed worker can import nothing."""
 _CONTROLS = rb"[\0-\x08\x0e-\x19]"
+"""They tell binary data that only begins like UTF-16."""
 
 
 def read_bytes(source: Saved, field: str, bytes_max: int, fix: str = RIGHT_FILE) -> bytes:
@@ -85,10 +87,10 @@ def plain_bytes(data: bytes) -> bytes:
 
 def as_utf8(data: bytes) -> bytes:
     """Unicode text as UTF-8 without a byte order mark. All other bytes stay as they are."""
-    if b"\0" in data[:2] or data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        for encoding in (encoding for start, encoding in _WIDE_STARTS if re.match(start, data)):
+    for start, decoder in _WIDE_FORMS:
+        if re.match(start, data):
             with suppress(UnicodeDecodeError):
-                if not re.search(_CONTROLS, narrow := data.decode(encoding).encode()):
+                if not re.search(_CONTROLS, narrow := decoder(data, "strict", True)[0].encode()):
                     return narrow.removeprefix(codecs.BOM_UTF8)
     return data.removeprefix(codecs.BOM_UTF8)
 

@@ -65,6 +65,7 @@ from quorate.model.codec import decode, encode
 from quorate.model.contract_call import CallOutcome, ContractTransfer
 from quorate.model.units import ROUNDS_MAX, Digest, Millis, NodeId
 from quorate.node.home import FIRST_JOBS
+from quorate.receipt.json_files import readable_json, require_same_values
 from quorate.receipt.verify import Finding, ReceiptCheck, StepResult
 
 FORMAT = "quorate receipt 1"
@@ -220,19 +221,18 @@ def _plain_json(receipt: Receipt) -> bytes:
 
 
 def from_json(data: bytes) -> Receipt:
-    """The receipt in a file. Only white space may differ from what `to_json` writes. Raises MalformedBytes."""
+    """The receipt in a file. It must have the values that `to_json` writes. Raises MalformedBytes."""
     if len(data) > JSON_BYTES_MAX:
         raise MalformedBytes(f"{len(data)} bytes", field="size", limit=f"{JSON_BYTES_MAX} bytes", evidence=data[:256])
+    data = readable_json(data)
     try:
         file = msgspec.json.decode(data, type=_File, strict=True)
         receipt = decode(encode(file.receipt), Receipt)
-        plain = msgspec.json.format(data, indent=-1)
+        require_same_values(data, _plain_json(receipt))
     except MalformedBytes:
         raise
     except (msgspec.MsgspecError, QuorateError, RecursionError, ValueError) as fault:
         raise MalformedBytes(f"not a receipt: {fault}", field="receipt", evidence=data[:256]) from None
-    if plain.strip() != _plain_json(receipt) or file.format != FORMAT:
-        raise MalformedBytes("not the one form of a receipt file", field="receipt", limit=FORMAT, evidence=data[:256])
     return receipt
 
 

@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 from quorate.errors import BadText, UnreadableFile
+from quorate.files.saved_text import read_text
 from quorate.texts.release_manifest import FIELD, FILE_LIST_BYTES_MAX, read_file_list
 from quorate.texts.signed import SignedText
 
@@ -21,11 +22,7 @@ def file_list_at(path: Path) -> SignedText:
     fix = "scripts/release.py makes one for a release; a checkout has none"
     if not path.is_file():
         raise UnreadableFile(f"there is no list of files at {path}", field=FIELD, fix=fix)
-    try:
-        with path.open("rb") as file:
-            return read_file_list(file.read(FILE_LIST_BYTES_MAX + 1))
-    except OSError as fault:
-        raise UnreadableFile(f"{path}: {fault.strerror}", field=FIELD) from None
+    return read_file_list(read_text(path, FIELD, FILE_LIST_BYTES_MAX, error=BadText).encode())
 
 
 def own_build() -> bytes:

@@ -15,11 +15,12 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
-from typing import Annotated, Literal
+from typing import Annotated, Literal, TypeVar
 
 import msgspec
 
-from quorate.errors import InvalidField, NoNetwork, PathTooLong
+from quorate.errors import InvalidField, NoNetwork, PathTooLong, UnreadableFile
+from quorate.files.saved_text import read_text
 from quorate.model.addresses import LinkKind
 from quorate.model.network import Genesis, read_genesis
 from quorate.model.offer import DeviceClass
@@ -32,6 +33,8 @@ SOCKET_PATH_BYTES_MAX = 107
 BASE_MICRO, MEGA_FUEL_MICRO = 100, 10
 HOSTING_MICRO = 25, 5, 20
 """The usual prices of a run and of a million of fuel, for programs and for functions."""
+SETTINGS_BYTES_MAX = 1 << 20
+_T = TypeVar("_T")
 BUCKET_KEY = "bucket.key"
 BUCKET_REGION = "us-east-1"
 API_URL = "door.url"
@@ -140,12 +143,18 @@ def home_of_any_age() -> Path:
 
 
 def load_config(path: Path) -> NodeConfig:
+    local = "correct it, or remove it: quorate localnet up then writes a new one"
+    return read_settings(path, NodeConfig, "config", "correct it" if spans_machines(str(path.parent.parent)) else local)
+
+
+def read_settings(path: Path, kind: type[_T], field: str, fix: str = "correct the file") -> _T:
+    """A JSON file of the home that its owner may have edited. Raises InvalidField or TooLarge."""
     try:
-        return msgspec.json.decode(path.read_bytes(), type=NodeConfig)
-    except (OSError, msgspec.MsgspecError) as fault:
-        local = "correct it, or remove it: quorate localnet up then writes a new one"
-        fix = "correct it" if spans_machines(str(path.parent.parent)) else local
-        raise InvalidField(f"{path}: {fault}", field="config", fix=fix) from None
+        return msgspec.json.decode(read_text(path, field, SETTINGS_BYTES_MAX, fix), type=kind)
+    except UnreadableFile as fault:
+        raise InvalidField(fault.message, field=field, fix=fix) from None
+    except (msgspec.MsgspecError, RecursionError) as fault:
+        raise InvalidField(f"{path}: {fault}", field=field, fix=fix) from None
 
 
 def api_url(folder: Path) -> str:

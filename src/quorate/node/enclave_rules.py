@@ -6,7 +6,8 @@ from pathlib import Path
 
 from quorate.attestation.deny_list import RULES_BYTES_MAX, RULES_FILE, tightened
 from quorate.attestation.policy import EvidencePolicy
-from quorate.errors import TooLarge, UnreadableFile
+from quorate.errors import InvalidField, UnreadableFile
+from quorate.files.saved_text import read_text
 
 
 def require_family(family: str, home: Path) -> None:
@@ -20,12 +21,9 @@ def require_family(family: str, home: Path) -> None:
 def with_rules_of(home: Path, policy: EvidencePolicy) -> EvidencePolicy:
     path = home / RULES_FILE
     try:
-        with path.open("rb") as file:
-            text = file.read(RULES_BYTES_MAX + 1)
+        path.stat()
     except FileNotFoundError:
         return policy
     except OSError as fault:
         raise UnreadableFile(f"{path}: {fault.strerror}", field=RULES_FILE) from None
-    if len(text) > RULES_BYTES_MAX:
-        raise TooLarge(f"{path} is too large", field=RULES_FILE, limit=f"{RULES_BYTES_MAX} bytes")
-    return tightened(policy, text)
+    return tightened(policy, read_text(path, RULES_FILE, RULES_BYTES_MAX, error=InvalidField).encode())

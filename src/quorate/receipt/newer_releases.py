@@ -16,6 +16,7 @@ from typing import Any
 import msgspec
 
 from quorate.errors import MalformedBytes, OtherVersion
+from quorate.files.saved_text import as_utf8
 from quorate.model.codec import entry_in
 from quorate.model.protocols import NEWEST, require_spoken
 
@@ -26,7 +27,7 @@ _FORMAT = re.compile(r"quorate [a-z ]{1,32} ([2-9]|[1-9][0-9]{1,8})")
 def refuse_newer_file(data: bytes) -> None:
     """Raises OtherVersion if this JSON is of a newer release."""
     try:
-        file = msgspec.json.decode(data, type=dict[str, Any])
+        file = msgspec.json.decode(as_utf8(data), type=dict[str, Any])
     except (msgspec.MsgspecError, RecursionError, ValueError):
         return
     if isinstance(name := file.get("format"), str) and _FORMAT.fullmatch(name):

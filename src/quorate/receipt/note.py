@@ -13,6 +13,7 @@ from quorate.model.note import NOTE_FORMAT, NoteReceipt, NoteSpent
 from quorate.model.protocols import require_spoken
 from quorate.model.units import Digest
 from quorate.receipt.events import recorded
+from quorate.receipt.json_files import readable_json, require_same_values
 from quorate.receipt.newer_releases import refuse_newer_file
 from quorate.receipt.verify import UNPINNED, Finding
 
@@ -51,8 +52,10 @@ def note_receipt_file(receipt: NoteReceipt) -> bytes:
 
 def check_note_receipt(data: bytes, pinned: Digest | None) -> NoteCheck:
     """The report on a file. A bad one gives a report too. Raises OtherVersion if this program cannot judge it."""
+    data = readable_json(data)
     try:
         receipt = decode(encode(msgspec.json.decode(data, type=_NoteFile).receipt), NoteReceipt)
+        require_same_values(data, msgspec.json.encode(_NoteFile(NOTE_FORMAT, receipt)))
         spent = recorded(receipt.genesis, receipt.spent, NoteSpent)
     except (msgspec.MsgspecError, QuorateError, RecursionError, ValueError) as fault:
         refuse_newer_file(data)

@@ -1,6 +1,6 @@
 """Checks the receipt of one answer of a service offline, with the keys in it and a network id.
 
-    0 form      the one form of the file
+    0 form      the file has the values of a receipt, and nothing else
     1 network   the genesis is that of the pinned network id
     2 seats     the record of the service is in the ledger's log, under a checkpoint that the ledger signed
     3 members   enough of its seats have signed the same answer, each with its identity
@@ -31,6 +31,7 @@ from quorate.model.service_receipt import SERVICE_FORMAT, MemberWord, RecordProo
 from quorate.model.service_slot import MessageAnswered
 from quorate.model.units import Digest
 from quorate.receipt.events import recorded
+from quorate.receipt.json_files import readable_json, require_same_values
 from quorate.receipt.newer_releases import refuse_newer_file
 from quorate.receipt.parsed_receipt import StepFailed, require, short
 from quorate.receipt.verify import UNPINNED, Finding, StepResult
@@ -202,12 +203,12 @@ def _plain_json(receipt: ServiceReceipt) -> bytes:
 
 
 def service_receipt_in(data: bytes) -> ServiceReceipt:
-    """The file may differ from what `service_receipt_file` writes only in white space. Raises MalformedBytes."""
+    """The file must have the values that `service_receipt_file` writes. Raises MalformedBytes."""
+    data = readable_json(data)
     try:
         receipt = decode(encode(msgspec.json.decode(data, type=_ServiceFile).receipt), ServiceReceipt)
-        if msgspec.json.format(data, indent=-1).strip() == _plain_json(receipt):
-            return receipt
-        said = "not the one form of a receipt file"
     except (msgspec.MsgspecError, QuorateError, RecursionError, ValueError) as fault:
-        said = f"the file is damaged: {fault}"
-    raise MalformedBytes(said, field="receipt", fix="quorate service receipt NAME NUMBER writes one")
+        fix = "quorate service receipt NAME NUMBER writes one"
+        raise MalformedBytes(f"the file is damaged: {fault}", field="receipt", fix=fix) from None
+    require_same_values(data, _plain_json(receipt))
+    return receipt

@@ -35,6 +35,7 @@ from typing import Any, Literal, NamedTuple, cast
 import msgspec
 
 from quorate.errors import BadCommitment, MalformedBytes, QuorateError
+from quorate.files.saved_text import as_utf8
 from quorate.ledger.status_codes import Refusal
 from quorate.model.codec import decode, encode
 from quorate.model.network import Checkpoint
@@ -55,6 +56,7 @@ from quorate.receipt.job_and_agreement import (
     check_roster,
     check_signatures,
 )
+from quorate.receipt.json_files import format_in, readable_json, require_same_values
 from quorate.receipt.jury import finding
 from quorate.receipt.mpc_session import session_lines
 from quorate.receipt.newer_releases import refuse_newer_file, refuse_newer_value
@@ -318,10 +320,11 @@ def _plain_json(receipt: Receipt) -> bytes:
 
 
 def from_json(data: bytes) -> Receipt:
-    """Reads a receipt file. It may differ from the output of `to_json` only in white space. Raises MalformedBytes, or
+    """Reads a receipt file. It must have the values of the output of `to_json`. Raises MalformedBytes, or
     OtherVersion if the receipt uses another version of the protocol."""
     if len(data) > JSON_BYTES_MAX:
         raise MalformedBytes(f"{len(data)} bytes", field="size", limit=f"{JSON_BYTES_MAX} bytes", evidence=data[:256])
+    data = readable_json(data)
     try:
         receipt = _read(data)
     except MalformedBytes:
@@ -337,20 +340,18 @@ def _read(data: bytes) -> Receipt:
     try:
         file = msgspec.json.decode(data, type=_File, strict=True)
         receipt = decode(encode(file.receipt), Receipt)
-        plain = msgspec.json.format(data, indent=-1)
+        require_same_values(data, _plain_json(receipt))
     except MalformedBytes:
         raise
     except (msgspec.MsgspecError, QuorateError, RecursionError, ValueError) as fault:
         raise _unreadable(data, fault) from None
-    if plain.strip() != _plain_json(receipt) or file.format != FORMAT:
-        raise MalformedBytes("not the one form of a receipt file", field="receipt", limit=FORMAT, evidence=data[:256])
     return receipt
 
 
 def _unreadable(data: bytes, fault: Exception) -> MalformedBytes:
-    """The words of the JSON reader help only if the file begins like a receipt."""
+    """The words of the JSON reader help only if the file calls itself a receipt."""
     start = data[:256]
-    said = f"the file is damaged: {fault}" if FORMAT.encode() in start else "the file is not a receipt"
+    said = f"the file is damaged: {fault}" if format_in(data) == FORMAT else "the file is not a receipt"
     return MalformedBytes(said, field="receipt", fix="quorate receipt JOB writes one", evidence=start)
 
 
@@ -373,7 +374,7 @@ def _first_release() -> Any:
 def is_of_first_release(data: bytes) -> bool:
     """Only a receipt of release 0.1.0 has a `delivery`, and a genesis without a version."""
     try:
-        return "version" not in msgspec.json.decode(data, type=_FirstFile).receipt.genesis
+        return "version" not in msgspec.json.decode(as_utf8(data), type=_FirstFile).receipt.genesis
     except (msgspec.MsgspecError, RecursionError, ValueError):
         return False
 

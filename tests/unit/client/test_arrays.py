@@ -203,7 +203,11 @@ def client_parties(desk: BoxedHandler) -> Any:
         (b"a", [b"a"]),
         (b"a\nb\n", [b"a", b"b"]),
         (b"a\n\nb", [b"a", b"", b"b"]),
-        (b"a\r\n", [b"a\r"]),
+        (b"a\r\n", [b"a"]),
+        (b"\r\n\r\n", [b"", b""]),
+        (b"a \n\n\n", [b"a "]),
+        (b"a\rb\n\xe9\n", [b"a\rb", b"\xe9"]),
+        (b"\x01\0\x02\0", [b"\x01\0\x02\0"]),
     ],
 )
 def test_one_line_is_one_input(text: bytes, lines: list[bytes]) -> None:

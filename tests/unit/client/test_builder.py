@@ -410,5 +410,5 @@ def test_a_file_that_is_too_large_is_refused_with_its_real_size(tmp_path: Path) 
     large = tmp_path / "large.wasm"
     with large.open("wb") as file:
         file.truncate(250 * MIB)
-    with pytest.raises(TooLarge, match=r"262,144,000 bytes are too many.*limit: 134,217,728 bytes; fix: strip it"):
+    with pytest.raises(TooLarge, match=r"too large: 262,144,000 bytes; limit: 134,217,728 bytes; fix: strip it"):
         Job.builder().wasm(large)

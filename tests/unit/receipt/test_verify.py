@@ -202,7 +202,7 @@ def bad_files(data: bytes) -> dict[str, bytes]:
         "another format": plain.replace(FORMAT.encode(), b"quorate receipt 0", 1),
         "another order": b'{"simulated":[],' + plain[1:].replace(b'"simulated":[],', b"", 1),
         "another network": plain.replace(b'"network":"', b'"network":"00', 1),
-        "escaped text": plain.replace(b'"town"', b'"\\u0074own"', 1),
+        "another escaped text": plain.replace(b'"town"', b'"\\u0064own"', 1),
         "not base64": plain.replace(b'"seed":"', b'"seed":"!', 1),
         "a float": plain.replace(b'"round":1', b'"round":1.0', 1),
         "a number too large": plain.replace(b'"round":1', b'"round":99999999999999999999', 1),

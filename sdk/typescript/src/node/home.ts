@@ -1,4 +1,5 @@
 /** The files of a person under QUORATE_HOME (docs/spec/keys.md). They are only read here. */
+import { existsSync } from "node:fs";
 import { constants, open, readdir } from "node:fs/promises";
 import { homedir } from "node:os";
 import { join, resolve } from "node:path";
@@ -18,7 +19,9 @@ export interface Place {
 
 export function homeOf({ home }: Place): string {
   const data = process.env.XDG_DATA_HOME || join(homedir(), ".local", "share");
-  return resolve(home || process.env.QUORATE_HOME || join(data, "quorate"));
+  const path = home || process.env.QUORATE_HOME || join(data, "quorate");
+  // No shell expands the ~ of a unit file or a Dockerfile.
+  return resolve(`${path}/`.startsWith("~/") && !existsSync(path) ? homedir() + path.slice(1) : path);
 }
 
 function folderOf(place: Place): string {

@@ -1,16 +1,16 @@
-/** The files of `quorate receipt` and `quorate service receipt`. Each has one form, apart from white space. */
+/** The files of `quorate receipt` and `quorate service receipt`. */
 import { valueDigest } from "../crypto/digests.js";
 import { MalformedBytes } from "../generated/errors.js";
 import type { Receipt, ServiceReceipt } from "../generated/values.js";
-import { type Bytes, hex, textOf } from "../model/bytes.js";
+import { type Bytes, hex } from "../model/bytes.js";
 import { type Noun, sizeMax } from "../model/codec.js";
-import { OF_FILES, betweenStrings, fromJson, parseExactly, toJson } from "../model/json.js";
+import { OF_FILES, fromJson, parseExactly, toJson } from "../model/json.js";
 import { requireSpoken } from "../model/protocols.js";
 import { refuseOtherRelease } from "./newer.js";
+import { formatIn, hasSameValues, readableJson } from "./saved.js";
 
 const FORMAT = "quorate receipt 1";
 const SERVICE_FORMAT = "quorate service receipt 1";
-const OF_A_SERVICE = /^\s*\{\s*"format"\s*:\s*"quorate service receipt /;
 const RECEIPT = { form: "map", type: "Receipt" } as const;
 const SERVICE_RECEIPT = { form: "map", type: "ServiceReceipt" } as const;
 
@@ -28,11 +28,8 @@ export function receiptFile(receipt: Receipt): string {
 export const serviceReceiptFile = (receipt: ServiceReceipt): string =>
   `{"format":"${SERVICE_FORMAT}","receipt":${toJson(SERVICE_RECEIPT, receipt, OF_FILES)}}`;
 
-/** It looks as far into the file as `quorate verify` does. */
-export function isOfAService(file: string | Bytes): boolean {
-  const start = file.slice(0, 256);
-  return OF_A_SERVICE.test(typeof start === "string" ? start : new TextDecoder().decode(start));
-}
+export const isOfAService = (file: string | Bytes): boolean =>
+  file.length <= 2 * sizeMax("receipt") && formatIn(file).startsWith("quorate service receipt ");
 
 export function readReceipt(file: string | Bytes): Receipt {
   if (isOfAService(file))
@@ -73,7 +70,7 @@ function parsed(file: string | Bytes, noun: Noun, command: string): { text: stri
   const most = 2 * sizeMax(noun);
   if (file.length > most) throw new MalformedBytes(`${file.length} bytes`, { field: "size", limit: `${most} bytes` });
   try {
-    const text = typeof file === "string" ? file : textOf(file);
+    const text = readableJson(file);
     return { text, plain: parseExactly(text).receipt };
   } catch {
     throw new MalformedBytes("the file is not a receipt", { field: "receipt", fix: `${command} writes one` });
@@ -81,6 +78,6 @@ function parsed(file: string | Bytes, noun: Noun, command: string): { text: stri
 }
 
 function requireOneForm(text: string, written: string, format: string): void {
-  if (betweenStrings(text, (between) => between.replace(/\s+/g, "")) !== written)
+  if (!hasSameValues(text, written))
     throw new MalformedBytes("not the one form of a receipt file", { field: "receipt", limit: format });
 }

@@ -4,6 +4,7 @@ import { WORDS } from "../generated/words.js";
 import { peek } from "../model/codec.js";
 import { OF_FILES } from "../model/json.js";
 import { requireSpoken } from "../model/protocols.js";
+import { readableJson } from "./saved.js";
 
 const NEWER_FORMAT = /^quorate [a-z ]{1,32} ([2-9]|[1-9][0-9]{1,8})$/;
 
@@ -31,7 +32,7 @@ export function refuseOtherRelease(given: unknown): void {
 
 function parsed(file: string | Uint8Array): any {
   try {
-    return JSON.parse(typeof file === "string" ? file : new TextDecoder().decode(file)) ?? {};
+    return JSON.parse(readableJson(file)) ?? {};
   } catch {
     return {};
   }

@@ -17,9 +17,9 @@ from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.output_files import require_place, write_whole
 from quorate.client.credentials.store import CredentialStore
-from quorate.client.drafting.input_sources import content_of
 from quorate.client.keyring import pseudonym_keyring
 from quorate.credentials.token_parser import read_credential
+from quorate.files.saved_text import read_bytes, read_text
 from quorate.model.credential_views import CREDENTIAL_DAYS, CredentialKind, CredentialView, IssuerPapers
 from quorate.model.grant import DID, did_of
 from quorate.node.config import home_folder
@@ -47,15 +47,17 @@ def _credential_store() -> CredentialStore:
     return CredentialStore()
 
 
-def _content(path: Path, bytes_max: int = 128 * 1024) -> bytes:
-    return content_of(path, "file", bytes_max)
+def _text_in(path: Path) -> str:
+    """A DID document, or a token. That has no white space of its own, but mail wraps it."""
+    text = read_text(path, "file", 128 * 1024, error=errors.BadCredential).strip()
+    return text if text.startswith("{") else "".join(text.split())
 
 
 def _given(credential: str) -> str:
     """An id stays as it is, and a file gives its text."""
     if re.fullmatch("[0-9a-f]{1,16}", credential):
         return credential
-    read_credential(text := _content(Path(credential)).decode(errors="replace").strip())
+    read_credential(text := _text_in(Path(credential)))
     return text
 
 
@@ -142,7 +144,7 @@ def issue(
         Also write it to this file, for its holder.
     """
     _require_place(out)
-    named = _did_of(kind, subject) if kind in ("node", "person") else _content(Path(subject), FILE_BYTES_MAX)
+    named = _did_of(kind, subject) if kind in ("node", "person") else read_bytes(Path(subject), "file", FILE_BYTES_MAX)
     view = _credential_store().issue(kind, named, _claims(claim), days)
     _write(out, view.text, secret=True)
     return _say(view, "is issued", output)
@@ -261,7 +263,7 @@ def add(file: Path, /, *more: Path, output: OutputOptions = PLAIN) -> int:
         Further files.
     """
     store = _credential_store()
-    added = [store.add(_content(path)) for path in (file, *more)]
+    added = [store.add(_text_in(path).encode()) for path in (file, *more)]
     if output.json:
         render.say_json({"added": added})
     else:

@@ -2,23 +2,26 @@
 
 from __future__ import annotations
 
-import sys
+import re
 from collections.abc import Iterable
 from pathlib import Path
 
-from quorate.errors import TooLarge, WrongArguments
+from quorate.cli import standard_input
+from quorate.errors import WrongArguments
+from quorate.files.saved_text import plain_bytes, read_bytes
 
 _SECRETS_BYTES_MAX = 4 << 20
+_ENTRY = re.compile(r"(?:export\s++)?([^\s=]++)\s*+=(.*)", re.ASCII)
+_BEFORE_COMMENT = re.compile(r"""(?:"([^"]*+)"|'([^']*+)'|(-?\d+|0x[\da-fA-F]*))(?:\s++#.*)?""", re.ASCII)
 
 
 def named_values(words: Iterable[str], option: str) -> dict[str, str | bytes]:
     """A value that begins with @ stands for the bytes of that file."""
     from quorate.client.proofs.arguments import named_texts
-    from quorate.client.proofs.programs import whole
     from quorate.model.stark import ARGUMENT_BYTES_MAX
 
     return {
-        name: whole(Path(text[1:]), name, ARGUMENT_BYTES_MAX) if text.startswith("@") else text
+        name: read_bytes(Path(text[1:]), name, ARGUMENT_BYTES_MAX) if text.startswith("@") else text
         for name, text in named_texts(words, option).items()
     }
 
@@ -34,13 +37,28 @@ def shows_secret(words: Iterable[str]) -> bool:
 
 
 def _lines_of(file: str) -> list[str]:
-    from quorate.client.proofs.programs import start_of
-
-    most = _SECRETS_BYTES_MAX
-    data = sys.stdin.buffer.read(most + 1) if file == "-" else start_of(file, "secrets", most)
-    if len(data) > most:
-        raise TooLarge("is too long", field="secrets", limit=f"{most:,} bytes")
-    lines = [text for line in data.splitlines() if (text := line.strip().decode(errors="surrogateescape"))]
-    if not lines:
+    data = standard_input.file_or_input(file, "secrets", _SECRETS_BYTES_MAX, "give a long value as NAME=@FILE")
+    lines = [b"" if line.lstrip().startswith(b"#") else line.strip() for line in plain_bytes(data).splitlines()]
+    if not any(lines):
         raise WrongArguments("is empty", field="secrets", fix="write one NAME=VALUE on each line")
-    return lines
+    name = "standard input" if file == "-" else file
+    entries = [_entry(line, f"{name}, line {number}") for number, line in enumerate(lines, 1) if line]
+    standard_input.warn_unless_utf8(lines, "secrets")
+    return entries
+
+
+def _entry(line: bytes, place: str) -> str:
+    """A line of a .env file as NAME=VALUE. Readers of such files expand escapes and cut `Flat #3` short. Here nobody
+    would see that, because a secret is never shown, so nothing is expanded and what is in doubt is refused."""
+    if not (entry := _ENTRY.fullmatch(line.decode(errors="surrogateescape"))):
+        raise WrongArguments(f"{place} is not NAME=VALUE", field="secrets", fix="write it like years=9")
+    value = entry[2].lstrip(" \t")
+    if closed := _BEFORE_COMMENT.fullmatch(value):
+        value = "".join(closed.groups(""))
+    elif value.startswith(('"', "'")):
+        fix = "put the whole value in quotes of a kind that it does not hold, or give it as NAME=@FILE"
+        raise WrongArguments(f"{place}: the quotes do not enclose the value", field="secrets", fix=fix)
+    elif re.search(r"[ \t]#", entry[2]):
+        said = f"{place}: # may begin a comment or belong to the value"
+        raise WrongArguments(said, field="secrets", fix="put the value in quotes")
+    return f"{entry[1]}={value}"

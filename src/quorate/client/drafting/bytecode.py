@@ -95,14 +95,18 @@ def _arguments(function: FunctionSignature, given: CallValues) -> tuple[Argument
 
 def require_kind_with_proofs(path: Path, function: str) -> None:
     """Raises NotProvable, which says what the file is instead, or UnreadableFile."""
-    if path.is_dir() or path.suffix in (".go", ".rs"):
+    if path.is_dir() or path.suffix.lower() in (".go", ".rs"):
         raise unprovable("a source in Go or Rust", "build a module of i32 functions from it, or choose --proof quorum")
     if is_contract(path):
         return
     start = start_of(path, "program", len(WASM_MAGIC))
-    if path.suffix in (".py", ".onnx"):
-        raise unprovable("a Python script") if path.suffix == ".py" else unprovable("a model", "choose --proof spot")
-    if not (start.startswith(WASM_MAGIC) or path.suffix == ".wat"):
+    if path.suffix.lower() in (".py", ".onnx"):
+        raise (
+            unprovable("a Python script")
+            if path.suffix.lower() == ".py"
+            else unprovable("a model", "choose --proof spot")
+        )
+    if not (start.startswith(WASM_MAGIC) or path.suffix.lower() == ".wat"):
         raise unprovable(name_of(path, ""))
     if not function:
         if is_command(module_of(path, "program")):

@@ -94,7 +94,7 @@ def _archive(name: str) -> bytes:
             fix=f"docker save {name} -o tool.tar, then --container tool.tar",
         )
     try:
-        return content_of(Path(name), FIELD, GUARD.module_bytes)
+        return content_of(Path(name), FIELD, GUARD.module_bytes, "build it on a smaller base image")
     except TooLarge as fault:
         fix = "compress it with gzip or zstd, or use a smaller base image"
         raise TooLarge(f"{name}: {fault.message}", field=FIELD, limit=fault.limit, fix=fix) from None

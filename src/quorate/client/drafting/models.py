@@ -21,6 +21,7 @@ from quorate.execute.models.task import MODEL, InputForm, InputRead, ReadInput
 from quorate.execute.models.workers import ModelWorker, require_packages
 from quorate.execute.warm_workers.workers import LOAD_S, WorkerStopped
 from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
+from quorate.files.saved_text import as_utf8
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.program import Program
 from quorate.model.trap import RunStatus
@@ -106,7 +107,7 @@ def _beside(model: Path) -> dict[str, bytes]:
     """On Hugging Face the models lie in a folder `onnx`, and their companions above it."""
     folder = model.absolute().parent
     paths = [place / name for place in (*folder.parents[: folder.name == "onnx"], folder) for name in COMPANIONS]
-    return {path.name: content_of(path, path.name, COMPANION_BYTES_MAX) for path in paths if path.is_file()}
+    return {path.name: as_utf8(content_of(path, path.name, COMPANION_BYTES_MAX)) for path in paths if path.is_file()}
 
 
 def form_of(given: Any) -> tuple[bytes, InputForm]:

@@ -120,7 +120,7 @@ def refuse_script_options(needed: str, seed: int | None) -> None:
 
 
 def is_model(program: str | os.PathLike[str]) -> bool:
-    return Path(program).suffix == MODEL_SUFFIX
+    return Path(program).suffix.lower() == MODEL_SUFFIX
 
 
 def is_function(program: str | os.PathLike[str]) -> bool:
@@ -260,7 +260,7 @@ def _runnable(request: RunRequest) -> Runnable:
         return _function(request)
     if is_python(request.program):
         return python_runnable(request)
-    return (_from_source if os.path.isdir(path) else BY_SUFFIX.get(path.suffix, _module))(request)
+    return (_from_source if os.path.isdir(path) else BY_SUFFIX.get(path.suffix.lower(), _module))(request)
 
 
 def _function(request: RunRequest) -> Runnable:
@@ -289,7 +289,7 @@ def _module(request: RunRequest) -> Runnable:
     if str(path) in PYTHONS and not path.exists():
         raise InvalidField(f"{path} is no file", field="program", fix="leave this word out, and name the script first")
     module = module_of(path, "program")
-    if path.suffix not in BY_SUFFIX and not module.startswith(b"\0asm"):
+    if path.suffix.lower() not in BY_SUFFIX and not module.startswith(b"\0asm"):
         fix = "name the program first; its data goes behind --file, and other programs need --container"
         raise NotWasm(f"{path} is of no known kind", field="program", limit=", ".join(SUFFIXES), fix=fix)
     from quorate.client.drafting.wasm_programs import is_command

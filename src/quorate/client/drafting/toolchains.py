@@ -38,6 +38,8 @@ def built(source: Path) -> bytes:
     if path.match("src/main.rs") and (path.parents[1] / "Cargo.toml").is_file():
         return _by_cargo(path.parents[1])
     if not path.is_dir():
+        if source.suffix != ".go" and source.suffix.lower() == ".go":
+            raise InvalidField(f"Go takes no {source.suffix}", field="program", fix=f"rename it to {source.stem}.go")
         return (_by_go if source.suffix == ".go" else _by_rustc)(path.parent, f"./{path.name}")
     if os.path.isfile(path / "Cargo.toml"):
         return _by_cargo(path)

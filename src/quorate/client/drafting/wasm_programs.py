@@ -79,7 +79,7 @@ def is_command(module: bytes) -> bool:
 def has_function(path: Path, name: str) -> bool:
     """Whether the file is a module that exports the function and is no command. Such a module takes no words as
     arguments, so the name can mean nothing else."""
-    if path.suffix not in (".wasm", ".wat") or not name.isidentifier() or not path.is_file():
+    if path.suffix.lower() not in (".wasm", ".wat") or not name.isidentifier() or not path.is_file():
         return False
     try:
         outline = inspect(module_of(path, "program"))

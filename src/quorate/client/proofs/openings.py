@@ -9,8 +9,9 @@ import msgspec
 from msgspec import Meta
 
 from quorate.client.proofs.arguments import NamedValues, value_by_form
-from quorate.client.proofs.programs import FileOrBytes, name_of, whole
+from quorate.client.proofs.programs import FileOrBytes, name_of
 from quorate.errors import BadCommitment, BadText, TooLarge
+from quorate.files.saved_text import read_text
 from quorate.language.host import Argument
 from quorate.model.units import MIB
 from quorate.verify.stark.system import SALT_BYTES, earlier, shipped
@@ -56,7 +57,7 @@ def read_opening(source: FileOrBytes) -> ProofOpening:
     """Raises BadText, or BadCommitment if values and salt do not give the commitment."""
     name = name_of(source, "it")
     try:
-        file = msgspec.json.decode(whole(source, "opening", OPENING_BYTES_MAX), type=_OpeningFile)
+        file = msgspec.json.decode(read_text(source, "opening", OPENING_BYTES_MAX, error=BadText), type=_OpeningFile)
     except (msgspec.MsgspecError, ValueError, RecursionError):
         raise BadText(f"{name} is no opening", field="opening", fix="quorate proof commit writes one") from None
     values, salt = {key: value_by_form(key, it) for key, it in file.values.items()}, bytes.fromhex(file.salt)

@@ -7,8 +7,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
-from quorate.errors import BadContract, TooLarge, UnreadableFile
+from quorate.errors import BadContract, UnreadableFile
 from quorate.execute.contract_declaration import WASM_MAGIC
+from quorate.files.saved_text import decode_text, expanded, read_bytes
 from quorate.language.binary import MAGIC
 from quorate.language.verify import VerifiedContract, load
 from quorate.model.units import MIB
@@ -38,17 +39,10 @@ def start_of(source: FileOrBytes, field: str, most: int) -> bytes:
     if isinstance(source, bytes):
         return source[: most + 1]
     try:
-        with open(source, "rb") as file:
+        with open(expanded(source), "rb") as file:
             return file.read(most + 1)
     except OSError as fault:
         raise UnreadableFile(f"{source}: {fault.strerror}", field=field, fix="name a file that you can read") from None
-
-
-def whole(source: FileOrBytes, field: str, most: int) -> bytes:
-    """Raises UnreadableFile or TooLarge."""
-    if len(data := start_of(source, field, most)) > most:
-        raise TooLarge(f"{name_of(source, 'it')} is too large", field=field, limit=f"{most:,} bytes")
-    return data
 
 
 def name_of(source: FileOrBytes, otherwise: str) -> str:
@@ -58,7 +52,7 @@ def name_of(source: FileOrBytes, otherwise: str) -> str:
 def program_of(source: FileOrBytes, function: str) -> ProvableProgram:
     """Bytecode and WebAssembly are known by their first bytes, sources by the end of their names. Of a module, only
     what `function` needs is translated."""
-    data, path = whole(source, "program", PROGRAM_BYTES_MAX), Path(name_of(source, "program"))
+    data, path = read_bytes(source, "program", PROGRAM_BYTES_MAX), Path(name_of(source, "program"))
     if data.startswith(MAGIC):
         binary, lines = data, None
     else:
@@ -69,17 +63,17 @@ def program_of(source: FileOrBytes, function: str) -> ProvableProgram:
 
 
 def _is_module(data: bytes, path: Path) -> bool:
-    return data.startswith(WASM_MAGIC) or (path.suffix == ".wat" and not data.startswith(MAGIC))
+    return data.startswith(WASM_MAGIC) or (path.suffix.lower() == ".wat" and not data.startswith(MAGIC))
 
 
 def _built(data: bytes, path: Path, function: str) -> tuple[bytes, Mapping[int, Line] | None]:
     """Each translator is loaded only if it is needed: a check of bytecode needs none."""
-    if path.suffix == ".py":
+    if path.suffix.lower() == ".py":
         from quorate.language.compiler.program import compile_contract
 
         compiled = compile_contract(_text(data, path), path.name)
         return compiled.binary, compiled.lines
-    if path.suffix == ".mha":
+    if path.suffix.lower() == ".mha":
         from quorate.language.assembler import assemble
 
         return assemble(_text(data, path)), None
@@ -87,13 +81,11 @@ def _built(data: bytes, path: Path, function: str) -> tuple[bytes, Mapping[int, 
         from quorate.client.wasm_text import module_from_text
         from quorate.execute.contract_wasm.to_bytecode.contract import translate
 
-        return translate(data if data.startswith(WASM_MAGIC) else module_from_text(data, "program"), function), None
+        module = data if data.startswith(WASM_MAGIC) else module_from_text(_text(data, path).encode(), "program")
+        return translate(module, function), None
     limit = "a contract as .py, .mha or .mhb, or a module of i32 functions as .wasm or .wat"
     raise BadContract(f"{path} is no program that has proofs", field="program", limit=limit)
 
 
 def _text(data: bytes, path: Path) -> str:
-    try:
-        return data.decode()
-    except UnicodeDecodeError:
-        raise BadContract(f"{path} is no text", field="program", fix="name the source of a contract") from None
+    return decode_text(data, str(path), "program", BadContract)

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import os
 import re
+from pathlib import Path
 
-from quorate.client.proofs.programs import FileOrBytes, name_of, whole
+from quorate.client.proofs.programs import FileOrBytes, name_of
 from quorate.crypto.digests import digest
 from quorate.errors import ContradictoryOptions, InvalidField
+from quorate.files.saved_text import read_bytes
 from quorate.model.units import Digest, digest_named
 
 NO_PURPOSE = digest("proof without a purpose")
@@ -43,6 +45,10 @@ def _clause_digest(clause: FileOrBytes) -> Digest:
     if isinstance(clause, str) and _DIGEST.fullmatch(clause):
         return digest_named(clause)
     from quorate.client.products import clause_digest
+    from quorate.client.signed_text_files import text_at
     from quorate.texts.strict_parsers import TEXT_BYTES_MAX
 
-    return digest_named(clause_digest(whole(clause, "clause", TEXT_BYTES_MAX), name_of(clause, "clause")))
+    text = (
+        read_bytes(clause, "clause", TEXT_BYTES_MAX) if isinstance(clause, bytes) else text_at(Path(clause), "clause")
+    )
+    return digest_named(clause_digest(text, name_of(clause, "clause")))

@@ -19,9 +19,10 @@ from quorate import errors
 from quorate.client.proofs import programs
 from quorate.client.proofs.arguments import NamedValues, value_for
 from quorate.client.proofs.file_detection import PROOF_FILE_BYTES_MAX
-from quorate.client.proofs.programs import BYTECODE_SUFFIX, FileOrBytes, name_of, start_of, whole
+from quorate.client.proofs.programs import BYTECODE_SUFFIX, FileOrBytes, name_of, start_of
 from quorate.client.proofs.purposes import NO_PURPOSE, nonce_of, purpose_of
 from quorate.errors import BadProof
+from quorate.files.saved_text import as_utf8, read_bytes
 from quorate.language.binary import address_of
 from quorate.language.opcodes import Trap
 from quorate.model.codec import VERSION, decode, entry_in
@@ -175,7 +176,7 @@ class _Reading:
         file, named, used = self.expected.verifier, self.expected.verifier_id, self.statement.verifier
         if named is not None and digest_named(named, "verifier-id") != used:
             raise BadProof(f"the proof was made with {used.hex()}, not with {named}", field="verifier")
-        system = _released(used) if file is None else ProofSystem.of(whole(file, "verifier", FILE_BYTES_MAX))
+        system = _released(used) if file is None else ProofSystem.of(read_bytes(file, "verifier", FILE_BYTES_MAX))
         if system.digest != used:
             said = f"the proof names another version of the proof system, {used.hex()}; this is {system.digest.hex()}"
             raise BadProof(said, field="verifier", fix="if you trust that version, name its file with --verifier")
@@ -296,7 +297,7 @@ def _endorsement_for(source: FileOrBytes, expected: Expected) -> ProofEndorsemen
     from quorate.client.proofs.endorsements import read_endorsement  # signatures are slow to load
 
     try:
-        said = read_endorsement(start_of(source, "endorsement", MIB))
+        said = read_endorsement(as_utf8(start_of(source, "endorsement", MIB)))
     except (errors.BadText, errors.BadSignature) as fault:
         raise BadProof(ascii(fault.message)[1:-1], field="endorsement") from None
     if expected.issuer not in (None, said.issuer):

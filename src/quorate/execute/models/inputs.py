@@ -5,7 +5,6 @@ from __future__ import annotations
 import encodings.cp437  # noqa: F401  # zipfile loads it late, and a jailed process can load nothing
 import io
 import zipfile
-from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from typing import Any
 
 import numpy as np
@@ -15,6 +14,7 @@ from quorate.execute.models.numpy_arrays import tensors_of, unpacked_arrays
 from quorate.execute.models.signature import ModelOutline
 from quorate.execute.models.task import InputRead, ReadInput
 from quorate.execute.models.tokenizer import TextReader
+from quorate.files.saved_text import as_utf8
 from quorate.model.codec import encode
 from quorate.model.tensors import Tensors
 
@@ -62,9 +62,7 @@ def saved_arrays(data: bytes) -> dict[str, Any]:
 
 def text_in(data: bytes, has_tokenizer: bool) -> str:
     try:
-        text = data.decode("utf-16" if data.startswith((BOM_UTF16_LE, BOM_UTF16_BE)) else "utf-8").removeprefix(
-            "\ufeff"
-        )
+        text = as_utf8(data).decode()
     except UnicodeDecodeError:
         fix = "save a text as UTF-8; turn a picture or a sound into the array that the model takes, and numpy.save it"
         raise WrongTensor("it is no .npy, .npz or UTF-8 text", field="input", fix=fix) from None

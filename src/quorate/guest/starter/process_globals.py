@@ -87,7 +87,7 @@ def _names_in_functions(path: str | None) -> set[str] | None:
     """Only a function can reach a variable of the script in another process, so a table that none names is not copied.
     None stands for all names."""
     names = vars(sys.modules["__main__"])
-    if not path or path != names.get("__file__") or not path.endswith(".py"):
+    if not path or path != names.get("__file__") or not path.lower().endswith(".py"):
         return None
     source = generator_rewrite.source_of(path, names)
     codes = generator_rewrite.inner_codes(compile(source, path, "exec", dont_inherit=True))

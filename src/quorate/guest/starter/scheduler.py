@@ -185,7 +185,7 @@ def own_modules() -> list[dict[str, Any]]:
 def is_own(space: dict[str, Any]) -> bool:
     """Whether these are the variables of a module of the user."""
     path = space.get("__file__") or ""
-    is_beside = path.endswith(".py") and not path.startswith(("/usr/", PACKAGES))
+    is_beside = path.lower().endswith(".py") and not path.startswith(("/usr/", PACKAGES))
     return is_beside or space.get("__name__") in ("__main__", "__mp_main__")
 
 

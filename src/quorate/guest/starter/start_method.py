@@ -17,7 +17,7 @@ def default() -> str:
     """That of this Python where it can matter. `fork` costs less, and some scripts can work with no other."""
     names = vars(sys.modules["__main__"])
     path = names.get("__file__", "")
-    source = generator_rewrite.source_of(path, names) if path.endswith(".py") else ""
+    source = generator_rewrite.source_of(path, names) if path.lower().endswith(".py") else ""
     if "__main__" not in source:
         return "fork"
     tree = ast.parse(source)

@@ -11,6 +11,7 @@ from quorate.crypto.secp256k1 import EvmKey
 from quorate.crypto.threshold_coin import public_key
 from quorate.errors import InvalidField
 from quorate.files.keys import read_secret, write_secret
+from quorate.files.saved_text import as_utf8
 from quorate.model.validators import SeatKeys
 from quorate.node.deployment.member_keys import identity_in
 
@@ -34,7 +35,7 @@ def make_seat_keys(folder: Path, key_file: Path | None, *, founds: bool) -> Seat
     """Only for a validator that has never run. Keeps the keys of an earlier try."""
     files = EngineFiles(folder)
     if not files.key.exists():
-        files.create(read_secret(key_file) if key_file else b"")
+        files.create(as_utf8(read_secret(key_file)) if key_file else b"")
     if founds:
         files.note_first_block(1)
     if not (folder / "draw.key").exists():
@@ -44,4 +45,4 @@ def make_seat_keys(folder: Path, key_file: Path | None, *, founds: bool) -> Seat
 
 
 def _kind(key_file: Path | None) -> str:
-    return key_kind(public_part(read_secret(key_file))) if key_file else "ed25519"
+    return key_kind(public_part(as_utf8(read_secret(key_file)))) if key_file else "ed25519"

@@ -9,19 +9,19 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from quorate.client.drafting.files import Named, placed
-from quorate.client.drafting.input_sources import content_of
+from quorate.client.drafting.input_sources import python_source
 from quorate.client.drafting.python.import_paths import ImportFolders, layout_of, modules_below, package_root
 from quorate.client.drafting.python.local_modules import OwnModules, is_provided
 from quorate.client.drafting.python.script import MODULE, Script, script_at
 from quorate.client.drafting.python.source_analysis import PythonFile, Reach, parsed
 from quorate.client.drafting.python.starter import Start
 from quorate.errors import BadScript, InvalidField
-from quorate.model.job import INPUT_BYTES_MAX
+from quorate.files.saved_text import plain_bytes
 
 NOTEBOOK = ".ipynb"
 _SUFFIXES = (".py", ".pyw", NOTEBOOK)
 _COMPILED = (".wasm", ".wat", ".go", ".rs", ".onnx")
-_SHEBANG = re.compile(rb"(\xef\xbb\xbf)?#!.*(python|pypy|\buv\b)")
+_SHEBANG = re.compile(rb"#!.*(python|pypy|\buv\b)")
 _IMPORT = re.compile(rb"(?m)^(from [\w.]+ )?import \w")
 _OTHER = re.compile(rb"#!|\0asm|\s*[(;]")
 _RELATIVE = re.compile(rb"from\s*\.")
@@ -37,10 +37,10 @@ def is_python(program: Named) -> bool:
     if os.path.isdir(path):
         is_built = any(os.path.lexists(path / name) for name in ("Cargo.toml", "go.mod", "main.go"))
         return not is_built and any(os.path.isfile(path / name) for name in ("__main__.py", "__init__.py"))
-    if path.suffix in (*_SUFFIXES, *_COMPILED) or not os.path.isfile(path) or not os.access(path, os.R_OK):
-        return path.suffix in _SUFFIXES
+    if path.suffix.lower() in (*_SUFFIXES, *_COMPILED) or not os.path.isfile(path) or not os.access(path, os.R_OK):
+        return path.suffix.lower() in _SUFFIXES
     with path.open("rb") as file:
-        start = file.read(4096)
+        start = plain_bytes(file.read(4096))
     return bool(_SHEBANG.match(start) or (not path.suffix and _IMPORT.search(start) and not _OTHER.match(start)))
 
 
@@ -54,7 +54,7 @@ def script_of(program: Named, arguments: Sequence[str] = ()) -> Script:
             raise InvalidField(f"the package {text} has no __main__.py", field="program", fix=fix)
         program = main
     script = script_at(program)
-    if script.path.endswith(NOTEBOOK):
+    if script.path.lower().endswith(NOTEBOOK):
         from quorate.client.drafting.python.notebooks import Notebook  # nbformat is slow to import
 
         notebook = Notebook(script.path, script.source)
@@ -103,7 +103,7 @@ def _layout_at(root: Path, package: Path | None = None) -> ImportFolders:
 
 
 def _own_module(local: Path, layout: ImportFolders, names: Sequence[str]) -> Script:
-    source = content_of(local, "program", INPUT_BYTES_MAX)
+    source = python_source(local)
     script = Script(layout.in_job(local), source, local.parent, package=".".join(names[:-1]), project=layout)
     return script._replace(module=".".join(names))
 

@@ -69,7 +69,9 @@ class _Needs:
         self._named = {os.path.abspath(placed(named)[1]): named for named in (*request.files, *request.folders)}
         self._places = Locator(posixpath.dirname(script.path), script.folder, usual_folders(request))
         source = "\n".join(script.notebook.cells).encode() if script.notebook else script.source
-        modules = {path: text for path, text in own.items() if path.endswith(".py") and not path.startswith(PACKAGES)}
+        modules = {
+            path: text for path, text in own.items() if path.lower().endswith(".py") and not path.startswith(PACKAGES)
+        }
         self._code = modules | {script.path: source}
         stage = Scene(self._code, self._file_of, [script.path, *request.arguments], request.environment, self._answer)
         uses = file_uses(stage, script.path, script.function, _calls(request, own) if script.function else ())

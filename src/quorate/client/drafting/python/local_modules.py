@@ -18,14 +18,13 @@ from importlib.machinery import FrozenImporter
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.client.drafting.input_sources import content_of
+from quorate.client.drafting.input_sources import python_source
 from quorate.client.drafting.python.computed_names import ANY, ComputedNames
 from quorate.client.drafting.python.import_paths import ImportFolders, modules_below, package_root
 from quorate.client.drafting.python.packages.known import PACKAGE_OF
 from quorate.client.drafting.python.source_analysis import PythonFile, Reach, syntax_of
 from quorate.errors import BadScript, TooLarge
 from quorate.execute.runtimes.published import published
-from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.workspace import FILES_MAX, path_fault
 
 _BY_NAME = ("importlib.import_module", "__import__", "runpy.run_module", "importlib.util.find_spec", "pydoc.locate")
@@ -163,7 +162,7 @@ class OwnModules:
             raise BadScript(f"this module {fault}", field=path, fix="rename it, or run it from another folder")
         if len(self.found) > FILES_MAX:
             raise TooLarge("imports too many modules", field=path, limit=f"{FILES_MAX:,} files", fix="import fewer")
-        source = content_of(local, "program", INPUT_BYTES_MAX)
+        source = python_source(local)
         try:
             syntax = syntax_of(path, source)
         except BadScript as error:
@@ -288,7 +287,7 @@ def _matching(folder: Path, pattern: str) -> list[str]:
 def _exported(root: Path, package: str) -> list[str]:
     """The modules that `from package import *` may import: those in its `__all__`."""
     start = root.joinpath(*package.split("."), "__init__.py")
-    text = content_of(start, "program", INPUT_BYTES_MAX).decode(errors="replace") if os.path.isfile(start) else ""
+    text = python_source(start).decode(errors="replace") if os.path.isfile(start) else ""
     stated = re.findall(r"__all__[^=\n]*=\s*[\[(]((?:\s*(?:#.*\n|[\"']\w+[\"']\s*,?))*)\s*[\])]", text)
     return re.findall(r"\w+", " ".join(stated)) if len(stated) == text.count("__all__") else [ANY]
 

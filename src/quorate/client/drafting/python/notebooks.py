@@ -15,6 +15,7 @@ import nbformat
 
 from quorate.client.drafting.python.source_analysis import Syntax, syntax_of
 from quorate.errors import BadScript
+from quorate.files.saved_text import decode_text
 
 _PROVIDED = re.compile(r"IPython(\.(core\.)?display(\.\w+)?|\.get_ipython)?")
 _MAGIC = re.compile(r"(\s*)([\w, ]+=\s*(?=[!%]))?([!%?].*|(?:pip|conda) install .*|[\w.]+\?\??)\s*")
@@ -118,7 +119,7 @@ def _refused(command: str, place: str) -> BadScript:
 def _read(path: str, content: bytes) -> Any:
     fix = "open it in Jupyter and save it again; a script ends with .py"
     try:
-        given = json.loads(content)
+        given = json.loads(decode_text(content, "it", path, BadScript))
     except (ValueError, RecursionError) as fault:
         raise BadScript(f"is no JSON, so no notebook: {fault}", field=path, fix=fix) from None
     if not isinstance(given, dict) or "nbformat" not in given:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from quorate import guest
 from quorate.client.drafting.files import Named, placed
-from quorate.client.drafting.input_sources import content_of
+from quorate.client.drafting.input_sources import python_source
 from quorate.client.drafting.python.import_paths import ImportFolders, advice_on_own, layout_of
 from quorate.client.drafting.python.local_modules import OwnModule, OwnModules
 from quorate.client.drafting.python.packages.choice import editable_places, packages_for
@@ -22,7 +22,6 @@ from quorate.client.drafting.python.preflight_checks import ImportedModule, Scri
 from quorate.client.drafting.python.source_analysis import PythonFile, Reach, syntax_of
 from quorate.errors import BadScript, MissingPackage
 from quorate.execute.runtimes.published import PublishedRuntime, published, runtime_named
-from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.workspace import PACKAGES, path_fault
 
 if TYPE_CHECKING:
@@ -101,7 +100,7 @@ class ReadScript(NamedTuple):
 
 def script_at(named: Named) -> Script:
     path, source = placed(named)
-    content = content_of(source, "program", INPUT_BYTES_MAX)
+    content = python_source(source)
     path, folder = source.name if path_fault(path) else path, source.resolve().parent
     return Script(path, content, folder, project=layout_of(folder, path.rpartition("/")[0]))
 

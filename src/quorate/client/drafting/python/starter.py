@@ -106,7 +106,7 @@ def packed_sources(is_native: bool) -> tuple[str, dict[str, str], list[str]]:
 
 
 def _is_source(path: str) -> bool:
-    return path.endswith((".py", ".ipynb", ".value")) and not path.startswith(PACKAGES + "quorate/")
+    return path.lower().endswith((".py", ".ipynb", ".value")) and not path.startswith(PACKAGES + "quorate/")
 
 
 def _is_mentioned(module: str, texts: list[bytes]) -> bool:

@@ -11,7 +11,7 @@ import msgspec
 from quorate.api.error_codes import error_named
 from quorate.client.keyring import USER, keyring_of
 from quorate.errors import ContradictoryOptions, NoNetwork, WorldError
-from quorate.node.config import check_socket_path
+from quorate.node.config import check_socket_path, read_settings
 from quorate.node.deployment import processes
 from quorate.node.deployment.agents import agent_folder, in_charge_of, running_agents, spawn_agent
 from quorate.node.deployment.processes import Process
@@ -51,7 +51,7 @@ def _configure(home: Path, folder: Path, user: str) -> None:
             msgspec.json.encode(AgentConfig(str(keyring.folder.relative_to(home))))
         )
         fresh.replace(path)
-    elif user and (had := msgspec.json.decode(path.read_bytes(), type=AgentConfig).user) != user:
+    elif user and (had := read_settings(path, AgentConfig, "config").user) != user:
         fix = "leave --as out, or start another agent with --agent NAME"
         raise ContradictoryOptions(f"the agent {folder.name} has the keys in {had}", field="as", fix=fix)
 

@@ -13,8 +13,6 @@ import logging
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 
-import msgspec
-
 from quorate.adapters.clock import SystemClock
 from quorate.adapters.disk_folder import DiskFolder
 from quorate.adapters.storage.sqlite import SqliteStore
@@ -22,6 +20,7 @@ from quorate.api.endpoints.registry import Handlers
 from quorate.client.api_client import CONNECTIONS_MAX
 from quorate.client.client import aconnect
 from quorate.errors import WorldError
+from quorate.node.config import read_settings
 from quorate.products.clauses.agent.auditor import Auditor
 from quorate.products.clauses.agent.cases import Cases
 from quorate.products.clauses.agent.context import AgentContext
@@ -96,7 +95,7 @@ class Agent:
 @contextlib.asynccontextmanager
 async def open_agent(folder: Path) -> AsyncIterator[Agent]:
     """The agent of a folder, with the disk and the clock of this machine."""
-    config = msgspec.json.decode((folder / "config.json").read_bytes(), type=AgentConfig)
+    config = read_settings(folder / "config.json", AgentConfig, "config")
     store = SqliteStore(folder / "store.db")  # its lock keeps a second process out of this folder
     async with contextlib.AsyncExitStack() as held:
         held.push_async_callback(store.close)

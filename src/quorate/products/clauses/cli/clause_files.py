@@ -13,22 +13,23 @@ from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.output_files import write_whole
-from quorate.client.drafting.input_sources import content_of, module_of
+from quorate.client.drafting.input_sources import module_of
 from quorate.client.formatting.units import plural
 from quorate.client.keyring import keyring_of
 from quorate.client.signed_text_files import (
-    FILE_BYTES_MAX,
     kept_signatures,
     own_name,
     signatures_path,
-    text_at,
+    text_to_sign,
     with_signatures,
 )
 from quorate.client.wall_clock import now_ms
+from quorate.files.saved_text import plain_bytes, read_bytes
 from quorate.node.config import home_folder
 from quorate.node.home import is_local
 from quorate.node.trust_store import TrustStore
 from quorate.products.clauses.audit.attachments import SALT_BYTES
+from quorate.products.clauses.cli.named_files import named_file
 from quorate.products.clauses.rules.clause import SALT, Clause
 from quorate.products.clauses.rules.cover import office_choice, steps_behind
 from quorate.products.clauses.rules.dry_run import TriedEvent, tried_events
@@ -125,10 +126,10 @@ def check(
     from quorate.products.clauses.cli.wheels import new_wheel_lists
 
     unbound: list[str] = []
-    clause = read_clause(text_at(file), str(file), unbound)
+    clause = read_clause(text_to_sign(file), str(file), unbound)
     digests = _checked_files(file, clause, new_wheel_lists(file, clause)) | _pinned_files(file, clause, salts=False)
     notes = _notes(file, clause, digests, unbound)
-    lines = None if events is None else content_of(events, "try", EVENTS_BYTES_MAX)
+    lines = None if events is None else plain_bytes(read_bytes(events, "try", EVENTS_BYTES_MAX, "try fewer events"))
     tried = [] if lines is None else list(tried_events(clause, lines, now_ms()))
     starting, refused = ([one for one in tried if one.outcome == word] for word in ("starts", "refused"))
     if refused and len(refused) == len(tried):
@@ -156,12 +157,15 @@ def _say_some(tried: list[TriedEvent]) -> None:
         render.say(f"  and {len(tried) - SHOWN_MAX:,} more; --json has all")
 
 
-def _checked_files(file: Path, clause: Clause, unwritten: dict[str, bytes]) -> dict[str, str]:
+def _checked_files(file: Path, clause: Clause, unwritten: dict[str, bytes], *, pin: bool = False) -> dict[str, str]:
     """The digests of the public files. Each program is checked as `quorate run` would check it."""
     from quorate.products.clauses.cli.wheels import files_of_script
 
+    wheels = {step.wheels for step in clause.all_steps}  # their lists were checked in the signed form
     written = (name for name in clause.public_paths if name not in unwritten)
-    contents = {name: content_of(file.parent / name, name, FILE_BYTES_MAX) for name in written} | unwritten
+    contents = {
+        name: named_file(file, clause, name, pins_anew=pin and name not in wheels) for name in written
+    } | unwritten
     for step in clause.all_steps:
         inputs = [each.name for each in step.inputs]
         if step.kind == "module":
@@ -178,7 +182,7 @@ def _checked_files(file: Path, clause: Clause, unwritten: dict[str, bytes]) -> d
     return {name: file_name(content) for name, content in contents.items()}
 
 
-def _pinned_files(file: Path, clause: Clause, *, salts: bool) -> dict[str, str]:
+def _pinned_files(file: Path, clause: Clause, *, salts: bool, pin: bool = False) -> dict[str, str]:
     """The salted digests of the pinned files. With `salts`, a file that has no digest yet gets its salt. Then each file
     must be here, because a signer vouches for its content."""
     digests = {}
@@ -187,7 +191,7 @@ def _pinned_files(file: Path, clause: Clause, *, salts: bool) -> dict[str, str]:
         if salts and path not in clause.files and pair[path].exists() and not pair[path + SALT].exists():
             write_whole(pair[path + SALT], os.urandom(SALT_BYTES), secret=True, field="salt")
         if salts or all(each.exists() for each in pair.values()):
-            contents = {name: content_of(each, name, FILE_BYTES_MAX) for name, each in pair.items()}
+            contents = {name: named_file(file, clause, name, pins_anew=pin) for name in pair}
             if len(contents[path + SALT]) != SALT_BYTES:
                 raise errors.BadText("is no salt", field=path + SALT, limit=f"{SALT_BYTES} bytes", fix="restore it")
             digests[path] = clause.digest_of(path, contents)
@@ -235,7 +239,7 @@ def sign(file: ClauseFile, /, *, pin: bool = False, output: OutputOptions = PLAI
     pin
         A program or a pinned file has changed on purpose: write its new digest. Earlier signatures become void.
     """
-    home, before = home_folder(), text_at(file)
+    home, before = home_folder(), text_to_sign(file)
     identity, data = keyring_of(home).identity(), _completed(file, before, home, pin=pin)
     clause, resolve = read_clause(data, str(file)), TrustStore(home).trust().resolver(now_ms())
     dids, needed = clause.authorities
@@ -273,7 +277,7 @@ def _completed(file: Path, data: bytes, home: Path, *, pin: bool) -> bytes:
     unbound: list[str] = []
     draft = read_clause(data, str(file), unbound)
     lists = new_wheel_lists(file, draft)
-    digests = _checked_files(file, draft, lists) | _pinned_files(file, draft, salts=True)
+    digests = _checked_files(file, draft, lists, pin=pin) | _pinned_files(file, draft, salts=True, pin=pin)
     if (changed := _changed(draft, digests)) and not pin:
         fix = "restore it; or add --pin, and let every authority sign again"
         raise errors.BadText(f"is not the file that {draft.id} names", field=changed, fix=fix)

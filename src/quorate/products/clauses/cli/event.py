@@ -12,10 +12,10 @@ from quorate.cli import render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.output_files import write_whole
-from quorate.client.drafting.input_sources import content_of
 from quorate.client.keyring import keyring_of
 from quorate.client.signed_text_files import signatures_path
 from quorate.client.wall_clock import now_ms
+from quorate.files.saved_text import read_text
 from quorate.node.config import home_folder
 from quorate.products.clauses.api.clauses import send_event
 from quorate.products.clauses.cli.agent_requests import AgentName, say_next, with_agent
@@ -101,7 +101,8 @@ def sign(
 
 
 def _envelope(file: Path, did: str, *, takes_signed: bool = True) -> bytes:
-    content = content_of(file, "file", ENVELOPE_BYTES_MAX)
+    fix = "give one event, with only the data that its clause reads"
+    content = read_text(file, "file", ENVELOPE_BYTES_MAX, fix, errors.BadEvent).encode()
     fields = read_json(content, str(file), errors.BadEvent, ENVELOPE_BYTES_MAX)
     if isinstance(fields, dict) and "payloadType" in fields:
         if not takes_signed:

@@ -18,7 +18,7 @@ from quorate.cli.output_files import write_whole
 from quorate.client.formatting.units import plural
 from quorate.client.keyring import keyring_of
 from quorate.client.policies import rulebook_in
-from quorate.client.signed_text_files import own_name, signatures_path, text_at, with_signatures
+from quorate.client.signed_text_files import own_name, signatures_path, text_at, text_to_sign, with_signatures
 from quorate.client.wall_clock import now_ms
 from quorate.model.grant import DID
 from quorate.model.policy_views import PolicyView
@@ -124,7 +124,7 @@ def sign(file: TextFile, /, *, output: OutputOptions = PLAIN) -> int:
     if own.dids and me not in own.dids and content.version == 1:
         raise errors.BadText(f"you are no authority for {content.id}", field="as", fix="add --as AUTHORITY")
     text = text.signed_by(identity, me)
-    if text.payload != text_at(file):
+    if text.payload != text_to_sign(file):
         write_whole(file, text.payload, secret=False, field="file")
     write_whole(signatures_path(file), text.to_bytes(), secret=False, field="file")
     signers = [one.keyid for one in text.signatures if one.keyid in own.dids or not own.dids]
@@ -199,7 +199,7 @@ def _text(file: Path, data: bytes) -> SignedText:
 
 def _completed(file: Path, *, stand_ins: bool) -> bytes:
     """The text with the DIDs of the keys that it names. With `stand_ins`, an unknown name gets a key of nobody."""
-    if not (unbound := unbound_names(data := text_at(file), str(file))):
+    if not (unbound := unbound_names(data := text_to_sign(file), str(file))):
         return data
     nobody = {word: DID + file_name(word.encode()) for word in unbound if stand_ins}
     return pinned(data, nobody | known_names(home_folder(), unbound, ()), {}, str(file))

@@ -11,10 +11,10 @@ from quorate import errors
 from quorate.cli import render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
-from quorate.client.drafting.input_sources import content_of
-from quorate.client.signed_text_files import FILE_BYTES_MAX, signed_at
+from quorate.client.signed_text_files import signed_at
 from quorate.model.case_views import TextKind, TextView
 from quorate.products.clauses.cli.agent_requests import AgentName, say_next, start_if_needed, with_agent
+from quorate.products.clauses.cli.named_files import named_file
 from quorate.texts.signed import CLAUSE_TYPE
 
 TextWord = Annotated[str, Parameter(help="The name of the text, or name@version.")]
@@ -46,7 +46,7 @@ def publish(file: Path, /, *, agent: AgentName = "", output: OutputOptions = PLA
     signed = signed_at(file, CLAUSE_TYPE)
     clause = read_clause(signed.payload, str(file))
     names = (*clause.public_paths, *clause.sealed_paths, *clause.salt_paths)
-    files = {name: content_of(file.parent / name, name, FILE_BYTES_MAX) for name in names}
+    files = {name: named_file(file, clause, name) for name in names}
     start_if_needed(agent)
     say_text(with_agent(agent, lambda clauses: clauses.publish(signed.to_bytes(), files)), output)
     if not output.json:

@@ -17,12 +17,14 @@ if TYPE_CHECKING:
 
 
 def applies(asked: VerifyRequest) -> bool:
-    return bool(asked.log_key or asked.archive_key) or (asked.file.suffix != PROOF_SUFFIX and _is_zip(asked.file))
+    return bool(asked.log_key or asked.archive_key) or (
+        asked.file.suffix.lower() != PROOF_SUFFIX and _is_zip(asked.file)
+    )
 
 
 def _is_zip(path: Path) -> bool:
     """A pipe is not looked at, because it can be read only once."""
-    return path.suffix == ".zip" or (path.is_file() and read_some(path, 4) == b"PK\x03\x04")
+    return path.suffix.lower() == ".zip" or (path.is_file() and read_some(path, 4) == b"PK\x03\x04")
 
 
 def verify(asked: VerifyRequest) -> int:

@@ -5,13 +5,14 @@ from __future__ import annotations
 from pathlib import Path
 
 from quorate.cli import render
-from quorate.client.drafting.input_sources import content_of
+from quorate.client.drafting.input_sources import content_of, python_source
 from quorate.client.drafting.python.native.packing import native_packing
 from quorate.client.drafting.python.script import ReadScript, Script, packed_for, read_script
 from quorate.client.signed_text_files import FILE_BYTES_MAX
 from quorate.errors import BadText, MissingPackage
 from quorate.execute.native.program import lock_of
 from quorate.model.workspace import PACKAGES
+from quorate.products.clauses.cli.named_files import named_file
 from quorate.products.clauses.rules.clause import Clause, Step
 from quorate.products.clauses.rules.log_entries import file_name
 from quorate.products.clauses.rules.wheel_list import read_wheel_list, wheel_list
@@ -29,7 +30,7 @@ def files_of_script(file: Path, step: Step) -> set[str]:
 
 def _read(file: Path, step: Step) -> ReadScript:
     path = file.parent / step.program
-    source = content_of(path, step.program, FILE_BYTES_MAX)
+    source = python_source(content_of(path, step.program, FILE_BYTES_MAX))
     script = Script(step.program, source, path.resolve().parent, is_alone=True)
     return read_script(script, [each.name for each in step.inputs], lambda line: None)
 
@@ -39,10 +40,10 @@ def new_wheel_lists(file: Path, clause: Clause) -> dict[str, bytes]:
     lists = {}
     for step in (step for step in clause.all_steps if step.wheels):
         read, path = _read(file, step), file.parent / step.wheels
-        digest = file_name(read.script.source)
+        digest = file_name(named_file(file, clause, step.program))
         if path.exists() and clause.files.get(step.program, digest) == digest:
             read.report(read.sources.problems_of(is_native=True), lambda line: None)
-            read_wheel_list(content_of(path, step.wheels, FILE_BYTES_MAX), step.wheels)
+            read_wheel_list(named_file(file, clause, step.wheels), step.wheels)
         else:
             lists[step.wheels] = _locked(read)
     return lists

@@ -15,8 +15,8 @@ from quorate.cli import broken_pipe, foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.client.api_client import ApiClient
-from quorate.client.drafting.input_sources import content_of
 from quorate.client.signed_text_files import text_at
+from quorate.files.saved_text import plain_bytes, read_text
 from quorate.model.access import DoorAddress
 from quorate.node.config import home_folder
 from quorate.node.home import DOOR, is_local
@@ -127,8 +127,8 @@ async def _follow(
 
     from quorate.products.clauses.witness.wiring import run_witness, witness_folder
 
-    pem = content_of(options.authority, "authority", AUTHORITY_BYTES_MAX) if options.authority else b""
-    api = ApiClient(DoorAddress(url, authority=pem.decode(errors="replace")))
+    pem = read_text(options.authority, "authority", AUTHORITY_BYTES_MAX) if options.authority else ""
+    api = ApiClient(DoorAddress(url, authority=pem))
     since_ms = time_ms(options.since, "since", errors.InvalidField) if options.since else None
     await _require_seats(client, witness_policy)
     witness_policy = dataclasses.replace(witness_policy, trust=client.policies.trust)
@@ -155,7 +155,7 @@ def _peers(paths: tuple[Path, ...]) -> dict[str, bytes]:
     found = {}
     for path in (path for path in paths if path.is_file()):
         with path.open("rb") as file:
-            found[f"the checkpoint in {path}"] = file.read(NOTE_BYTES_MAX + 1)
+            found[f"the checkpoint in {path}"] = plain_bytes(file.read(NOTE_BYTES_MAX + 1))
     return found
 
 

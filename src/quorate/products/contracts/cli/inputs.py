@@ -7,8 +7,9 @@ from pathlib import Path
 
 from quorate.cli.output_files import write_whole
 from quorate.client.drafting.contract_calls import function_named, require_parameters, usage
-from quorate.errors import BadContract, InvalidField, MalformedBytes, TooLarge, UnreadableFile, WrongArguments
+from quorate.errors import BadContract, InvalidField, MalformedBytes, WrongArguments
 from quorate.execute.contract_declaration import WASM_MAGIC
+from quorate.files import saved_text
 from quorate.language.binary import MAGIC
 from quorate.language.declaration import signatures_of
 from quorate.language.host import Argument, Context
@@ -27,22 +28,12 @@ _HEX = re.compile(r"0x(?:[0-9a-fA-F]{2})*")
 
 def read_file(file: Path, field: str = "file") -> bytes:
     """The bytes of a file. Raises UnreadableFile or TooLarge for `field`."""
-    try:
-        with file.open("rb") as opened:
-            data = opened.read(FILE_BYTES_MAX + 1)
-    except OSError as fault:
-        raise UnreadableFile(f"{file}: {fault.strerror}", field=field, fix="name a file that can be read") from None
-    if len(data) > FILE_BYTES_MAX:
-        raise TooLarge(f"{file} is too large", field=field, limit=f"{FILE_BYTES_MAX} bytes", fix="name a contract")
-    return data
+    return saved_text.read_bytes(file, field, FILE_BYTES_MAX)
 
 
 def read_text(source: Path, field: str = "source") -> str:
     """The text in a file. Raises the errors of `read_file`, and InvalidField if the file is not text."""
-    try:
-        return read_file(source, field).decode()
-    except UnicodeDecodeError:
-        raise InvalidField(f"{source} is no text", field=field, fix="name the source of a contract") from None
+    return saved_text.read_text(source, field, FILE_BYTES_MAX, error=InvalidField)
 
 
 def write_file(file: Path, data: bytes) -> None:
@@ -54,12 +45,12 @@ def load_contract(file: Path) -> VerifiedContract:
     """Loads the contract in a binary. Raises BadContract, also for a WebAssembly contract: those run only in the jailed
     workers of a network's nodes."""
     program = read_file(file)
-    if file.suffix in BUILT_BY and not program.startswith(MAGIC):
+    if file.suffix.lower() in BUILT_BY and not program.startswith(MAGIC):
         raise BadContract(
             f"{file} is the source of a contract",
             field="file",
             limit="a binary",
-            fix=f"quorate contract {BUILT_BY[file.suffix]} {file}",
+            fix=f"quorate contract {BUILT_BY[file.suffix.lower()]} {file}",
         )
     if program.startswith(WASM_MAGIC):
         raise BadContract(
@@ -73,7 +64,7 @@ def load_contract(file: Path) -> VerifiedContract:
 
 def load_or_compile(file: Path) -> VerifiedContract:
     """Loads a binary, or compiles a source file, whose name ends in .py. Raises BadContract or CompileError."""
-    if file.suffix != SOURCE_SUFFIX:
+    if file.suffix.lower() != SOURCE_SUFFIX:
         return load_contract(file)
     from quorate.language.compiler.program import compile_contract
 

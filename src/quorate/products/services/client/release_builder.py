@@ -130,7 +130,7 @@ def _found(text: str, note: Callable[[str], None], left_out: list[str]) -> _Foun
     if (path / "app.py").is_file():  # as a site, it would show its source to everybody
         path /= "app.py"
     folder = path.resolve() if path.is_dir() else path.resolve().parent
-    if path.suffix == ".py" and not path.is_dir():
+    if path.suffix.lower() == ".py" and not path.is_dir():
         from quorate.products.services.client.python_apps import python_app  # slow to import
 
         app = python_app(path, name, runtime_named(RUNTIME), note)
@@ -142,10 +142,10 @@ def _found(text: str, note: Callable[[str], None], left_out: list[str]) -> _Foun
             said, fix = f"as a site, {path} would show {source} to everybody", "name the app, or add an index.html"
             raise InvalidField(said, field="program", fix=fix)
         return _Found("site", "", files)
-    if not path.is_dir() and path.suffix not in (".go", ".rs", ".wasm", ".wat"):
+    if not path.is_dir() and path.suffix.lower() not in (".go", ".rs", ".wasm", ".wat"):
         limit = "a .py, .wasm, .wat, .go or .rs file, or a folder"
         raise InvalidField(f"{path} is no app", field="program", limit=limit, fix="for a site, name its folder")
-    is_source = path.is_dir() or path.suffix in (".go", ".rs")
+    is_source = path.is_dir() or path.suffix.lower() in (".go", ".rs")
     module = _built(path, note) if is_source else module_of(path, "program")
     check_program(inspect(module, GUARD), COMMAND)
     return _Found("wasi", MODULE_NAME, _files(folder, ASSETS if is_source else (), left_out) | {MODULE_NAME: module})
@@ -153,7 +153,7 @@ def _found(text: str, note: Callable[[str], None], left_out: list[str]) -> _Foun
 
 def _built(path: Path, note: Callable[[str], None]) -> bytes:
     """Building and starting take long, so the usual fault of a Go server is named before."""
-    named = [path] if path.suffix == ".go" else []
+    named = [path] if path.suffix.lower() == ".go" else []
     sources = sorted(path.glob("*.go")) if path.is_dir() else named
     text = b"".join(content_of(one, "program", RELEASE_BYTES_MAX) for one in sources)
     if b"ListenAndServe" in text and b"net/http/cgi" not in text:

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.client.drafting.python.packages.environments import Environment, environments, is_from_index
+from quorate.files.saved_text import as_utf8
 
 
 class Importer(NamedTuple):
@@ -20,7 +21,7 @@ class Importer(NamedTuple):
 
     @property
     def has_block(self) -> bool:
-        return b"# /// script" in map(bytes.rstrip, self.source.removeprefix(b"\xef\xbb\xbf").splitlines())
+        return b"# /// script" in map(bytes.rstrip, as_utf8(self.source).splitlines())
 
     def environments(self) -> list[Environment]:
         return environments(self.folder, is_running=self.is_running) if self.folder else []

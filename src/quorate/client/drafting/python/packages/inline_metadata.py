@@ -10,6 +10,7 @@ from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
 
 from quorate.errors import BadScript
+from quorate.files.saved_text import as_utf8
 
 _BLOCK = re.compile(r"(?m)^# /// script\n((?:#(?: .*)?\n)*?)# ///$")
 
@@ -31,7 +32,7 @@ def uv_table(path: str, source: bytes) -> Any:
 
 
 def _read(path: str, source: bytes) -> tuple[list[Requirement], SpecifierSet, Any]:
-    blocks = _BLOCK.findall(b"\n".join(map(bytes.rstrip, source.splitlines())).decode("utf-8-sig", "replace"))
+    blocks = _BLOCK.findall(b"\n".join(map(bytes.rstrip, as_utf8(source).splitlines())).decode(errors="replace"))
     fix = 'write the lines `# /// script`, `# dependencies = ["NAME"]` and `# ///`, once'
     if len(blocks) != 1:
         raise BadScript(f"{len(blocks)} complete `# /// script` blocks", field=path, limit="1", fix=fix)

@@ -6,7 +6,6 @@ cannot be read stops nothing by itself.
 
 from __future__ import annotations
 
-import codecs
 import os
 import re
 import stat
@@ -16,6 +15,9 @@ from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+
+from quorate.errors import TooLarge, UnreadableFile
+from quorate.files.saved_text import plain_bytes, read_bytes
 
 if TYPE_CHECKING:
     from packaging.requirements import Requirement
@@ -156,17 +158,16 @@ class Project:
             self.places.setdefault(normalised(named[0]), path.name)
 
     def text(self, path: Path) -> str:
-        """PowerShell writes UTF-16 for `pip freeze > requirements.txt`."""
+        """A comment may be in any encoding: names and versions are ASCII."""
         try:
-            if not path.is_file():
-                raise FileNotFoundError(0, "it is no file")
-            with path.open("rb") as file:
-                data = file.read(FILE_BYTES_MAX)
-        except OSError as fault:
-            self.faults.append((path, str(fault.strerror)))
-            return ""
-        is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-        return re.sub(r"\r\n?", "\n", data.decode("utf-16" if is_wide else "utf-8-sig", "replace"))
+            if not os.path.isfile(path):
+                raise UnreadableFile("it is no file")
+            return plain_bytes(read_bytes(path, "dependencies", FILE_BYTES_MAX)).decode(errors="replace")
+        except TooLarge as fault:
+            self.faults.append((path, f"it has more than {fault.limit}"))
+        except UnreadableFile as fault:
+            self.faults.append((path, fault.message.removeprefix(f"{path}: ")))
+        return ""
 
 
 def _poetry_line(name: str, wish: Any) -> str:

@@ -1,0 +1,31 @@
+"""Reads the programs and inputs that a clause names, as the bytes that its signatures bind."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+from quorate.client.drafting.input_sources import python_source
+from quorate.client.signed_text_files import FILE_BYTES_MAX
+from quorate.files.saved_text import plain_bytes, read_bytes
+from quorate.products.clauses.rules.clause import SALT, Clause
+
+
+def named_file(file: Path, clause: Clause, name: str, *, pins_anew: bool = False) -> bytes:
+    """Git and editors change line ends and encodings. That is undone only if it gives the very digest in the clause.
+    Whoever `pins_anew` means the file as it is."""
+    data = read_bytes(file.parent / name, name, FILE_BYTES_MAX, "give the clause a smaller file")
+    if any(step.kind == "script" and step.program == name for step in clause.all_steps):
+        data = python_source(data)
+    if pins_anew or name not in clause.files:
+        return data
+    salt = {name + SALT: named_file(file, clause, name + SALT)} if name in clause.pinned_paths else {}
+    signed = (form for form in _forms(data) if clause.digest_of(name, salt | {name: form}) == clause.files[name])
+    return next(signed, data)
+
+
+def _forms(data: bytes) -> Iterator[bytes]:
+    yield data
+    for unix in (data.replace(b"\r\n", b"\n"), plain_bytes(data)):
+        yield unix
+        yield unix.replace(b"\n", b"\r\n")
