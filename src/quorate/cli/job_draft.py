@@ -25,7 +25,7 @@ from quorate.client.array_elements import lines_of
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import QUORUM, AskedLimits
-from quorate.client.drafting.input_sources import content_of, is_contract
+from quorate.client.drafting.input_sources import is_contract
 from quorate.client.drafting.python.script_lanes import refuse_native_options
 from quorate.client.drafting.request_to_job import RunRequest, builder_of, is_function, is_model, refuse_script_options
 from quorate.errors import ContradictoryOptions, InvalidField, UserError
@@ -286,14 +286,17 @@ def _text(name: str, word: str) -> str:
 def _inputs(options: JobOptions) -> list[bytes]:
     """The standard input of each run."""
     if options.array is not None:
-        return lines_of(_read(options.array, "array"))
+        lines = lines_of(_read(options.array, "array"))
+        standard_input.warn_unless_utf8(lines, "array")
+        return lines
     if options.input is None and not standard_input.is_redirected():
         return [b""]
     return [_read(options.input or STANDARD_INPUT, "input")]
 
 
 def _read(source: Path, name: str) -> bytes:
-    return standard_input.read_all(name) if source == STANDARD_INPUT else content_of(source, name, INPUT_BYTES_MAX)
+    fix = "split it into several jobs, or send it as a file with quorate data add"
+    return standard_input.file_or_input(source, name, INPUT_BYTES_MAX, fix)
 
 
 def limits_of(options: JobOptions) -> AskedLimits:

@@ -16,7 +16,6 @@ from pathlib import Path
 
 from quorate.cli import render
 from quorate.files.saved_text import read_bytes
-from quorate.model.job import INPUT_BYTES_MAX
 
 PATIENCE_S = 1.0
 
@@ -70,7 +69,3 @@ def warn_unless_utf8(lines: list[bytes], option: str) -> None:
             said = f"line {number} of --{option} is not UTF-8, and is taken as bytes; if it is text, save it as UTF-8"
             render.note_field("warning", said)
             return
-
-
-def read_all(option: str) -> bytes:
-    return file_or_input("-", option, INPUT_BYTES_MAX, "save it to a file, and send that with quorate data add")
