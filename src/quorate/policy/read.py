@@ -13,7 +13,8 @@ import msgspec
 from quorate.errors import BadText, StaleText
 from quorate.policy.facts import BESIDE_JOB, SAMPLE, AskedAt
 from quorate.texts.authorities import Authorities, authorities_of, did_named
-from quorate.texts.cel import Condition, ConditionList, FirstYes, tokens_of
+from quorate.texts.cel import NEWEST_EDITION, Condition, ConditionList, Edition, FirstYes, tokens_of
+from quorate.texts.cel_syntax import Term
 from quorate.texts.strict_parsers import read_toml, time_ms, time_text, typed
 
 RULES_MAX = 64
@@ -40,6 +41,7 @@ class _PolicyKeys(msgspec.Struct, forbid_unknown_fields=True):
     issuers: Annotated[list[str], msgspec.Meta(max_length=16)] = []
     names: dict[str, str] = {}
     quota: _Jobs = {}
+    conditions: Edition = 1
 
 
 class _OrderKeys(msgspec.Struct, forbid_unknown_fields=True):
@@ -129,6 +131,23 @@ def unbound_names(data: bytes, file: str) -> list[str]:
     return [word for word in keys.authorities or () if word not in keys.names and not word.startswith("did:")]
 
 
+def lacks_edition(data: bytes, file: str) -> bool:
+    """The text names no edition, and that matters. Rules that only compare words mean the same in each."""
+    table = read_toml(data, file)
+    if "order" in table or "conditions" in table:
+        return False
+    trees = [_rule(one, file, NEWEST_EDITION).condition.tree for one in typed(table, _PolicyKeys, file).rule]
+    return not all(_is_about_words(term) for tree in trees if tree for term in tree.walk())
+
+
+def _is_about_words(term: Term) -> bool:
+    if term.kind == "literal":
+        return isinstance(term.value, str | bool)
+    if term.kind == "index" and (path := term.path):
+        return type(SAMPLE[str(path[0])].get(str(path[1]))) is not int
+    return term.kind in ("variable", "has", "list") or term.calls("==", "!=", "in", "&&", "||", "!", "startsWith")
+
+
 def is_order(data: bytes, file: str = "policy") -> bool:
     return "order" in read_toml(data, file)
 
@@ -136,7 +155,7 @@ def is_order(data: bytes, file: str = "policy") -> bool:
 @lru_cache(maxsize=64)
 def read_policy(data: bytes, file: str = "policy") -> Policy:
     keys = typed(read_toml(data, file), _PolicyKeys, file)
-    rules = tuple(_rule(one, file) for one in keys.rule)
+    rules = tuple(_rule(one, file, keys.conditions) for one in keys.rule)
     names = [rule.name for rule in rules]
     if twice := next((name for name in names if names.count(name) > 1), None):
         raise BadText(f'two rules are called "{twice}"', field=f"{file}: rule", fix="give each its own name")
@@ -176,14 +195,14 @@ def _authorities(keys: _PolicyKeys, file: str) -> Authorities | None:
     return authorities_of(dids, keys.needed, file)
 
 
-def _rule(keys: _RuleKeys, file: str) -> PolicyRule:
+def _rule(keys: _RuleKeys, file: str, edition: Edition) -> PolicyRule:
     """A rule without `at` holds at every place that has the variables which it reads."""
     if not keys.name.isprintable() or '"' in keys.name:
         raise BadText(ascii(keys.name), field=f"{file}: rule", limit="a printable name without double quotes")
     field, text = f'{file}: rule "{keys.name}"', keys.deny if keys.allow is None else keys.allow
     if text is None or (keys.allow is not None and keys.deny is not None):
         raise BadText("needs either allow or deny", field=field, fix="write a rule for each")
-    condition, reads = Condition(text, tuple(SAMPLE), field), _reads(text, field)
+    condition, reads = Condition(text, tuple(SAMPLE), field, edition), _reads(text, field)
     others = {variable for variable, _ in reads} - {"job"}
     fitting = [place for place, own in BESIDE_JOB.items() if others <= {own}]
     places = [keys.at] if isinstance(keys.at, str) else keys.at or fitting

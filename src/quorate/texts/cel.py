@@ -1,5 +1,8 @@
 """Conditions and amounts in CEL, through `cel-expr-python`.
 
+A signed text names its edition with the key `conditions`. The library evaluates edition 1, which holds without that
+key. `cel_evaluator.py` evaluates edition 2 on the library's syntax tree. The answers of an edition never change.
+
 The library returns a fault as a value, and that value is a text, which Python takes for true. So only a result of the
 type BOOL is a yes or a no here. Everything else is a `Fault`, which refuses to be used as a condition.
 
@@ -14,21 +17,34 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from functools import lru_cache
-from typing import Any, NoReturn
+from fractions import Fraction
+from functools import cached_property
+from typing import Any, Final, Literal, NoReturn
 
 from quorate.errors import BadText
+from quorate.texts.cel_evaluator import evaluated
+from quorate.texts.cel_fields import NumberField, number_fields
+from quorate.texts.cel_functions import applied, pattern_cost, zone_offset
+from quorate.texts.cel_syntax import Term, compiled, parsed
+from quorate.texts.cel_values import Abort, Meter, NoAnswer, exact, fits_64_bits, kind_of, spelled_number
 from quorate.texts.strict_parsers import require_plain
 
+Edition = Literal[1, 2]
+NEWEST_EDITION: Final = 2
 CHARS_MAX = 2000
 SUMS_MAX = 16
 PATTERNS_MAX, PATTERN_CHARS_MAX = 4, 64
+_TRIED_PATTERN_COST_MAX = 5000
 _LOOPS = frozenset(("all", "exists", "exists_one", "filter"))
 _TOKEN = re.compile(
     r"""//[^\n]*|[bB]?[rR](?:'{3}.*?'{3}|"{3}.*?"{3}|'[^'\n]*'|"[^"\n]*")"""
     r"""|[bB]?(?:'{3}(?:\\.|[^\\])*?'{3}|"{3}(?:\\.|[^\\])*?"{3}|'(?:\\.|[^'\\\n])*'|"(?:\\.|[^"\\\n])*")"""
+    r"|`(?=[\w./ -]*//)[\w./ -]*+`"  # no comment begins inside a quoted field name
     r"|\w+|[<>=!]=|&&|\|\||\S",
     re.DOTALL,
+)
+_NUMBER_OR_TOKEN = re.compile(
+    rf"(?P<number>0[xX]\w+|\d+[uU]|(?P<decimal>(?:\d*\.)?\d+(?:[eE][+-]?\d+)?))|`[^`]*`|{_TOKEN.pattern}", re.DOTALL
 )
 Facts = Mapping[str, Any]
 
@@ -44,35 +60,67 @@ class Fault:
 
 
 class Expression:
-    """A compiled text. `variables` are the names that it may use. Raises BadText, which names `field`."""
+    """A compiled text. `variables` are the names that it may use. Raises BadText, which names `field`.
+    `tree` is None in edition 1."""
 
     result = "DYN"
     result_words = ""
 
-    def __init__(self, text: str, variables: Sequence[str], field: str) -> None:
+    def __init__(self, text: str, variables: Sequence[str], field: str, edition: Edition = 1) -> None:
         self.text = text
         self.variables = tuple(variables)
         _require_bounded(text, field)
         try:
-            self._program = _compiled(text, self.variables)
+            self.tree = None if edition == 1 else parsed(text)
+            self._program = compiled(_with_one_number_type(text) if self.tree else text, self.variables)
+            if self.tree:
+                _require_sound_literals(text, self.tree)
+        except (NoAnswer, Abort) as fault:
+            said, _, fix = str(fault).rpartition("; ")
+            raise BadText((said or fix)[:200], field=field, fix=fix if said else "") from None
         except RuntimeError as fault:
             raise BadText(_said(fault), field=field, fix=f"write CEL over {', '.join(variables)}") from None
         given = self._program.return_type().name()
         if self.result != "DYN" and given not in (self.result, "DYN"):
             raise BadText(f"is no {self.result_words}: it gives {given.lower()}", field=field)
+        if self.tree and self.tree.kind == "literal" and isinstance(constant := self.value({}), Fault):
+            raise BadText(constant.reason, field=field)
+
+    def calls(self, *functions: str) -> bool:
+        return self.tree is not None and any(term.calls(*functions) for term in self.tree.walk())
+
+    @cached_property
+    def number_fields(self) -> tuple[NumberField, ...]:
+        return number_fields(self.tree) if self.tree else ()
 
     def value(self, facts: Facts, *, is_plain: bool = False) -> Any:
         """The result, or a Fault. `is_plain` promises that `plain_facts` has made the facts, which saves time."""
         try:
-            found = self._program.eval(data=facts if is_plain else plain_facts(facts))
+            facts = facts if is_plain else plain_facts(facts)
+            if self.tree:
+                return self._result(evaluated(self.tree, facts))
+            found = self._program.eval(data=facts)
             given = found.type().name()
             if given in ("ERROR", "UNKNOWN"):
                 return Fault(_said(found.plain_value()))
             if self.result not in ("DYN", given):
                 return Fault(f"the result is no {self.result_words}: it is {given.lower()}")
             return found.plain_value()
+        except (NoAnswer, Abort) as fault:
+            return Fault(str(fault)[:200])
         except (RuntimeError, ValueError, TypeError, OverflowError) as fault:
             return Fault(_said(fault))
+
+    def _result(self, value: Any) -> Any:
+        """A share of an amount is seldom whole, so it loses its fraction here, once. A fraction that is only passed on
+        is a fault: its source may have meant another unit."""
+        if type(value) is Fraction and self.result != "BOOL":
+            if not self.calls("*", "/"):
+                return Fault("the result is no whole number; int(...) drops its fraction")
+            value = int(value)
+        if self.result not in ("DYN", type(value).__name__.upper()):
+            return Fault(f"the result is no {self.result_words}: it is {kind_of(value)}")
+        return Fault("the result has more than 64 bits") if type(value) is int and not fits_64_bits(value) else value
 
 
 class Condition(Expression):
@@ -99,11 +147,7 @@ class ConditionList:
 
     def __init__(self, conditions: Sequence[Condition]) -> None:
         self._conditions = tuple(conditions)
-        variables = tuple(sorted({name for each in conditions for name in each.variables}))
-        try:
-            self._program = _compiled("[" + ",".join(f"({each.text}\n)" for each in conditions) + "]", variables)
-        except RuntimeError:  # the list is two levels deeper than its deepest condition
-            self._program = None
+        self._program = _joint_program("[" + ",".join(f"({each.text}\n)" for each in conditions) + "]", conditions)
 
     def answers(self, facts: Facts, *, is_plain: bool = False) -> Sequence[bool | Fault]:
         try:
@@ -124,21 +168,40 @@ class FirstYes:
         chain = "".join(f"{text} ? {place + 1} : " for place, text in enumerate(texts[:all_from]))
         bits = "".join(f" - ({text} ? {1 << place} : 0)" for place, text in enumerate(texts[all_from:]))
         self._all_from = all_from
-        try:
-            self._program = _compiled(f"{chain}0{bits}", tuple(sorted({v for c in conditions for v in c.variables})))
-        except RuntimeError:  # each condition is one level deeper than the one before
-            self._program = None
+        self._conditions = tuple(conditions)
+        self._program = _joint_program(f"{chain}0{bits}", conditions)
 
     def place(self, facts: Facts) -> int | None:
-        """The index of the first yes, or -1 without any. None after a fault, or if there are too many conditions.
-        `facts` must be plain."""
+        """The index of the first yes, or -1 without any. None after a fault. `facts` must be plain."""
+        if self._program is None:
+            return self._place_one_by_one(facts)
         try:
-            found = self._program and self._program.eval(data=facts).plain_value()
+            found = self._program.eval(data=facts).plain_value()
         except (RuntimeError, ValueError, TypeError, OverflowError):
             return None
         if type(found) is not int:
             return None
         return found - 1 if found >= 0 else self._all_from + (found & -found).bit_length() - 1
+
+    def _place_one_by_one(self, facts: Facts) -> int | None:
+        answers = []
+        for place, condition in enumerate(self._conditions):
+            answers.append(answer := condition.answer(facts, is_plain=True))
+            if isinstance(answer, Fault):
+                return None
+            if answer and place < self._all_from:
+                break
+        return answers.index(True) if True in answers else -1
+
+
+def _joint_program(text: str, conditions: Sequence[Condition]) -> Any:
+    """None if the library does not evaluate these conditions, or if together they are nested too deeply for it."""
+    if any(each.tree for each in conditions):
+        return None
+    try:
+        return compiled(text, tuple(sorted({name for each in conditions for name in each.variables})))
+    except RuntimeError:
+        return None
 
 
 def plain_facts(facts: Facts) -> dict[str, Any]:
@@ -159,16 +222,47 @@ def _plain(value: Any) -> Any:
     return [_plain(each) for each in value] if isinstance(value, list | tuple) else value
 
 
-@lru_cache(maxsize=64)
-def _environment(variables: tuple[str, ...]) -> Any:
-    from cel_expr_python import cel
+def _with_one_number_type(text: str) -> str:
+    """For the library's type check, which would refuse `size(a) / 2 > 0.5`. Every token keeps its column."""
 
-    return cel.NewEnv(variables=dict.fromkeys(variables, cel.Type.DYN))
+    def as_int(found: re.Match[str]) -> str:
+        token = found[0]
+        if found["number"] and not token.isdigit():
+            return "0" * len(token)
+        return "int".ljust(len(token)) if token in ("double", "uint") else token
+
+    return _NUMBER_OR_TOKEN.sub(as_int, text)
 
 
-@lru_cache(maxsize=1024)
-def _compiled(text: str, variables: tuple[str, ...]) -> Any:
-    return _environment(variables).compile(text)
+def _require_sound_literals(text: str, tree: Term) -> None:
+    """Raises NoAnswer or Abort for what would fail, or mislead, with any facts."""
+    for found in _NUMBER_OR_TOKEN.finditer(text):
+        if found["decimal"] and not found[0].isdigit():
+            meant = spelled_number(found[0])
+            if type(meant) is int and meant != exact(float(meant)):
+                raise NoAnswer(f"{found[0][:40]} would lose its last digits; write {meant}")
+    meter = Meter()
+    for call in (term for term in tree.walk() if term.kind == "call" and term.parts[-1].kind == "literal"):
+        last = call.parts[-1].value
+        if call.value.startswith("get") and len(call.parts) == 2:
+            zone_offset(last)
+        elif call.calls("timestamp", "duration"):
+            try:
+                applied(call, [last], meter)
+            except NoAnswer as fault:
+                raise NoAnswer(f'{fault}; write it like timestamp("2030-06-01T06:00:00Z") or duration("48h")') from None
+        elif call.calls("matches"):
+            _require_pattern(call, last, meter)
+
+
+def _require_pattern(call: Term, pattern: str, meter: Meter) -> None:
+    """A costly pattern is only counted, so that reading a text stays quick."""
+    meter.charge(cost := pattern_cost(pattern, 0))
+    try:
+        if cost <= _TRIED_PATTERN_COST_MAX:
+            applied(call, ["", pattern], Meter())
+    except NoAnswer:
+        raise NoAnswer(f"{pattern!r} is no pattern; write it in the syntax of RE2") from None
 
 
 def _require_bounded(text: str, field: str) -> None:

@@ -29,6 +29,7 @@ from quorate.node.config import home_folder
 from quorate.node.home import is_local
 from quorate.node.trust_store import TrustStore
 from quorate.products.clauses.audit.attachments import SALT_BYTES
+from quorate.products.clauses.cli.editions import clause_with_edition, edition_notes, read_draft
 from quorate.products.clauses.cli.named_files import named_file
 from quorate.products.clauses.rules.clause import SALT, Clause
 from quorate.products.clauses.rules.cover import office_choice, steps_behind
@@ -126,9 +127,10 @@ def check(
     from quorate.products.clauses.cli.wheels import new_wheel_lists
 
     unbound: list[str] = []
-    clause = read_clause(text_to_sign(file), str(file), unbound)
+    data = text_to_sign(file)
+    clause = read_draft(file, data, unbound)
     digests = _checked_files(file, clause, new_wheel_lists(file, clause)) | _pinned_files(file, clause, salts=False)
-    notes = _notes(file, clause, digests, unbound)
+    notes = _notes(file, clause, digests, unbound) + edition_notes(clause, data)
     lines = None if events is None else plain_bytes(read_bytes(events, "try", EVENTS_BYTES_MAX, "try fewer events"))
     tried = [] if lines is None else list(tried_events(clause, lines, now_ms()))
     starting, refused = ([one for one in tried if one.outcome == word] for word in ("starts", "refused"))
@@ -275,7 +277,7 @@ def _completed(file: Path, data: bytes, home: Path, *, pin: bool) -> bytes:
     from quorate.products.clauses.cli.wheels import new_wheel_lists
 
     unbound: list[str] = []
-    draft = read_clause(data, str(file), unbound)
+    draft = read_draft(file, data, unbound)
     lists = new_wheel_lists(file, draft)
     digests = _checked_files(file, draft, lists, pin=pin) | _pinned_files(file, draft, salts=True, pin=pin)
     if (changed := _changed(draft, digests)) and not pin:
@@ -287,7 +289,7 @@ def _completed(file: Path, data: bytes, home: Path, *, pin: bool) -> bytes:
         make, value = ("cover new", "ID") if word in contracts else ("key new", "did:...")
         fix = f'write {word} = "{value}" under [names], or make it here: quorate {make} {word}'
         raise errors.BadText(f"{word} stands for nothing", field=f"{file}: names", fix=fix)
-    completed = pinned(data, names, digests, str(file))
+    completed = clause_with_edition(file, pinned(data, names, digests, str(file)))
     for path, content in lists.items():
         write_whole(file.parent / path, content, secret=False, field="file")
         render.note(f"wrote {path}; pass it on with the clause")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from contextlib import suppress
 from pathlib import Path
 from typing import Annotated
 
@@ -30,6 +31,7 @@ from quorate.policy.lint import facts_given, reviewed, supposed, tried, warnings
 from quorate.policy.read import Policy, is_order, read_order, read_policy, unbound_names
 from quorate.policy.rulebook import content_of, view_of
 from quorate.products.clauses.cli.agent_requests import AgentName, start_if_needed, with_agent
+from quorate.products.clauses.cli.editions import policy_with_edition
 from quorate.products.clauses.cli.templates import known_names
 from quorate.products.clauses.rules.log_entries import file_name
 from quorate.products.clauses.rules.name_pins import pinned
@@ -143,7 +145,7 @@ def publish(file: TextFile, /, *, of: Of = "", agent: AgentName = "", output: Ou
     """
     if of and agent:
         raise errors.ContradictoryOptions("a process of --of has no agent", field="agent", fix="leave one out")
-    text = _text(file, text_at(file))
+    text = _text(file, _to_publish(file, of))
     content = content_of(text)
     if not text.signatures and (not isinstance(content, Policy) or content.authorities):
         said = "has changed since it was signed" if signatures_path(file).exists() else "is not signed"
@@ -157,6 +159,19 @@ def publish(file: TextFile, /, *, of: Of = "", agent: AgentName = "", output: Ou
     mode = " in shadow mode, which enforces nothing" if view.shadow else ""
     raised = [] if isinstance(content, Policy) else [content.line]
     return output.answer(view, "; ".join([f"{content.id} stands{mode}: {_signed(view)}", *raised]), *warnings)
+
+
+def _to_publish(file: Path, of: str) -> bytes:
+    """A text that stands already keeps its bytes, and so its meaning."""
+    data = text_at(file)
+    with suppress(errors.QuorateError):  # publishing reports what is wrong with the node, after the text
+        if of or has_no_user(home_path()):
+            standing = [one.digest for one in foreground.ask(list_policies, None, process=of).texts]
+        else:
+            standing = list(rulebook_in(home_folder()).texts)
+        if file_name(data) in standing:
+            return data
+    return policy_with_edition(file, data)
 
 
 def _published_by_user(text: SignedText, agent: str) -> PolicyView:
@@ -199,7 +214,8 @@ def _text(file: Path, data: bytes) -> SignedText:
 
 def _completed(file: Path, *, stand_ins: bool) -> bytes:
     """The text with the DIDs of the keys that it names. With `stand_ins`, an unknown name gets a key of nobody."""
-    if not (unbound := unbound_names(data := text_to_sign(file), str(file))):
+    data = policy_with_edition(file, text_to_sign(file))
+    if not (unbound := unbound_names(data, str(file))):
         return data
     nobody = {word: DID + file_name(word.encode()) for word in unbound if stand_ins}
     return pinned(data, nobody | known_names(home_folder(), unbound, ()), {}, str(file))

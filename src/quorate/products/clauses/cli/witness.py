@@ -112,11 +112,12 @@ def _office(url: str, log_key: str) -> tuple[str, str]:
 
 
 def _witness_policy(options: FollowOptions, log_key: str) -> WitnessPolicy:
+    from quorate.products.clauses.cli.editions import policy_with_edition
     from quorate.products.clauses.rules.parser import read_clause
 
     log_point(log_key)
     clauses = [read_clause(text_at(path), str(path)) for path in options.clause]
-    policies = tuple(read_policy(text_at(path), str(path)) for path in options.policy)
+    policies = tuple(read_policy(policy_with_edition(path, text_at(path)), str(path)) for path in options.policy)
     accepted = {one.digest: one for one in clauses}
     return WitnessPolicy(log_key, accepted, policies, not options.no_corrections, trusts_sealed=options.trust_sealed)
 

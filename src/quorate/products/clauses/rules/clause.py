@@ -13,7 +13,7 @@ from quorate.model.grant import DID
 from quorate.model.program import NATIVE
 from quorate.products.clauses.rules.log_entries import EntryLabels, FileName, file_name
 from quorate.texts.authorities import Authorities
-from quorate.texts.cel import Condition, Expression, WholeNumber
+from quorate.texts.cel import Condition, Edition, Expression, WholeNumber
 
 LATE = "late"
 """The name of the step in the table [late]."""
@@ -99,6 +99,7 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
     to: str = ""
     amount: WholeNumber | None = None
     amount_micro_max: int | None = None
+    edition: Edition = 1
 
     @property
     def wheels(self) -> str:
@@ -135,6 +136,16 @@ class Clause(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def all_steps(self) -> tuple[Step, ...]:
         return (*self.steps, self.late) if self.late else self.steps
+
+    @property
+    def edition(self) -> Edition:
+        """That of its conditions."""
+        return self.steps[0].edition
+
+    @property
+    def expressions(self) -> tuple[Expression, ...]:
+        of_steps = (each for step in self.all_steps for each in (step.go_on, step.amount, *step.values))
+        return tuple(filter(None, (self.on.when, *of_steps)))
 
     @property
     def public_paths(self) -> tuple[str, ...]:

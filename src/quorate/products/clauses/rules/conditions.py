@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
@@ -11,7 +12,8 @@ from quorate.model.codec import decode
 from quorate.model.contract_call import CallOutcome
 from quorate.products.clauses.rules.clause import Clause, Step
 from quorate.products.clauses.rules.events import Event
-from quorate.texts.cel import Condition, Fault, tokens_of
+from quorate.texts.cel import Condition, Edition, Fault, tokens_of
+from quorate.texts.cel_values import spelled_number
 from quorate.texts.strict_parsers import json_bytes, read_json
 
 OUTPUT_BYTES_MAX = 65_536
@@ -33,25 +35,26 @@ class _Comparison(NamedTuple):
     number: str
 
 
-def output_of(content: bytes) -> Any:
+def output_of(content: bytes, edition: Edition = 1) -> Any:
     """An output as conditions see it. None if it is no strict JSON, so that reading a field of it is a fault."""
     try:
-        return read_json(content, "output", BadText, OUTPUT_BYTES_MAX)
+        output = read_json(content, "output", BadText, OUTPUT_BYTES_MAX)
     except BadText:
         return None
+    return output if edition == 1 else json.loads(content, parse_float=spelled_number)
 
 
 def step_output(step: Step, content: bytes) -> Any:
     """That of a proved step has `results`, and the first of them as `result`."""
     if step.kind != "proved":
-        return output_of(content)
+        return output_of(content, step.edition)
     results = list(decode(content, CallOutcome).results)
     return {"results": results} | ({"result": results[0]} if results else {})
 
 
 def is_met(clause: Clause, event: Event) -> bool:
     """Raises BadEvent if the condition has no answer. A missing reading is never over the threshold, nor under it."""
-    answer = _answer(clause.on.when, {"event": event.fields})
+    answer = _answer(clause.on.when, {"event": _fields(event, clause.edition)})
     if isinstance(answer, Fault):
         raise BadEvent(answer.reason, field="data", fix=f"send what the condition of {clause.id} reads")
     return answer
@@ -59,12 +62,12 @@ def is_met(clause: Clause, event: Event) -> bool:
 
 def goes_on(step: Step, event: Event, outputs: Outputs) -> bool | Fault:
     """`outputs` has that of `step` too."""
-    return _answer(step.go_on, {"event": event.fields, "steps": outputs, "output": outputs.get(step.name)})
+    return _answer(step.go_on, {**_facts(step, event, outputs), "output": outputs.get(step.name)})
 
 
 def amount_of(step: Step, event: Event, outputs: Outputs) -> int | Fault:
     """In micro-credits, and no more than `at_most`. Nothing is owed if it is 0."""
-    amount = step.amount.number({"event": event.fields, "steps": outputs}) if step.amount else Fault("is no payment")
+    amount = step.amount.number(_facts(step, event, outputs)) if step.amount else Fault("is no payment")
     if isinstance(amount, Fault):
         return amount
     return Fault("the amount is negative") if amount < 0 else min(amount, step.amount_micro_max or amount)
@@ -72,7 +75,7 @@ def amount_of(step: Step, event: Event, outputs: Outputs) -> int | Fault:
 
 def arguments_of(step: Step, event: Event, outputs: Outputs) -> tuple[int | str | bytes, ...] | Fault:
     """The arguments of a contract call, or of a proved step."""
-    values = tuple(each.value({"event": event.fields, "steps": outputs}) for each in step.values)
+    values = tuple(each.value(_facts(step, event, outputs)) for each in step.values)
     for value in values:
         if not isinstance(value, int | str | bytes | bytearray):
             return value if isinstance(value, Fault) else Fault("an argument is no integer, text or bytes")
@@ -107,11 +110,27 @@ def output_words(step: Step, output: Any) -> str:
     return _filled(step.show, output) if step.show else _listed(output)
 
 
+def _fields(event: Event, edition: Edition) -> Any:
+    return event.fields if edition == 1 else json.loads(event.payload, parse_float=spelled_number)
+
+
+def _facts(step: Step, event: Event, outputs: Outputs) -> dict[str, Any]:
+    return {"event": _fields(event, step.edition), "steps": outputs}
+
+
 def _answer(condition: Condition | None, facts: Mapping[str, Any]) -> bool | Fault:
     """CEL finds "143" != 0 true, and hides a fault beside `|| true`. So what is compared with a number must be one,
     unless the condition itself asks with `has` whether it is there."""
     if condition is None:
         return True
+    if condition.tree is None:
+        return _answer_in_edition_1(condition, facts)
+    flaw = next(filter(None, (field.flaw(facts) for field in condition.number_fields)), "")
+    return Fault(flaw[:200]) if flaw else condition.answer(facts)
+
+
+def _answer_in_edition_1(condition: Condition, facts: Mapping[str, Any]) -> bool | Fault:
+    """It sees only comparisons of the form `a.b > 1`. Signed clauses rest on exactly that."""
     for path, _, _ in _comparisons(condition):
         value = _at(facts, path)
         if value is _MISSING and "has(" in _bare(condition) and _is_guarded(path, condition):

@@ -16,7 +16,7 @@ from quorate.products.clauses.rules.clause import LATE, SEALED_SOURCE, Clause, D
 from quorate.products.clauses.rules.log_entries import FileName, file_name
 from quorate.products.clauses.rules.triggers import require_schedule
 from quorate.texts.authorities import authorities_of, did_named, require_successor
-from quorate.texts.cel import Condition, Expression, WholeNumber, tokens_of
+from quorate.texts.cel import Condition, Edition, Expression, WholeNumber, tokens_of
 from quorate.texts.signed import CLAUSE_TYPE, Resolver, SignedText, no_resolver
 from quorate.texts.strict_parsers import read_toml, span_ms, typed
 from quorate.verify.methods import method_named
@@ -125,17 +125,18 @@ class _ClauseTable(_Table, frozen=True, kw_only=True):
     priority: Annotated[int, Meta(ge=0, le=9)] = 5
     purpose: _Label | None = None
     fork_of: FileName | None = None
+    conditions: Edition | None = None
     names: dict[_Name, str] = {}
     files: dict[str, FileName] = {}
 
 
-def read_clause(data: bytes, name: str = "clause", unbound: list[str] | None = None) -> Clause:
+def read_clause(data: bytes, name: str = "clause", unbound: list[str] | None = None, edition: Edition = 1) -> Clause:
     """Raises BadText, which names `name` and the key. With `unbound`, the text is a draft: its files need no digests
-    yet, and names that stand for nothing are added to that list."""
+    yet, and names that stand for nothing are added to that list. `edition` holds if the text names none."""
     table = typed(read_toml(data, name), _ClauseTable, name)
     if hidden := _HIDDEN.search(data.decode()):
         raise BadText(f"has the invisible character U+{ord(hidden[0]):04X}", field=name, fix="delete it")
-    clause = _Reader(table, name, unbound).clause(file_name(data))
+    clause = _Reader(table, name, unbound, table.conditions or edition).clause(file_name(data))
     if unbound is None and (odd := set(clause.files) ^ {*clause.public_paths, *clause.pinned_paths}):
         said = f"{min(odd)[:128]} {'is not used' if min(odd) in clause.files else 'has no digest'}"
         raise BadText(said, field=f"{name}: files", fix="`quorate clause sign` writes the digests")
@@ -160,8 +161,9 @@ def checked_clause(
 
 
 class _Reader:
-    def __init__(self, table: _ClauseTable, name: str, unbound: list[str] | None) -> None:
+    def __init__(self, table: _ClauseTable, name: str, unbound: list[str] | None, edition: Edition) -> None:
         self._table, self._name, self._unbound = table, name, unbound
+        self._edition = edition
 
     def clause(self, digest: FileName) -> Clause:
         table = self._table
@@ -226,7 +228,7 @@ class _Reader:
             kind=kinds[key],
             source=getattr(on, key),
             senders=tuple(self._did(word, f"{field}.from") for word in on.senders or ()),
-            when=None if on.when is None else Condition(on.when, ["event"], f"{field}.when"),
+            when=None if on.when is None else Condition(on.when, ["event"], f"{field}.when", self._edition),
             late_ms=span_ms("2d" if on.late is None else on.late, f"{field}.late"),
             missed=on.missed or "last",
             ends=on.ends or (("done", "paid") if on.after else ()),
@@ -259,12 +261,14 @@ class _Reader:
 
     def _step(self, table: _StepTable, before: Sequence[Step], field: str) -> Step:
         key = _kind(table, _STEP_KEYS, {"name"}, field)
-        go_on = None if table.go_on is None else Condition(table.go_on, ["output", "event", "steps"], f"{field}.go_on")
+        variables = ["output", "event", "steps"]
+        go_on = None if table.go_on is None else Condition(table.go_on, variables, f"{field}.go_on", self._edition)
         step = Step(
             name=table.name,
             kind="pay",
             budget_micro=table.budget,
             go_on=go_on,
+            edition=self._edition,
             show=table.show or "",
             within_ms=None if table.within is None else span_ms(table.within, f"{field}.within"),
             data_class=table.data_class or ("restricted" if table.private else "public"),
@@ -324,7 +328,7 @@ class _Reader:
             kind="proved",
             program=program,
             function=table.function,
-            values=_values(table, field),
+            values=self._values(table, field),
             proof=table.proof,
             fuel=table.fuel,
             credentials=self._demands(table, field),
@@ -335,7 +339,7 @@ class _Reader:
         contract, _, function = (table.call or "").partition(".")
         if not function.isidentifier():
             raise BadText("names no function", field=f"{field}.call", fix='write call = "CONTRACT.FUNCTION"')
-        values, contract = _values(table, field), self._id(contract, f"{field}.call")
+        values, contract = self._values(table, field), self._id(contract, f"{field}.call")
         return msgspec.structs.replace(step, kind="call", program=function, contract=contract, values=values)
 
     def _pay(self, step: Step, table: _StepTable, field: str) -> Step:
@@ -344,14 +348,14 @@ class _Reader:
             step,
             contract=self._id(table.pay or "", f"{field}.pay"),
             to=self._id(table.to or "", f"{field}.to"),
-            amount=WholeNumber(table.amount or "", ["event", "steps"], f"{field}.amount"),
+            amount=WholeNumber(table.amount or "", ["event", "steps"], f"{field}.amount", self._edition),
             amount_micro_max=table.at_most,
             discloses=table.disclose or "inputs",
         )
 
-
-def _values(table: _StepTable, field: str) -> tuple[Expression, ...]:
-    return tuple(Expression(text, ["event", "steps"], f"{field}.arguments") for text in table.arguments or ())
+    def _values(self, table: _StepTable, field: str) -> tuple[Expression, ...]:
+        texts = table.arguments or ()
+        return tuple(Expression(text, ["event", "steps"], f"{field}.arguments", self._edition) for text in texts)
 
 
 def _pins(table: _StepTable, field: str) -> tuple[str, ...]:

@@ -1,0 +1,65 @@
+"""Writes `conditions = 2` into a clause or a policy that nobody has signed yet. A signed text stays as it is."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+from quorate.cli import render
+from quorate.client.signed_text_files import kept_signatures
+from quorate.policy.read import lacks_edition
+from quorate.products.clauses.rules.clause import Clause
+from quorate.products.clauses.rules.parser import read_clause
+from quorate.texts.cel import NEWEST_EDITION
+from quorate.texts.strict_parsers import read_toml
+
+LINE = f"conditions = {NEWEST_EDITION}"
+_MEANING = "so 3 / 4 is 0.75, and int(3 / 4) is 0"
+
+
+def read_draft(file: Path, data: bytes, unbound: list[str]) -> Clause:
+    """The clause with the meaning that it will have after `clause sign`."""
+    return read_clause(data, str(file), unbound, 1 if _is_signed(file, data) else NEWEST_EDITION)
+
+
+def clause_with_edition(file: Path, data: bytes) -> bytes:
+    clause = read_draft(file, data, [])
+    if not _lacks_line(clause, data):
+        return data
+    if any(each.calls("/") for each in clause.expressions):
+        render.note(f"{file} gets `{LINE}`, {_MEANING}")
+    return _with_line(data)
+
+
+def policy_with_edition(file: Path, data: bytes) -> bytes:
+    if _is_signed(file, data) or not lacks_edition(data, str(file)):
+        return data
+    render.note(f"{file} is read with `{LINE}`, {_MEANING}")
+    return _with_line(data)
+
+
+def edition_notes(clause: Clause, data: bytes) -> list[str]:
+    if clause.edition == 1 and clause.expressions:
+        return [
+            "its conditions follow edition 1, where 3 / 4 is 0, maps have no order and cost has no bound; "
+            f"sign a higher version with `{LINE}`"
+        ]
+    notes = [f"checked with `{LINE}`, which `clause sign` adds, {_MEANING}"] if _lacks_line(clause, data) else []
+    for step in clause.all_steps:
+        if any(each.calls("*", "/") for each in (step.amount, *step.values) if each):
+            notes.append(f"step {step.name} computes exactly, and drops a fraction that is left at the end")
+    return notes
+
+
+def _is_signed(file: Path, data: bytes) -> bool:
+    kept = kept_signatures(file)
+    return kept is not None and kept.payload == data
+
+
+def _lacks_line(clause: Clause, data: bytes) -> bool:
+    return clause.edition != 1 and bool(clause.expressions) and "conditions" not in read_toml(data, clause.id)
+
+
+def _with_line(data: bytes) -> bytes:
+    """Before the first key: only there is a line sure to be outside every table and string."""
+    return re.sub(rb"\A(?:[ \t]*(?:#.*)?\r?\n)*+", rb"\g<0>%b\n" % LINE.encode(), data, count=1)
