@@ -74,13 +74,10 @@ def main(arguments: list[str]) -> int:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())
     with tempfile.TemporaryDirectory() as folder:
         uv = resolver(Path(folder) / "venv")
+        constraints: list[str] = []
         for name, wanted in requirements_by_lock(project).items():
-            options = [] if name == "requirements.lock" else ["--constraint", "requirements.lock"]
-            if (
-                name == "requirements-guests.lock"
-            ):  # it shares numpy and pytest with them, and they are installed together
-                options += ["--constraint", "requirements-shares.lock", "--constraint", "requirements-dev.lock"]
-            compile_lock(uv, ROOT / name, wanted, [*options, *arguments])
+            compile_lock(uv, ROOT / name, wanted, [*constraints, *arguments])
+            constraints += ["--constraint", name]  # the files are installed together, so they must agree
             print(f"lock: wrote {name}")
     return 0
 

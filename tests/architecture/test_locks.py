@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import tomllib
 from collections.abc import Iterator
+from itertools import chain, combinations
 
 import pytest
 from packaging.requirements import Requirement
@@ -22,6 +23,7 @@ WANTED = {
     "requirements-guests.lock": EXTRAS["guests"],
     ".ci/uv.lock": ["uv"],
 }
+DECIDE_PAYMENTS = ("cel-expr-python", "cronsim", "openvc-core", "rbcl", "wasmtime")
 HEAVY = {"ziglang", "numpy", "onnxruntime"}
 
 
@@ -63,7 +65,16 @@ def test_the_lock_has_what_is_asked_for(name: str) -> None:
 def test_the_locks_agree() -> None:
     base, dev = versions("requirements.lock"), versions("requirements-dev.lock")
     assert {package: dev.get(package) for package in base} == base
-    assert versions("requirements-shares.lock")["numpy"] == versions("requirements-guests.lock")["numpy"]
+    for one, other in combinations(map(versions, WANTED), 2):
+        assert [package for package in one.keys() & other.keys() if one[package] != other[package]] == []
+
+
+@pytest.mark.parametrize("package", DECIDE_PAYMENTS)
+def test_what_decides_payments_has_one_version_in_every_install(package: str) -> None:
+    """An install from the wheel reads no lock file."""
+    (locked,) = versions("requirements.lock")[package]
+    asked = map(Requirement, chain(BASE, *EXTRAS.values()))
+    assert {str(one.specifier) for one in asked if one.name == package} == {f"=={locked}"}
 
 
 @pytest.mark.parametrize("name", WANTED)
@@ -82,6 +93,6 @@ def test_what_is_large_is_not_in_the_lock_of_users_and_tests() -> None:
 
 def test_every_dependency_has_its_reason() -> None:
     record = (ROOT / "docs" / "adr" / "0001-dependencies.md").read_text()
-    names = [Requirement(text).name for text in [*BASE, *EXTRAS["dev"], *EXTRAS["shares"], *EXTRAS["guests"]]]
+    names = [Requirement(text).name for text in chain(BASE, *EXTRAS.values())]
     unexplained = [name for name in names if not re.search(rf"^\| {re.escape(name)} \|", record, re.MULTILINE)]
     assert unexplained == []
