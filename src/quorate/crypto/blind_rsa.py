@@ -8,8 +8,9 @@ A modulus is its big-endian bytes. The caller puts `PREFIX_BYTES` random bytes b
 
 from __future__ import annotations
 
+from functools import lru_cache
 from hashlib import sha384
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
@@ -18,9 +19,13 @@ from cryptography.hazmat.primitives.hashes import SHA384
 from quorate.crypto.signing import RandomBytes
 from quorate.errors import BadSignature
 
+if TYPE_CHECKING:
+    from gmpy2 import mpz
+
 EXPONENT = 65_537
 PREFIX_BYTES = 32
 SALT_BYTES = 48
+_KEYS_CACHED = 32
 _PSS = padding.PSS(padding.MGF1(SHA384()), SALT_BYTES)
 
 
@@ -52,17 +57,33 @@ def blinded(modulus: bytes, message: bytes, draw: RandomBytes) -> Blinded:
 
 
 def sign_blindly(modulus: bytes, prime: bytes, message: bytes, draw: RandomBytes) -> bytes:
-    """Python's `pow` takes a time that depends on its numbers, so base and exponents are blinded anew each time. The
-    result is checked, because one wrong half of it would give the prime away. Raises BadSignature."""
-    n, p = int.from_bytes(modulus), int.from_bytes(prime)
-    q, factor = n // p, _below(n, draw)
-    base = int.from_bytes(message) * pow(factor, EXPONENT, n) % n
-    at_p, at_q = (pow(base, pow(EXPONENT, -1, one - 1) + int.from_bytes(draw(16)) * (one - 1), one) for one in (p, q))
-    root = at_q + q * ((at_p - at_q) * pow(q, -1, p) % p)
-    signature = (root * _inverse(factor, n) % n).to_bytes(len(modulus))
+    """The message meets the secret in one call of GMP, whose time and memory accesses depend only on sizes. That call
+    works modulo n, because halves modulo the primes would have to be joined by ordinary arithmetic. Base and exponent
+    are blinded too, and the result is checked, because a faulty one can give the key away. Raises BadSignature."""
+    from gmpy2 import mpz, powmod_sec  # only an issuer needs it, and every node imports this file
+
+    n = mpz.from_bytes(modulus)
+    exponent, totient = _private_numbers(modulus, prime)
+    factor = _below(int(n), draw)
+    # (m r^e)^(d-1) * m r^(e-1) = m^d, so the factor r goes away without an inverse.
+    unblinder = mpz.from_bytes(message) * powmod_sec(factor, EXPONENT - 1, n) % n
+    power = powmod_sec(unblinder * factor % n, exponent - 1 + mpz.from_bytes(draw(16)) * totient, n)
+    signature = int(power * unblinder % n).to_bytes(len(modulus))
     if not answers(modulus, message, signature):
         raise BadSignature("this key cannot sign it", field="blinded")
     return signature
+
+
+@lru_cache(maxsize=_KEYS_CACHED)
+def _private_numbers(modulus: bytes, prime: bytes) -> tuple[mpz, mpz]:
+    """The private exponent and the totient. They are derived once, so that a buyer cannot have it timed again."""
+    from gmpy2 import mpz, powmod_sec
+
+    p = mpz.from_bytes(prime)
+    totient = (p - 1) * (mpz.from_bytes(modulus) // p - 1)
+    # Euclid's algorithm branches on its numbers. EXPONENT is a prime, so a power gives the inverse too.
+    inverse = powmod_sec(totient, EXPONENT - 2, EXPONENT)
+    return (1 + (EXPONENT - inverse) * totient) // EXPONENT, totient
 
 
 def answers(modulus: bytes, message: bytes, blind_signature: bytes) -> bool:

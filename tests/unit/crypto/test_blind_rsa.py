@@ -7,6 +7,7 @@ import os
 from pathlib import Path
 
 import pytest
+from cryptography.hazmat.primitives.asymmetric import rsa
 
 from quorate.crypto import blind_rsa
 from quorate.errors import BadSignature
@@ -27,6 +28,28 @@ def test_each_step_gives_what_the_rfc_says(name: str) -> None:
     assert blind_rsa.blinded(n, message, lambda size: next(chance)) == (given["blinded_msg"], given["inv"])
     assert blind_rsa.sign_blindly(n, given["p"], given["blinded_msg"], os.urandom) == given["blind_sig"]
     assert blind_rsa.unblinded(n, message, given["blind_sig"], given["inv"]) == given["sig"]
+
+
+def test_either_prime_signs_as_the_private_exponent_of_openssl_does() -> None:
+    key = rsa.generate_private_key(blind_rsa.EXPONENT, 1024).private_numbers()
+    n = key.public_numbers.n
+    for number in (0, 1, 2, key.p, key.q, n // 3, n - 1):
+        for prime in (key.p, key.q):
+            signature = blind_rsa.sign_blindly(n.to_bytes(128), prime.to_bytes(64), number.to_bytes(128), os.urandom)
+            assert int.from_bytes(signature) == pow(number, key.d, n), (key.p, key.q)
+
+
+def test_the_signer_gives_only_public_numbers_to_the_pow_of_python(monkeypatch: pytest.MonkeyPatch) -> None:
+    seen = []
+    monkeypatch.setattr(blind_rsa, "pow", lambda *numbers: seen.append(numbers) or pow(*numbers), raising=False)
+    modulus, prime = blind_rsa.new_key(128)
+    signature = blind_rsa.sign_blindly(modulus, prime, b"blinded", os.urandom)
+    assert seen == [(int.from_bytes(signature), blind_rsa.EXPONENT, int.from_bytes(modulus))]
+
+
+def test_a_number_that_is_not_below_the_modulus_is_not_signed() -> None:
+    with pytest.raises(BadSignature):
+        blind_rsa.sign_blindly(ONE["n"], ONE["p"], ONE["n"], os.urandom)
 
 
 def test_the_signer_sees_another_number_each_time_and_never_the_signature() -> None:
@@ -51,7 +74,7 @@ def test_a_wrong_answer_or_another_message_is_refused() -> None:
 
 def test_a_faulty_signature_never_leaves_the_signer() -> None:
     flipped = ONE["p"][:-1] + bytes([ONE["p"][-1] ^ 2])
-    with pytest.raises((BadSignature, ValueError)):
+    with pytest.raises(BadSignature):
         blind_rsa.sign_blindly(ONE["n"], flipped, ONE["blinded_msg"], os.urandom)
 
 
