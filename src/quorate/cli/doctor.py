@@ -154,6 +154,7 @@ def examine() -> dict[str, Any]:
         "containers": container_facts(home),
         "native": native_facts(),
         "models": models,
+        "libsodium": libsodium_facts(),
         "gpu": NO_GPU,
         "enclave_hardware": NO_ENCLAVE,
         "key_hardware": NO_KEY_HARDWARE,
@@ -221,6 +222,16 @@ def model_facts() -> dict[str, str]:
     return {"state": "absent" if lack else "real", "detail": lack or "onnxruntime has just run one in the jail"}
 
 
+def libsodium_facts() -> dict[str, str]:
+    from quorate.crypto import ristretto
+
+    try:
+        ristretto.library()
+    except errors.UnsupportedMachine as fault:
+        return {"state": "absent", "detail": str(fault)}
+    return {"state": "real", "detail": "loaded; private jobs and validators need it"}
+
+
 def socket_facts(home: Path) -> dict[str, Any]:
     """Whether the API's Unix socket fits under this home (`sun_path` of the kernel holds 107 bytes)."""
     path = home / DOOR
@@ -239,6 +250,7 @@ def _print_machine(found: dict[str, Any]) -> None:
         ),
         ("Python", "real", f"{found['python']}, {'tested' if found['python_tested'] else 'untested'}"),
         ("WebAssembly engine", engine["state"], f"wasmtime {engine['detail']}"),
+        ("libsodium", found["libsodium"]["state"], found["libsodium"]["detail"]),
         ("containers", found["containers"]["state"], found["containers"]["detail"]),
         ("native scripts", found["native"]["state"], found["native"]["detail"]),
         ("models", found["models"]["state"], found["models"]["detail"]),
@@ -400,6 +412,8 @@ def _lacking(found: dict[str, Any]) -> errors.UnsupportedMachine | None:
     lacks = list(found["missing"])
     if found["wasmtime"]["state"] != "real":
         lacks.append("wasmtime")
+    if not lacks and found["libsodium"]["state"] != "real":
+        return errors.UnsupportedMachine(found["libsodium"]["detail"], field="doctor")
     if not lacks:
         return None
     return errors.UnsupportedMachine(

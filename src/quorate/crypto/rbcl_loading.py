@@ -15,14 +15,18 @@ from importlib.util import find_spec
 from pathlib import Path
 from types import ModuleType
 
+from quorate.errors import UnsupportedMachine
+
 HOLDER = "rbcl._sodium"
 _MFD_CLOEXEC = 1
 
 
 def load_rbcl() -> ModuleType:
+    """Raises UnsupportedMachine."""
     if HOLDER not in sys.modules and sys.platform == "linux":
-        with contextlib.suppress(OSError, ValueError, AttributeError):
-            sys.modules[HOLDER] = _holder_in_memory()
+        holder = ModuleType(HOLDER)
+        vars(holder)["_sodium"] = _loaded(_libsodium())
+        sys.modules[HOLDER] = holder
     binding = import_module("rbcl")
     # What is loaded stays loaded without its name (not on Windows, where a file in use cannot go).
     if litter := getattr(sys.modules[HOLDER], "lib_path", None):
@@ -31,17 +35,41 @@ def load_rbcl() -> ModuleType:
     return binding
 
 
-def _holder_in_memory() -> ModuleType:
-    """Raises if the system refuses or lacks the call, or if rbcl keeps its library in another way."""
+def _libsodium() -> bytes:
+    """It relies on the layout of the one version of rbcl that pyproject.toml allows."""
     package = find_spec("rbcl")
     if package is None or package.origin is None:
-        raise FileNotFoundError("rbcl")
+        raise UnsupportedMachine("the package rbcl is missing", field="libsodium", fix="install Quorate again")
     source = Path(package.origin).with_name("_sodium.py").read_bytes()
     start = source.index(b"'", source.index(b"bytes.fromhex(")) + 1
-    holder = ModuleType(HOLDER)
+    return binascii.unhexlify(memoryview(source)[start : source.index(b"'", start)])
+
+
+def _loaded(library: bytes) -> ctypes.CDLL:
+    with contextlib.suppress(OSError, ValueError, AttributeError):
+        return _from_memory(library)
+    try:
+        return _from_temporary_file(library)
+    except OSError as fault:
+        raise UnsupportedMachine(
+            f"loads neither from memory nor from a temporary file ({fault})",
+            field="libsodium",
+            fix="set TMPDIR to a folder that has room and is not mounted noexec",
+        ) from None
+
+
+def _from_memory(library: bytes) -> ctypes.CDLL:
     # Not every build of Python offers this call. If the call fails, `open` refuses its answer.
     with open(ctypes.CDLL(None).memfd_create(b"libsodium", _MFD_CLOEXEC), "wb") as file:
-        file.write(binascii.unhexlify(memoryview(source)[start : source.index(b"'", start)]))
+        file.write(library)
         file.flush()
-        vars(holder)["_sodium"] = ctypes.CDLL(f"/proc/self/fd/{file.fileno()}")
-    return holder
+        return ctypes.CDLL(f"/proc/self/fd/{file.fileno()}")
+
+
+def _from_temporary_file(library: bytes) -> ctypes.CDLL:
+    import tempfile  # slow to import, and rarely needed
+
+    with tempfile.NamedTemporaryFile(suffix=".so") as file:
+        file.write(library)
+        file.flush()
+        return ctypes.CDLL(file.name)
