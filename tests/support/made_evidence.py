@@ -106,6 +106,8 @@ class Signer:
     def revoke(self, *revoked: Signer, span: Sequence[int] = SPAN_MS) -> bytes:
         entries = [x509.RevokedCertificateBuilder(one.serial, _when(span[0])).build() for one in revoked]
         builder = x509.CertificateRevocationListBuilder(self._name, *map(_when, span), [], entries)
+        if self.bits == 256:  # Intel numbers its lists, and dcap-qvl reads no others
+            builder = builder.add_extension(x509.CRLNumber(1), critical=False)
         return builder.sign(self.key, self._hash, ecdsa_deterministic=True).public_bytes(Encoding.DER)
 
     def with_serial_zero(self, certificate: bytes) -> bytes:
@@ -176,14 +178,19 @@ def _filled(size: int, edits: Mapping[int, bytes]) -> bytes:
 
 
 def version_levels(*levels: tuple[int, str]) -> list[dict[str, Any]]:
-    return [{"tcb": {"isvsvn": least}, "tcbStatus": status} for least, status in levels]
+    return [{"tcb": {"isvsvn": least}, "tcbDate": moment(PAST_MS[0]), "tcbStatus": status} for least, status in levels]
 
 
 def platform_level(status: str, sgx: int = 5, pce: int = 11, tdx: int = 2) -> dict[str, Any]:
     """The chip has exactly these defaults. The module's own two numbers are far too high, and must not count."""
     components = [{"svn": number} for number in (99, 99, tdx, *[0] * 13)]
     tcb = {"sgxtcbcomponents": [{"svn": 0}] * 15 + [{"svn": sgx}], "pcesvn": pce, "tdxtcbcomponents": components}
-    return {"tcb": tcb, "tcbStatus": status, "advisoryIDs": [] if status == "UpToDate" else ["INTEL-SA-1"]}
+    return {
+        "tcb": tcb,
+        "tcbDate": moment(PAST_MS[0]),
+        "tcbStatus": status,
+        "advisoryIDs": [] if status == "UpToDate" else ["INTEL-SA-1"],
+    }
 
 
 @dataclass(frozen=True)
@@ -198,22 +205,25 @@ class Intel:
     identity: Mapping[str, Any] = field(default_factory=dict)
     given: Mapping[str, str] = field(default_factory=dict)
     span: Sequence[int] = SPAN_MS
+    vendor: bytes = bytes.fromhex("939a7233f79c4ca9940a0db3957f0607")
 
     def evidence(self) -> Attestation:
         if self.tdx:
             size, usual = 648 if self.version == 5 else 584, {0: b"\4\1\2", 123: b"\x10", 136: MEASUREMENT, 520: DATA}
+            if self.version == 5:
+                usual[584] = usual[0]
         else:
             size, usual = 384, {64: MEASUREMENT[:32], 320: DATA}
-        signed = struct.pack("<HHI40x", self.version, 2, 0x81 * self.tdx)
+        signed = struct.pack("<HHI4x16s20x", self.version, 2, 0x81 * self.tdx, self.vendor)
         signed += struct.pack("<HI", 3 if self.tdx else 1, size) * (self.version == 5) + _filled(
             size, {**usual, **self.edits}
         )
-        named = sha256(QUOTER.point + b"auth").digest()
+        named = sha256(QUOTER.point + b"auth" * 8).digest()
         quoting = _filled(384, {48: b"\x15", 128: b"Q" * 32, 256: b"\2\0\6", 320: named, **self.quoting})
         chain = _pem(
             PLATFORMS.certify(PCK, {_SGX: self._chip()}, self.span), INTEL.certify(PLATFORMS), INTEL.certify(INTEL)
         )
-        proof = quoting + PCK.pair(quoting) + b"\4\0auth\5\0" + _sized(chain)
+        proof = quoting + PCK.pair(quoting) + b"\x20\0" + b"auth" * 8 + b"\5\0" + _sized(chain)
         proof = QUOTER.pair(signed) + QUOTER.point + (b"\6\0" + _sized(proof) if self.version > 3 else proof)
         return Attestation("intel-tdx" if self.tdx else "intel-sgx", signed + _sized(proof), (), self._collateral())
 
@@ -224,19 +234,23 @@ class Intel:
         def pair(arcs: str, value: bytes) -> bytes:
             return item(der.SEQUENCE, item(der.OID, der.oid(f"{_SGX}.{arcs}")), value)
 
-        tcb = item(der.SEQUENCE, *(pair(f"2.{arc}", integer(11 if arc == 17 else 5)) for arc in range(1, 18)))
-        return item(der.SEQUENCE, pair("2", tcb), pair("3", item(4, b"\0\0")), pair("4", item(4, b"model!")))
+        versions = (pair(f"2.{arc}", integer(11 if arc == 17 else 5)) for arc in range(1, 18))
+        tcb = item(der.SEQUENCE, *versions, pair("2.18", item(4, b"\5" * 16)))
+        fields = item(4, bytes(16)), tcb, item(4, b"\0\0"), item(4, b"model!"), item(0x0A, b"\0")
+        return item(der.SEQUENCE, *(pair(str(arc), value) for arc, value in enumerate(fields, 1)))
 
     def _collateral(self) -> bytes:
-        dates = {"issueDate": moment(SPAN_MS[0]), "nextUpdate": moment(SPAN_MS[1])}
+        dates = {"issueDate": moment(SPAN_MS[0]), "nextUpdate": moment(SPAN_MS[1]), "tcbEvaluationDataNumber": 1}
         module = {"id": "TDX_01", "mrsigner": "00" * 48, "attributes": "00" * 8, "attributesMask": "FF" * 8}
         info = {"id": "TDX" if self.tdx else "SGX", "version": 3, "fmspc": b"model!".hex(), "pceId": "0000"}
-        info |= {"tcbLevels": [platform_level("UpToDate")], "tdxModule": module}
+        info |= {"tcbType": 0, "tcbLevels": [platform_level("UpToDate")], "tdxModule": module}
         info["tdxModuleIdentities"] = [{**module, "tcbLevels": version_levels((4, "UpToDate"), (2, "OutOfDate"))}]
         identity = {"id": "TD_QE" if self.tdx else "QE", "version": 2, "mrsigner": "51" * 32, "isvprodid": 2}
-        identity |= {"miscselect": "00" * 4, "miscselectMask": "FF" * 4, "attributes": "11", "attributesMask": "FB"}
+        identity |= {"miscselect": "00" * 4, "miscselectMask": "FF" * 4}
+        identity |= {"attributes": "11" + "00" * 15, "attributesMask": "FB" + "00" * 15}
         identity["tcbLevels"] = version_levels((6, "UpToDate"), (4, "OutOfDate"))
         given = {"root_ca_crl": INTEL.revoke().hex(), "pck_crl": PLATFORMS.revoke().hex()}
+        given["pck_crl_issuer_chain"] = _pem(INTEL.certify(PLATFORMS), INTEL.certify(INTEL)).decode()
         for name, said in (
             ("tcb_info", {**dates, **info, **self.info}),
             ("qe_identity", {**dates, **identity, **self.identity}),

@@ -4,6 +4,7 @@ version 3), and the identity of the quoting enclave (version 2). The file has th
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from datetime import datetime
 from typing import Annotated, NamedTuple, TypeVar
 
@@ -153,8 +154,15 @@ def levels_of(
     below_root = [chain.links[1], *(signer.leaf for signer in signers)]
     check_revocations(bytes.fromhex(given.root_ca_crl), chain.root, below_root, now_ms)
     check_revocations(bytes.fromhex(given.pck_crl), chain.links[1], [chain.leaf], now_ms)
+    levels = _platform_levels(info, chip, domain)
+    if domain and domain.current_versions:
+        levels += _platform_levels(info, chip, replace(domain, versions=domain.current_versions))
+    return [*levels, _quoting_level(identity, quoting)]
+
+
+def _platform_levels(info: _TcbInfo, chip: IntelChip, domain: TdxReport | None) -> list[TcbLevel]:
     platform = _first("platform", (level for level in info.tcb_levels if _meets(level.tcb, chip, domain)))
-    return [platform, *(_module_levels(info, domain) if domain else ()), _quoting_level(identity, quoting)]
+    return [platform, *(_module_levels(info, domain) if domain else ())]
 
 
 def _decoded(data: bytes, kind: type[T]) -> T:

@@ -12,11 +12,12 @@ from hashlib import sha256
 from quorate.attestation.certificate_chains import unwrapped
 from quorate.attestation.cursor import ReportCursor, little
 from quorate.attestation.signatures import key_of_point, pair_fits
-from quorate.errors import AlteredEvidence, MalformedEvidence, MissingCollateral
+from quorate.errors import AlteredEvidence, ForeignChain, MalformedEvidence, MissingCollateral
 from quorate.model.attestation import CERTIFICATES_MAX, HardwareFamily
 
 SGX_BYTES, TDX_BYTES = 384, 584
 _HEADER_BYTES = 48
+_VENDOR, _INTEL = slice(12, 28), bytes.fromhex("939a7233f79c4ca9940a0db3957f0607")
 _ECDSA_P256, _PCK_CHAIN, _QUOTING_REPORT = 2, 5, 6
 _KINDS: dict[int, HardwareFamily] = {0: "intel-sgx", 0x81: "intel-tdx"}
 _BODIES = {"intel-sgx": {1: SGX_BYTES}, "intel-tdx": {2: TDX_BYTES, 3: 648, 4: 885}}
@@ -44,7 +45,8 @@ class SgxReport:
 @dataclass(frozen=True)
 class TdxReport:
     """The report of a trust domain. `registers` are MRTD and the four RTMRs. `helper` is the digest of the service
-    domains that may read this one."""
+    domains that may read this one. `versions` are those at its start; newer reports also have `current_versions`, since
+    the host can replace the TDX module under a running domain."""
 
     versions: bytes
     module_signer: bytes
@@ -53,12 +55,20 @@ class TdxReport:
     registers: tuple[bytes, ...]
     report_data: bytes
     helper: bytes
+    current_versions: bytes
 
     @classmethod
     def of(cls, body: bytes) -> TdxReport:
         registers = tuple(body[at : at + 48] for at in (136, 328, 376, 424, 472))
         return cls(
-            body[:16], body[64:112], body[112:120], little(body[120:128]), registers, body[520:584], body[600:648]
+            versions=body[:16],
+            module_signer=body[64:112],
+            module_attributes=body[112:120],
+            attributes=little(body[120:128]),
+            registers=registers,
+            report_data=body[520:584],
+            helper=body[600:648],
+            current_versions=body[584:600],
         )
 
 
@@ -80,6 +90,8 @@ class IntelQuote:
             and pair_fits(key_of_point(self.key), self.signature, self.signed, 256)
         ):
             raise AlteredEvidence("a signature of the quote does not fit: it was changed", fix="get the quote again")
+        if self.signed[_VENDOR] != _INTEL:
+            raise ForeignChain("the quote names another vendor than Intel", fix="use another machine")
 
 
 def family_of(quote: bytes) -> HardwareFamily | None:
@@ -93,6 +105,8 @@ def quote_of(data: bytes, family: HardwareFamily) -> IntelQuote:
         raise MalformedEvidence(f"this is no quote of {family}", limit="versions 3 to 5, with ECDSA")
     whole = ReportCursor(data)
     version = little(whole.take(_HEADER_BYTES)[:2])
+    if version == 3 and family == "intel-tdx":
+        raise MalformedEvidence("a quote of version 3 cannot be one of TDX", fix="get the quote again")
     if version == 5:
         size = _BODIES[family].get(whole.number(2))
         if size is None or size != whole.number(4):

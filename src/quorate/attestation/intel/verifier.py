@@ -14,6 +14,9 @@ from quorate.model.attestation import Attestation
 ROOTS: Roots = {"a0af031289f5d5d4132f9186068a7fc13628633ba235777472e29b6b6c67a49e": "Intel SGX Root CA"}
 UP_TO_DATE = "UpToDate"
 TDX_DEBUG_BITS, TDX_NO_HOST_FAULTS_BIT, TDX_MIGRATION_BIT, SGX_DEBUG_BIT = 0xFF, 1 << 28, 1 << 29, 2
+TDX_SERVICE_BIT = 1 << 17
+TDX_RESERVED_BITS = sum(1 << bit for bit in (*range(8, 16), *range(23, 27), *range(32, 62)))
+"""A later module may give them a meaning that weakens the domain."""
 _REGISTERS = ("mrtd", "rtmr0", "rtmr1", "rtmr2", "rtmr3")
 
 
@@ -60,10 +63,13 @@ def verify(evidence: Attestation, policy: EvidencePolicy, now_ms: int, roots: Ro
 
 
 def _check_settings(domain: TdxReport) -> None:
-    if domain.attributes & TDX_MIGRATION_BIT or any(domain.helper):
+    if domain.attributes & (TDX_MIGRATION_BIT | TDX_SERVICE_BIT) or any(domain.helper):
         raise UnsafeEnclave("a service domain may copy the enclave's memory", fix="start the enclave without one")
     if not domain.attributes & TDX_NO_HOST_FAULTS_BIT:
         raise UnsafeEnclave("the host may inject faults into the enclave", fix="start it with SEPT_VE_DISABLE")
+    if unknown := domain.attributes & TDX_RESERVED_BITS:
+        fix = "start it without them, or update Quorate"
+        raise UnsafeEnclave(f"the enclave has attributes of unknown meaning: {unknown:#x}", fix=fix)
 
 
 def _status(levels: list[TcbLevel], advisories: tuple[str, ...], policy: EvidencePolicy) -> str:
