@@ -149,7 +149,7 @@ def test_only_a_size_is_rounded_and_it_says_so() -> None:
 def test_a_service_takes_the_same_spans_and_counts() -> None:
     assert {VersionOptions(every=text).packing().every_ms for text in SPANS} == {259_200_000}
     assert HostingOptions(copies="1..8e0").wish().copies == (1, 8)
-    for text in ("50", "0s", "0.5ms", "-1s"):
+    for text in ("50", "0s", "0.5ms", "1e99d", "-1s"):
         with pytest.raises(InvalidField):
             VersionOptions(every=text).packing()
 

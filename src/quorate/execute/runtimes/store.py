@@ -16,6 +16,7 @@ from quorate.execute.runtimes.published import FONTS, IMAGE, LIBRARY, PublishedR
 from quorate.execute.wasm.code_cache import KEY_BYTES, ArtefactStore, PreparedFiles, cache_folder
 from quorate.execute.wasm.machine_code import CODE, MAC_BYTES
 from quorate.execute.wasm.settings import artefact_kind
+from quorate.files.saved_text import expanded
 from quorate.model.runtime import Runtime
 from quorate.model.units import Digest
 
@@ -54,7 +55,7 @@ class RuntimeStore:
     """Without `folder`, it is the one that QUORATE_RUNTIMES names, or else one in the user's cache."""
 
     def __init__(self, folder: Path | None = None) -> None:
-        self.folder = folder or Path(os.environ.get(VARIABLE) or cache_folder() / "runtimes").absolute()
+        self.folder = folder or Path(expanded(os.environ.get(VARIABLE) or cache_folder() / "runtimes")).absolute()
         self.packages_folder = self.folder / "native"
         """The one cache of downloaded packages. The native runtime keeps its trees there too."""
         self._complete_at: dict[Digest, int] = {}

@@ -145,6 +145,7 @@ def test_entries_are_found_by_their_labels_and_one_id_leads_to_its_causes() -> N
                 {"clause": "flood"},
                 {"clause": "flood@2"},
                 {"region": "TG", "risk": "flood", "domain": "water", "kind": "ended"},
+                {"region": "tg", "clause": "Flood", "kind": "ended"},
                 {"region": "GH"},
                 {"model": "reverse.wasm", "kind": "vote"},
                 {"since_ms": later_ms},
@@ -152,7 +153,7 @@ def test_entries_are_found_by_their_labels_and_one_id_leads_to_its_causes() -> N
                 {"case": case[:6], "step": "back"},
             )
         ]
-        assert totals == [12, 0, 2, 0, 4, 5, 1, 3]
+        assert totals == [12, 0, 2, 1, 0, 4, 5, 1, 3]
         assert [one.place for one in (await audit.search(before=5, limit=2)).entries] == [3, 4]
         for wrong in ({"colour": "red"}, {"kind": "gossip"}, {"case": "x' OR 1"}):
             with pytest.raises(InvalidField):

@@ -14,7 +14,7 @@ from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.client.typed_numbers import span_ms, whole_number
 from quorate.model.addresses import PORT_MAX
-from quorate.model.units import MIB
+from quorate.model.units import DAY_MS, MIB
 from quorate.products.services.cli import output as lines
 from quorate.products.services.cli.output import SpendDay
 
@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from quorate.products.services.client.release_builder import PackOptions
 
 OF_VERSION, OF_SERVICE = Group("Of this version", sort_key=1), Group("Of the service; they stay", sort_key=2)
+EVERY_DAYS_MAX = 999_999
 
 app = App(
     name="serve",
@@ -205,6 +206,8 @@ def _every_ms(text: str) -> int:
     if not every_ms or every_ms.denominator != 1:
         fix = "write a span of whole milliseconds with its unit, such as 50ms, 1.5s or 5m"
         raise errors.InvalidField(ascii(text[:40]), field="every", fix=fix)
+    if every_ms > EVERY_DAYS_MAX * DAY_MS:
+        raise errors.InvalidField(ascii(text[:40]), field="every", limit=f"{EVERY_DAYS_MAX:,} days", fix="leave it out")
     return int(every_ms)
 
 
