@@ -93,7 +93,8 @@ def test_the_same_chains_are_valid() -> None:
     middles += [INTEL.certify(PLATFORMS, {}), Signer(INTEL.name, 256, "twin").certify(PLATFORMS)]
     chains = list(product(leaves, middles))
     dice = Random(FRESH)
-    for at in range(len(leaves[0])):
+    padding_at = len(leaves[0]) - len(load(leaves[0]).signature) - 1  # only we demand that a signature fills its bytes
+    for at in (*range(padding_at), *range(padding_at + 1, len(leaves[0]))):
         changed = bytearray(leaves[0])
         changed[at] ^= 1 << dice.randrange(8)
         chains.append((bytes(changed), middles[0]))
