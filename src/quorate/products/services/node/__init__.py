@@ -1,1 +1,1 @@
-"""The node's side of services: `host/` runs them, `proxy/` forwards requests to them, and `record_cache` looks them up."""
+"""The node's side of services: `host/` runs them, `proxy/` forwards requests, and `record_cache` looks them up."""
