@@ -10,7 +10,7 @@
     older.run(qs.table("patients.csv"), 65)
 
 docs/guides/privacy/shares.md is the guide, and docs/guides/privacy/owners.md that for the tables of several owners. The
-code is in `client/shares/`.
+code is in `products/shares/`.
 """
 
 from quorate.errors import MissingExtra
@@ -42,11 +42,14 @@ from quorate.products.shares.client.functions import (
     max,
     maximum,
     mean,
+    median,
     min,
     minimum,
     one_hot,
     outer,
+    percentile,
     public,
+    quantile,
     relu,
     repeat,
     rescale,
@@ -103,14 +106,17 @@ __all__ = [
     "max",
     "maximum",
     "mean",
+    "median",
     "min",
     "minimum",
     "one_hot",
     "outer",
+    "percentile",
     "program",
     "propose",
     "propose_average",
     "public",
+    "quantile",
     "read_proposal",
     "relu",
     "repeat",

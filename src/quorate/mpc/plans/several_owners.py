@@ -56,7 +56,8 @@ def sum_plan(owners: int, each: PlanInput) -> Plan:
 def require_closed(circuit: Circuit) -> None:
     if any(gate.kind in MASKED for gate in circuit.gates):
         said = "it compares or rounds, which opens masked values that an owner out of its range could unmask"
-        raise BadPlan(said, field="plan", fix="use sums and products, narrower ranges, or a column of 0 and 1")
+        fix = "use sums and products, narrower ranges, or for a condition or a median a column of 0 and 1 per limit"
+        raise BadPlan(said, field="plan", fix=fix)
     if order_of(circuit).silent:
         raise BadPlan("its operators would not check the shares of the owners", field="plan", fix="propose it anew")
 

@@ -12,7 +12,7 @@ import pytest
 from tests.support.repository import ROOT
 
 from quorate.cli.job_draft import draft_of
-from quorate.cli.job_options import JobOptions
+from quorate.cli.job_options import FOR_READING, JobOptions
 from quorate.cli.main import main
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.products.shares.cli.commands import FUNCTIONS
@@ -80,7 +80,7 @@ def test_each_option_of_a_job_changes_the_draft_or_is_refused_by_name() -> None:
     usual = call_of(OPTIONS, ["risk.py"]).draft
     texts = {"operators": "a,b,c", "allow": ("own-sequencer",), "region": ("eu",), "no_ray": True, "places": ("1",)}
     texts |= {"range": ("debt=0,9000",), "name": "March", "label": ("purpose=audit",)}
-    elsewhere = ("privacy", "file", "arg", "secret", "entry", "categories", "decimal", "gpu_units")
+    elsewhere = ("privacy", "file", "arg", "secret", "entry", "categories", *FOR_READING, "gpu_units")
     elsewhere += ("away",)  # a job on shares is always bought
     for name in (field.name for field in dataclasses.fields(OPTIONS) if field.name not in elsewhere):
         options = dataclasses.replace(OPTIONS, **{name: texts.get(name, 7)})
@@ -98,7 +98,7 @@ def test_the_options_of_the_decorator_hold_unless_the_command_gives_others(tmp_p
 
     words = script("risk.py", "operators='a,b,c', budget_micro=7, run_ms=9000, regions=['eu'], no_ray=True, attempts=1")
     same = dataclasses.replace(OPTIONS, operators="a,b,c", budget=7, run_seconds=9, region=("eu",), no_ray=True)
-    assert call_of(OPTIONS, words) == call_of(same, ["risk.py"])._replace(attempts=1)
+    assert call_of(OPTIONS, words) == dataclasses.replace(call_of(same, ["risk.py"]), attempts=1)
     assert call_of(dataclasses.replace(OPTIONS, operators="x,y,z"), words).draft.demands.operators == ("x", "y", "z")
     with pytest.raises(InvalidField, match=r"^home: "):
         call_of(OPTIONS, script("other.py", "home='elsewhere'"))

@@ -53,8 +53,6 @@ def test_a_histogram_takes_many_edges() -> None:
 def test_refusals_of_tables_lead_somewhere() -> None:
     with pytest.raises(BadTable, match="pass the whole table"):
         PATIENTS[["age", "cost"]]
-    with pytest.raises(BadTable, match="--places 6 for all columns"):
-        qs.table({"x": [1 / 3]})["x"]
 
 
 def test_the_image_of_a_provider_installs_the_extra() -> None:

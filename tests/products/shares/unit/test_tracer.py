@@ -49,11 +49,11 @@ REFUSED = [
     ("[1, 2][x[0]]", SecretInPython, "qs.lookup"),
     ("np.arange(9)[x]", SecretInPython, "qs.lookup"),
     ("x[x]", NotOnShares, "qs.lookup"),
-    ("np.median(x)", NotOnShares, "np.histogram"),
+    ("np.unique(x)", NotOnShares, "np.histogram"),
     ("np.nanmean(x)", NotOnShares, "np.mean"),
     ("np.cosh(x)", NotOnShares, "np.cos"),
     ("x.argsort()", NotOnShares, "np.argmax"),
-    ("qs.median(x)", NotOnShares, "np.histogram"),
+    ("qs.unique(x)", NotOnShares, "np.histogram"),
     ("np.linalg.lstsq(x, x)", NotOnShares, "np.linalg.solve"),
     ("np.sum(x, where=x > 1)", NotOnShares, "'where'"),
     ("np.add(x, 1, dtype='i1')", NotOnShares, "dtype"),
@@ -184,8 +184,7 @@ def test_what_comes_from_pandas_is_secret_and_gets_the_stated_places() -> None:
     program = qs.program(lambda t: [(frame.n * t.n.values).sum(), qs.sum(t * 3, 1)[0]])
     traced = program.trace(frame, places=2)
     assert (len(traced.plan.inputs), by_three(traced)) == (3, [5, 3.99])
-    with pytest.raises(BadTable, match="column part"):
-        program.trace(frame)
+    assert program.preview(frame) == pytest.approx([5, 4], 1e-11)
 
 
 def test_rounding_has_no_drift() -> None:

@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 import contextlib
+import csv
 import json
 import math
+import unicodedata
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
 from quorate import shares as qs
-from quorate.cli.job_options import TableOptions
-from quorate.client.drafting.input_sources import content_of
-from quorate.errors import BadTable, InvalidField
+from quorate.cli.job_options import FOR_READING, ReadingOptions, TableOptions
+from quorate.errors import InvalidField
+from quorate.files.saved_text import read_text
 from quorate.model.units import MIB
 from quorate.products.shares.client.tables import Column, DataTable, column_of
-from quorate.products.shares.client.tables.fixed_point import FOUND_PLACES_MAX
+from quorate.products.shares.client.tracing.tracer import require_weights_kept
 
 MODEL_BYTES_MAX = 64 * MIB
 
@@ -33,7 +35,22 @@ def named(entries: Iterable[str], option: str, example: str) -> dict[str, str]:
 
 
 def names_of(text: str) -> list[str]:
+    """A name with a comma stands in double quotes, as in CSV."""
+    with contextlib.suppress(csv.Error):
+        return [name.strip() for name in next(csv.reader([text], skipinitialspace=True, strict=True)) or [""]]
     return [name.strip() for name in text.split(",")]
+
+
+def titles_of(table: DataTable, text: str) -> list[str]:
+    """The columns that a list names. A name with a comma needs quotes only if its pieces are columns too."""
+    pieces = text.split(",")
+    endings: dict[int, list[str]] = {len(pieces): []}
+    most = 1 + max((title.count(",") for title in table), default=0)
+    for start in reversed(range(len(pieces))):
+        for end in range(start + 1, start + most + 1):
+            if end in endings and table.titles(name := ",".join(pieces[start:end]).strip()):
+                endings.setdefault(start, [name, *endings[end]])
+    return [table.title(name) for name in endings.get(0) or names_of(text)]
 
 
 def value_of(text: str) -> Any:
@@ -41,7 +58,7 @@ def value_of(text: str) -> Any:
     for read in (int, float, json.loads):
         with contextlib.suppress(ValueError, RecursionError):
             return read(text)
-    return [value_of(part) for part in names_of(text.removesuffix(","))] if "," in text else text
+    return [value_of(part.strip()) for part in text.removesuffix(",").split(",")] if "," in text else text
 
 
 def numbers_of(text: str, option: str) -> list[float]:
@@ -49,6 +66,19 @@ def numbers_of(text: str, option: str) -> list[float]:
     if not all(type(number) in (int, float) and abs(number) < math.inf for number in numbers):
         raise InvalidField(f"{text[:40]!r} is no list of numbers", field=option, fix="such as 0,2.5")
     return numbers
+
+
+def levels_of(text: str) -> list[float]:
+    """The q of quantiles, each as 0.9 or as 90%."""
+    levels = [value_of(f"{part[:-1].strip()}e-2" if part.endswith("%") else part) for part in names_of(text)]
+    if not all(type(level) in (int, float) and 0 <= level <= 1 for level in levels):
+        raise InvalidField(repr(text[:40]), field="q", limit="0 to 1", fix="such as 0.9, 90% or 0.25,0.75")
+    return levels
+
+
+def reading_of(options: ReadingOptions) -> dict[str, Any]:
+    """The keywords of `qs.table` that are given."""
+    return {name: getattr(options, name) for name in FOR_READING if getattr(options, name) not in (None, "")}
 
 
 def secrets_of(
@@ -60,7 +90,9 @@ def secrets_of(
     usual = places.pop("*", None)
     ranges = {name: numbers_of(text, "range") for name, text in named(options.range, "range", "age=0,120").items()}
     listed = {name: names_of(text) for name, text in named(options.categories, "categories", "ward=a,b").items()}
-    tables = [qs.table(path, places=usual, decimal=options.decimal) for path in paths]
+    for name in () if paths else reading_of(options):
+        raise InvalidField("there is no table to read", field=name.replace("_", "-"), fix="leave it out")
+    tables = [qs.table(path, places=usual, **reading_of(options)) for path in paths]
     for option, stated, others in (("places", places, values), ("range", ranges, values), ("categories", listed, {})):
         for name in stated:
             if name not in others and not any(table.titles(name) for table in tables):
@@ -68,10 +100,11 @@ def secrets_of(
                 raise InvalidField(f"there is no column {name!r}", field=option, fix=fix)
     for table in tables:
         table.state(_of(table, places), _of(table, ranges), _of(table, listed))
-    return tables, {
-        name: column_of(value_of(text), name, places.get(name, usual), ranges.get(name))
-        for name, text in values.items()
-    }
+    secrets = {}
+    for name, text in values.items():
+        secrets[name] = column_of(value_of(text), name, places.get(name, usual), ranges.get(name))
+        require_weights_kept(secrets[name], value_of(text))
+    return tables, secrets
 
 
 def _of(table: DataTable, stated: dict[str, Any]) -> dict[str, Any]:
@@ -82,33 +115,22 @@ def table_of(path: Path, options: TableOptions) -> DataTable:
     return secrets_of([path], {}, options)[0][0]
 
 
-def weights_of(numbers: Any, name: str, *, public: bool) -> Any:
-    """Trained weights have more places than matter."""
+def layers_of(path: Path) -> list[tuple[Any, Any]]:
+    text = read_text(path, "model", MODEL_BYTES_MAX)
     try:
-        column = column_of(numbers, name)
-    except BadTable:
-        column = column_of(numbers, name, FOUND_PLACES_MAX)
-    return qs.public(column.values) if public else column
-
-
-def layers_of(path: Path, *, public: bool) -> list[list[Any]]:
-    try:
-        layers = json.loads(content_of(path, "model", MODEL_BYTES_MAX))["layers"]
-        plain = [{name: layer[name] for name in ("weights", "bias")} for layer in layers]
+        plain = [(layer["weights"], layer["bias"]) for layer in json.loads(text)["layers"]]
     except (ValueError, KeyError, TypeError, RecursionError):
         plain = []
     if not plain:
         fix = 'write JSON: {"layers": [{"weights": [[1, 2], [3, 4]], "bias": [0, 0]}]}'
         raise InvalidField(f"{path} describes no layers", field="model", fix=fix)
-    return [
-        [weights_of(numbers, f"{name} {number}", public=public) for name, numbers in layer.items()]
-        for number, layer in enumerate(plain, 1)
-    ]
+    return plain
 
 
 def keys_of(table: DataTable, name: str, wanted: str) -> tuple[Column, Column]:
     """A column of texts as numbers, and the number of `wanted`. The ranges are the same whether it occurs or not."""
-    texts = table.texts(name)
+    # An accent may be part of its letter, or a character of its own.
+    wanted, *texts = (unicodedata.normalize("NFC", text) for text in (wanted, *table.texts(name)))
     numbers, within = {text: number for number, text in enumerate(texts, 1)}, (0, table.rows)
     keys = column_of([numbers[text] for text in texts], name, 0, within)
     return keys, column_of(numbers.get(wanted.strip(), 0), "the wanted key", 0, within)

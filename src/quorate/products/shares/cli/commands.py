@@ -18,7 +18,7 @@ from quorate.cli.foreground import with_client
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import FOUND, PAID, WORLD, epilogue
 from quorate.cli.job_ids import JobArgument, job_named
-from quorate.cli.job_options import CHECKED, CLOCKS, OPERATORS_HELP, TableOptions, whole_number
+from quorate.cli.job_options import CHECKED, CLOCKS, OPERATORS_HELP, TableOptions
 from quorate.cli.option_cache import PreparedApp
 from quorate.model.demands import allowed_parts
 from quorate.model.mpc_session import TWO_CAN_READ
@@ -26,17 +26,18 @@ from quorate.products.shares.cli.owners import add_owner_commands
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
+    from quorate.products.shares.client.model_weights import Layers
     from quorate.products.shares.client.tables import DataTable
 
 F = TypeVar("F", bound=Callable[..., int])
 WHO = f"Three operators compute on shares of your table. One share alone is noise. {TWO_CAN_READ}"
 REFUSALS = (
     *(errors.UnreadableFile, errors.BadTable, errors.InvalidField, errors.CouldOverflow, errors.MissingExtra),
-    *(*PAID, errors.SessionFailed, *WORLD),
+    *(errors.BadPlan, *PAID, errors.SessionFailed, *WORLD),
 )
 BINS, BINS_MAX = 8, 256
 FUNCTIONS: list[dict[str, str]] = []
-TableFile = Annotated[Path, Parameter(help="A CSV file with a header, or a Parquet file.")]
+TableFile = Annotated[Path, Parameter(help="A table: CSV, a workbook, or Parquet.")]
 OneColumn = Annotated[str, Parameter(help="The name of the column.")]
 Features = Annotated[str, Parameter(help="The names of the columns to use, with commas between them.")]
 PublicWeights = Annotated[bool, Parameter(help="Show the weights to the operators, which costs less.")]
@@ -49,7 +50,7 @@ class LinearModel:
 
     on: Features
     weights: Annotated[tuple[str, ...], Parameter(allow_leading_hyphen=True)]
-    """One number for each column, with commas between them; 9 places count. Repeat it for each of several classes."""
+    """One number for each column, with commas between them. Repeat it for each of several classes."""
     bias: Annotated[str, Parameter(allow_leading_hyphen=True)] = "0"
     """The number that is added to the score, or one for each class."""
     public_weights: PublicWeights = False
@@ -67,7 +68,7 @@ class LibraryOptions(TableOptions):
     """Compute it on this machine with plain numpy. That needs no network and costs nothing."""
     quote: Annotated[bool, Parameter(group=CLOCKS)] = False
     """Only show the price, the bytes, the rounds, and who could read your data."""
-    budget: Annotated[int | None, Parameter(group=CLOCKS, converter=whole_number)] = None
+    budget: Annotated[int | None, Parameter(group=CLOCKS)] = None
     """The most that may be held for one attempt, in micro-credits."""
     output: OutputOptions = PLAIN
 
@@ -101,11 +102,22 @@ def _table(file: Path, options: LibraryOptions) -> DataTable:
     return table_of(file, options)
 
 
-def _titles(table: DataTable, names: str) -> list[str]:
-    return [table.title(name.strip()) for name in names.split(",")]
+def _used(table: DataTable, names: str, *others: str) -> list[str]:
+    """The titles of the listed columns. A row that is left out for one of them, or of `others`, is left out for all."""
+    from quorate.products.shares.cli.arguments import titles_of
+
+    titles = titles_of(table, names)
+    table.use([*titles, *others])
+    return titles
 
 
-def _compute(name: str, options: LibraryOptions, public: str = "", **arguments: Any) -> int:
+def _of_column(name: str, file: Path, column: str, options: LibraryOptions, **arguments: Any) -> int:
+    table = _table(file, options)
+    table.use([column])
+    return _compute(name, table, options, "q" if "q" in arguments else "", values=table[column], **arguments)
+
+
+def _compute(name: str, source: DataTable, options: LibraryOptions, public: str = "", **arguments: Any) -> int:
     from quorate.cli import job_draft
     from quorate.client.client import COLLUDERS_PER_MILLE
     from quorate.products.shares.cli import function_call
@@ -117,14 +129,14 @@ def _compute(name: str, options: LibraryOptions, public: str = "", **arguments: 
         for option in ("operators", "allow", "quote", "budget"):
             if getattr(options, option) != getattr(USUAL, option):
                 raise errors.ContradictoryOptions("given with --here", field=option, fix="give one of them")
-        return function_call.previewed(program.preview(**arguments), options.output)
+        return function_call.previewed(program.preview(**arguments), [source], options.output)
     terms = PlanOptions(
         operators=job_draft.operators_of(options.operators),
         budget_micro=job_draft.budget_of(options.budget),
         allow=allowed_parts(options.allow),
         name=name,
     )
-    call = function_call.ready(program, arguments, terms, public)
+    call = function_call.ready(program, arguments, terms, public, [source])
     if options.quote:
         return function_call.quote(call, COLLUDERS_PER_MILLE, False, options.output)
     return function_call.run(call, options.output, brief=True)
@@ -133,13 +145,13 @@ def _compute(name: str, options: LibraryOptions, public: str = "", **arguments: 
 @_function("sum patients.csv --column cost")
 def total(file: TableFile, *, column: OneColumn, options: LibraryOptions = USUAL) -> int:
     """The sum of a column."""
-    return _compute("sum", options, values=_table(file, options)[column])
+    return _of_column("sum", file, column, options)
 
 
 @_function("mean patients.csv --column age")
 def mean(file: TableFile, *, column: OneColumn, options: LibraryOptions = USUAL) -> int:
     """The mean of a column."""
-    return _compute("mean", options, values=_table(file, options)[column])
+    return _of_column("mean", file, column, options)
 
 
 @_function("variance patients.csv --column age")
@@ -151,7 +163,30 @@ def variance(file: TableFile, *, column: OneColumn, sample: bool = False, option
     sample
         Divide by one less than the number of rows, as pandas and spreadsheets do.
     """
-    return _compute("variance", options, values=_table(file, options)[column], sample=sample)
+    return _of_column("variance", file, column, options, sample=sample)
+
+
+@_function("median patients.csv --column age")
+def median(file: TableFile, *, column: OneColumn, options: LibraryOptions = USUAL) -> int:
+    """The median of a column of up to 250,000 rows."""
+    return _of_column("median", file, column, options)
+
+
+@_function("quantile patients.csv --column age --q 0.1,0.9")
+def quantile(file: TableFile, *, column: OneColumn, q: tuple[str, ...] = (), options: LibraryOptions = USUAL) -> int:
+    """Quantiles or percentiles of a column of up to 250,000 rows.
+
+    Parameters
+    ----------
+    q
+        Which ones, such as 0.9, 90% or 0.1,0.9 (default: the quartiles). Between two rows they are interpolated, as
+        numpy, pandas and spreadsheets do.
+    """
+    from quorate.products.shares.cli.arguments import levels_of
+    from quorate.products.shares.client.library import QUARTILES
+
+    levels = levels_of(",".join(q)) if q else QUARTILES
+    return _of_column("quantile", file, column, options, q=levels if levels[1:] else levels[0])
 
 
 @_function("histogram patients.csv --column age --edges 0,40,65,120")
@@ -174,32 +209,34 @@ def histogram(
     """
     from quorate.products.shares.cli.arguments import numbers_of
 
-    values = _table(file, options)[column]
+    table = _table(file, options)
+    table.use([column])
+    values = table[column]
     if bool(values.categories) + (edges is not None) + (bins is not None) > 1:
         fix = "give one of --edges, --bins and --categories"
         raise errors.ContradictoryOptions("the bins are given twice", field="bins", fix=fix)
     if values.categories:
-        return _compute("counts", options, values=values, categories=values.categories)
+        return _compute("counts", table, options, values=values, categories=values.categories)
     count, width = BINS if bins is None else bins, values.high - values.low
     if not 1 <= count <= BINS_MAX:
         raise errors.InvalidField(str(bins), field="bins", limit=f"1 to {BINS_MAX}", fix="choose a number in between")
     even = [(values.low * count + width * at) / (count * 10**values.places) for at in range(count + 1)]
     cuts = even if edges is None else numbers_of(edges, "edges")
-    return _compute("histogram", options, "the edges", values=values, edges=cuts)
+    return _compute("histogram", table, options, "the edges", values=values, edges=cuts)
 
 
 @_function("correlation patients.csv --columns age,cost")
 def correlation(file: TableFile, *, columns: Features, options: LibraryOptions = USUAL) -> int:
     """Pearson's correlation of two or more columns."""
     table = _table(file, options)
-    return _compute("correlation", options, table=table, columns=_titles(table, columns))
+    return _compute("correlation", table, options, table=table, columns=_used(table, columns))
 
 
 @_function("regression patients.csv --target cost --on age,visits")
 def regression(file: TableFile, *, target: OneColumn, on: Features, options: LibraryOptions = USUAL) -> int:
     """The coefficients of a linear regression."""
     table = _table(file, options)
-    return _compute("regression", options, table=table, target=table.title(target), on=_titles(table, on))
+    return _compute("regression", table, options, table=table, target=table.title(target), on=_used(table, on, target))
 
 
 @_function("train patients.csv --target readmitted --on age,visits")
@@ -214,7 +251,9 @@ def train(file: TableFile, *, target: OneColumn, on: Features, steps: int = 8, o
     table = _table(file, options)
     from quorate.products.shares.client.library import training_set
 
-    return _compute("train", options, data=training_set(table, table.title(target), _titles(table, on)), steps=steps)
+    return _compute(
+        "train", table, options, data=training_set(table, table.title(target), _used(table, on, target)), steps=steps
+    )
 
 
 @_function("score patients.csv --on age,visits --weights 0.04,0.3 --bias -4")
@@ -230,14 +269,20 @@ def classify(file: TableFile, *, model: LinearModel, options: LibraryOptions = U
 
 
 def _linear(name: str, file: Path, model: LinearModel, options: LibraryOptions) -> int:
-    from quorate.products.shares.cli.arguments import numbers_of, weights_of
+    from quorate.products.shares.cli.arguments import numbers_of
 
-    table, public = _table(file, options), model.public_weights
     classes = [numbers_of(text, "weights") for text in model.weights]
-    weights = weights_of(list(itertools.zip_longest(*classes)) if classes[1:] else classes[0], "weights", public=public)
-    bias = weights_of(numbers_of(model.bias, "bias"), "bias", public=public)
-    on = _titles(table, model.on)
-    return _compute(name, options, "the weights" if public else "", table=table, on=on, weights=weights, bias=bias)
+    weights = list(itertools.zip_longest(*classes)) if classes[1:] else classes[0]
+    return _of_model(name, file, model.on, [(weights, numbers_of(model.bias, "bias"))], model.public_weights, options)
+
+
+def _of_model(name: str, file: Path, on: str, layers: Layers, public: bool, options: LibraryOptions) -> int:
+    from quorate.products.shares.client import library
+    from quorate.products.shares.client.model_weights import model_arguments
+
+    table = _table(file, options)
+    arguments = model_arguments(getattr(library, name), table, _used(table, on), layers, public=public)
+    return _compute(name, table, options, "the weights" if public else "", **arguments)
 
 
 @_function("search clients.csv --column name --find client-017 --get debt")
@@ -254,8 +299,9 @@ def search(file: TableFile, *, column: OneColumn, find: str, get: str, options: 
     from quorate.products.shares.cli.arguments import keys_of
 
     table = _table(file, options)
+    table.use([get], texts=[column])
     keys, wanted = keys_of(table, column, find)
-    return _compute("search", options, keys=keys, values=table[get], wanted=wanted)
+    return _compute("search", table, options, keys=keys, values=table[get], wanted=wanted)
 
 
 @_function("network clients.csv --on income,debt --model network.json")
@@ -272,13 +318,11 @@ def network(
     Parameters
     ----------
     model
-        A JSON file with "layers". Each has "weights", with one row for each input, and "bias". 9 places count.
+        A JSON file with "layers". Each has "weights", with one row for each input, and "bias".
     """
     from quorate.products.shares.cli.arguments import layers_of
 
-    table, layers = _table(file, options), layers_of(model, public=public_weights)
-    public = "the weights" if public_weights else ""
-    return _compute("network", options, public, table=table, on=_titles(table, on), layers=layers)
+    return _of_model("network", file, on, layers_of(model), public_weights, options)
 
 
 @app.command(name="list", help_epilogue=epilogue("quorate shares list"), sort_key=0)

@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Any, NamedTuple
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any
 
 from quorate.cli import foreground, render
 from quorate.cli.foreground import with_client
-from quorate.cli.global_options import OutputOptions
+from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.quote import fitted_soon, print_quote_of
 from quorate.cli.run_summary import operators_line, price_line
 from quorate.client.job_hook import ATTEMPTS
 from quorate.errors import InvalidField
 from quorate.market.amount_formatting import in_credits
-from quorate.products.shares.cli.output import operators_as_data, print_result, print_value
+from quorate.products.shares.cli.output import operators_as_data, print_result, print_value, report_tables
 from quorate.products.shares.client.drafts import PlanOptions, draft_of
 from quorate.products.shares.client.tables import Column, DataTable
+from quorate.products.shares.client.tracing.tracer import tables_in
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -24,18 +26,25 @@ if TYPE_CHECKING:
     from quorate.products.shares.client.program import SharesProgram
 
 
-class ReadyCall(NamedTuple):
+@dataclass(frozen=True)
+class ReadyCall:
     """`visible` says what one operator sees of the arguments."""
 
     draft: Draft
     visible: str
     attempts: int
+    tables: Sequence[DataTable] = field(compare=False)
 
 
 def ready(
-    program: SharesProgram, arguments: dict[str, Any], options: Mapping[str, object], public: str = ""
+    program: SharesProgram,
+    arguments: dict[str, Any],
+    options: Mapping[str, object],
+    public: str = "",
+    tables: Sequence[DataTable] = (),
 ) -> ReadyCall:
-    """`public` names the arguments that are not secret. What the command line leaves out, the decorator decides."""
+    """`public` names the arguments that are not secret. What the command line leaves out, the decorator decides.
+    `tables` are those from which the arguments come, if they are not among them."""
     for name in sorted(program.stated.keys() & {"home", "submitted"}):
         raise InvalidField("it works only in Python", field=name, fix="move it from @qs.program to the call of run")
     terms: Any = {name: value for name, value in program.stated.items() if name in PlanOptions.__optional_keys__}
@@ -47,7 +56,7 @@ def ready(
     traced = program.trace(**arguments)
     visible = "; ".join((*_visible(arguments), *([f"the values of {public}"] if public else [])))
     draft = draft_of(traced.plan, traced.arrays, traced.finish, **terms)
-    return ReadyCall(draft, visible, program.stated.get("attempts", ATTEMPTS))
+    return ReadyCall(draft, visible, program.stated.get("attempts", ATTEMPTS), tables or tables_in(arguments))
 
 
 def _visible(value: Any) -> Iterator[str]:
@@ -61,8 +70,8 @@ def _visible(value: Any) -> Iterator[str]:
             yield from _visible(item)
 
 
-def previewed(value: Any, output: OutputOptions) -> int:
-    print_value(value, output, {"here": True})
+def previewed(value: Any, tables: Sequence[DataTable], output: OutputOptions) -> int:
+    print_value(value, output, {"here": True, **report_tables(tables, output)})
     if not output.json:
         render.note_field("done", "on this machine, with plain numpy; nothing was sent")
     return 0
@@ -70,6 +79,7 @@ def previewed(value: Any, output: OutputOptions) -> int:
 
 def quote(call: ReadyCall, colluders_per_mille: int, details: bool, output: OutputOptions) -> int:
     async def work(client: Client) -> int:
+        report_tables(call.tables, PLAIN)  # a quote has no field for them
         if not output.json:
             render.say_field("visible", call.visible)
         return await print_quote_of(client, call.draft, colluders_per_mille, details, output)
@@ -79,10 +89,13 @@ def quote(call: ReadyCall, colluders_per_mille: int, details: bool, output: Outp
 
 def submit(call: ReadyCall, key: str, output: OutputOptions) -> int:
     async def work(client: Client) -> int:
+        read = report_tables(call.tables, output)
         await _announce(client, call, key, output, brief=False)
         job = await client.submit(call.draft, key)
         if output.json:
-            render.say_json({"job": job, **operators_as_data(client.operators_of(job)), "visible": call.visible})
+            render.say_json(
+                {"job": job, **operators_as_data(client.operators_of(job)), "visible": call.visible, **read}
+            )
         else:
             render.note(operators_line(client.operators_of(job)))
             render.note_field("next", f"quorate status {render.short(job)} --watch")
@@ -107,6 +120,7 @@ def run(call: ReadyCall, output: OutputOptions, key: str = "", *, brief: bool = 
 
     async def work(client: Client) -> int:
         began = time.monotonic()
+        read = report_tables(call.tables, output)
         await _announce(client, call, key, output, brief=brief)
         if key:
             job = await client.submit(call.draft, key)
@@ -114,7 +128,7 @@ def run(call: ReadyCall, output: OutputOptions, key: str = "", *, brief: bool = 
             result = await client.wait(job)
         else:
             result = await client.run(call.draft, call.attempts, on_submitted)
-        print_result(result, output)
+        print_result(result, output, **read)
         if not (output.json or brief):
             took = render.duration(1000 * (time.monotonic() - began))
             render.note_field("done", f"in {took}; {in_credits(result.paid_micro, rough=True)}")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from quorate.cli import render
 from quorate.cli.global_options import OutputOptions
@@ -12,9 +12,20 @@ from quorate.client.formatting.mpc_results import plain_value, value_lines
 from quorate.client.results import Result
 from quorate.model.mpc_session import TWO_CAN_READ
 
+if TYPE_CHECKING:
+    from quorate.products.shares.client.tables import DataTable
+
 
 def operators_as_data(operators: Sequence[str]) -> dict[str, Any]:
     return {"privacy": "shares", "operators": sorted(operators), "who_could_read": TWO_CAN_READ}
+
+
+def report_tables(tables: Sequence[DataTable], output: OutputOptions) -> dict[str, Any]:
+    """Notes what was guessed or left out, once the columns are read. Returns the same for --json."""
+    for table in () if output.json else tables:
+        if not table.is_plain:
+            render.note_field("read", table.reading)
+    return {"tables": [{"name": t.name, "rows": t.rows, "dropped": t.dropped, "reading": t.reading} for t in tables]}
 
 
 def print_with_operators(result: Result, output: OutputOptions) -> None:
@@ -23,10 +34,10 @@ def print_with_operators(result: Result, output: OutputOptions) -> None:
     print_result(result, output)
 
 
-def print_result(result: Result, output: OutputOptions) -> None:
+def print_result(result: Result, output: OutputOptions, **more: Any) -> None:
     paid = result.paid_micro if result.outcome.settlement else None
     about = {"job": result.job, **operators_as_data(result.operators), "wrong": result.wrong, "paid_micro": paid}
-    print_value(result.value(), output, about)
+    print_value(result.value(), output, about | more)
     for operator in () if output.json else result.wrong:
         render.note_field("warning", f"{operator} gave a wrong share; this result is from the other two, and is right")
 

@@ -15,6 +15,7 @@ from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import PAID, WORLD, Kind, epilogue
+from quorate.cli.job_options import ReadingOptions
 
 if TYPE_CHECKING:
     from quorate.cli.option_cache import PreparedApp
@@ -26,7 +27,7 @@ AVERAGE = "average"
 READ = (errors.BadProposal, errors.RevealingPlan, errors.MissingExtra)
 TABLE = (errors.BadTable, errors.OwnerShape, errors.OwnerRange, errors.RowsNotAligned, errors.OwnerWithdrew)
 ProposalFolder = Annotated[Path, Parameter(help="The folder that propose has made.")]
-OwnTable = Annotated[Path | None, Parameter(help="Your table, as CSV or Parquet; for an average, your .npy file.")]
+OwnTable = Annotated[Path | None, Parameter(help="Your table; for an average, your vector as .npy or text.")]
 
 
 @Parameter(name="*")
@@ -129,7 +130,7 @@ def _show(reading: ProposalReading) -> None:
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
-class OwnerOptions:
+class OwnerOptions(ReadingOptions):
     """How an owner joins."""
 
     yes: bool = False
@@ -153,7 +154,9 @@ def join(
     command checks it and its draw, and wraps your keys for the three operators. Until then you can withdraw.
     """
     from quorate import shares  # noqa: F401
+    from quorate.products.shares.cli.arguments import reading_of
     from quorate.products.shares.client.owners.blocking import joiner_of, require_agreed
+    from quorate.products.shares.client.owners.inputs import opened
 
     joiner = joiner_of(proposal)
     how = how or OwnerOptions()
@@ -166,15 +169,18 @@ def join(
     if table is not None and not (joiner.has_joined or how.yes or how.agree):
         _ask(joiner.reading.id, output)
     again = f"quorate shares join {proposal}"
+    source = opened(joiner.work, table, reading_of(how))
+    read: dict[str, Any] = {"tables": []}
     if table is not None or joiner.has_joined:
-        joiner.join(table, how.allow)
+        joiner.join(source, how.allow)
+        read = _report(source, output)
         if joiner.work.deviation and not output.json:
             _field("epsilon", f"{joiner.epsilon_spent:.3g} of {how.epsilon_budget:g} spent in all your averages")
         foreground.on_interruption(f"interrupted; to go on: {again}")
         waiting = f"up to {how.wait:g} s for the proposer's job"
         job = foreground.run(lambda: joiner.keys_when_drawn(how.wait, lambda: render.note_field("waiting", waiting)))
     if output.json:
-        about = {"proposal": joiner.reading.id, "reading": joiner.reading.lines}
+        about = {"proposal": joiner.reading.id, "reading": joiner.reading.lines, **read}
         render.say_json({**about, "joined": joiner.has_joined, "job": job or None, "epsilon": joiner.epsilon_spent})
     elif job:
         _field("keys", f"job {render.short(job)} is as proposed, and its operators get your keys: {joiner.name}.keys")
@@ -183,6 +189,13 @@ def join(
     else:
         _field("next", f"{again} TABLE")
     return 0
+
+
+def _report(source: Any, output: OutputOptions) -> dict[str, Any]:
+    from quorate.products.shares.cli.output import report_tables
+    from quorate.products.shares.client.tracing.tracer import tables_in
+
+    return report_tables(tables_in(source), output)
 
 
 def _ask(name: str, output: OutputOptions) -> None:
@@ -195,7 +208,7 @@ def _ask(name: str, output: OutputOptions) -> None:
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
-class GatherOptions:
+class GatherOptions(ReadingOptions):
     """How a proposer waits and pays."""
 
     wait: float = 300
@@ -220,6 +233,7 @@ def gather(
     from quorate import shares  # noqa: F401
     from quorate.cli.explain_output import print_quote
     from quorate.cli.run_summary import operators_line
+    from quorate.products.shares.cli.arguments import reading_of
     from quorate.products.shares.cli.output import operators_as_data, print_value
     from quorate.products.shares.client.owners.gather import Gatherer
 
@@ -233,13 +247,14 @@ def gather(
             (render.say_json if output.json else print_quote)(await gatherer.quote())
             return 0
         foreground.on_interruption(f"interrupted; to go on: quorate shares gather {proposal}")
-        found = await gatherer.gather(table, asked.wait)
+        read = _report(gatherer.give(table, reading_of(asked)), output)
+        found = await gatherer.gather(None, asked.wait)
         if not output.json:
             render.note_field("owners", f"{', '.join(found.owners)}; only you learn the answer")
             for name, why in found.dropped.items():
                 render.note_field("left out", f"{name}: {why}")
             render.note(operators_line(found.result.operators, "computed"))
-        about = {"job": found.job, "owners": found.owners, "dropped": found.dropped}
+        about = {"job": found.job, "owners": found.owners, "dropped": found.dropped, **read}
         value = _saved(found.value, asked.out) if asked.out else found.value
         print_value(value, output, about | operators_as_data(found.result.operators))
         return 0

@@ -22,6 +22,7 @@ from quorate.products.shares.cli.arguments import named, secrets_of, value_of
 from quorate.products.shares.cli.function_call import ReadyCall, previewed, ready
 from quorate.products.shares.cli.scripts import as_script, function_in
 from quorate.products.shares.client.program import SharesProgram
+from quorate.products.shares.client.tracing.tracer import tables_in
 
 HONOURED = (
     *FOR_SHARES,
@@ -68,7 +69,7 @@ def _preview(options: JobOptions, words: Sequence[str], key: str, output: Output
     with as_script(path := _script(options, words)):
         program, arguments = _bound(path, options)
         value = program.preview(**arguments)
-    return previewed(value, output)
+    return previewed(value, tables_in(arguments), output)
 
 
 def _script(options: JobOptions, words: Sequence[str]) -> Path:

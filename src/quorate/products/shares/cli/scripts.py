@@ -15,24 +15,22 @@ import types
 from collections.abc import Iterator
 from pathlib import Path
 
-from quorate.client.drafting.input_sources import content_of
+from quorate.client.drafting.input_sources import python_source
 from quorate.errors import BadScript, InvalidField, QuorateError
-from quorate.model.units import MIB
 from quorate.products.shares.client.program import SharesProgram
 
-SCRIPT_BYTES_MAX = 16 * MIB
 MODULE = "__shares__"
 DEFINITIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef, ast.Import, ast.ImportFrom)
 
 
 def function_in(path: Path, entry: str) -> tuple[str, SharesProgram]:
     """The name and the function. Call it inside `as_script`."""
-    if path.suffix != ".py":
+    if path.suffix.lower() != ".py":
         said = f"{path.name} is no Python script, and only a plan can run on shares"
         raise InvalidField(
             said, field="privacy", fix="write a function with @qs.program: see docs/guides/privacy/shares.md"
         )
-    statements = ast.parse(content_of(path, "program", SCRIPT_BYTES_MAX), str(path)).body
+    statements = ast.parse(python_source(path), str(path)).body
     module = sys.modules[MODULE] = types.ModuleType(MODULE)
     module.__file__ = str(path)
     exec(compile(ast.Module(_defining(statements), []), str(path), "exec", dont_inherit=True), vars(module))

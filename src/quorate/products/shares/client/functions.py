@@ -13,7 +13,7 @@ from quorate.products.shares.client.tables.fixed_point import PLACES_MAX
 from quorate.products.shares.client.tracing.leak_check import marked
 from quorate.products.shares.client.tracing.refusals import unsupported
 from quorate.products.shares.client.tracing.secret import SUPPORTED, TRACING, Secret, apply, secrets_in, shared
-from quorate.products.shares.client.tracing.tracer import PublicValue
+from quorate.products.shares.client.tracing.tracer import PublicValue, require_weights_kept
 
 T = TypeVar("T")
 
@@ -32,6 +32,7 @@ min, max, argmin, argmax, any, all = map(_as_in_numpy, ("min", "max", "argmin", 
 abs, minimum, maximum, clip = map(_as_in_numpy, ("abs", "minimum", "maximum", "clip"))
 dot, outer, stack, concatenate = map(_as_in_numpy, ("dot", "outer", "stack", "concatenate"))
 histogram, cov, corrcoef = map(_as_in_numpy, ("histogram", "cov", "corrcoef"))
+median, quantile, percentile = map(_as_in_numpy, ("median", "quantile", "percentile"))
 sqrt, log, exp, round, solve, inv = (
     _as_in_numpy(name, "Your machine does it, after the operators have finished.")
     for name in ("sqrt", "log", "exp", "round", "solve", "inv")
@@ -44,6 +45,8 @@ def secret(values: Any, *, places: int | None = None, range: Sequence[Any] | Non
     if isinstance(values, Secret) and places is None and range is None:
         return values
     column = column_of(values, "secret", places, range)
+    if places is None:
+        require_weights_kept(column, values)
     return shared(column) if TRACING.get() else column
 
 

@@ -1,4 +1,4 @@
-"""The functions that come with Quorate, as `qs.library`. They use nothing that your own functions cannot use.
+"""The functions that come with Quorate, as `qs.library`.
 
     qs.library.mean.run(qs.table("patients.csv")["age"])
 
@@ -14,15 +14,17 @@ from typing import Any
 
 import numpy as np
 
-from quorate.errors import BadTable, InvalidField
+from quorate.errors import BadTable, CouldOverflow, InvalidField
 from quorate.products.shares.client import functions as qs
 from quorate.products.shares.client.program import program
 from quorate.products.shares.client.tables import DataTable, column_of
+from quorate.products.shares.client.tracing.wide_products import sums_of_products
 
 TRAINING_STEPS, TRAINING_STEPS_MAX = 8, 40
 BENDS, SLOPES = np.array([1.5, 4]), np.array([0.152, 0.068])
 """Five straight lines that stay within 0.03 of the sigmoid. Operators can compare, but they cannot divide."""
 INTERCEPT = "(intercept)"
+QUARTILES = (0.25, 0.5, 0.75)
 
 
 @program
@@ -40,7 +42,22 @@ def variance(values: Any, sample: bool = False) -> Any:
     """Divides by the number of values, or for a `sample` by one less."""
     if sample and values.size < 2:
         raise InvalidField("one value has no variance", field="sample", fix="give at least two")
-    return qs.var(values, ddof=int(sample))
+    try:
+        return qs.var(values, ddof=int(sample))
+    except CouldOverflow as fault:
+        return _scatter(_wide([values], fault))[0, 0] / (values.size - int(sample))
+
+
+@program
+def median(values: Any) -> Any:
+    return qs.median(values)
+
+
+@program
+def quantile(values: Any, q: float | Sequence[float] = QUARTILES) -> Any:
+    """As in numpy: `q` is from 0 to 1, and values between two rows are interpolated. Several are named by their `q`."""
+    found = qs.quantile(values, qs.public(q))
+    return dict(zip((f"{level:.15g}" for level in np.ravel(q)), found.ravel(), strict=True)) if np.ndim(q) else found
 
 
 @program
@@ -63,7 +80,12 @@ def correlation(table: Any, columns: Sequence[str]) -> Any:
     """Pearson's coefficient of two columns, or the matrix for more."""
     if len(columns) < 2:
         raise InvalidField("only one is named", field="columns", fix="name at least two")
-    matrix = qs.corrcoef(table[list(columns)].T)
+    try:
+        matrix = qs.corrcoef(table[list(columns)].T)
+    except CouldOverflow as fault:
+        scatter = _scatter(_wide([table[name] for name in columns], fault))
+        deviations = qs.sqrt(np.diag(scatter))
+        matrix = qs.clip(scatter / qs.outer(deviations, deviations), -1, 1)
     return matrix[0, 1] if len(columns) == 2 else matrix
 
 
@@ -71,30 +93,34 @@ def correlation(table: Any, columns: Sequence[str]) -> Any:
 def regression(table: Any, target: str, on: Sequence[str]) -> Any:
     """Least squares. The operators add up products, and your machine solves the small system of equations."""
     _require_others(target, on)
-    data = table[[*on, target]]
-    sums = qs.sum(data, axis=0)
-    top = qs.concatenate([np.array([len(data)]), sums])
-    system = np.vstack([top, np.column_stack([sums, data.T @ data])])
+    try:
+        data = table[[*on, target]]
+        sums = qs.sum(data, axis=0)
+        top = qs.concatenate([np.array([len(data)]), sums])
+        system = np.vstack([top, np.column_stack([sums, data.T @ data])])
+    except CouldOverflow as fault:
+        system = _wide([table[name] for name in (*on, target)], fault)
     return dict(zip([INTERCEPT, *on], qs.solve(system[:-1, :-1], system[:-1, -1]), strict=True))
 
 
 @program
-def score(table: Any, on: Sequence[str], weights: Any, bias: Any = 0) -> Any:
-    """The probability that a logistic regression gives to each row."""
-    return qs.sigmoid(_layer(table[list(on)], weights, bias))
+def score(table: Any, on: Sequence[str], weights: Any, bias: Any = 0, units: Any = (), factor: float = 1) -> Any:
+    """The probability that a logistic regression gives to each row. If there are `units`, each column is first divided
+    by its own. The score is multiplied by `factor`."""
+    return qs.sigmoid(_layer(_features(table, on, units), weights, bias) * factor)
 
 
 @program
-def classify(table: Any, on: Sequence[str], weights: Any, bias: Any = 0) -> Any:
+def classify(table: Any, on: Sequence[str], weights: Any, bias: Any = 0, units: Any = ()) -> Any:
     """The class of each row. With a vector of weights it is 1 if the score is above 0. With a matrix, which has one
     column for each class, it is the class with the highest score."""
-    return _class_of(_layer(table[list(on)], weights, bias))
+    return _class_of(_layer(_features(table, on, units), weights, bias))
 
 
 @program
-def network(table: Any, on: Sequence[str], layers: Sequence[tuple[Any, Any]]) -> Any:
+def network(table: Any, on: Sequence[str], layers: Sequence[tuple[Any, Any]], units: Any = ()) -> Any:
     """The class of each row, from layers of (weights, bias) with ReLU between them."""
-    values = table[list(on)]
+    values = _features(table, on, units)
     for weights, bias in layers[:-1]:
         values = qs.relu(_layer(values, weights, bias))
     return _class_of(_layer(values, *layers[-1]))
@@ -123,12 +149,13 @@ def train(data: Mapping[str, Any], steps: int = TRAINING_STEPS) -> Any:
         return weights + qs.rescale((y - lines) @ x * rate, 6)
 
     weights = qs.repeat(steps - 1, step, qs.rescale((y - 0.5) @ x * rate, 6))
-    return dict(zip(data["names"], data["back"] @ weights, strict=True))
+    found = zip(data["names"], data["back"] @ weights, data["units"], strict=True)
+    return {name: weight * unit for name, weight, unit in found}
 
 
 def training_set(table: DataTable, target: str, on: Sequence[str]) -> dict[str, Any]:
     """Makes the features uncorrelated and equally large on this machine, so that few steps are enough. `back` turns
-    the weights into those of the original columns."""
+    the weights into those of the original columns, each in its own unit, so that a small one keeps its digits."""
     _require_others(target, on)
     labels = table[target].values
     for at in np.flatnonzero((labels != 0) & (labels != 1))[:1]:
@@ -138,13 +165,26 @@ def training_set(table: DataTable, target: str, on: Sequence[str]) -> dict[str, 
     if np.linalg.matrix_rank(plain / np.maximum(abs(plain).max(axis=0), 1e-18)) <= len(on):
         raise InvalidField("a column is constant, or follows from the others", field="on", fix="leave it out")
     back = np.linalg.inv(np.linalg.qr(plain, mode="r")) * table.rows**0.5
-    places = int(np.clip(14 - np.log10(abs(back).max()), 0, 14))
+    units = abs(back).max(axis=1)
     return {
         "names": [INTERCEPT, *on],
         "features": column_of(plain @ back, "features", 4),
         "target": column_of(labels, target, 0, (0, 1)),
-        "back": column_of(back, "scales", places),
+        "back": column_of(back / units[:, None], "scales", 14, (-1, 1)),
+        "units": units.tolist(),
     }
+
+
+def _wide(columns: Sequence[Any], fault: CouldOverflow) -> Any:
+    products = sums_of_products(columns)
+    if products is None:
+        raise fault
+    return products
+
+
+def _scatter(products: Any) -> Any:
+    """The sums of products of the distances from the means."""
+    return products[1:, 1:] - qs.outer(products[0, 1:], products[0, 1:]) / products[0, 0]
 
 
 def _among(keys: Any, wanted: Any) -> Any:
@@ -162,13 +202,24 @@ def _require_others(target: str, on: Sequence[str]) -> None:
         raise InvalidField("is no list of different columns", field="on", fix="name each once, and not the target")
 
 
-def _layer(values: Any, weights: Any, bias: Any) -> Any:
+def _features(table: Any, on: Sequence[str], units: Sequence[Any]) -> Any:
+    if not units:
+        return table[list(on)]
+    return qs.stack([table[name] / unit for name, unit in zip(on, units, strict=True)], 1)
+
+
+def require_layer(inputs: tuple[int, ...], weights: Any, bias: Any) -> None:
+    """`inputs` is the shape of what the layer gets."""
     shape = np.shape(weights)
-    if values.ndim != 2 or len(shape) > 2 or shape[:1] != values.shape[1:]:
-        said = f"the shape {shape} does not fit {values.shape[-1]} inputs"
+    if len(inputs) != 2 or len(shape) > 2 or shape[:1] != inputs[1:]:
+        said = f"the shape {shape} does not fit {inputs[-1]} inputs"
         raise InvalidField(said, field="weights", fix="give one weight, or one row of weights, for each input")
     if np.shape(bias) not in ((), (1,), shape[1:]):
         raise InvalidField(f"{np.size(bias)} numbers", field="bias", fix="give one, or one for each output")
+
+
+def _layer(values: Any, weights: Any, bias: Any) -> Any:
+    require_layer(values.shape, weights, bias)
     return values @ weights + bias
 
 

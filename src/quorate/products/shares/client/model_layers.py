@@ -7,7 +7,7 @@ would give the input back.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from math import prod
+from math import floor, log10, prod
 from typing import Any
 
 from quorate.client.draft import Draft
@@ -16,6 +16,7 @@ from quorate.execute.models.numpy_arrays import unpacked_arrays
 from quorate.execute.models.split.worker_messages import FirstLayers
 from quorate.products.shares.client.functions import relu, secret
 from quorate.products.shares.client.program import SharesProgram
+from quorate.products.shares.client.tables.fixed_point import PLACES_MAX
 
 PLACES = 5
 
@@ -37,6 +38,13 @@ OPERATORS: Mapping[str, Callable[..., Any]] = {
 }
 
 
+def _hidden(array: Any) -> Any:
+    """An array of small numbers keeps three digits of its largest."""
+    largest = abs(array).max(initial=0)
+    needed = 2 - floor(log10(largest)) if 0 < largest < 1 else 0
+    return secret(array, places=min(max(PLACES, needed), PLACES_MAX))
+
+
 def draft_on_shares(layers: FirstLayers, tensors: bytes, options: Mapping[str, Any]) -> Draft:
     """The value of its result is the bottleneck, by its name. Raises NotOnShares."""
     if others := [step.operator for step in layers.steps if step.operator not in OPERATORS]:
@@ -50,5 +58,5 @@ def draft_on_shares(layers: FirstLayers, tensors: bytes, options: Mapping[str, A
         return {step.output: values[step.output]}
 
     arrays = unpacked_arrays(layers.weights) | unpacked_arrays(tensors)
-    hidden = {name: secret(array.astype(float), places=PLACES) for name, array in arrays.items()}
+    hidden = {name: _hidden(array.astype(float)) for name, array in arrays.items()}
     return SharesProgram(first_layers, {"places": PLACES, **options}).draft(hidden)

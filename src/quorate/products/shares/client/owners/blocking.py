@@ -21,6 +21,7 @@ from quorate.client.keyring import USER, keyring_of
 from quorate.errors import BadProposal, InvalidField
 from quorate.node.config import home_folder, load_genesis
 from quorate.products.shares.client.owners.gather import KEYS_MINUTES, WAIT_S, Gathered, Gatherer
+from quorate.products.shares.client.owners.inputs import opened
 from quorate.products.shares.client.owners.join import Joiner
 from quorate.products.shares.client.owners.noise import EPSILON_BUDGET
 from quorate.products.shares.client.owners.proposal_folder import FolderName
@@ -85,12 +86,13 @@ def join(
 ) -> str:
     """Joins the proposal whose id is `agree` with a table or a vector. Then it waits for the job, checks it, gives it
     the keys, and returns its id. If none comes, it returns an empty text: call it again. Further options are
-    `epsilon_budget`, the most that all your averages with noise may spend, `home` and `user`."""
+    `epsilon_budget`, the most that all your averages with noise may spend, `home`, `user`, and those with which
+    `qs.table` reads a file, such as `decimal`."""
     budget = at.pop("epsilon_budget", EPSILON_BUDGET)
-    joiner = joiner_of(folder, **at)
+    joiner = joiner_of(folder, at.pop("home", None), at.pop("user", USER))
     joiner.epsilon_budget = budget
     require_agreed(joiner, agree)
-    joiner.join(table, allow)
+    joiner.join(opened(joiner.work, table, at), allow)
     return _run(lambda: joiner.keys_when_drawn(wait_s))
 
 
@@ -109,14 +111,17 @@ def gather(
     **at: Any,
 ) -> Gathered:
     """Runs your proposal, with your own `table` if you are an owner. It waits up to `wait_s` for the others to join,
-    and as long for their keys. After OwnersMissing, call it again. Also takes `home` and `user`."""
+    and as long for their keys. After OwnersMissing, call it again. Also takes `home`, `user`, and the options with
+    which `qs.table` reads a file."""
+    home, user = at.pop("home", None), at.pop("user", USER)
 
     async def work(client: Client) -> Gathered:
         gatherer = Gatherer(client, folder)
         gatherer.keys_minutes, gatherer.budget_micro = keys_minutes, budget_micro
-        return await gatherer.gather(table, wait_s)
+        gatherer.give(table, at)
+        return await gatherer.gather(None, wait_s)
 
-    return _with_client(work, **at)
+    return _with_client(work, home, user)
 
 
 def _with_client(work: Callable[[Client], Awaitable[T]], home: Home = None, user: str = USER) -> T:

@@ -7,7 +7,7 @@ job. Who drops out of it is left out, as long as `least` owners remain.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Generic, TypeVar
 
@@ -28,6 +28,7 @@ from quorate.model.units import JobId
 from quorate.model.views import Quote
 from quorate.privacy.tier import PlanInputs
 from quorate.products.shares.client.drafts import plan_draft
+from quorate.products.shares.client.owners.inputs import opened
 from quorate.products.shares.client.owners.join import Joiner, require_aligned
 from quorate.products.shares.client.owners.proposal_folder import JOB, LOOK_S, FolderName, ProposalFolder, require_time
 
@@ -89,14 +90,21 @@ class Gatherer:
         answers = await self._collected(range(len(self.papers.names)), self._joined, 0, "join")
         return await self._client.quote(self._draft(list(answers.given.values())))
 
+    def give(self, source: Any, reading: Mapping[str, Any]) -> Any:
+        """Joins with the proposer's own table or vector, and returns it. `reading` has keywords of `qs.table`."""
+        if self._own:
+            source = opened(self._own.work, source, reading)
+            self._own.join(source)
+        elif source is not None or reading:
+            field = min(reading, default="table").replace("_", "-")
+            raise BadProposal("you are none of its owners", field=field, fix="leave it out")
+        return source
+
     async def gather(self, source: Any = None, wait_s: float = WAIT_S) -> Gathered:
         """`source` is the proposer's own table. It waits up to `wait_s` for owners to join, and as long for their keys.
         Raises OwnersMissing if too few have answered by then; it can be called again."""
         require_time(wait_s, "wait")
-        if self._own:
-            self._own.join(source)
-        elif source is not None:
-            raise BadProposal("you are none of its owners", field="table", fix="leave it out")
+        self.give(source, {})
         kept = await self._once("job", _KeptJob, lambda: self._submitted(wait_s))
         keys = await self._once("keys", _KeptKeys, lambda: self._keys(kept, wait_s))
         job = kept.job.hex()

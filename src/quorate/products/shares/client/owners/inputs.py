@@ -4,20 +4,23 @@ from __future__ import annotations
 
 import io
 import os
-from pathlib import Path
+import re
+import unicodedata
+from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 import numpy as np
 
-from quorate.client.drafting.input_sources import content_of
 from quorate.crypto.digests import digest, keyed
-from quorate.errors import BadTable, OwnerRange, OwnerShape, RowsNotAligned
+from quorate.errors import BadTable, InvalidField, OwnerRange, OwnerShape, RowsNotAligned
+from quorate.files.saved_text import decode_text, read_bytes
 from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.products.shares.client.owners.proposal_summary import ProposedWork
 from quorate.products.shares.client.tables import FILE_BYTES_MAX, Column, DataTable, table
 
 NO_ROWS = Digest(bytes(DIGEST_BYTES))
 ASK = "or ask the proposer for another proposal"
+_SWAPPED_MARKS = str.maketrans(",.", ".,")
 
 
 class OwnNumbers(NamedTuple):
@@ -28,17 +31,33 @@ class OwnNumbers(NamedTuple):
     prints: list[Digest]
 
 
+def opened(work: ProposedWork, source: Any, reading: Mapping[str, Any]) -> Any:
+    """The table or the vector, or None for None. `reading` has keywords of `qs.table`."""
+    if work.is_average and isinstance(source, str | os.PathLike):
+        _require_none(reading.keys() - {"decimal"}, "a vector is no table")
+        return _vector_in(os.fspath(source), work.shapes[0][-1], reading.get("decimal") or ".")
+    if source is None or work.is_average or isinstance(source, DataTable):
+        _require_none(set(reading), "there is no file to read")
+        return source
+    _require_none(reading.keys() & {"columns", "places", "ranges", "categories"}, "the proposal states them")
+    return table(source, **reading)
+
+
+def _require_none(options: set[str], reason: str) -> None:
+    if options:
+        raise InvalidField(reason, field=min(options).replace("_", "-"), fix="leave it out")
+
+
 def numbers_of(work: ProposedWork, position: int, source: Any) -> OwnNumbers:
     columns, length = [work.columns[at] for at in work.own[position]], work.shapes[position][-1]
+    given, key = opened(work, source, {}), work.sheet.key
     if work.is_average:
-        return _of_vector(_vector(source), columns[0], length, work.sheet.clip)
-    given, key = source if isinstance(source, DataTable) else table(source), work.sheet.key
+        return _of_vector(_vector(given), columns[0], length, work.sheet.clip)
+    _read_columns(given, columns, key)
     if given.rows != length:
-        raise OwnerShape(f"it has {given.rows:,} rows", field=given.name, limit=f"{length:,}", fix=f"correct it, {ASK}")
-    for name in filter(None, (key, *(column.name for column in columns))):
-        if not given.titles(name):
-            raise OwnerShape(f"it has no column {name}", field=given.name, fix=f"add it, {ASK}")
-    keys = given.texts(key) if key else []
+        said = f"it has {given.rows:,} rows" + (f" after {given.dropped:,} were left out" if given.dropped else "")
+        raise OwnerShape(said, field=given.name, limit=f"{length:,}", fix=f"correct it, {ASK}")
+    keys = [unicodedata.normalize("NFC", text) for text in given.texts(key)] if key else []
     if len(set(keys)) < len(keys):
         raise RowsNotAligned(f"two rows have the same {key}", field=given.name, fix="give each one row")
     order = sorted(range(length), key=keys.__getitem__) if key else slice(None)
@@ -47,11 +66,19 @@ def numbers_of(work: ProposedWork, position: int, source: Any) -> OwnNumbers:
     return OwnNumbers([_integers(given, column)[order] for column in columns], rows, prints)
 
 
+def _read_columns(given: DataTable, columns: list[Column], key: str) -> None:
+    names = [column.name for column in columns]
+    for name in filter(None, (key, *names)):
+        if not given.titles(name):
+            fix = f"add it, give --header-row or --sheet, {ASK}"
+            raise OwnerShape(f"it has no column {name}, but {', '.join(given)[:200]}", field=given.name, fix=fix)
+    places = {one.name: one.places for one in columns if not one.categories}
+    given.state(places, {}, {one.name: one.categories for one in columns if one.categories})
+    given.use(names, texts=[key] if key else [])
+
+
 def _integers(given: DataTable, asked: Column) -> Any:
     name = asked.name
-    given.state(
-        {} if asked.categories else {name: asked.places}, {}, {name: asked.categories} if asked.categories else {}
-    )
     integers = given[name].integers
     for at in np.flatnonzero((integers < asked.low) | (integers > asked.high))[:1]:
         said = f"{given[name].values[at]} is outside its range"
@@ -59,13 +86,32 @@ def _integers(given: DataTable, asked: Column) -> Any:
     return integers
 
 
+def _vector_in(path: str, length: int, decimal: str) -> Any:
+    """From a `.npy` file, or a text with one number in each line."""
+    if decimal not in (".", ","):
+        raise InvalidField(repr(decimal), field="decimal", fix="give . or ,")
+    data = read_bytes(path, "vector", FILE_BYTES_MAX)
+    if data.startswith(b"\x93NUMPY"):
+        return _vector(io.BytesIO(data))
+    text = decode_text(data, path, "vector", BadTable)
+    numbers: list[float] = []
+    for word in re.finditer(r"\S+", text):
+        if len(numbers) == length:
+            raise OwnerShape("it has too many numbers", field="vector", limit=f"{length:,}", fix=f"correct it, {ASK}")
+        try:
+            numbers.append(float(word[0] if decimal == "." else word[0].translate(_SWAPPED_MARKS)))
+        except ValueError:
+            line = text.count("\n", 0, word.start()) + 1
+            said = f"it is no list of numbers: line {line} of {path} has {word[0][:40]!r}"
+            fix = "write one number in each line, without marks for thousands; for decimal commas give --decimal ,"
+            raise BadTable(said, field="vector", fix=fix) from None
+    return np.array(numbers)
+
+
 def _vector(source: Any) -> Any:
-    """From an array, a `.npy` file, or a text with one number in each line."""
     try:
-        if isinstance(source, str | os.PathLike):
-            data = content_of(Path(source), "vector", FILE_BYTES_MAX)
-            is_array = data.startswith(b"\x93NUMPY")
-            source = np.load(io.BytesIO(data), allow_pickle=False) if is_array else data.decode().split()
+        if isinstance(source, io.BytesIO):
+            source = np.load(source, allow_pickle=False)
         return np.asarray(source, float).ravel()
     except (ValueError, TypeError, EOFError, MemoryError):
         fix = "give an array, a .npy file, or a text with one number in each line"
@@ -80,6 +126,9 @@ def _of_vector(vector: Any, asked: Column, length: int, clip: int) -> OwnNumbers
     if clip and np.isfinite(norm := np.linalg.norm(scaled)):
         scaled = np.trunc(scaled * min(1, clip / max(norm, 1)))  # rounding up could make it longer again
     whole = np.rint(scaled)
+    if vector.any() and not whole.any():
+        said = f"rounding to {asked.places} places would wipe out all its numbers"
+        raise BadTable(said, field="vector", fix="ask the proposer for more --places, or agree on a smaller unit")
     for at in np.flatnonzero(~((whole >= max(asked.low, -(2**62))) & (whole <= min(asked.high, 2**62))))[:1]:
         said = f"{vector[at]:g} is outside its range"
         raise OwnerRange(said, field=f"vector[{at}]", limit=str(asked), fix=f"correct it, {ASK}")

@@ -52,6 +52,12 @@ class _KeptJoin(msgspec.Struct, frozen=True):
     key: bytes
     prints: list[bytes]
     file: bytes
+    numbers: bytes = b""
+    """A digest. The same cells are other numbers with another decimal mark. Releases up to 0.2.0 did not keep it."""
+
+
+def _digest_of(numbers: OwnNumbers) -> bytes:
+    return blob_digest(b"".join(np.sort(array).tobytes() for array in numbers.arrays))
 
 
 def require_aligned(papers: ProposalFolder, consents: Collection[Consent]) -> None:
@@ -105,7 +111,7 @@ class Joiner:
             self.papers.require_open()
             self._keyring.keep_paper(self.papers.id, "joined", self._sealed(numbers, allow))
         kept = self._kept()
-        if numbers and numbers.prints != kept.prints:
+        if numbers and (numbers.prints != kept.prints or kept.numbers not in (b"", _digest_of(numbers))):
             raise errors.InvalidField(
                 "you have joined with other numbers", field="table", fix="leave it out, or withdraw"
             )
@@ -137,7 +143,7 @@ class Joiner:
             self._note_use(numbers, allow)
         signature = identity.sign(CONSENT_DOMAIN, self._draw_verifier.network, value_digest(consent))
         file = JoinedFile(SignedConsent(consent, identity.bundle, signature), blobs)
-        return msgspec.msgpack.encode(_KeptJoin(key, list(numbers.prints), encode(file)))
+        return msgspec.msgpack.encode(_KeptJoin(key, list(numbers.prints), encode(file), _digest_of(numbers)))
 
     def _noised(self, array: Any) -> Any:
         if not (deviation := self.work.deviation):

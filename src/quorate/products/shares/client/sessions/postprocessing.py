@@ -79,7 +79,7 @@ _IN_FRACTIONS = _of_numpy(
     "add subtract multiply divide floor_divide remainder power negative absolute floor ceil trunc matmul "
     "less less_equal greater greater_equal equal not_equal maximum minimum where sum cumsum var max min argmax argmin"
 ) | {"solve": _solve}
-_IN_FLOATS = _of_numpy("sqrt cbrt exp exp2 expm1 log log2 log10 log1p tanh sin cos tan arctan rint") | {
+_IN_FLOATS = _of_numpy("sqrt cbrt exp exp2 expm1 log log2 log10 log1p tanh sin cos tan arctan rint quantile") | {
     "sigmoid": sigmoid,
     "det": np.linalg.det,
 }

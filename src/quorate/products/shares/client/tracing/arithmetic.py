@@ -12,8 +12,10 @@ from typing import Any
 
 import numpy as np
 
+from quorate.errors import CouldOverflow
 from quorate.model.mpc_plan import PlanOperation
 from quorate.products.shares.client.sessions.postprocessing import EXACT_ELEMENTS_MAX, fraction_of
+from quorate.products.shares.client.tracing.leak_check import UNMARKED_MAX
 from quorate.products.shares.client.tracing.public_numbers import scaled_of
 from quorate.products.shares.client.tracing.recorder import Scaled
 
@@ -21,6 +23,10 @@ SPARE_BITS = 2
 """A rounding is wrong by up to two units, so two more bits are kept than the places need."""
 DROPPED_BITS_MIN = 3
 """To drop fewer bits is not worth the rounds."""
+WIPED_UNITS = 16
+"""A number of fewer units has not one sure digit after a rounding."""
+WIPED_PRODUCT_MAX = 0.01
+"""Among many numbers some are always near 0. They matter if a factor makes their error larger than this."""
 
 
 def bits_for(places: int) -> int:
@@ -49,7 +55,37 @@ def rescale(x: Scaled, places: int) -> Scaled:
 def coarse(x: Scaled) -> Scaled:
     """Rounds, if the recording says so. A range below 1 keeps as many significant bits: a large factor may follow."""
     bits = x.recording.fraction_bits
-    return x if bits is None else _shifted(x, min(_bits_finer(x.unit, bits), x.gate.bits - 1 - bits))
+    rounded = x if bits is None else _shifted(x, min(_bits_finer(x.unit, bits), x.gate.bits - 1 - bits))
+    for sizes in () if rounded is x else _input_sizes(x):
+        if 0 < sizes.max() < WIPED_UNITS * float(rounded.unit):
+            raise _wiped_out(sizes.max())
+    return rounded
+
+
+def _input_sizes(x: Scaled) -> list[Any]:
+    return [np.ravel(sizes) * float(x.unit) for sizes in x.recording.input_sizes(x.at)]
+
+
+def _wiped_out(size: float) -> CouldOverflow:
+    return CouldOverflow(
+        f"exact numbers have no room, and rounding would wipe out a secret of the size {size:.3g}",
+        fix="choose units in which the columns and weights are of similar size, or state narrower ranges",
+    )
+
+
+def _coarse_factor(x: Scaled, other: Scaled) -> Scaled:
+    """Refuses to lose a small weight that meets a large column."""
+    rounded = coarse(x)
+    if rounded is x:
+        return x
+    unit = float(rounded.unit)
+    given = _input_sizes(other) if other.public is None else [np.abs(other.public.astype(float))]
+    largest = max((sizes.max() for sizes in given), default=0)
+    for sizes in _input_sizes(x):
+        lost = sizes[sizes < WIPED_UNITS * unit].max(initial=0)
+        if lost and unit * largest > WIPED_PRODUCT_MAX:
+            raise _wiped_out(lost)
+    return rounded
 
 
 def _common_unit(values: Sequence[Scaled]) -> Fraction:
@@ -114,9 +150,16 @@ def factors_of(x: Scaled, y: Scaled) -> tuple[Scaled, Scaled]:
 def _as_factor(x: Scaled, other: Scaled) -> Scaled:
     bits = x.recording.fraction_bits
     # The range of a value that is the result of many products says little about its size.
-    if x.public is None or x.kind != "f" or (bits is not None and _bits_finer(other.unit, bits) >= 0):
-        return coarse(x)
+    is_fine = bits is not None and _bits_finer(other.unit, bits) >= 0
+    if x.public is None or x.kind != "f" or (is_fine and not _input_sizes(other) and not _has_small_weight(x)):
+        return _coarse_factor(x, other)
     return scaled_of(x.recording, x.public, int(max(-other.gate.low, other.gate.high) * other.unit).bit_length())
+
+
+def _has_small_weight(x: Scaled) -> bool:
+    """Whether one of a few public numbers would keep less than three digits."""
+    sizes = np.abs(x.public.astype(float))
+    return bool(1 < sizes.size <= UNMARKED_MAX and np.any((sizes > 0) & (sizes < 1000 * float(x.unit))))
 
 
 def product(operation: PlanOperation, x: Scaled, y: Scaled) -> Scaled:

@@ -10,6 +10,7 @@ from typing import Any
 import numpy as np
 from numpy.lib.array_utils import normalize_axis_index, normalize_axis_tuple
 
+from quorate.errors import CouldOverflow
 from quorate.products.shares.client.tracing.arithmetic import aligned, coarse, counted, factors_of, product, truth
 from quorate.products.shares.client.tracing.recorder import Scaled
 
@@ -84,7 +85,7 @@ def _along(a: Scaled, axis: int, part: Any) -> Scaled:
     return a.after("slice", attributes=(axis, chosen.start, len(chosen), chosen.step if len(chosen) > 1 else 1))
 
 
-def _gathered(a: Scaled, axis: Any) -> Scaled:
+def gathered(a: Scaled, axis: Any) -> Scaled:
     """Makes the axes one, and the last."""
     axes = axes_of(a.shape, axis)
     kept = [at for at in range(len(a.shape)) if at not in axes]
@@ -96,7 +97,7 @@ def total(a: Scaled, axis: Any = None, *, keepdims: bool = False) -> Scaled:
     factors = [replace(a, at=at) for at in step.operands] if step and step.operation == "multiply" else []
     if factors and all(x.gate.secret for x in factors):
         # A sum of products costs the bytes of one product.
-        x, y = (_gathered(broadcast_to(factor, a.shape), axis) for factor in factors)
+        x, y = (gathered(broadcast_to(factor, a.shape), axis) for factor in factors)
         return counted(reshape(x.after("dot", y), shape))
     for at in sorted(axes_of(a.shape, axis), reverse=True):
         a = a.after("sum", attributes=[at])
@@ -110,11 +111,16 @@ def cumsum(a: Scaled, axis: int | None = None) -> Scaled:
 
 def var(a: Scaled, axis: Any = None, *, ddof: int = 0, keepdims: bool = False) -> Scaled:
     """From the sum and the sum of squares. Their difference loses nothing, because both are exact integers."""
-    x = _gathered(coarse(a), axis)
+    x = gathered(coarse(a), axis)
     count, plain = x.shape[-1], x.after("sum", attributes=[len(x.shape) - 1])
     if count <= ddof:
         raise ValueError(f"ddof={ddof} needs more than {ddof} values")
-    spread = x.after("dot", x).after("multiply", x.constant(count)).after("subtract", plain.after("multiply", plain))
+    try:
+        squares = x.after("dot", x).after("multiply", x.constant(count))
+        spread = squares.after("subtract", plain.after("multiply", plain))
+    except CouldOverflow as fault:
+        fault.fix += "; qs.library.variance(column) has room for any column of one owner"
+        raise
     return reshape(spread.read_as("f", x.unit**2 / (count * (count - ddof))), reduced_shape(a.shape, axis, keepdims))
 
 

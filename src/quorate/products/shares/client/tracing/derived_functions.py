@@ -71,6 +71,12 @@ def _average(a: Any, axis: Any = None, weights: Any = None) -> Any:
     return np.moveaxis(a, axis, -1) @ weights / np.sum(weights)
 
 
+def _percentile(a: Any, q: Any, axis: Any = None, *, method: str = "linear", keepdims: bool = False) -> Any:
+    # In floats, 99.9 / 100 is not 0.999.
+    levels = np.reshape([float(fraction_of(level) / 100) for level in np.asarray(q, float).flat], np.shape(q))
+    return a.quantile(levels.tolist(), axis, method=method, keepdims=keepdims)
+
+
 def _in_front(a: Any, axis: Any) -> Any:
     """Makes the axes one, and the first."""
     axes = axes_of(a.shape, axis)
@@ -251,6 +257,8 @@ COMPOSED: dict[str, Callable[..., Any]] = {
     "clip": _clip,
     "mean": _mean,
     "average": _average,
+    "median": lambda a, axis=None, *, keepdims=False: np.quantile(a, 0.5, axis, keepdims=keepdims),
+    "percentile": _percentile,
     "std": lambda a, axis=None, *, ddof=0, keepdims=False: np.sqrt(np.var(a, axis, ddof=ddof, keepdims=keepdims)),
     "max": _in_pairs(np.maximum),
     "min": _in_pairs(np.minimum),

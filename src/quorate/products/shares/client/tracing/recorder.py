@@ -12,9 +12,9 @@ import numpy as np
 from quorate.errors import BadPlan
 from quorate.model import mpc_plan as plans
 from quorate.model.mpc_plan import Plan, PlanConstant, PlanInput, PlanOperation, PlanStep
-from quorate.mpc.plans.arrays import constant_of
+from quorate.mpc.plans.arrays import constant_of, moved
 from quorate.mpc.plans.checker import GateList
-from quorate.mpc.plans.circuit import Gate
+from quorate.mpc.plans.circuit import MOVES, Gate
 
 RECORDED_STEPS_MAX = 4 * plans.STEPS_MAX
 """Steps that no output needs are left out in the end, so more are recorded than a plan may have."""
@@ -64,6 +64,26 @@ class Recording:
             self._known[step] = at = self._circuit.step(operation, step.operands, step.attributes)
             self.steps[at] = step
         return self._known[step]
+
+    def input_sizes(self, at: int) -> list[Any]:
+        """The absolute integers of each input that a value only rearranges, scales or rounds, in that value's unit.
+        They may decide a refusal, but never a step: the plan would show them."""
+        found = []
+        factors = {at: 1.0}
+        while factors:
+            at = max(factors)
+            gate, factor = self.gates[at], factors.pop(at)
+            if at in self._inputs:
+                found.append(np.abs(self._inputs[at][1] * factor))
+            elif gate.kind == "slice" and gate.operands[0] in self._inputs:
+                found.append(np.abs(moved(gate, [self._inputs[gate.operands[0]][1]]) * factor))
+            elif gate.kind in MOVES:
+                factors |= dict.fromkeys(gate.operands, factor)
+            elif gate.kind == "subtract" and (shift := self.gates[gate.operands[0]]).kind == "shift":
+                factors[shift.operands[0]] = factor / 2 ** shift.attributes[1]
+            elif gate.kind == "multiply" and (other := self.gates[gate.operands[1]]).low == other.high:
+                factors[gate.operands[0]] = factor * other.low
+        return found
 
     def plan(self, outputs: Sequence[int]) -> tuple[Plan, tuple[Any, ...]]:
         """The plan and its input arrays. An input that no output needs never leaves this machine."""

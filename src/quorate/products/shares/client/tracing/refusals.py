@@ -11,7 +11,8 @@ from typing import Any
 from quorate.errors import NotOnShares, SecretInPython
 
 _INSTEAD = {
-    "histogram": "median nanmedian percentile quantile unique bincount digitize value_counts histogram2d mode",
+    "histogram": "unique bincount digitize value_counts histogram2d mode",
+    "median": "nanmedian",
     "max": "sort partition sort_values nanmax",
     "argmax": "argsort argpartition idxmax",
     "where": "nonzero argwhere flatnonzero select choose compress extract piecewise heaviside loc groupby apply map",

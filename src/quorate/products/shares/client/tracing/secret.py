@@ -18,7 +18,7 @@ import numpy as np
 from quorate.errors import BadPlan, NotOnShares, SecretInPython
 from quorate.products.shares.client.sessions.postprocessing import ON_CLIENT, operand_count
 from quorate.products.shares.client.tables import Column, column_of
-from quorate.products.shares.client.tracing import arithmetic, axes, derived_functions, refusals
+from quorate.products.shares.client.tracing import arithmetic, axes, derived_functions, quantiles, refusals
 from quorate.products.shares.client.tracing.derived_functions import COMPOSED
 from quorate.products.shares.client.tracing.leak_check import require_marked
 from quorate.products.shares.client.tracing.public_numbers import public_array, scaled_of, within_reach
@@ -31,6 +31,7 @@ ON_SHARES: dict[str, Callable[..., Scaled | None]] = {
     **{name: getattr(arithmetic, name) for name in _ARITHMETIC.split()},
     **{name: getattr(axes, name) for name in _ON_AXES.split()},
     "sum": axes.total,
+    "quantile": quantiles.quantile,
 }
 SUPPORTED = frozenset({*ON_SHARES, *COMPOSED, *ON_CLIENT})
 _OTHER_NAMES = {
@@ -42,7 +43,7 @@ _OTHER_NAMES = {
     "to_numpy": "copy",
 }
 _OF_UFUNCS = {"add.reduce": "sum", "add.accumulate": "cumsum", "maximum.reduce": "max", "minimum.reduce": "min"}
-_SUMMARIES = frozenset({"sum", "var", "matmul", "max", "min", "argmax", "argmin", "prod"})
+_SUMMARIES = frozenset({"sum", "var", "matmul", "max", "min", "argmax", "argmin", "prod", "quantile"})
 _KEEP_CATEGORIES = frozenset({"getitem", "reshape", "transpose", "broadcast_to"})
 _TAKE_LISTS = frozenset({"concatenate", "stack", "vstack", "hstack", "column_stack", "getitem"})
 _DTYPES = {"b": np.dtype(bool), "i": np.dtype(np.int64), "f": np.dtype(float)}
@@ -298,7 +299,7 @@ def _dispatched(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any])
     arguments = _prepared(name, arguments, keywords)
     secrets = secrets_in((arguments, keywords))
     if name in ON_CLIENT and any(isinstance(x.value, ClientStep) for x in secrets):
-        return _on_client(name, arguments, keywords)
+        return on_client(name, arguments, keywords)
     if name in COMPOSED:
         return COMPOSED[name](*arguments, **keywords)
     if name in ON_SHARES and (found := _on_shares(name, arguments, keywords, secrets[0].tracing.recording)):
@@ -310,7 +311,7 @@ def _dispatched(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any])
             return derived_functions.divide(x, y)
         if not y.ndim and y.item() in range(EXPONENT_MAX + 1):
             return derived_functions.power(x * 1.0 if kind == "f" else x, int(y))
-    return _on_client(name, arguments, keywords)
+    return on_client(name, arguments, keywords)
 
 
 def _prepared(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any]) -> tuple[Any, ...]:
@@ -357,7 +358,8 @@ def _on_shares(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any], 
     return ON_SHARES[name](*operands, *arguments[count:], **keywords)
 
 
-def _on_client(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any]) -> Secret:
+def on_client(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any]) -> Secret:
+    """A step that the client does after the operators have finished."""
     secrets = secrets_in((arguments, keywords))
     cause = next((x.value.cause for x in secrets if isinstance(x.value, ClientStep)), name)
     raw = any(x.raw for x in secrets) and name not in ("solve", "det")

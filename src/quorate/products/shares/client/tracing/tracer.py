@@ -16,10 +16,10 @@ from quorate.guest.values import NoPlainValue
 from quorate.model.codec import encode
 from quorate.model.mpc_plan import Plan
 from quorate.products.shares.client.sessions.postprocessing import Earlier, packed
-from quorate.products.shares.client.tables import Column, DataTable, column_of, table
+from quorate.products.shares.client.tables import Column, DataTable, aligned, column_of, table
 from quorate.products.shares.client.tables.fixed_point import FOUND_PLACES_MAX
 from quorate.products.shares.client.tracing.arithmetic import bits_for
-from quorate.products.shares.client.tracing.leak_check import marked
+from quorate.products.shares.client.tracing.leak_check import UNMARKED_MAX, marked
 from quorate.products.shares.client.tracing.recorder import Recording, Scaled
 from quorate.products.shares.client.tracing.secret import (
     TRACING,
@@ -52,6 +52,8 @@ class Traced:
     plan: Plan
     arrays: tuple[Any, ...] = field(repr=False)
     finish: bytes = field(repr=False)
+    is_exact: bool = True
+    """False if numbers are rounded for lack of room."""
 
 
 class SecretTable(LikeAnArray, Mapping[str, Any]):
@@ -104,8 +106,9 @@ def trace(function: Callable[..., Any], given: Sequence[Any], named: Mapping[str
     call.apply_defaults()
     for name, value in call.arguments.items():
         call.arguments[name] = _read(value, name, places)
+    least = USUAL_PLACES if places is None else places
     try:
-        return _with_room(function, call, USUAL_PLACES if places is None else places)
+        return aligned(tables_in(call.arguments), lambda: _with_room(function, call, least))
     except (BadPlan, NotOnShares, SecretInPython, AttributeError, ValueError) as fault:
         # numpy wraps some errors, and `hasattr` needs an AttributeError.
         refusal = fault.__cause__ if isinstance(fault, AttributeError | ValueError) else fault
@@ -114,6 +117,22 @@ def trace(function: Callable[..., Any], given: Sequence[Any], named: Mapping[str
         refusal.message = f"{refusal.field}: {refusal.message}" if refusal.field else refusal.message
         refusal.field = _line_of(fault) or title
         raise refusal.with_traceback(None) from None
+
+
+def tables_in(arguments: Any) -> list[DataTable]:
+    found: list[DataTable] = []
+    mapped(arguments, lambda item: found.append(item) if isinstance(item, DataTable) else None)
+    return found
+
+
+def require_weights_kept(column: Column, values: Any) -> None:
+    """A few secret numbers are weights or bounds, so each one matters. `column` is made of `values`."""
+    if column.integers.size > UNMARKED_MAX:
+        return
+    given = np.asarray(values, float)
+    for lost in given[(column.integers == 0) & (given != 0)][:1]:
+        said = f"rounding would wipe out {lost:g}"
+        raise BadTable(said, field=column.name, fix="state up to 18 places for it, use another unit, or write 0")
 
 
 def _line_of(fault: BaseException) -> str:
@@ -139,15 +158,22 @@ def _read(argument: Any, name: str, places: int | None) -> Any:
             return value
         if hasattr(value, "columns") or getattr(getattr(value, "dtype", None), "names", None):
             return table(value, places=_places_of(value, places))
-        try:
-            column = column_of(value, name)
-        except BadTable:
-            if places is None:
-                raise
+        column = column_of(value, name)
+        if places is None:
+            require_weights_kept(column, value)
+        elif _is_long(column, places):
             column = column_of(value, name, places)
         return _TruthValues(column) if np.asarray(value).dtype == bool else column
 
     return mapped(argument, read)
+
+
+def _is_long(column: Column, places: int) -> bool:
+    """Whether the program's places hold for it. A number such as 2e-13 has many places only because it is small."""
+    if column.rounded or column.places <= FOUND_PLACES_MAX:
+        return bool(column.rounded)
+    sizes = np.abs(column.values)
+    return not np.any((sizes > 0) & (sizes < 10.0**-places))
 
 
 def _places_of(frame: Any, places: int | None) -> dict[str, int]:
@@ -195,7 +221,7 @@ def _once(function: Callable[..., Any], call: inspect.BoundArguments, fraction_b
         raise BadPlan(
             "the public arrays are too large", limit=fault.limit, fix="pass the largest as a secret"
         ) from None
-    return Traced(plan, arrays, finish)
+    return Traced(plan, arrays, finish, fraction_bits is None)
 
 
 def _ending(tracing: Tracing, result: Any) -> tuple[list[int], bytes]:

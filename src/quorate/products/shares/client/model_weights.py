@@ -1,0 +1,105 @@
+"""Turns the weights of a trained model into the arguments of `score`, `classify` and `network` of the library.
+
+Weights are exact if the plan has room for that. Otherwise a fixed number of places would wipe out a small weight that
+meets a large column. So columns and neurons are first scaled to at most 1, which changes no class and no probability.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Sequence
+from fractions import Fraction
+from typing import Any
+
+import numpy as np
+
+from quorate.errors import BadTable, CouldOverflow, InvalidField
+from quorate.products.shares.client import library
+from quorate.products.shares.client.functions import public as public_value
+from quorate.products.shares.client.program import SharesProgram
+from quorate.products.shares.client.tables import Column, DataTable, column_of
+
+COMPARED_PLACES = 9
+SCORED_PLACES = 15
+"""A score is not compared, so it has more room."""
+DIGITS_MIN = 3
+"""Of the terms of each row, at least so many digits must outlast the rounding."""
+SIZE_MAX = 1e100
+Layers = Sequence[tuple[Any, Any]]
+
+
+def model_arguments(
+    program: SharesProgram, table: DataTable, on: Sequence[str], layers: Layers, *, public: bool
+) -> dict[str, Any]:
+    """`layers` has (weights, bias) as plain numbers. Raises BadTable if rounding would leave nothing of a row."""
+    columns = [table[name] for name in on]
+    layers = _checked(layers, len(on))
+
+    def arguments(plain: Layers, places: int | None) -> dict[str, Any]:
+        made = []
+        for number, (weights, bias) in enumerate(plain, 1):
+            ending = f" {number}" if program is library.network else ""
+            made.append(
+                [_given(weights, f"weights{ending}", places, public), _given(bias, f"bias{ending}", places, public)]
+            )
+        model = {"layers": made} if program is library.network else {"weights": made[0][0], "bias": made[0][1]}
+        return {"table": table, "on": on, **model}
+
+    with contextlib.suppress(BadTable, CouldOverflow):
+        exact = arguments(layers, None)
+        if program.trace(**exact).is_exact:
+            return exact
+    units = [Fraction(2 ** max(-one.low, one.high).bit_length(), 10**one.places) for one in columns]
+    scaled, factor = _scaled(layers, np.array(units, float))
+    places = SCORED_PLACES if program is library.score else COMPARED_PLACES
+    sizes = abs(np.column_stack([one.values for one in columns]) / np.array(units, float))
+    terms = (sizes @ abs(scaled[0][0]) + abs(scaled[0][1])).reshape(len(sizes), -1).max(axis=1)
+    for at in np.flatnonzero((terms > 0) & (terms < 10.0 ** (DIGITS_MIN - places)))[:1]:
+        said = "the row is so small beside the largest that rounding would wipe it out"
+        fix = "give fewer --places and shorter weights, or put large and small rows into separate tables"
+        raise BadTable(said, field=table.place(on[0], at), fix=fix)
+    return arguments(scaled, places) | {"units": units} | ({"factor": factor} if program is library.score else {})
+
+
+def _checked(layers: Layers, inputs: int) -> Layers:
+    arrays = [(_numbers(weights, "weights"), _numbers(bias, "bias")) for weights, bias in layers]
+    shape = (1, inputs)
+    for weights, bias in arrays:
+        library.require_layer(shape, weights, bias)
+        shape = (1, *weights.shape[1:])
+    return arrays
+
+
+def _numbers(given: Any, name: str) -> Any:
+    with contextlib.suppress(ValueError, TypeError, OverflowError):
+        array = np.array(given)
+        if array.size and array.dtype.kind != "U" and np.all(abs(array.astype(float)) < SIZE_MAX):
+            return array if array.dtype.kind == "i" else array.astype(float)
+    fix = f"give rows of equal length, with numbers below {SIZE_MAX:g}"
+    raise InvalidField("a number is missing, or is none", field=name, fix=fix)
+
+
+def _given(numbers: Any, name: str, places: int | None, public: bool) -> Any:
+    """With `places`, the numbers are at most 1. Without, they are kept exactly, or BadTable is raised."""
+    if places is None:
+        column = column_of(numbers, name)
+        if not np.array_equal(column.values, numbers):
+            raise BadTable("it has too many places", field=name)
+    else:
+        integers = np.asarray(np.rint(numbers * 10**places), np.int64)
+        column = Column(f"scaled {name}", integers, places, -(10**places), 10**places)
+    return public_value(column.values) if public else column
+
+
+def _scaled(layers: Layers, units: Any) -> tuple[Layers, float]:
+    """The layers for inputs that are divided by `units`, and the number by which their last outputs are divided.
+    A positive factor passes through ReLU, so each hidden neuron can have its own."""
+    scaled = []
+    for number, (plain, bias) in enumerate(layers, 1):
+        weights = (plain.T * units).T
+        units = np.maximum(abs(weights).max(axis=0), abs(bias))
+        if number == len(layers):
+            units = np.max(units)
+        divisors = np.where(units > 0, units, 1)
+        scaled.append((weights / divisors, bias / divisors))
+    return scaled, float(divisors)
