@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import re
 from collections.abc import Iterator
 
@@ -13,6 +14,7 @@ from quorate.model.units import MIB, Digest
 _ADDRESS = re.compile(r"(?:s3:/|(https?://[\w.:\[\]-]+))/(\w[\w.-]*)((?:/\w[\w.-]*)*)/?", re.ASCII)
 _CREDENTIALS = re.compile(rb"([!-~]+)\s+([!-~]+)\s*")
 _REASON = re.compile(r"<Code>(\w{1,40})</Code>|status code: (\d{3})")
+_FOREIGN_SETTING = re.compile(r"AWS_.*|(?i:(https?|all)_proxy)")
 ANSWER_S = 30
 BYTES_PER_S_MIN = MIB // 8
 
@@ -27,22 +29,25 @@ class Bucket:
             limit = "s3://BUCKET[/FOLDER] or https://HOST[:PORT]/BUCKET[/FOLDER]"
             raise InvalidField("not such an address", field="bucket", limit=limit, fix="give it without credentials")
         if key is None:
-            raise InvalidField("not a key", field="bucket.key", fix="write its id and its secret on two lines")
+            fix = "write its id and its secret on two lines"
+            raise InvalidField("not a key", field="bucket.key", limit="one that needs no session token", fix=fix)
         if not re.fullmatch(r"[A-Za-z0-9_-]+", region):
             raise InvalidField(region, field="bucket_region", fix="name a region, such as us-east-1")
         try:
             from obstore.store import S3Store
         except ImportError:
             raise MissingExtra("obstore", "s3") from None
-        self._address = address
-        with self._errors():
+        endpoint = place[1] or f"https://s3.{region}.amazonaws.com"
+        self._address = address if place[1] else f"{address} at {endpoint}"
+        with self._errors(), _without_foreign_settings():
             self._store = S3Store(
                 place[2],
                 prefix=f"{place[3]}/{folder}".strip("/"),
-                endpoint=place[1] or f"https://s3.{region}.amazonaws.com",
+                endpoint=endpoint,
                 region=region,
                 access_key_id=key[1].decode(),
                 secret_access_key=key[2].decode(),
+                disable_bulk_delete=True,  # not every storage has DeleteObjects
                 client_options={"allow_http": address.startswith("http:"), "timeout": "1h"},
                 retry_config={"max_retries": 2},
             )
@@ -75,7 +80,7 @@ class Bucket:
         return None
 
     async def remove(self, digest: Digest) -> None:
-        with self._errors():
+        with self._errors(), contextlib.suppress(FileNotFoundError):  # some storages answer 404 if it is gone already
             async with _in_time(0):
                 await self._store.delete_async(digest.hex())
 
@@ -89,6 +94,17 @@ class Bucket:
             said = f"answers {reason}" if reason else f"gives no usable answer ({type(fault).__name__})"
             fix = "check address, region and key, and that the bucket exists"
             raise WorldError(f"{self._address} {said}", field="bucket", fix=fix) from None
+
+
+@contextlib.contextmanager
+def _without_foreign_settings() -> Iterator[None]:
+    """While it makes a store, obstore reads hosts, tokens, encryption and proxies from the environment. It has no
+    switch against that, and an argument can replace a setting but not remove it."""
+    hidden = {name: os.environ.pop(name) for name in list(os.environ) if _FOREIGN_SETTING.fullmatch(name)}
+    try:
+        yield
+    finally:
+        os.environ.update(hidden)
 
 
 def _in_time(size: int) -> asyncio.Timeout:
