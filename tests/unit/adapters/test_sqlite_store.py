@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from quorate.adapters.storage.sqlite import SCHEMA_VERSION, SqliteStore
+from quorate.adapters.storage.sqlite import READER_WAIT_MS, SCHEMA_VERSION, SqliteStore, connect_sqlite
 from quorate.errors import DiskFull, WorldError
 from quorate.ports import Row
 
@@ -269,3 +269,43 @@ async def test_the_files_shrink_when_many_rows_are_deleted(tmp_path: Path) -> No
     assert sum(file.stat().st_size for file in tmp_path.iterdir()) < 100_000
     assert list(store.scan("job")) == [(b"699", bytes(5_000))]
     await store.close()
+
+
+async def test_saves_wait_once_and_briefly_for_a_backup_and_the_log_is_cut_after_it(path: Path) -> None:
+    waits_ms = []
+
+    class Watched(sqlite3.Connection):
+        def execute(self, sql: str, *more: Any) -> sqlite3.Cursor:
+            if "TRUNCATE" in sql:
+                waits_ms.append(self.execute("PRAGMA busy_timeout").fetchone()[0])
+            return super().execute(sql, *more)
+
+    store = SqliteStore(path, connect=lambda path: Watched(path, isolation_level=None, check_same_thread=False))
+    keys = [bytes([number]) for number in range(60)]
+    await store.save([Row("job", key, bytes(50_000)) for key in keys])
+    backup = sqlite3.connect(path)
+    backup.executescript("BEGIN; SELECT count(*) FROM rows")
+    for some in (keys[:30], keys[30:], keys[:1]):
+        await store.save([Row("job", key, None) for key in some])
+    backup.close()
+    for key in keys[:2]:
+        await store.save([Row("job", key, b"v")])
+    assert sum(waits_ms) == READER_WAIT_MS
+    assert sum(file.stat().st_size for file in path.parent.iterdir()) < 200_000
+    await store.close()
+
+
+async def test_an_old_sqlite_works_or_is_named(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def connect(path: Path) -> Any:
+        connection = connect_sqlite(path)
+        connection.setlimit(sqlite3.SQLITE_LIMIT_VARIABLE_NUMBER, 999)
+        return connection
+
+    store = SqliteStore(path, connect=connect)
+    for count, value, left in ((300, b"v", 300), (1_500, b"w", 1_500), (1_400, None, 100)):
+        await store.save([Row("job", b"%d" % number, value) for number in range(count)])
+        assert len(list(store.scan("job"))) == left
+    await store.close()
+    monkeypatch.setattr(sqlite3, "sqlite_version_info", (3, 22, 0))
+    with pytest.raises(WorldError, match=r"3\.24 or newer"):
+        SqliteStore(path)

@@ -43,11 +43,15 @@ from quorate.ports import Row
 
 SCHEMA_VERSION = 2
 APPLICATION_ID = 0x51554F52  # "QUOR", so that another program's database is not taken for ours
-STATEMENT_ROWS_MAX = 512
+SQLITE_VERSION_MIN = (3, 24)  # the first with ON CONFLICT DO UPDATE
+STATEMENT_ROWS_MAX = 256
+"""A row binds three variables. Before 3.32, SQLite allows 999 in a statement."""
 SCAN_ROWS_MAX = 256
 SCAN_BYTES_MAX = 1 << 20
 CHECKPOINT_BYTES = 8 << 20
 BUSY_MS_MAX = 5000
+READER_WAIT_MS = 50
+"""How long the writer waits for readers before it cuts the log: enough for one query, but not for a backup."""
 FREE_PAGES_MAX = 256
 """So many free pages may stay in the file. Running jobs free and take fewer, so they pay for no shrinking."""
 
@@ -91,6 +95,10 @@ T = TypeVar("T")
 
 
 def connect_sqlite(path: Path) -> SqlConnection:
+    if sqlite3.sqlite_version_info < SQLITE_VERSION_MIN:
+        limit = "{}.{} or newer".format(*SQLITE_VERSION_MIN)
+        fix = "update SQLite, or use a Python that brings its own, as those of uv do"
+        raise WorldError(f"this Python has SQLite {sqlite3.sqlite_version}", field="store", limit=limit, fix=fix)
     return sqlite3.connect(path, isolation_level=None, check_same_thread=False)
 
 
@@ -113,6 +121,7 @@ class SqliteStore:
             raise
         self._log_bytes = 0
         self._has_deleted = False
+        self._must_cut_log = False
         self._closed = False
         self._writer: GroupWriter[Sequence[Row], None] = GroupWriter("store", self._commit, self._tidy)
 
@@ -207,14 +216,22 @@ class SqliteStore:
     def _tidy(self) -> None:
         has_deleted, self._has_deleted = self._has_deleted, False
         if has_deleted and self._write.execute("PRAGMA freelist_count").fetchone()[0] > FREE_PAGES_MAX:
-            self._shrink()
+            # The statement frees one page with each step. Only a script takes all steps in one call.
+            self._write.executescript("PRAGMA incremental_vacuum")
+            self._cut_log()
+        elif self._must_cut_log:
+            self._cut_log()
         elif self._log_bytes >= CHECKPOINT_BYTES:
             self._log_bytes = 0
             self._write.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchone()
 
-    def _shrink(self) -> None:
-        # The statement frees one page with each step. Only a script takes all steps in one call.
-        self._write.executescript("PRAGMA incremental_vacuum; PRAGMA wal_checkpoint(TRUNCATE)")
+    def _cut_log(self) -> None:
+        """Saves wait meanwhile. So if a reader holds the log, this is tried after each save, without waiting again."""
+        self._write.execute(f"PRAGMA busy_timeout={0 if self._must_cut_log else READER_WAIT_MS}").close()
+        try:
+            self._must_cut_log = bool(self._write.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0])
+        finally:
+            self._write.execute(f"PRAGMA busy_timeout={BUSY_MS_MAX}").close()
         self._log_bytes = 0
 
     def _value(self, kind: str, key: bytes) -> bytes | None:
