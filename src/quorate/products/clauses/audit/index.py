@@ -34,8 +34,8 @@ CREATE INDEX IF NOT EXISTS by_case ON entries (case_id);
 CREATE INDEX IF NOT EXISTS by_job ON entries (job) WHERE job > '';
 """
 _FILTERS = {
-    **{name: f"{name} = :{name}" for name in ("kind", "region", "domain", "risk", "model", "step")},
-    "clause": ":clause IN (name, clause)",
+    **{name: f"{name} = :{name} COLLATE NOCASE" for name in ("kind", "region", "domain", "risk", "model", "step")},
+    "clause": ":clause COLLATE NOCASE IN (name, clause)",
     "case": "case_id >= :case AND case_id < :case || 'g'",
     "job": "job > '' AND job >= :job AND job < :job || 'g'",
     "digest": "place IN (SELECT place FROM digests WHERE digest >= :digest AND digest < :digest || 'g')",
@@ -118,9 +118,9 @@ class LogIndex:
 
     def digests(self, wanted: Mapping[str, str | int]) -> list[FileName]:
         """What the entries that fit name, in order."""
-        places = ",".join(map(str, self.search(wanted)))
-        rows = self._db.execute(f"SELECT DISTINCT digest FROM digests WHERE place IN ({places}) ORDER BY digest")
-        return [digest for (digest,) in rows]
+        places = f"SELECT place FROM entries WHERE {_condition(wanted)}"
+        query = f"SELECT DISTINCT digest FROM digests WHERE place IN ({places}) ORDER BY digest"
+        return [digest for (digest,) in self._db.execute(query, dict(wanted))]
 
     def uses(self, beginning: str = "") -> Iterator[FileUse]:
         """Who names the digests that begin like this, in the order of digests and places."""
@@ -135,9 +135,7 @@ class LogIndex:
         return {case: at_ms for case, kind, at_ms, _ in self._db.execute(query) if kind == "ended"}
 
     def _select(self, what: str, wanted: Mapping[str, str | int], rest: str = "") -> sqlite3.Cursor:
-        given = {name: value for name, value in wanted.items() if value}
-        where = " AND ".join(_FILTERS[name] for name in given) or "1"
-        return self._db.execute(f"SELECT {what} FROM entries WHERE {where} {rest}", given)
+        return self._db.execute(f"SELECT {what} FROM entries WHERE {_condition(wanted)} {rest}", dict(wanted))
 
     def _open(self) -> None:
         self._path.touch(0o600)
@@ -160,6 +158,10 @@ def entry_at(place: int, data: bytes) -> Entry:
 
 def entries_at(log: AuditLog, places: Iterable[int]) -> list[tuple[int, Entry]]:
     return [(place, entry_at(place, log.entry(place))) for place in places]
+
+
+def _condition(wanted: Mapping[str, str | int]) -> str:
+    return " AND ".join(_FILTERS[name] for name, value in wanted.items() if value) or "1"
 
 
 def _row(place: int, entry: Entry) -> tuple[Any, ...]:
