@@ -11,7 +11,7 @@ from tests.support.repository import ROOT
 
 from quorate.adapters.consensus.cometbft.files import JOURNAL_FILES_KEPT, EngineFiles, ed25519_key_file, public_part
 from quorate.adapters.consensus.cometbft.peer_exchange import Introduction, Introductions
-from quorate.adapters.consensus.cometbft.process import PACKAGE, VERSIONS, find_engine
+from quorate.adapters.consensus.cometbft.process import PACKAGE, VERSIONS, EngineProcess, find_engine
 from quorate.adapters.consensus.cometbft.rpc import HeaderQuestion
 from quorate.errors import InvalidField, MissingEngine
 
@@ -80,6 +80,30 @@ def test_another_version_is_refused_with_the_line_to_type(tmp_path: Path, monkey
     assert find_engine() == program
     with pytest.raises(MissingEngine, match=r"has version 0.38.25; fix: go install .*@v0.40.0"):
         find_engine("ml_dsa_65")
+    for version in (VERSIONS["ed25519"], "0.38.25+1a2b3c", "0.38.100"):
+        program.write_text(f"#!/bin/sh\necho {version}\n")
+        assert find_engine() == program
+    for version in ("0.38.9", "0.38.24", "0.38.25-rc1", "0.39.0", "1.0.1", ""):
+        program.write_text(f"#!/bin/sh\necho {version}\n")
+        with pytest.raises(MissingEngine, match="has version"):
+            find_engine()
+
+
+@pytest.mark.parametrize(
+    ("start", "then", "words"),
+    [
+        ("E[2026-03-01|10:00:00.000] CONSENSUS FAILURE!!!  module=consensus err=", "exec sleep 600", "set the clock"),
+        ("panic: ", "exit 2", "set the clock"),
+        ("E[2026-03-01|10:00:00.000] Stopping peer for error  err=panic: ", "exit 3", "status 3"),
+    ],
+)
+async def test_a_panic_over_the_time_ends_the_engine(tmp_path: Path, start: str, then: str, words: str) -> None:
+    program = tmp_path / "cometbft"
+    program.write_text(f"#!/bin/sh\necho '{start}block time 2026-03-01 10:06:00 is too far in the future'\n{then}\n")
+    program.chmod(0o700)
+    process = await EngineProcess.start(program, tmp_path, tmp_path / "log")
+    await process.ended
+    assert words in str(process.failure())
 
 
 @pytest.mark.parametrize("file", [".ci/run", "docs/guides/machines/validators.md"])

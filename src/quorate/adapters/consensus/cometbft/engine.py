@@ -119,8 +119,7 @@ class CometEngine:
             for task in running:
                 task.cancel()
             if process.ended.done():
-                status = process.ended.result()
-                raise WorldError(f"ended with status {status}", field="cometbft", fix=f"read {files.log}")
+                raise process.failure()
 
     async def _pass_entries(self) -> None:
         while True:

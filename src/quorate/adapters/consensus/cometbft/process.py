@@ -5,16 +5,23 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import re
 import shutil
 import subprocess
 import sys
 from pathlib import Path
 
-from quorate.errors import MissingEngine
+from quorate.errors import MissingEngine, WorldError
+from quorate.model.units import CLOCK_SKEW_MS_MAX
 
 VERSIONS = {"ed25519": "0.38.25", "ml_dsa_65": "0.40.0"}
 """The version to install, by the kind of the validators' keys."""
-_REPORTED = {"ed25519": ("0.38.",), "ml_dsa_65": ("0.39.", "0.40.")}  # 0.40.0 calls itself 0.39.0
+_ACCEPTED = {"ed25519": ((0, 38, 25), (0, 39, 0)), "ml_dsa_65": ((0, 39, 0), (0, 41, 0))}
+"""The first version that is accepted, and the first that is too new. Earlier ones have published faults that a peer can
+exploit. 0.40.0 calls itself 0.39.0."""
+_RELEASE = re.compile(r"(\d+)\.(\d+)\.(\d+)(?:\+.*)?")
+_CLOCK_PANIC = re.compile(rb"\n(?:panic: |E\[[\d|:.-]+\] CONSENSUS FAILURE).{0,300} is too far in the future")
+_PANIC_BYTES_MAX = 512
 PACKAGE = "github.com/cometbft/cometbft/cmd/cometbft"
 LOG_BYTES_MAX = 1 << 20
 STOP_S = 3.0
@@ -36,9 +43,11 @@ def find_engine(key_kind: str = "ed25519", path: str = "") -> Path:
     go = os.environ.get("GOBIN") or f"{os.environ.get('GOPATH') or os.path.expanduser('~/go')}/bin"
     places = [named] if named else [path, f"{Path(sys.executable).parent}/cometbft", "cometbft", f"{go}/cometbft"]
     problem = f"{named} is no program" if named else "is not installed"
+    oldest, too_new = _ACCEPTED[key_kind]
     for found in filter(None, map(shutil.which, places)):
         version = _version(found)
-        if version.startswith(_REPORTED[key_kind]):
+        release = _RELEASE.fullmatch(version)
+        if release and oldest <= tuple(map(int, release.groups())) < too_new:
             return Path(found).absolute()
         problem = f"{found} has version {version or 'unknown'}"
     raise MissingEngine(problem, field="cometbft", fix=f"go install {PACKAGE}@v{VERSIONS[key_kind]}")
@@ -57,6 +66,8 @@ class EngineProcess:
 
     def __init__(self, child: asyncio.subprocess.Process, log: Path) -> None:
         self._child = child
+        self._log = log
+        self._is_clock_behind = False
         self.ended = asyncio.ensure_future(self._keep_log(log))
 
     @classmethod
@@ -76,12 +87,27 @@ class EngineProcess:
     async def _keep_log(self, log: Path) -> int:
         """Strangers can make the engine write lines, so only the newest two files are kept."""
         assert self._child.stdout is not None
+        recent = b"\n"
         while text := await self._child.stdout.read(1 << 16):
+            recent = recent[-_PANIC_BYTES_MAX:] + text
+            if _CLOCK_PANIC.search(recent):
+                # The engine catches this panic and lives on, but it never votes again, even with the right time.
+                self._is_clock_behind = True
+                with contextlib.suppress(ProcessLookupError):
+                    self._child.kill()
             with contextlib.suppress(OSError), log.open("ab") as file:
                 file.write(text)
                 if file.tell() > LOG_BYTES_MAX:
                     log.replace(log.with_suffix(".old"))
         return await self._child.wait()
+
+    def failure(self) -> WorldError:
+        """Why the engine has ended."""
+        if self._is_clock_behind:
+            said = "the clock of this machine is behind those of the other validators"
+            limit = f"{CLOCK_SKEW_MS_MAX // 1000} s"
+            return WorldError(said, field="cometbft", limit=limit, fix="set the clock, for example with NTP")
+        return WorldError(f"ended with status {self.ended.result()}", field="cometbft", fix=f"read {self._log}")
 
     async def stop(self) -> None:
         with contextlib.suppress(ProcessLookupError):

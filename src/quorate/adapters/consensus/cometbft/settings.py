@@ -10,7 +10,7 @@ from typing import NamedTuple
 from quorate.adapters.consensus.cometbft.files import EngineFiles, key_json, key_kind
 from quorate.files.private import make_private_folder, replace_file
 from quorate.model.consensus_port_types import Voter
-from quorate.model.units import DAY_MS, MIB
+from quorate.model.units import CLOCK_SKEW_MS_MAX, DAY_MS, MIB
 
 IDLE_S = 5
 EVIDENCE_MS = DAY_MS // 2
@@ -78,6 +78,7 @@ _USUAL: dict[str, object] = {
     "mempool.recheck": False,
     "mempool.max_tx_bytes": 4 * MIB,
     "mempool.max_txs_bytes": 128 * MIB,
+    "consensus.block_time_tolerance": f"{CLOCK_SKEW_MS_MAX}ms",  # how far a block may be ahead of this clock
     "consensus.timeout_propose": "1s",  # what each turn of a dead proposer costs
     "consensus.timeout_prevote": "200ms",
     "consensus.timeout_precommit": "200ms",
