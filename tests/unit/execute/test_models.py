@@ -27,6 +27,7 @@ from quorate.execute.models import selftest
 from quorate.execute.models.graph_checks import DOMAINS
 from quorate.execute.models.numpy_arrays import packed_arrays, unpacked_arrays
 from quorate.execute.models.onnxruntime_session import ModelSession
+from quorate.execute.models.random_operators import RANDOM
 from quorate.execute.models.task import ModelTask
 from quorate.execute.models.workers import ModelWorker
 from quorate.execute.pool.placement import PoolSettings
@@ -165,6 +166,54 @@ def test_a_function_of_the_model_hides_no_operator() -> None:
     for domain in {schema.domain for schema in schemas} - set(DOMAINS):
         with pytest.raises(UnsupportedOperator, match="not in the ONNX standard"):
             ModelSession(_with_function(domain, "Gelu"))
+
+
+def test_every_operator_with_a_seed_is_known() -> None:
+    schemas = sys.modules["onnxruntime"].capi._pybind_state.get_all_operator_schema()
+    assert {one.name for one in schemas if one.domain in DOMAINS and "seed" in one.attributes} == {*RANDOM, "Dropout"}
+
+
+_BRANCHES = (
+    "then_branch = a () => (float[N] z) {z = Dropout(x, half, %s)}, else_branch = b () => (float[N] z) {z = Abs(x)}"
+)
+
+
+@pytest.mark.parametrize(
+    ("body", "is_random"),
+    [
+        ("y = Dropout(x, half)", False),
+        ("y = Dropout(x, half, off)", False),
+        ("y = Dropout(x, zero, on)", False),
+        ("c = Constant<value = bool {0}>() d = Identity(c) y = Dropout(x, half, d)", False),
+        ("y = mine.Thin(x, half, off)", False),
+        (f"y = If<{_BRANCHES % 'off'}>(on)", False),
+        ("y = Dropout<seed = 1>(x, half, on)", True),
+        ("y = Dropout(x, , on)", True),
+        ("y = Dropout(x, half, given)", True),
+        ("c = Not(off) y = Dropout(x, half, c)", True),
+        ("c = Constant<value_int = 1>() d = Cast<to = 9>(c) y = Dropout(x, half, d)", True),
+        ("z = mine.Thin(x, half, off) y = mine.Thin(z, half, on)", True),
+        (f"y = If<{_BRANCHES % 'on'}>(on)", True),
+    ],
+)
+def test_a_model_with_dropout_is_random_if_its_runs_differ(body: str, is_random: bool) -> None:
+    model = made.onnx.parser.parse_model(f"""<ir_version: 9, opset_import: ["": 17, "mine": 1]>
+        g (float[N] x, bool given, bool off = {{0}}) => (float[N] y)
+        <float half = {{0.5}}, float zero = {{0}}, bool on = {{1}}> {{ {body} }}
+        <domain: "mine", opset_import: ["": 17]> Thin (a, ratio, mode) => (b) {{ b = Dropout(a, ratio, mode) }}""")
+    session = ModelSession(model.SerializeToString())
+    runs = {session.run({"x": np.ones(256, "float32"), "given": np.array(True)})["y"].tobytes() for _ in range(2)}
+    assert session.outline.is_random == (len(runs) == 2) == is_random
+
+
+def test_a_model_that_is_too_new_is_told_a_version_that_loads() -> None:
+    model = made.onnx.load_from_string(CLASSIFIER)
+    for part, field in ((model, "ir_version"), (model.opset_import[0], "version")):
+        setattr(part, field, 99)
+        with pytest.raises(NotAModel, match=r"99 .*is too new") as refusal:
+            ModelSession(model.SerializeToString())
+        setattr(part, field, int(refusal.value.fix.removesuffix(" or lower").split()[-1]))
+        ModelSession(model.SerializeToString())
 
 
 @pytest.mark.parametrize("dtype", [*NUMBER_BYTES, ">f4"])

@@ -4,6 +4,7 @@ from outside the standard."""
 from __future__ import annotations
 
 import runpy
+from collections import defaultdict
 from collections.abc import Iterator
 from importlib.util import find_spec
 from pathlib import Path
@@ -12,13 +13,13 @@ from typing import Any
 from google.protobuf.message import DecodeError, Message
 
 from quorate.errors import ExternalWeights, MissingExtra, NotAModel, UnsupportedOperator
+from quorate.execute.models.random_operators import draws_random_numbers
 from quorate.execute.models.signature import ModelOutline, ModelPort
 from quorate.model.tensors import NUMBER_BYTES, TENSORS_MAX
 
 DOMAINS = ("", "ai.onnx", "ai.onnx.ml")
 VENDOR = ("com.microsoft", "com.ms.")
 """How the domains of onnxruntime's own operators begin. It prefers those to a function of the same name."""
-RANDOM = ("Bernoulli", "Multinomial", "RandomNormal", "RandomNormalLike", "RandomUniform", "RandomUniformLike")
 EXPORT_AGAIN = "export the model again, with standard operators only"
 
 
@@ -52,20 +53,20 @@ def parsed_model(data: bytes) -> Any:
 def outline_of_model(model: Any) -> ModelOutline:
     """Raises ExternalWeights, UnsupportedOperator or NotAModel."""
     own = {(one.domain, one.name) for one in model.functions if not _text(one.domain).startswith(VENDOR)}
-    is_random = False
+    parts = defaultdict(list)
     for kind, part in _parts(model):
         if kind == "TensorProto" and (part.external_data or part.data_location):
             fix = "if you trust the file, make one of it: onnx.save(onnx.load('in.onnx'), 'whole.onnx')"
             raise ExternalWeights(f"the weights {part.name[:80]!r} lie in another file", field="model", fix=fix)
         if kind == "NodeProto" and (part.domain, part.op_type) not in own:
             _require_standard(_text(part.domain), _text(part.op_type))
-        is_random |= kind == "NodeProto" and part.op_type in RANDOM
+        parts[kind].append(part)
     weights = {tensor.name for tensor in model.graph.initializer}
     return ModelOutline(
         inputs=_ports([value for value in model.graph.input if value.name not in weights]),
         outputs=_ports(model.graph.output),
         metadata={_text(entry.key): _text(entry.value) for entry in model.metadata_props},
-        is_random=is_random,
+        is_random=draws_random_numbers(model, parts),
     )
 
 

@@ -21,6 +21,8 @@ import onnxruntime
 VERSION = f"onnxruntime {onnxruntime.__version__}"
 _SILENT = 4
 _NO_KERNEL = re.compile(r"Could not find an implementation for (\w+)|No Op registered for (\w+)")
+_NEW_OPSET = re.compile(r"Opset (\d+) is under development.* domain (\S+) is till opset (\d+)")
+_NEW_FORMAT = re.compile(r"IR version: (\d+), max supported IR version: (\d+)")
 _NO_MEMORY = re.compile("bad_alloc|Failed to allocate|bad_array_new_length|Integer overflow|size overflow")
 _SOURCE_PLACE = re.compile(r"\[ONNXRuntimeError\] : \d+ : \w+ : |/\S+\.(?:cc|h):\d+ (?:[^(]*\(.*?\)(?: const)? )?")
 
@@ -38,11 +40,7 @@ class ModelSession:
                 model, _options(), providers=["CPUExecutionProvider"], enable_fallback=False
             )
         except Exception as fault:  # its errors have no common class
-            said = _said(fault)
-            if found := _NO_KERNEL.search(str(fault)):
-                lack = f"{VERSION} lacks the operator {found[1] or found[2]!r} in this version, or for these numbers"
-                raise UnsupportedOperator(lack, field="model", fix=EXPORT_AGAIN) from None
-            raise NotAModel(f"{VERSION} cannot load it: {said}", field="model", fix="export it again") from None
+            raise _refusal(fault) from None
 
     def run(self, inputs: NamedArrays) -> dict[str, Any]:
         """All outputs, in the order of the model. Raises WrongTensor or MemoryError."""
@@ -62,6 +60,20 @@ def _options() -> Any:
     options.enable_cpu_mem_arena = False  # an arena doubles, and would reach a memory limit at half of it
     options.add_session_config_entry("session.load_model_format", "ONNX")  # the format that was checked
     return options
+
+
+def _refusal(fault: Exception) -> NotAModel | UnsupportedOperator:
+    said = _said(fault)
+    if found := _NO_KERNEL.search(str(fault)):
+        lack = f"{VERSION} lacks the operator {found[1] or found[2]!r} in this version, or for these numbers"
+        return UnsupportedOperator(lack, field="model", fix=EXPORT_AGAIN)
+    if found := _NEW_OPSET.search(str(fault)):
+        fix = f"export it with opset {found[3]} or lower"
+        return NotAModel(f"its opset {found[1]} of {found[2]} is too new for {VERSION}", field="model", fix=fix)
+    if found := _NEW_FORMAT.search(str(fault)):
+        fix = f"save it with ir_version {found[2]} or lower"
+        return NotAModel(f"its IR version {found[1]} is too new for {VERSION}", field="model", fix=fix)
+    return NotAModel(f"{VERSION} cannot load it: {said}", field="model", fix="export it again")
 
 
 def _said(fault: Exception) -> str:
