@@ -78,6 +78,9 @@ class ApiApp:
         }
         for endpoint in ENDPOINTS:
             paths.setdefault(endpoint.route, {})[endpoint.method] = partial(self._endpoint, endpoint)
+        for methods in paths.values():
+            if "GET" in methods:
+                methods.setdefault("HEAD", methods["GET"])  # the server leaves out the body
         self._fixed = {path: methods for path, methods in paths.items() if "{" not in path}
         self._patterns = [(_pattern_of(path), methods) for path, methods in paths.items() if "{" in path]
 

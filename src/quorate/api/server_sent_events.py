@@ -31,7 +31,10 @@ class EventStream(Response):
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         await send({"type": "http.response.start", "status": self.status_code, "headers": self.raw_headers})
-        await send_until_gone(self._send_all(send), receive)
+        if scope["method"] == "HEAD":
+            await send({"type": "http.response.body"})
+        else:
+            await send_until_gone(self._send_all(send), receive)
 
     async def _send_all(self, send: Send) -> None:
         async with contextlib.aclosing(self._events):

@@ -10,16 +10,19 @@ import asyncio
 import contextlib
 import ipaddress
 import logging
+import re
 import resource
 import socket
 from email.utils import formatdate
+from functools import partial
 from itertools import takewhile
 from ssl import SSLContext
 from typing import Literal, NamedTuple
+from urllib.parse import unquote
 
 import h11
 import uvicorn
-from starlette.types import ASGIApp
+from starlette.types import ASGIApp, Receive, Scope, Send
 from uvicorn.protocols.http.h11_impl import H11Protocol
 from uvicorn.server import ServerState
 
@@ -36,6 +39,7 @@ ACCEPTS_AT_ONCE = 32
 FILES_PER_CONNECTION = 4
 """A listener takes at most a quarter of the files that the process may open. Stores, peers and workers need theirs."""
 
+_ABSOLUTE_TARGET = re.compile(rb"(?i)https?://([^/@#]+)(/.*)?")
 _Stage = Literal["head", "body", "work", "answer", "refused body", "idle"]
 
 
@@ -148,7 +152,7 @@ class _Connections:
 
     def __init__(self, app: ASGIApp, tls: SSLContext | None, limits: ConnectionLimits) -> None:
         self.settings = uvicorn.Config(
-            app,
+            partial(_in_origin_form, app),
             interface="asgi3",
             http=H11Protocol,
             lifespan="off",
@@ -258,6 +262,15 @@ async def answer_on(
     finally:
         loop.remove_reader(descriptor)
         await peers.close()
+
+
+async def _in_origin_form(app: ASGIApp, scope: Scope, receive: Receive, send: Send) -> None:
+    """A request may name a whole URL, whose host then replaces the header (RFC 9112, section 3.2.2)."""
+    if found := _ABSOLUTE_TARGET.fullmatch(scope["raw_path"]):
+        host, path = found.groups(b"/")
+        headers = [(b"host", host), *(header for header in scope["headers"] if header[0] != b"host")]
+        scope = {**scope, "raw_path": path, "path": unquote(path), "headers": headers}
+    await app(scope, receive, send)
 
 
 def address_group(host: str) -> str:

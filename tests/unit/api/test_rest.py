@@ -21,6 +21,7 @@ from tests.support.handlers import BoxedHandler
 from quorate.api.products import ENDPOINTS
 from quorate.api.rest import serve
 from quorate.api.routes import SMALL_BODY_MAX, ApiApp
+from quorate.api.server_sent_events import EventStream
 from quorate.client.client import Client
 from quorate.client.draft import Draft
 from quorate.crypto.digests import blob_digest
@@ -82,6 +83,21 @@ async def test_what_is_not_there_is_a_typed_problem(
 @pytest.mark.parametrize("body", [b"", b"\xff", b"{}", b"\xa1\x61v\x01", b"\xa0\x00"])
 async def test_bytes_that_are_not_the_canonical_value(http: httpx2.AsyncClient, path: str, body: bytes) -> None:
     refused(await http.post(path, content=body), 400, "MalformedBytes")
+
+
+async def test_head_is_answered_wherever_get_is(http: httpx2.AsyncClient) -> None:
+    for path in ("/openapi.json", "/v1/jobs", f"/v1/jobs/{UNKNOWN}"):
+        head, whole = await http.head(path), await http.get(path)
+        assert (head.status_code, head.headers) == (whole.status_code, whole.headers)
+    assert (await http.head("/graphql")).status_code == 405
+
+
+async def test_head_of_a_stream_waits_for_no_event() -> None:
+    async def events() -> AsyncIterator[bytes]:
+        yield pytest.fail("an event was asked for")
+
+    async with httpx2.AsyncClient(transport=httpx2.ASGITransport(app=EventStream(events()))) as http:
+        assert (await http.head("http://door/")).headers["content-type"].startswith("text/event-stream")
 
 
 async def test_a_question_may_not_wait_for_ever(http: httpx2.AsyncClient) -> None:

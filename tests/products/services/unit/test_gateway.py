@@ -102,7 +102,9 @@ async def test_what_no_app_may_get_is_refused_with_one_sentence(front: NotingFro
     own = ("/_quorate/tick", "//_quorate/tick", "/./%5Fquorate%2Ftick", "/_quorate", "/_quorate/stream/a/b")
     cases: list[tuple[int, Any]] = [
         *((421, front.ask("GET /", host=host)) for host in hosts),
-        *((400, front.ask(f"GET {path}")) for path in ("/a/../b", "/%2e%2E/b", "/a\\..\\b", "/a%00", "http://x/")),
+        *((400, front.ask(f"GET {path}")) for path in ("/a/../b", "/%2e%2E/b", "/a\\..\\b", "/a%00", "x")),
+        *((400, front.ask(f"GET {url}")) for url in ("http://book.localhost/../b", "http://me@book.localhost/")),
+        (421, front.ask("GET http://x/")),
         *((404, front.ask(f"{method} {path}")) for path in own for method in ("GET", "POST")),
         (400, front.ask("GET /_quorate/stream/a", "Last-Event-ID: -1")),
         (413, front.ask("POST /", f"Content-Length: {REQUEST_BYTES_MAX + 1}")),
@@ -117,6 +119,12 @@ async def test_what_no_app_may_get_is_refused_with_one_sentence(front: NotingFro
     assert {body.count(b"\n") for _, _, body in answers} == {1}
     assert not front.asked
     assert (await front.ask("GET /a..b/_quorate/?up=../..", host="Book.LOCALHOST."))[0] == 200
+
+
+async def test_a_whole_url_names_service_and_path(front: NotingFront) -> None:
+    for url in ("http://shop.localhost:1/a%20b?c=/d", "HTTP://shop.localhost?c"):
+        assert (await front.ask(f"GET {url}"))[0] == 200
+    assert [(name, request.target) for name, request, _ in front.asked] == [("shop", "/a%20b?c=/d"), ("shop", "/?c")]
 
 
 async def test_no_page_of_the_web_opens_a_strangers_service_as_a_page_of_this_machine(front: NotingFront) -> None:
