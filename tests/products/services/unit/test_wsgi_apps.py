@@ -39,6 +39,19 @@ def loop():
 
 app.run()
 """
+LATE_ERROR = """
+import os, sys
+os.path.exists("note")  # so each request imports the app
+def app(environ, respond):
+    open("note", "w").close()
+    write = respond("200 OK", [])
+    write(b"begun" if environ["PATH_INFO"] == "/written" else b"")
+    yield b"" if environ["PATH_INFO"] in ("/written", "/early") else b"begun"
+    try:
+        {}[1]
+    except KeyError:
+        respond("502 Bad", [], sys.exc_info())
+        yield b"sorry"  # without a line end"""
 ORDINARY = """
 import json, os, sqlite3
 notes = json.load(open("notes.json")) if os.path.exists("notes.json") else []
@@ -169,3 +182,15 @@ async def test_an_app_that_does_not_import_names_its_line(runner: JailedApps, tm
     assert await runner.trial(release, pieces) == "app.py, line 2: KeyError: 'SECRET'"
     release, pieces, _ = packed(tmp_path, PackOptions(memory_bytes=1 << 20))
     assert "bytes of memory" in await runner.trial(release, pieces)
+
+
+@pytest.mark.slow
+async def test_an_error_page_replaces_a_page_only_before_its_first_byte(runner: JailedApps, tmp_path: Path) -> None:
+    (tmp_path / "app.py").write_text(LATE_ERROR)
+    release, pieces, _ = packed(tmp_path)
+    calls = [web_call(f"POST /{path}") for path in ("written", "yielded", "early")]
+    *late, early = await runner.run(release, NO_STATE, calls, pieces)
+    assert (early.reply.status, early.reply.body) == (502, b"sorry")
+    for end in late:
+        assert (end.reply.status, end.state) == (500, NO_STATE)
+        assert b"failed with KeyError" in end.reply.body

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from packaging.requirements import InvalidRequirement, Requirement
 from packaging.utils import canonicalize_name
 
-from quorate.client.drafting.input_sources import content_of
+from quorate.client.drafting.input_sources import python_source
 from quorate.client.drafting.python.packages.collector import PackageGathering
 from quorate.client.drafting.python.packages.importing_script import Importer
 from quorate.client.drafting.python.packages.inline_metadata import declared
@@ -21,13 +21,14 @@ from quorate.client.drafting.python.script import Script, ScriptSources, report_
 from quorate.client.drafting.python.source_analysis import parsed
 from quorate.errors import BadScript, MissingEntry
 from quorate.execute.runtimes.published import PublishedRuntime
-from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.workspace import PACKAGES
 
 FRAMEWORKS = ("bottle", "django", "falcon", "flask", "flask_cors", "flask_login", "flask_sqlalchemy", "werkzeug")
 """An import of these is enough to fetch them. Any other name could be a stranger's package."""
 ASYNC_FRAMEWORKS = ("aiohttp", "fastapi", "litestar", "quart", "sanic", "starlette")
 _FACTORIES = ("create_app", "make_app")
+_GUARD = "_quorate_late_errors"
+_TAKES_ERROR = re.compile(rb"exc_info\(\)|__traceback__")
 _FILE_NAME = re.compile(r"\w[\w./-]{0,200}\.(sql|html|css|js|txt|md|csv|json|svg|png|jpg|ico)")
 
 
@@ -41,9 +42,9 @@ class PythonApp(NamedTuple):
 
 def python_app(path: Path, name: str, runtime: PublishedRuntime, note: Callable[[str], None]) -> PythonApp:
     """`name` is that of the WSGI object, or empty. Raises a UserError."""
-    source, folder = content_of(path, "program", INPUT_BYTES_MAX), path.resolve().parent
+    source, folder = python_source(path), path.resolve().parent
     tree = parsed(path.name, source)
-    sources = ScriptSources(Script(path.name, source, folder), (), is_newer=False)
+    sources = ScriptSources(Script(f"{path.stem}.py", source, folder), (), is_newer=False)
     imported = [module for module in sources.imported if module.name not in runtime.modules]
     for module in imported:
         if module.name in ASYNC_FRAMEWORKS:
@@ -64,8 +65,20 @@ def python_app(path: Path, name: str, runtime: PublishedRuntime, note: Callable[
     lacking = [module for module in imported if module.name not in brought and not module.name.startswith("_")]
     report_faults([module.missing(runtime.name) for module in lacking], note)
     files = sources.files | {PACKAGES + inner: content for inner, content in packages.items()}
+    if _may_report_late_errors(sources.files, packages):
+        # Members of all releases must use the same fuel, so the harness cannot change. The guard is part of the app.
+        files[f"{PACKAGES}{_GUARD}.py"] = Path(__file__).with_name("late_errors.py.txt").read_bytes()
+        files[f"{path.stem}.py"] += f"\nimport {_GUARD}\n".encode()
     own_packages = {inner.partition("/")[0] for inner in sources.files if "/" in inner}
     return PythonApp(entry, files, own_packages | set(_named_files(sources.files)))
+
+
+def _may_report_late_errors(sources: dict[str, bytes], packages: dict[str, bytes]) -> bool:
+    """Whether the app or a middleware could give `start_response` an error after the first bytes of a page. The
+    frameworks choose their status before. Other apps get no guard, and so keep the digest of their release."""
+    others = (code for path, code in packages.items() if path.partition("/")[0].removesuffix(".py") not in FRAMEWORKS)
+    middleware = (code for code in others if b"start_response" in code)
+    return any(map(_TAKES_ERROR.search, (*sources.values(), *middleware)))
 
 
 def _wsgi_name(path: str, tree: ast.Module) -> str:
