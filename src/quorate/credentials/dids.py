@@ -26,6 +26,7 @@ from quorate.model.identity import KeyBundle, Suite
 from quorate.texts.strict_parsers import moment_of, ms_of, read_json, typed
 
 DOCUMENT_BYTES_MAX = 64 * 1024
+DOCUMENT_KEYS_MAX = 64
 KEY, WEB = "did:key:", "did:web:"
 _WEB = re.compile(r"did:web:[A-Za-z0-9][A-Za-z0-9._%:-]{0,199}")
 _Date = Annotated[datetime, msgspec.Meta(tz=True)]
@@ -60,7 +61,7 @@ class DidDocument(msgspec.Struct, frozen=True, rename="camel"):
     """Only the keys that `assertion_method` names may sign."""
 
     id: str
-    verification_method: Annotated[tuple[DidKey, ...], msgspec.Meta(max_length=64)] = ()
+    verification_method: tuple[DidKey, ...] = ()
     assertion_method: tuple[str, ...] = ()
 
     @property
@@ -70,6 +71,14 @@ class DidDocument(msgspec.Struct, frozen=True, rename="camel"):
 
     def whole(self, key_id: str) -> str:
         return self.id + key_id if key_id.startswith("#") else key_id
+
+
+class _WrittenDocument(msgspec.Struct, frozen=True, rename="camel"):
+    """A file may have a whole key where `DidDocument` has its id (DID Core, section 5.3.2)."""
+
+    id: str
+    verification_method: tuple[DidKey, ...] = ()
+    assertion_method: tuple[str | DidKey, ...] = ()
 
 
 Documents = Mapping[str, DidDocument]
@@ -87,8 +96,13 @@ def require_web(did: str) -> str:
 
 def read_document(data: bytes) -> DidDocument:
     fields = read_json(data, "DID document", BadCredential, DOCUMENT_BYTES_MAX)
-    document = typed(fields, DidDocument, "DID document", BadCredential)
-    require_web(document.id)
+    written = typed(fields, _WrittenDocument, "DID document", BadCredential)
+    keys = written.verification_method
+    keys += tuple(one for one in written.assertion_method if isinstance(one, DidKey) and one not in keys)
+    if len(keys) > DOCUMENT_KEYS_MAX:
+        raise BadCredential(f"has {len(keys)} keys", field="DID document", limit=str(DOCUMENT_KEYS_MAX))
+    signing = tuple(one.id if isinstance(one, DidKey) else one for one in written.assertion_method)
+    document = DidDocument(require_web(written.id), keys, signing)
     if len({document.whole(key.id) for key in document.verification_method}) < len(document.verification_method):
         raise BadCredential("two keys have one id", field="DID document", fix="give each key its own")
     return document

@@ -1,7 +1,8 @@
 """Signed checkpoints of a log, in the formats of C2SP: signed-note, tlog-checkpoint and tlog-cosignature.
 
 A note is a text, an empty line, and one line for each signature. The log signs the text itself. A witness signs the
-text together with a time. These formats know only plain Ed25519, so logs and witnesses have a key for this use alone.
+text together with a time. These formats have no hybrid keys, so logs and witnesses have an Ed25519 key for this use
+alone. Signatures of other keys and types, such as ML-DSA-44, are passed over.
 """
 
 from __future__ import annotations
@@ -20,13 +21,14 @@ from quorate.crypto.merkle import SHA256, folded, has_grown
 from quorate.errors import BadSignature, BrokenLog, InvalidField, LogForked
 from quorate.texts.signed import SignedText, TextSignature
 
-NOTE_BYTES_MAX = 16 * 1024
+NOTE_BYTES_MAX = 128 * 1024
+"""A reader must take 16 signatures, and a post-quantum one has up to 5 kB before base64."""
 _LOG, _WITNESS = b"\x01", b"\x04"
 _NAME = r"[!-*,-~]{1,200}"  # no space and no plus
 _BASE64 = r"[A-Za-z0-9+/]+={0,2}"
 _KEY = re.compile(rf"({_NAME})\+[0-9a-f]{{8}}\+([A-Za-z0-9+/]{{44}})")
 _TEXT = re.compile(rf"({_NAME})\n(0|[1-9][0-9]{{0,17}})\n([A-Za-z0-9+/]{{43}}=)\n")
-_LINE = re.compile(rf"\u2014 ({_NAME}) ({_BASE64})\n")
+_LINE = re.compile(rf"\u2014 ([^\s+\0-\x1f\udc80-\udcff]+) ({_BASE64})\n")  # others may name a key in any valid UTF-8
 
 
 class TreeHead(NamedTuple):
@@ -157,7 +159,7 @@ def _public_key(text: str, kind: bytes) -> _PublicKey:
 def _parts(note: bytes) -> tuple[TreeHead, list[tuple[str, bytes]]]:
     if len(note) > NOTE_BYTES_MAX:
         raise BrokenLog(f"{len(note):,} bytes", field="checkpoint", limit=f"{NOTE_BYTES_MAX:,} bytes")
-    text, _, rest = note.decode(errors="replace").partition("\n\n")
+    text, _, rest = note.decode(errors="surrogateescape").partition("\n\n")
     found = _TEXT.fullmatch(text + "\n")
     lines = [_LINE.fullmatch(line) for line in rest.splitlines(keepends=True)]
     if found is None or not lines or None in lines:

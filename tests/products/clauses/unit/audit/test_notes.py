@@ -41,6 +41,8 @@ def test_other_logs_and_keys_are_refused() -> None:
         HEAD.text() + b"\n",
         NOTE + "\u2014 a A===\n".encode(),
         NOTE * 100,
+        NOTE + "\u2014 a AAAAAAAA\n".encode() * 10_000,
+        NOTE + "\u2014 ".encode() + b"\xff AAAAAAAA\n",
     ):
         with pytest.raises(BrokenLog, match="checkpoint"):
             checked_head(note, LOG.key)
@@ -49,3 +51,8 @@ def test_other_logs_and_keys_are_refused() -> None:
     for key in ("", WITNESS.key, "x" + LOG.key):
         with pytest.raises(InvalidField, match="key of a log"):
             checked_head(NOTE, key)
+
+
+def test_sixteen_post_quantum_signatures_of_strangers_are_passed_over() -> None:
+    note = with_cosignatures(NOTE, [f"\u2014 t\u00e9moin/{number} {'A' * 6_800}\n".encode() for number in range(16)])
+    assert (checked_head(note, LOG.key), cosigned_at_s(note, WITNESS.key)) == (HEAD, 1_800_000_000)
