@@ -15,16 +15,38 @@ from quorate.texts.strict_parsers import time_ms, time_text
 
 ON_TIME_MS = 60_000
 """A run that is noticed later than this was missed."""
+_FIELDS = (
+    ("minute", "0 to 59", "0,30"),
+    ("hour", "0 to 23", "22-23,0-5"),
+    ("day", "1 to 31, or L for the last", "1,15"),
+    ("month", "1 to 12, or JAN to DEC", "NOV-DEC,JAN"),
+    ("weekday", "0 to 7, or SUN to SAT", "SAT,SUN"),
+)
+_NICKNAMES = {
+    "@hourly": "0 * * * *",
+    "@daily": "0 0 * * *",
+    "@midnight": "0 0 * * *",
+    "@weekly": "0 0 * * SUN",
+    "@monthly": "0 0 1 * *",
+    "@yearly": "0 0 1 1 *",
+    "@annually": "0 0 1 1 *",
+}
 
 
 def require_schedule(line: str, field: str) -> None:
     fix = 'write minute, hour, day, month and weekday in UTC, such as "0 6 * * *"'
-    try:
-        is_good = len(line.split()) == 5 and _tick_ms(line, 0) is not None
-    except (CronSimError, ValueError):
-        is_good = False
-    if not is_good:
-        raise BadText(f"{line!r} is no schedule that ever comes", field=field, fix=fix)
+    if spelled := _NICKNAMES.get(line.strip().lower()):
+        raise BadText(f"{line!r} is no schedule: it needs 5 fields, not a name", field=field, fix=f'write "{spelled}"')
+    parts = line.split()
+    if len(parts) != len(_FIELDS):
+        raise BadText(f"{line!r} is no schedule: it needs 5 fields, and has {len(parts)}", field=field, fix=fix)
+    if _comes(line):
+        return
+    for place, (name, limit, example) in enumerate(_FIELDS):
+        if not _comes(" ".join(part if at == place else "*" for at, part in enumerate(parts))):
+            fix = f"write *, a value, a range from low to high, or a list such as {example}"
+            raise BadText(f"{parts[place]!r} in {line!r} is no {name}", field=field, limit=limit, fix=fix)
+    raise BadText(f"{line!r} is no schedule that ever comes", field=field, fix="name a day that its months have")
 
 
 def next_run_ms(clause: Clause, after_ms: int) -> int | None:
@@ -73,6 +95,13 @@ def start_ms(clause: Clause, event: Event, now_ms: int) -> int:
     if expected_ms <= now_ms:
         raise BadEvent(f"{time_text(expected_ms)} has passed, so this is no forecast", field=field)
     return now_ms if clause.on.lead_ms is None else max(now_ms, expected_ms - clause.on.lead_ms)
+
+
+def _comes(line: str) -> bool:
+    try:
+        return _tick_ms(line, 0) is not None
+    except (CronSimError, ValueError):
+        return False
 
 
 def _tick_ms(line: str, from_s: int, *, reverse: bool = False) -> int | None:
