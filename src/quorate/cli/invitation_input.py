@@ -13,7 +13,8 @@ from typing import TypeVar, cast
 from quorate.access.invitations import PREFIX
 from quorate.access.pasted_text import PASTE_BYTES_MAX
 from quorate.errors import InvalidField
-from quorate.files.saved_text import plain_bytes, read_bytes
+from quorate.files.saved_text import read_bytes
+from quorate.model.text_encodings import plain_bytes
 
 PASTE_PAUSE_S = 0.2
 T = TypeVar("T")

@@ -16,7 +16,7 @@ from typing import Any, Literal
 
 import msgspec
 
-from quorate.cli import confirmation, standard_input
+from quorate.cli import confirmation, render, standard_input
 from quorate.cli.job_options import FOR_SHARES, FOR_SPLIT, JobOptions
 from quorate.cli.market.buy_options import give_way_to_buy
 from quorate.cli.run_summary import FewNotes
@@ -288,6 +288,8 @@ def _inputs(options: JobOptions) -> list[bytes]:
     if options.array is not None:
         lines = lines_of(_read(options.array, "array"))
         standard_input.warn_unless_utf8(lines, "array")
+        if padded := next((number for number, line in enumerate(lines, 1) if line.endswith(b" ")), 0):
+            render.note_field("warning", f"line {padded} of --array ends with a space, which its run gets too")
         return lines
     if options.input is None and not standard_input.is_redirected():
         return [b""]

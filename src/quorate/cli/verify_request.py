@@ -11,7 +11,8 @@ from quorate.cli.global_options import OutputOptions
 from quorate.cli.proofs.verify import NO_DEMANDS, ProofDemands
 from quorate.cli.verify_enclave import EvidenceOptions
 from quorate.client.proofs.file_detection import PROOF_FILE_BYTES_MAX, PROOF_SUFFIX, is_proof, proof_beside
-from quorate.files.saved_text import as_utf8, read_bytes
+from quorate.files.saved_text import read_bytes
+from quorate.model.text_encodings import as_utf8
 
 
 @dataclass(frozen=True)

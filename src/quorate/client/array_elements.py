@@ -13,11 +13,11 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from quorate.errors import InvalidField, JobFailed, MalformedBytes, TooLarge
-from quorate.files.saved_text import as_utf8, plain_bytes
 from quorate.guest.starter import RECORD
 from quorate.model.codec import decode, encode
 from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
 from quorate.model.output import ArrayInput, ArrayOutcome, ElementOutcome, Output
+from quorate.model.text_encodings import as_utf8, plain_bytes
 from quorate.model.trap import RunStatus
 from quorate.model.workspace import (
     FILES_MAX,
@@ -167,10 +167,10 @@ def _no_array(what: str) -> InvalidField:
 
 
 def lines_of(data: bytes) -> list[bytes]:
-    """The inputs in a file: each line without its end. Empty lines after the last input are none; those before it keep
+    """The inputs in a file: each line without its end. Blank lines after the last input are none; those before it keep
     their places. Raises InvalidField for too many, before a list of them fills the memory."""
     data = as_utf8(data)
-    end = len(data.rstrip(b"\r\n")) or len(data) - 1
+    end = len(data.rstrip()) or len(data) - 1
     count = data.count(b"\n" if b"\n" in data else b"\r", 0, end) + 1
     if count > ELEMENTS_MAX:
         fix = "split it, or let each run work on several lines"

@@ -17,7 +17,7 @@ from quorate.attestation.certificate_chains import moment, unwrapped
 from quorate.attestation.known_attacks import AS_OF, breaks_of
 from quorate.attestation.policy import DEBUG, SIMULATED, WEAK_STATUSES, EvidencePolicy, Measured
 from quorate.errors import EvidenceRefused, InvalidField, MalformedEvidence
-from quorate.files.saved_text import as_utf8, read_bytes
+from quorate.files.saved_text import read_bytes
 from quorate.model.attestation import (
     CERTIFICATE_BYTES_MAX,
     CERTIFICATES_MAX,
@@ -26,6 +26,7 @@ from quorate.model.attestation import (
     Attestation,
     HardwareFamily,
 )
+from quorate.model.text_encodings import as_utf8
 from quorate.node.config import home_folder
 from quorate.node.enclave_rules import with_rules_of
 

@@ -13,7 +13,7 @@ from operator import itemgetter
 import msgspec
 
 from quorate.errors import MalformedBytes
-from quorate.files.saved_text import as_utf8
+from quorate.model.text_encodings import as_utf8
 
 _FORMAT_FIRST = re.compile(rb'\s*\{\s*"format"\s*:\s*"([ \w]*)"')
 _EXPONENT = re.compile(rb"\+1\d[\s,\]}]")

@@ -205,7 +205,7 @@ def client_parties(desk: BoxedHandler) -> Any:
         (b"a\n\nb", [b"a", b"", b"b"]),
         (b"a\r\n", [b"a"]),
         (b"\r\n\r\n", [b"", b""]),
-        (b"a \n\n\n", [b"a "]),
+        (b"a \n\n \n", [b"a "]),
         (b"a\rb\n\xe9\n", [b"a\rb", b"\xe9"]),
         (b"\x01\0\x02\0", [b"\x01\0\x02\0"]),
     ],

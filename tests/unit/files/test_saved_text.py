@@ -11,6 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from tests.support.ledger_world import seeded
 from tests.support.repository import ROOT
 from tests.support.saved_forms import saved_forms
 from tests.support.terminal import cli_for
@@ -27,11 +28,14 @@ from quorate.client.drafting.input_sources import content_of, is_contract, modul
 from quorate.client.drafting.python.entry_points import is_python, script_of
 from quorate.client.drafting.python.packages.inline_metadata import declared
 from quorate.client.drafting.python.packages.project import Project
+from quorate.client.drafting.request_to_job import RunRequest, builder_of
+from quorate.client.keyring import pseudonym_folder
 from quorate.client.node_address import ADDRESS_FILE, address_in
 from quorate.client.proofs.openings import commit, read_opening
 from quorate.client.proofs.programs import program_of
 from quorate.client.signed_text_files import kept_signatures, signed_at, text_at, text_to_sign
 from quorate.errors import InvalidField, TooFewSignatures, TooLarge, UnreadableFile, WrongArguments
+from quorate.files.keys import write_secret
 from quorate.files.saved_text import read_text
 from quorate.node.enclave_rules import with_rules_of
 from quorate.products.clauses.cli import event
@@ -162,11 +166,18 @@ def test_a_second_authority_signs_a_checkout_with_crlf(
         'authorities = ["one", "two"]\nneeded = 2\non = { every = "0 6 * * *", missed = "none" }\n'
         '[[step]]\nname = "a"\nrun = "a.py"\ninput = { "a.csv" = "file" }\n'
     )
-    for words in ("key new one", "key new two", "clause sign a.toml --as one"):
-        done = run(*words.split())
-        assert done.code == 0, done.err
+    for name in ("one", "two"):
+        write_secret(tmp_path / "home" / pseudonym_folder(name) / "identity.key", seeded(name).to_bytes())
+    done = run("clause", "sign", "a.toml", "--as", "one")
+    assert "signed by 1 of 2" in done.out, done.err
     for path in folder.iterdir():
         path.write_bytes(path.read_bytes().replace(b"\n", b"\r\n"))
     assert "signed by 2 of 2" in run("clause", "sign", "a.toml", "--as", "two").out
     Path("a.csv").write_text("a\r\n2\r\n")
     assert "is not the file" in run("clause", "sign", "a.toml", "--as", "two").err
+
+
+def test_a_script_in_utf16_may_lie_in_a_folder_that_is_sent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("UP.PY").write_text("print(1)\n", "utf-16")
+    assert builder_of(RunRequest(program="UP.PY", folders=["."])).build()

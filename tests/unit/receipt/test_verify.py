@@ -200,7 +200,7 @@ def bad_files(data: bytes) -> dict[str, bytes]:
         "unknown field inside": plain.replace(b'"type":"receipt"', b'"type":"receipt","more":1', 1),
         "duplicate key": plain.replace(b'{"format"', b'{"simulated":["x"],"format"', 1),
         "another format": plain.replace(FORMAT.encode(), b"quorate receipt 0", 1),
-        "another order": b'{"simulated":[],' + plain[1:].replace(b'"simulated":[],', b"", 1),
+        "a key is missing": plain.replace(b'"simulated":[],', b"", 1),
         "another network": plain.replace(b'"network":"', b'"network":"00', 1),
         "another escaped text": plain.replace(b'"town"', b'"\\u0064own"', 1),
         "not base64": plain.replace(b'"seed":"', b'"seed":"!', 1),

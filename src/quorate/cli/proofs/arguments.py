@@ -8,7 +8,8 @@ from pathlib import Path
 
 from quorate.cli import standard_input
 from quorate.errors import WrongArguments
-from quorate.files.saved_text import plain_bytes, read_bytes
+from quorate.files.saved_text import read_bytes
+from quorate.model.text_encodings import plain_bytes
 
 _SECRETS_BYTES_MAX = 4 << 20
 _ENTRY = re.compile(r"(?:export\s++)?([^\s=]++)\s*+=(.*)", re.ASCII)

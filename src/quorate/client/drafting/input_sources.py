@@ -11,8 +11,9 @@ from typing import TypeAlias
 from quorate.client.wasm_text import module_from_text
 from quorate.errors import InvalidField, MalformedModule
 from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
-from quorate.files.saved_text import RIGHT_FILE, as_utf8, decode_text, name_of, plain_bytes, read_bytes
+from quorate.files.saved_text import RIGHT_FILE, decode_text, name_of, read_bytes
 from quorate.model.job import INPUT_BYTES_MAX
+from quorate.model.text_encodings import as_utf8, plain_bytes
 
 Source: TypeAlias = bytes | bytearray | str | os.PathLike[str]
 _SMALLER = {

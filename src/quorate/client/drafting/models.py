@@ -21,9 +21,9 @@ from quorate.execute.models.task import MODEL, InputForm, InputRead, ReadInput
 from quorate.execute.models.workers import ModelWorker, require_packages
 from quorate.execute.warm_workers.workers import LOAD_S, WorkerStopped
 from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
-from quorate.files.saved_text import as_utf8
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.program import Program
+from quorate.model.text_encodings import as_utf8
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
 

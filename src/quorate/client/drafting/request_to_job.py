@@ -21,7 +21,7 @@ import msgspec
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.excluded_files import Sieve
 from quorate.client.drafting.files import gathered, listed, placed
-from quorate.client.drafting.input_sources import module_of
+from quorate.client.drafting.input_sources import module_of, python_source
 from quorate.client.drafting.python.entry_points import is_python, script_of, start_of
 from quorate.client.drafting.python.file_needs import settled
 from quorate.client.drafting.python.host_settings import own_code, world_parts
@@ -177,7 +177,9 @@ def _workspace(
     files = {file.path: file for file in gathered([*request.files, *named], request.folders, sieve)}
     sieve.tell(request.note)
     for file in runnable.files:
-        if files.setdefault(file.path, file) != file:
+        sent = files.get(file.path, file)
+        files[file.path] = file
+        if sent != file and python_source(sent.content) != file.content:
             fix = "give it another name: --file NAME=PATH"
             raise InvalidField(f"{file.path} would cover a file of the program", field="file", fix=fix)
     job, lanes = JobFolders(), None

@@ -22,11 +22,12 @@ from quorate.client.proofs.file_detection import PROOF_FILE_BYTES_MAX
 from quorate.client.proofs.programs import BYTECODE_SUFFIX, FileOrBytes, name_of, start_of
 from quorate.client.proofs.purposes import NO_PURPOSE, nonce_of, purpose_of
 from quorate.errors import BadProof
-from quorate.files.saved_text import as_utf8, read_bytes
+from quorate.files.saved_text import read_bytes
 from quorate.language.binary import address_of
 from quorate.language.opcodes import Trap
 from quorate.model.codec import VERSION, decode, entry_in
 from quorate.model.stark import StarkProof, StarkStatement
+from quorate.model.text_encodings import as_utf8
 from quorate.model.units import MIB, digest_named
 from quorate.verify.stark import statements
 from quorate.verify.stark.system import FILE_BYTES_MAX, ProofSystem, released, require_declared, shipped

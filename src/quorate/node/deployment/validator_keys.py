@@ -11,7 +11,7 @@ from quorate.crypto.secp256k1 import EvmKey
 from quorate.crypto.threshold_coin import public_key
 from quorate.errors import InvalidField
 from quorate.files.keys import read_secret, write_secret
-from quorate.files.saved_text import as_utf8
+from quorate.model.text_encodings import as_utf8
 from quorate.model.validators import SeatKeys
 from quorate.node.deployment.member_keys import identity_in
 

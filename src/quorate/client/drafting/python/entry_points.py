@@ -16,7 +16,7 @@ from quorate.client.drafting.python.script import MODULE, Script, script_at
 from quorate.client.drafting.python.source_analysis import PythonFile, Reach, parsed
 from quorate.client.drafting.python.starter import Start
 from quorate.errors import BadScript, InvalidField
-from quorate.files.saved_text import plain_bytes
+from quorate.model.text_encodings import plain_bytes
 
 NOTEBOOK = ".ipynb"
 _SUFFIXES = (".py", ".pyw", NOTEBOOK)

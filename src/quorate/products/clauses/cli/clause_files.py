@@ -24,7 +24,8 @@ from quorate.client.signed_text_files import (
     with_signatures,
 )
 from quorate.client.wall_clock import now_ms
-from quorate.files.saved_text import plain_bytes, read_bytes
+from quorate.files.saved_text import read_bytes
+from quorate.model.text_encodings import plain_bytes
 from quorate.node.config import home_folder
 from quorate.node.home import is_local
 from quorate.node.trust_store import TrustStore

@@ -7,7 +7,8 @@ from pathlib import Path
 
 from quorate.client.drafting.input_sources import python_source
 from quorate.client.signed_text_files import FILE_BYTES_MAX
-from quorate.files.saved_text import plain_bytes, read_bytes
+from quorate.files.saved_text import read_bytes
+from quorate.model.text_encodings import plain_bytes
 from quorate.products.clauses.rules.clause import SALT, Clause
 
 

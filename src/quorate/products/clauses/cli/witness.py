@@ -16,8 +16,9 @@ from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.client.api_client import ApiClient
 from quorate.client.signed_text_files import text_at
-from quorate.files.saved_text import plain_bytes, read_text
+from quorate.files.saved_text import read_text
 from quorate.model.access import DoorAddress
+from quorate.model.text_encodings import plain_bytes
 from quorate.node.config import home_folder
 from quorate.node.home import DOOR, is_local
 from quorate.policy.read import read_policy

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.client.drafting.python.packages.environments import Environment, environments, is_from_index
-from quorate.files.saved_text import as_utf8
+from quorate.model.text_encodings import as_utf8
 
 
 class Importer(NamedTuple):

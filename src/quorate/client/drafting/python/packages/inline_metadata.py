@@ -10,7 +10,7 @@ from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
 
 from quorate.errors import BadScript
-from quorate.files.saved_text import as_utf8
+from quorate.model.text_encodings import as_utf8
 
 _BLOCK = re.compile(r"(?m)^# /// script\n((?:#(?: .*)?\n)*?)# ///$")
 

@@ -17,7 +17,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from quorate.errors import TooLarge, UnreadableFile
-from quorate.files.saved_text import plain_bytes, read_bytes
+from quorate.files.saved_text import read_bytes
+from quorate.model.text_encodings import plain_bytes
 
 if TYPE_CHECKING:
     from packaging.requirements import Requirement
