@@ -14,7 +14,8 @@ from quorate.model.units import MIB, Digest
 _ADDRESS = re.compile(r"(?:s3:/|(https?://[\w.:\[\]-]+))/(\w[\w.-]*)((?:/\w[\w.-]*)*)/?", re.ASCII)
 _CREDENTIALS = re.compile(rb"([!-~]+)\s+([!-~]+)\s*")
 _REASON = re.compile(r"<Code>(\w{1,40})</Code>|status code: (\d{3})")
-_FOREIGN_SETTING = re.compile(r"AWS_.*|(?i:(https?|all)_proxy)")
+_FOREIGN_SETTING = re.compile(r"AWS_.*|(?i:(http|all)_proxy)")
+"""HTTPS_PROXY stays: some machines have no other way out, and it only carries TLS to the host of the bucket."""
 ANSWER_S = 30
 BYTES_PER_S_MIN = MIB // 8
 
