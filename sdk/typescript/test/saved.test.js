@@ -5,7 +5,8 @@ import { verify } from "quorate";
 import { readableJson } from "../dist/receipt/saved.js";
 import { ROOT } from "./files.js";
 
-const reversed = (_, item) => (item?.constructor === Object ? Object.fromEntries(Object.entries(item).reverse()) : item);
+const reversed = (_, item) =>
+  item?.constructor === Object ? Object.fromEntries(Object.entries(item).reverse()) : item;
 
 for (const name of ["receipts/plain", "service_receipts/odd_letters"]) {
   test(`saved again: ${name}`, () => {
