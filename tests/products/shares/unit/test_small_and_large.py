@@ -57,7 +57,7 @@ def test_a_trained_weight_does_not_depend_on_the_unit() -> None:
 
 def test_what_rounding_would_wipe_out_is_refused() -> None:
     with pytest.raises(CouldOverflow, match="wipe out a secret of the size 3e-13"):
-        library.classify.trace(TABLE, ON, qs.secret([3e-13, 0.5], places=13), -3)
+        library.classify.trace(TABLE, ["output", "rich"], qs.secret([3e-13, 0.5], places=13), -3)
     with pytest.raises(CouldOverflow, match="wipe out"):
         qs.program(lambda x: (x**4).sum()).trace(qs.secret([2e-12, 3e-12], range=(0, 1)))
     with pytest.raises(BadTable, match="wipe out 1e-20"):

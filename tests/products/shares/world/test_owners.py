@@ -6,6 +6,7 @@ import asyncio
 import dataclasses
 import runpy
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -25,6 +26,7 @@ from tests.world.share_jobs import state_of
 from tests.world.test_retention import restart
 from tests.world.world import World, play
 
+import quorate.shares as qs
 from quorate import errors
 from quorate.api import endpoints
 from quorate.crypto.digests import blob_digest, body_digest
@@ -451,5 +453,17 @@ def test_three_owners_train_nearly_the_pooled_model(model: str) -> None:
             weights = (await made.finished(NAMES[:3])).value
         pooled = loss(trained(first, *everybody, 240), *everybody)
         assert loss(weights, *everybody) < 1.02 * pooled < 0.7 * loss(first, *everybody)
+
+    played(story)
+
+
+def test_the_same_cells_with_another_decimal_mark_are_other_numbers(tmp_path: Path) -> None:
+    (path := tmp_path / "own.csv").write_text("id;y\n" + "".join(f"{key};1.000\n" for key in RIGHT["id"]))
+
+    async def story(world: World) -> None:
+        made = await Round(world).of_study()
+        made.owner("b").join(qs.table(path, decimal="."))
+        with pytest.raises(errors.InvalidField, match="joined with other numbers"):
+            made.owner("b").join(qs.table(path, decimal=","))
 
     played(story)
