@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+import unicodedata
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
 from decimal import Decimal
 from fractions import Fraction
 from typing import Any
@@ -12,14 +13,11 @@ from typing import Any
 import numpy as np
 
 from quorate.errors import BadTable, InvalidField
+from quorate.products.shares.client.tables.numbers import Numbers, array_of, numbers_in
+from quorate.products.shares.client.tables.rounding import FOUND_PLACES_MAX, PLACES_MAX, Where, rounded
+from quorate.products.shares.client.tables.spelling import is_gap
 
-PLACES_MAX = 18
-FOUND_PLACES_MAX = 9
-"""Numbers with more places come from a computation. Only their owner knows how many of them matter."""
-EXACT_FLOAT = 2**50
-WHOLE_LIMIT = 2**63
-Where = Callable[[int], str]
-"""Says where the cell with this index is, such as `row 7 of a.csv, column age`."""
+__all__ = ["FOUND_PLACES_MAX", "PLACES_MAX", "Column", "categories_of", "column_of", "fixed_column"]
 
 
 @dataclass(frozen=True, eq=False)
@@ -32,6 +30,8 @@ class Column:
     low: int
     high: int
     categories: tuple[Any, ...] = ()
+    rounded: bool = False
+    """Digits were lost, though no places were stated."""
 
     @property
     def values(self) -> Any:
@@ -48,15 +48,24 @@ class Column:
 def column_of(
     values: Any, name: str, places: int | None = None, within: Sequence[Any] | None = None, where: Where | None = None
 ) -> Column:
-    """`values` may have any shape. They are rounded to `places`; without it they must be exact with a few places.
+    """`values` may have any shape. They are rounded to `places`; without it, `rounding.py` chooses them.
     Without the range `within`, the column gets the next power of two. Raises BadTable."""
-    if places is not None and (type(places) is not int or not 0 <= places <= PLACES_MAX):
-        raise InvalidField(f"{places!r} for {name}", field="places", limit=f"0 to {PLACES_MAX}", fix="such as 2")
     array = array_of(values)
     where = where or (lambda at: f"{name}{list(map(int, np.unravel_index(at, array.shape))) or ''}")
     if not array.size:
         raise BadTable("has no numbers", field=name, fix="give at least one row")
-    integers, places = _at_once(array.ravel(), places) or _one_by_one(array.ravel(), places, name, where)
+    flat = array.ravel()
+    numbers = numbers_in(flat)
+    for at in np.flatnonzero(np.isnan(numbers.floats))[:1]:
+        raise BadTable(what_is_wrong(flat[at]), field=where(at), fix="give a number")
+    column = fixed_column(numbers, name, places, within, where)
+    return replace(column, integers=column.integers.reshape(array.shape))
+
+
+def fixed_column(numbers: Numbers, name: str, places: int | None, within: Sequence[Any] | None, where: Where) -> Column:
+    if places is not None and (type(places) is not int or not 0 <= places <= PLACES_MAX):
+        raise InvalidField(f"{places!r} for {name}", field="places", limit=f"0 to {PLACES_MAX}", fix="such as 2")
+    integers, places, is_cut = rounded(numbers, places, name, where)
     low, high = _range_around(integers, places) if within is None else _stated_range(within, places, name)
     for at in np.flatnonzero((integers < low) | (integers > high))[:1]:
         raise BadTable(
@@ -65,81 +74,45 @@ def column_of(
             limit=f"{_shown(low, places)} to {_shown(high, places)}",
             fix="correct it, or state a wider range",
         )
-    return Column(name, integers.reshape(array.shape), places, low, high)
-
-
-def array_of(values: Any) -> Any:
-    """Keeps each cell as it is. numpy would drop a mask, and turn a mixed list into texts or floats."""
-    if hasattr(values, "filled"):
-        values = values.tolist()
-    return np.asarray(values, dtype=None if hasattr(values, "__array__") else object)
+    return Column(name, integers, places, low, high, rounded=is_cut)
 
 
 def categories_of(cells: Sequence[Any], name: str, listed: Sequence[Any], where: Where) -> Column:
-    codes = {str(category): code for code, category in enumerate(listed)}
+    codes = {_composed(category): code for code, category in enumerate(listed)}
     if isinstance(listed, str) or not codes or len(codes) < len(listed):
         raise InvalidField(f"those of {name} are no list of different names", field="categories", fix="name each once")
-    integers = np.array([codes.get(str(cell).strip(), -1) for cell in cells], dtype=np.int64)
+    integers = np.array([codes.get(_composed(cell).strip(), -1) for cell in cells], dtype=np.int64)
     for at in np.flatnonzero(integers < 0)[:1]:
-        require_present(cells[at], where(at))
+        if is_absent(cells[at]):
+            fix = "fill it in, or leave out such rows with --missing drop"
+            raise BadTable(what_is_wrong(cells[at]), field=where(at), fix=fix)
         said, limit = f"{str(cells[at])[:40]!r} is not among the categories", ", ".join(codes)[:200]
         raise BadTable(said, field=where(at), limit=limit, fix="correct it, or add it to the list")
     return Column(name, integers, 0, 0, len(codes) - 1, tuple(listed))
 
 
-def require_present(cell: Any, place: str) -> None:
+def _composed(text: object) -> str:
+    return unicodedata.normalize("NFC", str(text))
+
+
+def is_absent(cell: Any) -> bool:
+    """For texts. Few of the signs for a missing number count: NA is also Namibia."""
+    return cell is None or cell is np.ma.masked or str(cell).strip() in ("", "<NA>", "nan", "NaN")
+
+
+def what_is_wrong(cell: Any) -> str:
     text = str(cell).strip()
-    if cell is None or text in ("", "<NA>", "nan", "NaN"):
-        what = "NaN" if text.lower() == "nan" else "missing"
-        raise BadTable(f"the cell is {what}", field=place, fix="fill it in, or remove the row")
-
-
-def _at_once(flat: Any, places: int | None) -> tuple[Any, int] | None:
-    """The usual case, where floats lose nothing."""
-    if flat.dtype.kind not in "biuf":
-        return None
-    wide = flat.astype(np.float64)
-    largest = float(np.abs(wide).max())
-    for tried in range(FOUND_PLACES_MAX + 1) if places is None else (places,):
-        if not largest * 10**tried < EXACT_FLOAT:
-            return None
-        whole = np.rint(wide * 10**tried)
-        if places is not None or np.array_equal((whole / 10**tried).astype(flat.dtype), flat):
-            return whole.astype(np.int64), tried
-    return None
-
-
-def _one_by_one(flat: Any, places: int | None, name: str, where: Where) -> tuple[Any, int]:
-    numbers = [_exactly(cell, at, where) for at, cell in enumerate(flat)]
-    if places is None:
-        places = 0
-        for at, number in enumerate(numbers):
-            if 10**FOUND_PLACES_MAX % number.denominator:
-                fix = f"say how many matter: --places 6 for all columns, --places {name}=6, or places=6 in Python"
-                raise BadTable(f"{flat[at]} has more than {FOUND_PLACES_MAX} places", field=where(at), fix=fix)
-            while 10**places % number.denominator:
-                places += 1
-    whole = [round(number * 10**places) for number in numbers]
-    for at, integer in enumerate(whole):
-        if not -WHOLE_LIMIT <= integer < WHOLE_LIMIT:
-            said, fix = f"{str(flat[at])[:40]} is too large", "use a larger unit, or fewer places"
-            raise BadTable(said, field=where(at), limit=f"64 bits with its {places} places", fix=fix)
-    return np.array(whole, dtype=np.int64), places
-
-
-def _exactly(cell: Any, at: int, where: Where) -> Fraction:
-    if isinstance(cell, int | np.integer | np.bool_) and not isinstance(cell, np.timedelta64):
-        return Fraction(int(cell))
-    if isinstance(cell, float | np.floating | Decimal | Fraction) and math.isfinite(cell):
-        return Fraction(str(cell))
-    require_present(cell, where(at))
-    fix = "correct it, or list the categories of this column"
-    raise BadTable(f"{str(cell)[:40]!r} is no number", field=where(at), fix=fix)
+    if is_absent(cell):
+        return "the cell is NaN" if text.lower() == "nan" else "the cell is missing"
+    return f"the cell is missing: {text[:40]!r} is no number" if is_gap(text) else f"{text[:40]!r} is no number"
 
 
 def _range_around(integers: Any, places: int) -> tuple[int, int]:
     """Operators see the range, so it must not give away the smallest or the largest number."""
     least, most = int(integers.min()), int(integers.max())
+    if places > FOUND_PLACES_MAX and max(-least, most) < 10**places:  # a range up to 1 would leave no room for a sum
+        high = 1 << (max(-least, most, 1) - 1).bit_length()
+        return -high if least < 0 else 0, high
     size = -(-max(-least, most, 1) // 10**places)
     high = 10**places << (size - 1).bit_length()
     return -high if least < 0 else 0, high

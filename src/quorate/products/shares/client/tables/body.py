@@ -1,0 +1,155 @@
+"""Chooses the rows of data below a header: no empty rows, repeated headers, comments or footnotes.
+
+A row that may be data stays. If it has no number, it is a gap, about which the user is asked.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from quorate.errors import BadTable
+from quorate.products.shares.client.tables.grid import Grid
+from quorate.products.shares.client.tables.header import YEAR, Header
+from quorate.products.shares.client.tables.options import ReadingOptions
+from quorate.products.shares.client.tables.spelling import Kind
+
+FOOTER_ROWS_MAX = 1000
+NOTE = re.compile(
+    r"[*#©†¹²³(\[]|[-_=]{3}|\w\)|\d \w|[^:]*[^\d:]:|.* = |(\S+ ){5}|\d+ (rows|records)|[※注]|資料|出典"
+    r"|(sources?|(foot)?notes?|quellen?|stand|fuente|fonte|notas?|bron|källa|kilde|lähde|źródło|zdroj|источник"
+    r"|copyright|generated|exported|printed|created|last update|end of)\b",
+    re.IGNORECASE,
+)
+
+
+class Body(NamedTuple):
+    """`rows` are indexes in the grid. `skipped` has those of the rows that are left out, by what they are."""
+
+    rows: Any
+    skipped: dict[str, Any]
+
+
+def body_of(grid: Grid, header: Header, name: str, options: ReadingOptions) -> Body:
+    is_data = ~grid.is_blank
+    is_data[: header.end] = False
+    skipped = {}
+
+    def skip(what: str, rows: Any) -> None:
+        skipped[what] = np.array([at for at in rows if is_data[at]], int)
+        is_data[skipped[what]] = False
+
+    skip("repeated header", sorted(at for row in header.rows for at in _copies(grid, row)))
+    if second := _second_header(grid, header, is_data):
+        if options.header_row is None:
+            fix = f"choose one: --header-row {header.rows[0] + 1} or --header-row {second + 1}"
+            raise BadTable("a second table begins here", field=f"row {second + 1} of {name}", fix=fix)
+        skip("other tables", range(second, grid.height))
+    skip("notes", sorted({*_footer(grid, header, np.flatnonzero(is_data)), *_comments(grid)}))
+    rows = np.flatnonzero(is_data)
+    if len(grid.columns) == 1 and len(rows):  # here an empty row is a missing cell
+        is_data[rows[0] : rows[-1]] |= grid.is_blank[rows[0] : rows[-1]]
+        return Body(np.flatnonzero(is_data), skipped)
+    if len(rows):
+        _require_even_rows(grid, header, rows, name, options)
+    return Body(rows, skipped)
+
+
+def _copies(grid: Grid, row: int) -> Any:
+    same = np.ones(grid.height, bool)
+    for column in grid.columns:
+        same &= column.equals(row)
+        if np.count_nonzero(same) == 1:
+            break
+    # In a single column, a cell may well equal the name.
+    return np.flatnonzero(same) if len(grid.columns) > 1 or grid.kinds(row) == [Kind.TEXT] else []
+
+
+def _comments(grid: Grid) -> list[int]:
+    first = grid.columns[0]
+    if not (first.data == ord("#")).any():
+        return []
+    return [at for at in np.flatnonzero(first.matches("^#+( |$)")).tolist() if Kind.NUMBER not in grid.kinds(at)]
+
+
+def _second_header(grid: Grid, header: Header, is_data: Any) -> int | None:
+    """A row of names soon after an empty row, with numbers below it."""
+    columns = [column for column in header.numeric if column]
+    first = int(np.argmax(is_data))
+    starts = np.flatnonzero(grid.is_blank[first:-1] & ~grid.is_blank[first + 1 :]) + first + 1
+    for start in starts[:FOOTER_ROWS_MAX].tolist():
+        at = next((at for at in range(start, min(start + 4, grid.height - 1)) if any(grid.row(at)[1:])), None)
+        if at is None or not is_data[at] or Kind.NUMBER not in grid.kinds(at + 1)[1:]:
+            continue
+        row, below, kinds = grid.row(at), grid.row(at + 1), grid.kinds(at)
+        numbers = [column for column, kind in enumerate(kinds) if kind is Kind.NUMBER]
+        if not numbers and any(kinds[one] is Kind.TEXT and grid.kinds(at + 1)[one] is Kind.NUMBER for one in columns):
+            return at
+        if not numbers and Kind.TEXT in (kinds[one] for one in columns) and not NOTE.match(row[0]):
+            return at
+        if len(numbers) > 1 and all(YEAR.fullmatch(row[one]) and not YEAR.fullmatch(below[one]) for one in numbers):
+            return at
+    return None
+
+
+def _footer(grid: Grid, header: Header, rows: Any) -> list[int]:
+    """All from the first note on, among the last rows that have no figures."""
+    tail, start = rows[1:][-FOOTER_ROWS_MAX:].tolist(), grid.height
+    columns = [column for column in header.numeric if column] or header.numeric
+    for at in reversed(tail):
+        cells, kinds = list(filter(None, grid.row(at))), grid.kinds(at)
+        is_short = grid.widths[at] < grid.widths[rows[0]]
+        is_note = bool(NOTE.match(cells[0]))
+        if any(kinds[column] is Kind.NUMBER for column in columns):
+            # The comma of "Source: Census, 2021" has cut the note in two.
+            if not (is_note and ":" in cells[0] and _is_cut_sentence(grid, at, rows[0])):
+                break
+        elif not is_short and len(cells) > 2 and not _is_cut_sentence(grid, at, rows[0]):
+            break
+        if not header.numeric and not is_short:
+            break
+        is_thin = is_short or len(cells) == 1 or ":" in cells[0] or _is_cut_sentence(grid, at, rows[0])
+        is_apart = grid.is_blank[at - 1] and not grid.is_blank[rows[0] + 1] and len(grid.columns) > 1
+        is_prose = (is_short or 0 in header.numeric) and len(cells) == 1 < len(grid.columns) and " " in cells[0]
+        if kinds[0] is Kind.NUMBER or kinds == [Kind.GAP]:
+            continue
+        if is_thin and (is_note or is_prose or (is_apart and (is_short or " " in cells[0] or start < grid.height))):
+            start = at
+    return [at for at in tail if at >= start]
+
+
+def _is_cut_sentence(grid: Grid, at: int, usual: int) -> bool:
+    return any(column[at].startswith(" ") and not column[usual].startswith(" ") for column in grid.columns[1:2]) or (
+        grid.widths[at] != grid.widths[usual]
+    )
+
+
+def _require_even_rows(grid: Grid, header: Header, rows: Any, name: str, options: ReadingOptions) -> None:
+    """In a row with more or fewer cells, the numbers may stand in the wrong columns."""
+    named = header.rows or [rows[0]]
+    width, widths = int(grid.widths[named].max()), grid.widths[rows]
+    if widths.min() == widths.max() == width:
+        return
+    # An empty last cell may have been pushed out too, unless most rows end so.
+    is_long = widths > max(width, np.median(widths))
+    if is_long.any() and grid.row(named[-1])[width - 1] and not grid.columns[width - 1].take(rows).blanks().any():
+        is_long[:] = False
+    is_long &= ~grid.columns[width - 1].take(rows).blanks()
+    for column in grid.columns[width:]:
+        is_long |= ~column.take(rows).blanks()
+    for at in rows[is_long][:1]:
+        said = f"the row has {grid.widths[at]} cells and the header has {width}"
+        fix = "put a cell with a separator in quotation marks; or give --separator or --header-row"
+        raise BadTable(said, field=f"row {at + 1} of {name}", fix=fix)
+    names = grid.row(named[0])
+    needed = max(at for at, cell in enumerate(names, 1) if cell)
+    if options.missing or (widths.max() == widths.min() > 1 and len(rows) > 2):
+        return
+    for at in rows[widths < needed][:1]:
+        said = (
+            f"the row has {grid.widths[at]} cells and the header has {width}, so column {names[needed - 1]} is missing"
+        )
+        fix = "correct the row; if only its last cells are missing, give --missing drop"
+        raise BadTable(said, field=f"row {at + 1} of {name}", fix=fix)

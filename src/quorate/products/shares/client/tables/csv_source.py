@@ -1,0 +1,119 @@
+"""A table in CSV: puts encoding, dialect, grid, header and body together."""
+
+from __future__ import annotations
+
+import codecs
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import cached_property
+
+import numpy as np
+
+from quorate.products.shares.client.tables.body import body_of
+from quorate.products.shares.client.tables.dialect import NO_SEPARATOR, dialect_of, sample_of
+from quorate.products.shares.client.tables.encoding import other_readings, utf8_of
+from quorate.products.shares.client.tables.grid import Grid, grid_of, require_no_merged_rows
+from quorate.products.shares.client.tables.header import SAMPLE_ROWS, header_of, names_of
+from quorate.products.shares.client.tables.numbers import Numbers
+from quorate.products.shares.client.tables.options import ReadingOptions
+from quorate.products.shares.client.tables.source import Source, folded, rows_in_words
+from quorate.products.shares.client.tables.text_column import TextColumn
+from quorate.products.shares.client.tables.text_numbers import numbers_of, proved_marks
+from quorate.products.shares.client.tables.total_labels import labels_of
+from quorate.products.shares.client.tables.totals import Totals, totals_of
+
+TOTAL_COLUMNS_MAX = 24
+LABEL_COLUMNS_MAX = 12
+SEPARATED = {",": "commas", ";": "semicolons", "\t": "tabs", " ": "spaces", NO_SEPARATOR: "one column"}
+
+
+class CsvSource(Source):
+    """Rows count from 1, as in a spreadsheet."""
+
+    def __init__(self, data: bytes, name: str, options: ReadingOptions) -> None:
+        super().__init__()
+        self._decimal = options.decimal
+        data, self._encoding = utf8_of(data, name, options.encoding)
+        self._grid, self._separator = _split(data, name, options)
+        self._header = header_of(self._grid, name, options.header_row)
+        self._body = body_of(self._grid, self._header, name, options)
+        self.rows = self._body.rows + 1
+        self.aliases = names_of(self._grid, self._header)
+        self.names = [names[0] for names in self.aliases]
+        self.skipped = [
+            f"{what} in {rows_in_words(rows + 1)}" for what, rows in self._body.skipped.items() if len(rows)
+        ]
+        top = [at + 1 for at in self._header.rows]
+        self._header_words = f"header in {rows_in_words(top)}" if top else "no header"
+        separated = SEPARATED.get(self._separator, f"separator {self._separator!r}")
+        self.form = ", ".join(filter(None, (self._encoding, separated, self._header_words)))
+        self.is_plain = top == [1] and self._separator in (",", NO_SEPARATOR) and not self._encoding
+
+    def cells(self, index: int) -> TextColumn:
+        return self._grid.columns[index].take(self._body.rows)
+
+    def _read_numbers(self, index: int) -> Numbers:
+        return numbers_of(self.cells(index), self._decimal, lambda: self._is_point_usual)
+
+    @cached_property
+    def _is_point_usual(self) -> bool:
+        """Commas between cells suggest decimal points. Another column can shake that, but proves nothing."""
+        return self._separator == "," and not any("," in proved_marks(self.cells(at)) for at in self._header.numeric)
+
+    def totals(self, used: Sequence[int]) -> Totals:
+        return self._totals
+
+    @cached_property
+    def _totals(self) -> Totals:
+        """Unused columns count too: a row of totals has no sum in a column of rates."""
+        numeric = self._header.numeric
+        spread = numeric[:: max(1, -(-len(numeric) // TOTAL_COLUMNS_MAX))]
+        texts = set(range(len(self.names))) - set(numeric)
+        texts |= {at for at in numeric[:2] if at < numeric[-1] and np.isnan(self.numbers(at).floats).any()}
+        labels = labels_of([self.cells(at) for at in sorted(texts)[:LABEL_COLUMNS_MAX]])
+        return totals_of([self.numbers(at).floats for at in spread], labels)
+
+    def advice(self, name: str) -> str:
+        wanted = folded(name)
+        for at in range(min(SAMPLE_ROWS, self._grid.height)):
+            if at not in self._header.rows and wanted in map(folded, self._grid.row(at)):
+                return f"if row {at + 1} names the columns, give --header-row {at + 1}"
+        header = "\n".join(column[at] for at in self._header.rows for column in self._grid.columns)
+        for encoding, text in other_readings(header, self._encoding or "utf-8"):
+            if text != header and wanted in map(folded, text.split("\n")):
+                return f"give --encoding {encoding}"
+        for sign, word in {";": "';'", ",": ",", "\t": "tab", "|": "'|'", ":": ":", " ": "space"}.items():
+            if len(self.names) == 1 and wanted in map(folded, header.split(sign)):
+                return f"the only column is {self.names[0][:80]!r}; to split it, give --separator {word}"
+        return ""
+
+
+def _split(data: bytes, name: str, options: ReadingOptions) -> tuple[Grid, str]:
+    data = data.rstrip(b"\x1a")
+    if not data.isascii():
+        data = data.replace(b"\n" + codecs.BOM_UTF8, b"\n")  # files that were joined
+    if re.match(rb"[^\r\n]*\r(?!\n)", data):
+        data = data.replace(b"\r\r\n", b"\n").replace(b"\r\n", b"\n").replace(b"\r", b"\n")
+    if hint := re.match(rb'"?sep=([\t;|,:^~])"?[\t;,]*(?=\r?\n)', data):
+        data = data[hint.end() :]
+        options = replace(options, separator=options.separator or hint[1].decode())
+    if not data.endswith(b"\n"):
+        data += b"\n"
+    sample = sample_of(data, options.header_row)
+    dialect = dialect_of(sample, options)
+    if _has_row_names(sample, dialect.separator) and options.header_row is None:
+        data = b'""' + dialect.separator.encode() + data
+    grid = grid_of(data, name, dialect, sample)
+    if not options.quotes and b'"' in data:
+        require_no_merged_rows(grid, dialect.separator, name)
+    return grid, dialect.separator
+
+
+def _has_row_names(sample: str, separator: str) -> bool:
+    """R quotes a name for each row, and gives that column no cell in the header. A further comma may be a decimal."""
+    lines = sample.splitlines()
+    if separator == "," or len(lines) < 3 or not all(line.startswith('"') and line[-1] != separator for line in lines):
+        return False
+    counts = [re.sub('"[^"]*"', "", line).count(separator) for line in lines]
+    return counts[0] > 0 and set(counts[1:]) == {counts[0] + 1}

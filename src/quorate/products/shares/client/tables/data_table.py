@@ -1,0 +1,340 @@
+"""A table's columns by name, and the rows that they share once gaps and totals are left out."""
+
+from __future__ import annotations
+
+import difflib
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Any, NamedTuple, TypeVar
+
+import numpy as np
+
+from quorate.errors import BadTable, InvalidField
+from quorate.products.shares.client.tables.fixed_point import (
+    Column,
+    categories_of,
+    fixed_column,
+    is_absent,
+    what_is_wrong,
+)
+from quorate.products.shares.client.tables.options import ReadingOptions
+from quorate.products.shares.client.tables.source import Source, folded, rows_in_words
+from quorate.products.shares.client.tables.spelling import is_gap
+from quorate.products.shares.client.tables.totals import Totals
+
+Stated = Mapping[str, Sequence[Any]]
+Result = TypeVar("Result")
+GAP_FIX = "fill it in; or leave out such rows with --missing drop, or count them as 0 with --missing zero"
+TEXT_FIX = "correct it, list the categories of this column, or leave out such rows with --missing drop-text"
+
+
+class _Use(NamedTuple):
+    title: str
+    as_text: bool = False
+
+
+class _Statement(NamedTuple):
+    places: int | None = None
+    within: Any = None
+    listed: Any = None
+
+
+class DataTable(Mapping[str, Column]):
+    """Columns by name; `table` makes it. A column is read when it is first used, so the others may hold anything."""
+
+    def __init__(self, source: Source, name: str, columns: Sequence[str] | None, options: ReadingOptions) -> None:
+        if not len(source.rows):
+            raise BadTable("has no rows", field=name, fix=f"give at least one{source.elsewhere}")
+        self.name = name
+        self._source = source
+        self._options = options
+        self._names = [title for title in source.names if title]
+        self._indexes: dict[str, list[int]] = {}
+        for index, title in enumerate(source.names):
+            self._indexes.setdefault(title, []).append(index)
+        self._aliases: dict[str, dict[str, None]] = {}
+        for index, (title, *others) in enumerate(source.aliases):
+            if not title or len(self._indexes[title]) > 1:
+                self._indexes.setdefault(others[-1], [index])
+            for alias in filter(None, others):
+                self._aliases.setdefault(folded(alias), {})[alias if alias in self._indexes else title] = None
+        self._places: int | None = None
+        self._stated: dict[str, _Statement] = {}
+        self._read: dict[str, Column] = {}
+        self._chosen: list[_Use] = []
+        self._used: list[_Use] = []
+        self._kept: Any = None
+        self._is_aligning = False
+        self._has_moved = False
+        if columns is not None:
+            self._names = [self.title(column) for column in columns]
+            self._aliases = {key: one for key, one in self._aliases.items() if one.keys() <= set(self._names)}
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._names)
+
+    def __len__(self) -> int:
+        return len(self._names)
+
+    def __contains__(self, name: object) -> bool:
+        return name in self._names
+
+    def __getitem__(self, name: str | list[str]) -> Column:
+        if isinstance(name, list):
+            fix = "pass the whole table, and choose the columns in your function; or use qs.table(..., columns=[...])"
+            raise BadTable("gives one column at a time outside a program", field=self.name, fix=fix)
+        title = self.title(name)
+        self._add(_Use(title))
+        if title not in self._read:
+            self._read[title] = self._column(title, self._rows())
+        return self._read[title]
+
+    def __repr__(self) -> str:
+        return f"{self.name}: " + "; ".join((self.visible, *self._left_out()))
+
+    @property
+    def rows(self) -> int:
+        return len(self._rows())
+
+    @property
+    def dropped(self) -> int:
+        """How many rows are left out for gaps, or as totals."""
+        return len(self._source.rows) - self.rows
+
+    @property
+    def visible(self) -> str:
+        """What operators see of the columns that were read so far, except for the names."""
+        return "; ".join((_counted(self.rows, "row"), *map(str, self._read.values())))
+
+    @property
+    def reading(self) -> str:
+        """One line for the owner: what was guessed and what was left out, for the columns that were read so far."""
+        parts = (self._source.form, f"{_counted(self.rows, 'row')} used", *self._left_out(), *self._remarks())
+        return f"{self.name}: {'; '.join(filter(None, parts))}"
+
+    @property
+    def is_plain(self) -> bool:
+        """Whether `reading` has nothing to say that a user would not assume."""
+        return self._source.is_plain and not (self._left_out() or self._remarks() or self._options.missing)
+
+    def titles(self, name: str) -> list[str]:
+        """The columns that `name` can mean. Upper and lower case matter only if both occur."""
+        if name in self:
+            return [name]
+        return [title for title in self if folded(title) == folded(name)] or list(self._aliases.get(folded(name), ()))
+
+    def title(self, name: str) -> str:
+        """The column's name as the header spells it."""
+        found = self.titles(name)
+        if not found:
+            near = difflib.get_close_matches(str(name), self._names, 1)
+            fix = f"did you mean {near[0]}?" if near else f"choose among {', '.join(self)[:200]}"
+            fix = (self._source.advice(name) or fix) + self._source.elsewhere
+            raise BadTable(f"has no column {name!r}", field=self.name, fix=fix)
+        if len(found) > 1 or len(self._indexes[found[0]]) > 1:
+            others = found if len(found) > 1 else [f"column {index + 1}" for index in self._indexes[found[0]]]
+            fix = f"say {' or '.join(map(repr, others[:4]))}" if self._aliases else "rename one"
+            raise BadTable(f"has two columns named {name!r}", field=self.name, fix=fix)
+        return found[0]
+
+    def texts(self, name: str) -> list[str]:
+        """The cells of a column as plain text. None may be missing, unless gaps count as 0 in a column of numbers."""
+        title = self.title(name)
+        if _Use(title) not in self._used:
+            self._add(_Use(title, as_text=True))
+        cells = self._cells(title, self._rows())
+        if not (self._options.missing == "zero" and _Use(title) in self._used):
+            for at in [at for at, cell in enumerate(cells) if is_absent(cell)][:1]:
+                fix = "fill it in, or leave out such rows with --missing drop"
+                raise BadTable(what_is_wrong(cells[at]), field=self.place(name, at), fix=fix)
+        return [str(cell).strip() for cell in cells]
+
+    def place(self, name: str, at: int) -> str:
+        return self._place(name, self._rows()[at])
+
+    def use(self, names: Iterable[str], texts: Iterable[str] = ()) -> None:
+        """Says which columns go together. A row that is left out for one of them is left out for all."""
+        self._chosen = [_Use(self.title(name)) for name in names] + [_Use(self.title(name), True) for name in texts]
+        self._select(self._chosen)
+
+    def state(self, places: int | Mapping[str, int] | None, ranges: Stated, categories: Stated) -> None:
+        """Checks the columns for which something is stated, unless their rows depend on other columns."""
+        self._places, each = (self._places, places) if isinstance(places, Mapping) else (places, {})
+        digits, ends = self._titled(each, "places"), self._titled(ranges, "ranges")
+        listed = self._titled(categories, "categories")
+        for title in {**digits, **ends, **listed}:
+            if title in listed and (title in digits or title in ends):
+                raise InvalidField(f"{title} has categories", field="range", fix="state no range or places for it")
+            self._stated[title] = _Statement(digits.get(title, self._places), ends.get(title), listed.get(title))
+            self._read.pop(title, None)
+            if not self._drops_gaps and self._options.totals != "drop":
+                self._read[title] = self[title]
+
+    def _titled(self, stated: object, option: str) -> dict[str, Any]:
+        if not isinstance(stated, Mapping):
+            raise InvalidField("names no column", field=option, fix=f"{option}={{'name': ...}}")
+        return {self.title(name): value for name, value in stated.items()}
+
+    def _index(self, title: str) -> int:
+        return self._indexes[title][0]
+
+    def _place(self, name: str, row: int) -> str:
+        return f"row {self._source.rows[row]} of {self.name}, column {name}"
+
+    def _cells(self, title: str, rows: Any) -> list[Any]:
+        cells = list(self._source.cells(self._index(title)))
+        return cells if len(rows) == len(cells) else [cells[at] for at in rows]
+
+    def _statement(self, title: str) -> _Statement:
+        return self._stated.get(title, _Statement(self._places))
+
+    def _is_numeric(self, use: _Use) -> bool:
+        return not use.as_text and self._statement(use.title).listed is None
+
+    @property
+    def _drops_gaps(self) -> bool:
+        return self._options.missing.startswith("drop")
+
+    def _rows(self) -> Any:
+        """The indexes in the source of the rows that are used."""
+        if self._kept is None:
+            self._kept = self._rows_for(self._used)
+        return self._kept
+
+    def _add(self, use: _Use) -> None:
+        if use in self._used:
+            return
+        used = [*self._used, use]
+        if not self._drops_gaps and self._totals(used) == self._totals(self._used):
+            self._used = used
+            return
+        if self._used and not np.array_equal(self._rows_for(used), self._rows()):
+            if self._is_aligning:
+                self._select(used)
+            said = f"column {use.title} has other rows to leave out than {self._used[0].title}"
+            raise BadTable(said, field=self.name, fix="name all that go together: qs.table(..., columns=[...])")
+        self._select(used)
+
+    def _select(self, used: list[_Use]) -> None:
+        kept = self._rows_for(used)
+        if self._kept is not None and not np.array_equal(kept, self._kept):
+            self._read.clear()
+            self._has_moved = True
+        self._used = used
+        self._kept = kept
+
+    def _rows_for(self, used: list[_Use]) -> Any:
+        is_kept = np.ones(len(self._source.rows), bool)
+        for use in used if self._drops_gaps else ():
+            is_kept &= ~self._gaps(use)
+        totals = self._totals(used)
+        if totals.doubtful and not self._options.totals:
+            rows = self._in_words(sorted((*totals.sure, *totals.doubtful)))
+            said = "looks like a total or a summary of other rows, which would count twice"
+            fix = "leave it out with --totals drop, or use every row with --totals keep"
+            raise BadTable(said, field=f"{rows} of {self.name}", fix=fix)
+        is_kept[self._dropped(totals)] = False
+        if not is_kept.any():
+            said = f"no row has a value in {' and '.join(use.title for use in used)[:200]}"
+            raise BadTable(said, field=self.name, fix="choose other columns")
+        return np.flatnonzero(is_kept)
+
+    def _gaps(self, use: _Use) -> Any:
+        index = self._index(use.title)
+        if self._is_numeric(use):
+            numbers = self._source.numbers(index)
+            return np.isnan(numbers.floats) if self._options.missing == "drop-text" else numbers.gaps
+        if use.as_text:
+            return np.array([is_absent(cell) for cell in self._source.cells(index)])
+        texts = [str(cell).strip() for cell in self._source.cells(index)]
+        gaps = set(filter(is_gap, set(texts) - set(map(str, self._statement(use.title).listed))))
+        return np.array([text in gaps for text in texts])
+
+    def _totals(self, used: list[_Use]) -> Totals:
+        if self._options.totals == "keep" or not (self._source.seeks_totals or self._options.totals):
+            return Totals()
+        return self._source.totals([self._index(use.title) for use in used if self._is_numeric(use)])
+
+    def _dropped(self, totals: Totals) -> list[int]:
+        if not self._options.totals:
+            return list(totals.sure)
+        return sorted((*totals.sure, *totals.doubtful)) or list(totals.namesakes)
+
+    def _column(self, title: str, rows: Any) -> Column:
+        places, within, listed = self._statement(title)
+
+        def where(at: int) -> str:
+            return self._place(title, rows[at])
+
+        if listed is not None:
+            return categories_of(self._cells(title, rows), title, listed, where)
+        whole = self._source.numbers(self._index(title))
+        numbers = (whole.with_zeros() if self._options.missing == "zero" else whole).take(rows)
+        if whole.doubt:
+            raise BadTable(whole.doubt.said, field=self._place(title, whole.doubt.at), fix=whole.doubt.fix)
+        if (is_bad := np.isnan(numbers.floats)).any():
+            # Text comes first, because its option deals with the gaps too.
+            is_text = is_bad & ~numbers.gaps
+            at = int((is_text if is_text.any() else is_bad).argmax())
+            said = what_is_wrong(self._source.cells(self._index(title))[rows[at]])
+            said += f"; {is_bad.sum():,} of {len(rows):,} rows have no number" if is_bad.sum() > 1 else ""
+            raise BadTable(said, field=where(at), fix=TEXT_FIX if is_text.any() else GAP_FIX)
+        return fixed_column(numbers, title, places, within, where)
+
+    def _in_words(self, rows: Sequence[int]) -> str:
+        return rows_in_words([self._source.rows[at] for at in rows])
+
+    def _left_out(self) -> list[str]:
+        totals = self._dropped(self._totals(self._used))
+        gaps = self.dropped - len(totals)
+        parts = [f"{_counted(gaps, 'row')} with a missing value"] if gaps else []
+        parts += [f"totals in {self._in_words(totals)}"] if totals else []
+        return [f"left out {part}" for part in (*parts, *self._source.skipped)]
+
+    def _remarks(self) -> list[str]:
+        totals = self._totals(self._used)
+        kept = sorted(set(totals.namesakes) - set(self._dropped(totals)))
+        titles: dict[str, list[str]] = {}
+        for title, column in self._read.items():
+            if column.categories:
+                continue
+            numbers = self._source.numbers(self._index(title))
+            remarks = [*numbers.remarks, *([f"rounded to {column.places} places"] if column.rounded else [])]
+            if zeros := np.count_nonzero(numbers.gaps[self._rows()]):
+                remarks.append(f"{_counted(int(zeros), 'missing value')} as 0")
+            if remarks:
+                titles.setdefault(", ".join(remarks), []).append(title)
+        parts = [f"kept {self._in_words(kept)}, named like a total but no sum"] if kept else []
+        return parts + [f"{', '.join(names)[:80]}: {remark}" for remark, names in titles.items()]
+
+
+def aligned(tables: Iterable[DataTable], work: Callable[[], Result]) -> Result:
+    """Calls `work` until it has seen the same rows throughout: each column that it reads may leave out more of them."""
+    own = [table for table in tables if not table._is_aligning]
+    try:
+        for table in own:
+            table._is_aligning = True
+            if table._drops_gaps:  # the gaps of earlier work do not count
+                table._select(table._chosen)
+        while True:
+            before = [len(table._used) for table in own]
+            for table in own:
+                table._has_moved = False
+            try:
+                result = work()
+            except Exception:
+                if not _have_moved(own, before):
+                    raise
+            else:
+                if not _have_moved(own, before):
+                    return result
+    finally:
+        for table in own:
+            table._is_aligning = False
+
+
+def _have_moved(tables: list[DataTable], used_before: list[int]) -> bool:
+    return any(one._has_moved and len(one._used) > count for one, count in zip(tables, used_before, strict=True))
+
+
+def _counted(count: int, thing: str) -> str:
+    return f"{count:,} {thing}" if count == 1 else f"{count:,} {thing}s"

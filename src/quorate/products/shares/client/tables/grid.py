@@ -1,0 +1,133 @@
+"""Splits CSV into a grid of texts, with pyarrow. Every row is kept, so that rows count as in a spreadsheet."""
+
+from __future__ import annotations
+
+import csv
+import re
+from collections import Counter
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.csv
+
+from quorate.errors import BadTable
+from quorate.model.units import MIB
+from quorate.products.shares.client.tables.dialect import Dialect
+from quorate.products.shares.client.tables.limits import require_within
+from quorate.products.shares.client.tables.spelling import Kind, kind_of
+from quorate.products.shares.client.tables.text_column import TextColumn, arrow_of, column_with
+
+STRAY_QUOTE = "look for a stray quotation mark, or read all of them as text: --quotes text"
+ROW_BYTES_MAX = MIB
+ODD_ROWS_AT_ONCE = 10_000
+
+
+class Grid:
+    """Short rows are filled with empty cells; `widths` has the number of cells that each row had."""
+
+    def __init__(self, columns: list[TextColumn], widths: Any) -> None:
+        self.columns = columns
+        self.widths = widths
+        self.height = len(widths)
+        blank = np.flatnonzero(columns[0].blanks())
+        for column in columns[1:]:
+            if len(blank):
+                blank = blank[column.take(blank).blanks()]
+        self.is_blank = np.zeros(self.height, bool)
+        self.is_blank[blank] = True
+        self._kinds: dict[int, list[Kind]] = {}
+
+    def row(self, at: int) -> list[str]:
+        return [" ".join(column[at].split()) for column in self.columns]
+
+    def kinds(self, at: int) -> list[Kind]:
+        if at not in self._kinds:
+            self._kinds[at] = [kind_of(column[at]) for column in self.columns]
+        return self._kinds[at]
+
+
+def grid_of(data: bytes, name: str, dialect: Dialect, sample: str) -> Grid:
+    separator = dialect.separator.encode()
+    if separator == b" ":
+        data = b"\n".join(b" ".join(line.split()) for line in data.splitlines()) + b"\n"
+    elif dialect.has_quotes and re.search(f'{re.escape(dialect.separator)} +"[^\\s,;"]', sample):
+        data = re.sub(re.escape(separator) + rb' +(?=")', lambda _: separator, data)
+    counts = Counter(map(len, reversed(dialect.first_rows(sample))))
+    width = max(counts, key=counts.__getitem__, default=1)
+    lines = sum(np.count_nonzero(np.frombuffer(data, np.uint8)[at : at + MIB] == 10) for at in range(0, len(data), MIB))
+    require_within(name, rows=int(lines) - 1, columns=max(counts, default=1), cells=int(lines) * width)
+    try:
+        columns, odd = _split(data, dialect, width)
+        return _with_odd_rows(columns, odd, dialect, name)
+    except (pa.ArrowInvalid, csv.Error):
+        raise BadTable("a row does not end", field=name, limit=f"{ROW_BYTES_MAX:,} bytes", fix=STRAY_QUOTE) from None
+
+
+def _split(data: bytes, dialect: Dialect, width: int) -> tuple[list[Any], dict[int, str]]:
+    """The columns of the rows with `width` cells, and the text of all other rows by their index."""
+    odd: dict[int, str] = {}
+
+    def set_aside(row: Any) -> str:
+        odd[row.number - 1] = row.text
+        return "skip"
+
+    names = list(map(str, range(width)))
+    has_quotes = dialect.has_quotes and b'"' in data
+    pool = pa.system_memory_pool()  # numpy can use again what this one frees
+    columns: list[Any] = pyarrow.csv.read_csv(
+        pa.BufferReader(data),
+        pyarrow.csv.ReadOptions(column_names=names, use_threads=False, block_size=ROW_BYTES_MAX),
+        pyarrow.csv.ParseOptions(
+            delimiter=dialect.separator,
+            quote_char=has_quotes and '"',
+            newlines_in_values=has_quotes,
+            ignore_empty_lines=False,
+            invalid_row_handler=set_aside,
+        ),
+        pyarrow.csv.ConvertOptions(column_types=dict.fromkeys(names, pa.string()), check_utf8=False),
+        pool,
+    ).columns
+    for at, column in enumerate(columns):
+        columns[at] = pa.concat_arrays([column_with([]).array, *column.chunks], pool)
+    return columns, odd
+
+
+def _with_odd_rows(columns: list[Any], odd: dict[int, str], dialect: Dialect, name: str) -> Grid:
+    widths = np.full(len(columns[0]) + len(odd), len(columns), np.int32)
+    if not odd:
+        return Grid([TextColumn(column) for column in columns], widths)
+    indexes, parts = list(odd), [[column] for column in columns]
+    for start in range(0, len(odd), ODD_ROWS_AT_ONCE):
+        batch = indexes[start : start + ODD_ROWS_AT_ONCE]
+        rows = [next(dialect.rows(odd[at]), []) for at in batch]
+        widths[batch] = lengths = list(map(len, rows))
+        require_within(name, columns=max(lengths), cells=max(lengths) * len(widths))
+        if max(lengths) > len(parts):
+            empty = column_with([""] * (len(columns[0]) + start)).array
+            parts += [[empty] for _ in range(max(lengths) - len(parts))]
+        for at, part in enumerate(parts):
+            part.append(column_with([row[at] if at < len(row) else "" for row in rows]).array)
+    came_from = np.concatenate([np.delete(np.arange(len(widths)), indexes), indexes])
+    order = arrow_of(np.argsort(came_from, kind="stable"))
+    return Grid([TextColumn(pa.concat_arrays(part).take(order)) for part in parts], widths)
+
+
+def require_no_merged_rows(grid: Grid, separator: str, name: str) -> None:
+    """A stray quotation mark, such as a ditto mark, makes one cell of all up to the next one."""
+    broken = [column.matches("\n") for column in grid.columns if (column.data == ord("\n")).any()]
+    if not broken:
+        return
+    usual = int(np.median(grid.widths))
+    for at in np.flatnonzero(np.any(broken, axis=0)):
+        cells = [column[at] for column in grid.columns[: grid.widths[at]]]
+        lines = [line.split(separator) for line in separator.join(cells).split("\n")]
+        full = [line for line in lines if len(line) >= usual]
+        if len(full) < 2:
+            continue
+        kinds = [list(map(kind_of, line)) for line in full[:20]]
+        has_ditto = any(cell.startswith((separator, "\n", "\r")) and "\n" in cell for cell in cells)
+        if has_ditto or any(column.count(Kind.NUMBER) > 1 for column in zip(*kinds, strict=False)):
+            said = f"quotation marks join {len(full)} lines that look like rows"
+            fix = f"{STRAY_QUOTE}; if they are one row: --quotes enclose"
+            raise BadTable(said, field=f"row {at + 1} of {name}", fix=fix)

@@ -1,0 +1,175 @@
+"""Finds the rows that name the columns, below any titles and preamble."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from itertools import pairwise
+from typing import NamedTuple
+
+import numpy as np
+
+from quorate.errors import BadTable
+from quorate.products.shares.client.tables.grid import Grid
+from quorate.products.shares.client.tables.spelling import Kind
+
+SAMPLE_ROWS = 60
+SAMPLE_CELLS = 20_000
+HEADER_ROWS_MAX = 8
+YEAR = re.compile(r"(1[6-9]|2[01])\d\d(\.0|[^\d.,].*)?")
+UNIT = re.compile(
+    r"[\[(].*[\])]|in .*|[%‰€$£]|°.|[kcm]?[gm]|[kMG]Wh?|EUR|USD|CHF|GBP|years|number|percent|Anzahl|#\w.*"
+)
+
+
+class Header(NamedTuple):
+    """`rows` are indexes in the grid, and the data begin at `end`. `numeric` are the columns with mostly numbers."""
+
+    rows: list[int]
+    end: int
+    numeric: list[int]
+
+
+def header_of(grid: Grid, name: str, stated: int | None) -> Header:
+    filled = np.flatnonzero(~grid.is_blank)
+    if not len(filled):
+        raise BadTable("is empty", field=name, fix="give a header and at least one row")
+    if stated and (stated > grid.height or grid.is_blank[stated - 1]):
+        raise BadTable(f"row {stated} is empty", field=name, fix="give another --header-row")
+    filled = filled[np.searchsorted(filled, (stated or 1) - 1) :]
+    count = max(HEADER_ROWS_MAX, min(SAMPLE_ROWS, SAMPLE_CELLS // len(grid.columns)))
+    sample = sorted({*filled[:count].tolist(), *filled[:: max(1, 2 * len(filled) // count)].tolist()})
+    numeric = _numeric_columns(grid, sample)
+    if stated == 0:
+        return Header([], 0, numeric)
+    rows = [stated - 1 if stated else _first_row(grid, filled[:2000].tolist(), sample, numeric, name)]
+    for at in filled[np.searchsorted(filled, rows[0]) + 1 : -1][:HEADER_ROWS_MAX].tolist():
+        if not _continues(grid, rows[-1], at, numeric):
+            break
+        rows.append(at)
+    return Header(rows, rows[-1] + 1, numeric)
+
+
+def names_of(grid: Grid, header: Header) -> list[list[str]]:
+    """For each column its name, followed by the other names that it answers to. An empty column has the name ''."""
+    rows = [grid.row(at) for at in header.rows]
+    if not rows:
+        return [[str(number), f"column {number}"] for number in range(1, len(grid.columns) + 1)]
+    own = [list(filter(None, cells)) for cells in zip(*rows, strict=True)]
+    above = header.rows[0] - 1
+    if above >= 0 and _has_twins([" ".join(parts) for parts in own]) and any(grid.row(above)[1:]):
+        rows.insert(0, grid.row(above))
+    for row in rows[:-1]:  # a merged cell has its text in the first of its columns
+        for at in range(1, len(row)):
+            row[at] = row[at] or (row[at - 1] if rows[-1][at] else "")
+    joined = [" ".join(filter(None, cells)) for cells in zip(*rows, strict=True)]
+    return [
+        [whole, *parts, " ".join(parts), whole.lstrip("# "), f"column {number}"]
+        for number, (whole, parts) in enumerate(zip(joined, own, strict=True), 1)
+    ]
+
+
+def _has_twins(row: list[str]) -> bool:
+    return any(cell and count > 1 for cell, count in Counter(row).items())
+
+
+def _filled(grid: Grid, at: int) -> int:
+    return len(grid.columns) - grid.kinds(at).count(Kind.EMPTY)
+
+
+def _data_rows(grid: Grid, sample: list[int]) -> list[int]:
+    """The rows with numbers, without the narrow ones of a preamble."""
+    rows = [at for at in sample if Kind.NUMBER in grid.kinds(at)] or sample
+    most = sorted(_filled(grid, at) for at in rows)[-2 if len(rows) > 3 else -1]
+    return [at for at in rows if 3 * _filled(grid, at) > 2 * most]
+
+
+def _numeric_columns(grid: Grid, sample: list[int]) -> list[int]:
+    columns = zip(*map(grid.kinds, _data_rows(grid, sample)), strict=True)
+    return [at for at, kinds in enumerate(columns) if kinds.count(Kind.NUMBER) >= max(1, kinds.count(Kind.TEXT))]
+
+
+def _first_row(grid: Grid, rows: list[int], sample: list[int], numeric: list[int], name: str) -> int:
+    data = _data_rows(grid, sample)
+    usual = sorted(_filled(grid, at) for at in data)[(len(data) - 1) // 2]
+    pairs = pairwise(rows)
+    top = next((at for at, below in pairs if not _is_title(grid, at, below, usual, numeric)), rows[0])
+    if not _is_data(grid, top, data, numeric):
+        return top
+    # A header may leave many cells empty, and so may the first rows of data.
+    for at in reversed(rows[: rows.index(top)]):
+        if any(grid.row(at)[1:]) and not _is_data(grid, at, data, numeric):
+            return at
+    said = "the header has numbers" if Kind.TEXT in grid.kinds(top) else "the header has only numbers"
+    later = (at for at in sample if top < at < data[-1] and set(grid.kinds(at)) == {Kind.TEXT})
+    number = next(later, top) + 1
+    fix = f"give --header-row {number} if that row names the columns, or --header-row 0 to call them 1, 2, ..."
+    raise BadTable(said, field=f"row {top + 1} of {name}", fix=fix)
+
+
+def _is_title(grid: Grid, at: int, below: int, usual: int, numeric: list[int]) -> bool:
+    row, count = grid.row(at), _filled(grid, at)
+    if 2 * count <= usual and not (not row[0] and numeric and row[numeric[-1]]):
+        return True
+    if row[0].endswith(":") and count <= 2 < usual:
+        return True
+    if grid.row(below)[0].startswith("# ") and row[0].startswith("#"):
+        return True
+    if count <= 2 < usual and row[0] and _filled(grid, below) <= 2 and not grid.row(below)[-1] and not row[-1]:
+        return True
+    kinds = grid.kinds(below)
+    if not (Kind.TEXT in (kinds[column] for column in numeric) and Kind.NUMBER not in kinds):
+        is_names = _are_years([grid.row(below)[column] for column in numeric]) and len(numeric) > 1
+        if not is_names and not (
+            len(row) == 1 and kinds == [Kind.GAP] and grid.row(below)[0] == "x" != row[0] and " " in row[0]
+        ):
+            return False
+    if _filled(grid, below) < min(count, usual) and not row[0].startswith("#"):
+        return False
+    if len(row) == 1:
+        return Kind.NUMBER not in grid.kinds(at) and (below > at + 1 or " " in row[0])
+    is_sentence = grid.columns[1][at].startswith(" ") and not grid.columns[1][below].startswith(" ")
+    is_short = bool(row[0]) and count < _filled(grid, below) and bool(grid.row(below)[0]) and not any(row[count:])
+    return is_sentence or is_short or below > at + 1 or row[0].startswith("#")
+
+
+def _are_years(cells: list[str]) -> bool:
+    return bool(cells) and all(YEAR.fullmatch(cell) for cell in cells)
+
+
+def _is_data(grid: Grid, at: int, data: list[int], numeric: list[int]) -> bool:
+    row, kinds = grid.row(at), grid.kinds(at)
+    columns = [column for column in numeric if kinds[column] is Kind.NUMBER]
+    if not columns or any(kinds[column] is Kind.TEXT for column in numeric):
+        return False
+    cells = [row[column] for column in columns]
+    others = [grid.row(other) for other in data if other > at][:5]
+    if not row[0] and all(other[0] for other in others):
+        return False
+    if _are_years(cells):
+        return bool(others) and all(_are_years([other[column] for column in columns]) for other in others)
+    counts_up = len(cells) > 2 and cells[0] in "01" and cells == [str(int(cells[0]) + n) for n in range(len(cells))]
+    return not (counts_up and kinds[0] is Kind.TEXT)
+
+
+def _continues(grid: Grid, above: int, at: int, numeric: list[int]) -> bool:
+    """Whether a row has more names, or units. One that may be data with words for its numbers does not."""
+    row, upper, kinds = grid.row(at), grid.row(above), grid.kinds(at)
+    if row == upper:
+        return False
+    if all(re.fullmatch(r":?[-=]{3,}:?|", cell) for cell in row):
+        return True
+    cells = [row[column] for column in numeric if row[column]]
+    numbers = [row[column] for column in numeric if kinds[column] is Kind.NUMBER]
+    words = [row[column] for column in numeric if kinds[column] is Kind.TEXT or row[column] in ("%", "€", "$", "£")]
+    has_no_label = not row[0] and 0 not in numeric
+    is_open = _has_twins(upper) or not all(upper[column] for column in numeric if column)
+    if _are_years(numbers) and len(numbers) > 1:
+        below = grid.row(at + 1)
+        is_alone = not any(YEAR.fullmatch(below[column]) for column in numeric if kinds[column] is Kind.NUMBER)
+        return is_alone and (has_no_label or is_open)
+    if numbers:
+        return not row[0] and all(re.fullmatch("1[ .,']?000|'000", cell) for cell in numbers) and bool(words)
+    if not words or 2 * len(words) < len(cells) or any(word[0] in "<>" for word in words if not is_open):
+        return False
+    return has_no_label or is_open or len(set(words)) > 1 or any(UNIT.fullmatch(word) for word in words)

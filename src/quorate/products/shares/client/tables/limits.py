@@ -1,0 +1,33 @@
+"""How large a table may be. Each limit is checked before the memory for it is taken."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+
+import numpy as np
+
+from quorate.errors import TooLarge
+from quorate.model.units import MIB
+
+FILE_BYTES_MAX = 256 * MIB
+"""Also for what is unpacked from a workbook, or from one column of a Parquet file."""
+LIMITS = {"rows": 10_000_000, "columns": 20_000, "cells": 50_000_000, "bytes": FILE_BYTES_MAX}
+SMALLER = "save only the rows and columns that you need"
+
+
+def require_within(name: str, **counts: int) -> None:
+    for unit, count in counts.items():
+        if count > LIMITS[unit]:
+            raise TooLarge(f"holds {count:,} {unit} or more", field=name, limit=f"{LIMITS[unit]:,} {unit}", fix=SMALLER)
+
+
+def require_text_within(name: str, blocks: Iterable[bytes]) -> None:
+    """Counts line ends and separators, one block at a time."""
+    counts: Counter[str] = Counter()
+    for block in blocks:
+        data = np.frombuffer(block, np.uint8)
+        counts.update({sign: int(np.count_nonzero(data == ord(sign))) for sign in "\n\r,;\t|" if ord(sign) in block})
+        rows = max(counts["\n"], counts["\r"])
+        cells = rows + max(counts[sign] for sign in ",;\t|")
+        require_within(name, rows=rows - 1, cells=cells, columns=cells // (rows + 1))

@@ -1,0 +1,77 @@
+"""A Parquet file, of which only the used columns are unpacked."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.parquet
+
+from quorate.errors import BadTable, TooLarge
+from quorate.products.shares.client.tables.limits import SMALLER, require_within
+from quorate.products.shares.client.tables.source import Source
+from quorate.products.shares.client.tables.text_column import numpy_of
+
+
+class ParquetSource(Source):
+    """Rows count from 0, as in pandas."""
+
+    form = "Parquet"
+
+    def __init__(self, data: bytes, name: str) -> None:
+        super().__init__()
+        self._name = name
+        self._cells: dict[int, Any] = {}
+        with self._refusing():
+            found = pyarrow.parquet.ParquetFile(pa.BufferReader(data))
+            self._groups = [found.metadata.row_group(at) for at in range(found.num_row_groups)]
+            self._schema = found.schema_arrow
+            self.rows = range(sum(group.num_rows for group in self._groups))
+            self.names = self._schema.names
+            require_within(name, rows=len(self.rows), columns=len(self.names))
+            self._paths = [found.schema.column(at).path for at in range(found.metadata.num_columns)]
+            # A long text that all rows repeat stays one text.
+            self._file = pyarrow.parquet.ParquetFile(pa.BufferReader(data), read_dictionary=self._paths)
+
+    def cells(self, index: int) -> Any:
+        if index not in self._cells:
+            with self._refusing():
+                self._cells[index] = self._read(self.names[index], self._schema.types[index])
+        return self._cells[index]
+
+    def _read(self, title: str, kind: Any) -> Any:
+        if pa.types.is_nested(kind) or title not in self._paths:
+            raise BadTable(f"column {title} holds {kind}", field=self._name, fix="choose one with numbers or texts")
+        size = sum(group.column(self._paths.index(title)).total_uncompressed_size for group in self._groups)
+        if pa.types.is_fixed_size_binary(kind):
+            size = kind.byte_width * len(self.rows)
+        require_within(self._name, bytes=size, cells=(len(self._cells) + 1) * len(self.rows))
+        parts = [_array_of(chunk) for chunk in self._file.read([title], use_threads=False)[0].chunks]
+        return np.ma.concatenate(parts) if any(map(np.ma.is_masked, parts)) else np.concatenate(parts)
+
+    @contextmanager
+    def _refusing(self) -> Iterator[None]:
+        try:
+            yield
+        except MemoryError:
+            raise TooLarge("does not fit into memory", field=self._name, fix=SMALLER) from None
+        except (pa.ArrowException, OSError, UnicodeError) as fault:
+            said = f"is a damaged Parquet file: {' '.join(str(fault).split())[:100]}"
+            raise BadTable(said, field=self._name, fix="write it again") from None
+
+
+def _array_of(chunk: Any) -> Any:
+    kind, nulls = chunk.type, numpy_of(chunk.is_null(), bool)
+    if pa.types.is_dictionary(kind):
+        listed = np.array([*_array_of(chunk.dictionary), None], object)
+        return listed[np.where(nulls, -1, numpy_of(chunk.indices.cast(pa.int64()), np.int64))]
+    if pa.types.is_integer(kind) or pa.types.is_floating(kind):
+        values = numpy_of(chunk, f"float{kind.bit_width}" if pa.types.is_floating(kind) else str(kind))
+    elif pa.types.is_timestamp(kind):  # Python's own times have no nanoseconds, and end with the year 9999
+        values = numpy_of(chunk, np.int64).view(f"datetime64[{kind.unit}]")
+    else:
+        return np.array((chunk.cast(pa.string()) if pa.types.is_temporal(kind) else chunk).to_pylist(), object)
+    return np.ma.array(values, mask=nulls) if chunk.null_count else values

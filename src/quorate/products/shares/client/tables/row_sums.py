@@ -1,0 +1,109 @@
+"""The arithmetic behind totals: which rows equal the sum of others, and how unlikely that is by chance."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import cached_property
+from typing import Any
+
+import numpy as np
+
+SAMPLE_ROWS = 500
+BEYOND_CHANCE = 3
+"""So many digits must agree before a row without a label is taken for a total."""
+
+
+class RowSums:
+    """Columns of floats, with 0 for a gap. Results have a row for each column."""
+
+    def __init__(self, columns: Sequence[Any]) -> None:
+        self.columns = [np.where(abs(one) < 1e30, one, 0) if not abs(one).max() < 1e30 else one for one in columns]
+        self.height = len(columns[0])
+
+    @cached_property
+    def units(self) -> Any:
+        """The last decimal place of each column."""
+        sample = self.values(slice(None, None, -(-self.height // SAMPLE_ROWS)))
+        units = np.full(len(sample), 1e-9)
+        for places in range(8, -1, -1):
+            units[(abs(sample.round(places) - sample) <= 1e-12 * abs(sample)).all(axis=1)] = 10.0**-places
+        return np.minimum(units, np.where(sample.any(axis=1), abs(sample).max(axis=1), 1))[:, None]
+
+    def values(self, rows: Any) -> Any:
+        return np.array([column[rows] for column in self.columns])
+
+    def between(self, counted: Any, starts: Any, ends: Any) -> tuple[Any, Any]:
+        """The sums of the `counted` rows from each start up to its end, and how many rows these are."""
+
+        def summed(column: Any) -> Any:
+            running = np.concatenate([[0], np.cumsum(column * counted)])
+            return running[ends] - running[starts]
+
+        return np.array([summed(column) for column in self.columns]), summed(counted)
+
+    def agree(self, values: Any, sums: Any, counts: Any) -> Any:
+        """Each part may have been rounded by itself."""
+        slack = np.minimum(self.units * np.sqrt(counts), abs(values) * 0.011) + abs(values) * 1e-11
+        return (abs(values - sums) <= slack) & (values != 0) & (counts > 0)
+
+    def digits(self, row: int, parts: Any) -> float:
+        """How many digits of the row agree with the sum of `parts`, or 0 if most columns disagree."""
+        value, addends = self.values([row]), self.values(parts)
+        sums = addends.sum(axis=1, keepdims=True)
+        agreeing = self.agree(value, sums, addends.shape[1])[:, 0]
+        found = {}
+        for at in np.flatnonzero(agreeing & (np.count_nonzero(addends, axis=1) > 1)):
+            whole = np.rint(np.minimum(abs(addends[at]) / self.units[at], 2.0**62)).astype(np.int64)
+            step = max(1, np.gcd.reduce(whole))  # 100 + 200 = 300 is as likely as 1 + 2 = 3
+            error = abs(value[at, 0] - sums[at, 0]) / self.units[at, 0]
+            size = min(abs(value[at, 0]) / self.units[at, 0], whole.sum(dtype=float) - whole.max()) / step
+            found[round(size)] = np.log10(max(1, 2 * size / (1 + 4 * error)))  # columns that are multiples count once
+        digits = float(sum(found.values()))
+        return digits if 3 * agreeing.sum() >= np.count_nonzero(value) or digits > 4 * BEYOND_CHANCE else 0
+
+    def grand_total(self, rows: Any) -> list[int]:
+        """The one among `rows` that is the sum of all the others."""
+        if len(rows) < 3:
+            return []
+        for column, unit in zip(self.columns, self.units[:, 0], strict=True):
+            values = column if len(rows) == self.height else column[rows]
+            whole = values.sum()
+            for at in sorted({0, len(rows) - 1, int(values.argmax()), int(values.argmin())}, reverse=True):
+                error = abs(2 * values[at] - whole)
+                if not whole or error > unit * len(rows) ** 0.5 + abs(whole) * 1e-11:
+                    continue
+                digits = self.digits(rows[at], np.delete(rows, at))
+                is_outer = at in (0, len(rows) - 1) and np.count_nonzero(values) > 3 and values.min() >= 0
+                is_plain = error < unit / 2 and (digits > 0 or values[at] >= 100 * unit)
+                if digits >= BEYOND_CHANCE or (is_outer and (is_plain or digits >= BEYOND_CHANCE / 2)):
+                    return [int(rows[at])]
+        return []
+
+    def subtotals(self, rows: Any) -> list[int]:
+        """Those among `rows` that are each the sum of the rows next to them, all below or all above."""
+        for ordered in (rows, rows[::-1]):
+            if found := self._heads(ordered[:SAMPLE_ROWS]):
+                return found if len(rows) <= SAMPLE_ROWS else self._heads(ordered)
+        return []
+
+    def _heads(self, rows: Any) -> list[int]:
+        values = self.values(rows)
+        running = np.cumsum(values, axis=1)
+        usable = np.flatnonzero((values >= 0).all(axis=1) & values.any(axis=1))
+        index, blocks = np.arange(len(rows)), {}
+        for lead in usable[:: max(1, len(usable) // 4)]:
+            ends = np.searchsorted(running[lead], running[lead] + values[lead] - self.units[lead] / 2)
+            ends = np.clip(ends, index, len(rows) - 1)
+            agreeing = self.agree(values, running[:, ends] - running, ends - index)
+            fits = agreeing[lead] & (2 * agreeing.sum(axis=0) >= np.count_nonzero(values, axis=0))
+            blocks |= dict(zip(index[fits].tolist(), ends[fits].tolist(), strict=True))
+        chain, covered, free = {}, 0, 0
+        for at, end in sorted(blocks.items()):
+            if at >= free and blocks.get(at + 1, 0) <= max(end, end + (end > at + 1) * len(rows)):
+                # Any end of the block would have done, so a long one proves less.
+                chain[at] = self.digits(rows[at], rows[at + 1 : end + 1]) - np.log10(end - at) if end > at + 1 else 0
+                covered += end - at + 1
+                free = end + 1
+        strong = [at for at, digits in chain.items() if digits > 2 * BEYOND_CHANCE + np.log10(len(rows))]
+        is_pattern = covered >= 0.8 * len(rows) and sum(chain.values()) >= max(BEYOND_CHANCE, len(chain))
+        return [int(rows[at]) for at in (chain if is_pattern else strong)]

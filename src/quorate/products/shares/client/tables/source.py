@@ -1,0 +1,91 @@
+"""What a table needs of its source, and the source for columns that are in memory already."""
+
+from __future__ import annotations
+
+import unicodedata
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+from typing import Any
+
+from quorate.errors import BadTable
+from quorate.products.shares.client.tables.numbers import Numbers, array_of, numbers_in
+from quorate.products.shares.client.tables.totals import Totals, totals_of
+
+
+class Source(ABC):
+    names: list[str]
+    rows: Any
+    """The number by which the user knows each row."""
+    aliases: Sequence[Sequence[str]] = ()
+    form = ""
+    """How the file was read, in words."""
+    skipped: Sequence[str] = ()
+    elsewhere = ""
+    """Ends a refusal if the file has other tables."""
+    is_plain = True
+    seeks_totals = True
+
+    def __init__(self) -> None:
+        self._numbers: dict[int, Numbers] = {}
+
+    @abstractmethod
+    def cells(self, index: int) -> Any: ...
+
+    def numbers(self, index: int) -> Numbers:
+        if index not in self._numbers:
+            self._numbers[index] = self._read_numbers(index)
+        return self._numbers[index]
+
+    def _read_numbers(self, index: int) -> Numbers:
+        return numbers_in(self.cells(index))
+
+    def totals(self, used: Sequence[int]) -> Totals:
+        return totals_of([self.numbers(index).floats.astype(float) for index in used], ())
+
+    def advice(self, name: str) -> str:
+        """The option that may bring out a column that was not found."""
+        return ""
+
+
+class ArraySource(Source):
+    """A DataFrame, a dict of columns or an array. Rows count from 0, as in numpy."""
+
+    seeks_totals = False
+
+    def __init__(self, source: Any, columns: Sequence[str] | None) -> None:
+        super().__init__()
+        named = _named(source, columns)
+        self.names = [str(name) for name, _ in named]
+        self._arrays = [array_of(cells) for _, cells in named]
+        self.rows = range(self._arrays[0].size if named else 0)
+        for name, array in zip(self.names, self._arrays, strict=True):
+            if array.shape != (len(self.rows),):
+                raise BadTable(f"has the shape {array.shape}", field=f"column {name}", fix="give lists of equal length")
+
+    def cells(self, index: int) -> Any:
+        return self._arrays[index]
+
+
+def folded(name: object) -> str:
+    return " ".join(unicodedata.normalize("NFKC", str(name)).casefold().split())
+
+
+def rows_in_words(numbers: Sequence[int]) -> str:
+    listed = ", ".join(map(str, numbers[:5]))
+    if len(numbers) > 5:
+        return f"rows {listed} and {len(numbers) - 5:,} more"
+    return f"rows {listed}" if len(numbers) > 1 else f"row {listed}"
+
+
+def _named(source: Any, columns: Sequence[str] | None) -> list[tuple[Any, Any]]:
+    source = source.to_frame() if hasattr(source, "to_frame") else source
+    if hasattr(source, "items"):
+        return list(source.items())
+    array = array_of(source)
+    if array.dtype.names:
+        return [(name, array[name]) for name in array.dtype.names]
+    array = array[:, None] if array.ndim == 1 else array
+    if array.ndim != 2 or (columns is not None and len(columns) != array.shape[1]):
+        fix = "give rows of equal length, and one name for each column"
+        raise BadTable(f"has the shape {array.shape}", field="the table", fix=fix)
+    return list(zip(range(array.shape[1]) if columns is None else columns, array.T, strict=True))

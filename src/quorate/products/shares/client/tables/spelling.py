@@ -1,0 +1,108 @@
+"""How one cell spells a number or a gap."""
+
+from __future__ import annotations
+
+import re
+from enum import Enum
+from typing import NamedTuple
+
+STORED = "\x1f"
+"""Ends a number that a workbook holds as such, so that its point is beyond doubt. `str.strip` removes it."""
+LETTERS_MAX = 100
+TRUTHS = {"true": 1, "false": 0}
+_MINUS = "-−–‐‑－"
+_CURRENCY = (
+    r"(?:[A-Z]{0,2}\$|[£¥￥元円\u20a0-\u20bf]|S?Fr\.|kr\.?|Rs\.?|zł|Kč|Ft|lei|руб\.?|[Ee]uros?"
+    r"|EUR|USD|GBP|CHF|JPY|CNY|CAD|AUD|NZD|SEK|NOK|DKK|PLN|CZK|HUF|BRL|MXN|INR|ZAR)"
+)
+# The letters are those of statistics offices, without the ones that also mean a factor, a sign or a unit.
+_FLAG = (
+    r"(?:\s+(?!bn|cr|dr|db|ns|us|sec)[bcdefinprsuv]{1,3}|\s+[EPR]|\s*\([a-jn-su-zEPR]\)|\s*\[(?![kmKM]\])[\w ,]{1,12}\]"
+    r"|\s*(?:[*†‡]{1,3}|\(\*+\)|⁽?[¹²³⁴-⁹][⁾)]|[ᵃᵇᶜᵈᵉᵖʳᴱ])|\s+\(?\d\))"
+)
+_NUMBER = re.compile(
+    rf"""\s*(?:'|=")?(?P<before>(?:[{_MINUS}+(]\s*)?(?:(?P<currency>{_CURRENCY})\s*)?[{_MINUS}+(]?)"""
+    r"(?P<digits>[.,]?[0-9](?:[0-9.,]|['’ \xa0\u202f\u2009](?=[0-9]{3}))*)(?P<power>[eE][-+]?[0-9]{1,3})?"
+    rf"(?:(?<=[.,])[-–]{{1,2}})?(?P<after>[-)]?(?:\s*(?P<unit>[%‰％]|{_CURRENCY}))?\)?)(?P<flag>{_FLAG})?"
+    r"""(?:(?<=[0-9])")?\s*"""
+)
+_DIGITS = {
+    mark: re.compile(
+        rf"(?:\d*|[1-9]\d{{0,2}}(?P<group>[{group}'’\s])(?:(?:\d{{3}}(?P=group))*{lakhs})\d{{3}})(?:[{mark}]\d*)?"
+    )
+    for mark, group, lakhs in ((".", ",", r"|(?<=,)(?:\d\d,)+"), (",", ".", ""))
+}
+_GAP = re.compile(
+    r"[\W_]*(?:x+|[cfsuz]|n[./ ]*[acdeprs]|nan|nat|null|none|nil|missing|unknown|k\.? ?a|s[./]d|н/?д|х|no data"
+    r"|not (?:available|applicable)|suppressed|confidential)[\W_]*|[\W_]*|:\s*@?[a-z]{1,3}|[\[(][a-z][\])]|\\n"
+    r"|#(?:[a-z/0¡¿]+[!?]|nv)",
+    re.IGNORECASE,
+)
+
+
+class Kind(Enum):
+    EMPTY = "empty"
+    GAP = "gap"
+    NUMBER = "number"
+    TEXT = "text"
+
+
+class Spelling(NamedTuple):
+    """`marks` are the decimal marks with which the cell is a number. Its `digits` begin at the letter `start`."""
+
+    marks: str
+    start: int
+    digits: str
+    is_negative: bool
+    unit: str
+    is_flagged: bool
+    is_stored: bool
+
+    def kept(self, mark: str) -> list[int]:
+        """The positions of the letters that make the number, without its sign."""
+        signs = "0123456789eE+-" + ("." if self.is_stored else mark)
+        return [at for at, letter in enumerate(self.digits, self.start) if letter in signs]
+
+    @property
+    def is_ambiguous(self) -> bool:
+        return len(self.marks) == 2 and not self.is_stored and ("." in self.digits or "," in self.digits)
+
+
+def spelling_of(cell: str) -> Spelling | None:
+    found = _NUMBER.fullmatch(cell) if len(cell) <= LETTERS_MAX else None
+    if not found or cell.count('"') == 1 or (found["currency"] and found["unit"]):
+        return None
+    signs = re.sub(r"[^-+()]", "", re.sub(f"[{_MINUS}]", "-", found["before"] + found["after"]))
+    digits, is_stored = found["digits"], cell.endswith(STORED)
+    marks = "".join(mark for mark, pattern in _DIGITS.items() if is_stored or pattern.fullmatch(digits))
+    if found["power"] and not is_stored:
+        marks = "".join(mark for mark in marks if digits.replace(mark, "").isdigit())
+    if not marks or signs not in ("", "+", "-", "()"):
+        return None
+    unit = found["currency"] or found["unit"] or ""
+    digits += found["power"] or ""
+    return Spelling(marks, found.start("digits"), digits, signs in ("-", "()"), unit, bool(found["flag"]), is_stored)
+
+
+def plain_number(cell: str, mark: str) -> str:
+    """The number of a cell as Python spells it."""
+    spelling = spelling_of(cell)
+    if spelling is None:
+        return str(TRUTHS[cell.strip().lower()])
+    digits = "".join(cell[at] for at in spelling.kept(mark)).replace(",", ".")
+    return f"-{digits}" if spelling.is_negative else digits
+
+
+def is_gap(cell: str) -> bool:
+    """A ditto mark and infinity stand for a value."""
+    cell = cell.strip()
+    return len(cell) <= LETTERS_MAX and bool(_GAP.fullmatch(cell)) and not re.search('["〃∞]', cell)
+
+
+def kind_of(cell: str) -> Kind:
+    cell = cell.strip()
+    if not cell:
+        return Kind.EMPTY
+    if re.fullmatch(r"-?[0-9]+(?:[.,][0-9]+)?", cell) or spelling_of(cell):
+        return Kind.NUMBER
+    return Kind.GAP if is_gap(cell) else Kind.TEXT

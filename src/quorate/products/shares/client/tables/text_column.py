@@ -1,0 +1,84 @@
+"""A column of texts in pyarrow's memory, without a Python object for each cell.
+
+Arrays pass between pyarrow and numpy as buffers, because pyarrow's own converters import pandas if it is installed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+
+class TextColumn:
+    """Cell `at` is the UTF-8 in `data[offsets[at] : offsets[at + 1]]`."""
+
+    def __init__(self, array: Any) -> None:
+        self.array = array
+        _, offsets, data = array.buffers()
+        self.offsets = np.frombuffer(offsets, np.int32)[array.offset : array.offset + len(array) + 1]
+        self.data = np.frombuffer(data or b"", np.uint8)[self.offsets[0] : self.offsets[-1]]
+        if self.offsets[0]:
+            self.offsets = self.offsets - self.offsets[0]
+
+    def __len__(self) -> int:
+        return len(self.array)
+
+    def __getitem__(self, at: int) -> str:
+        return str(self.data[self.offsets[at] : self.offsets[at + 1]], "utf-8")
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self.array.to_pylist())
+
+    def take(self, rows: Any) -> TextColumn:
+        """`rows` must ascend."""
+        if len(rows) and rows[-1] - rows[0] == len(rows) - 1:
+            return TextColumn(self.array.slice(rows[0], len(rows)))
+        return TextColumn(self.array.take(arrow_of(rows)))
+
+    def matches(self, pattern: str) -> Any:
+        """For each cell, whether it contains the pattern, in the syntax of RE2."""
+        return numpy_of(pc.match_substring_regex(self.array, pattern), bool)
+
+    def equals(self, at: int) -> Any:
+        return numpy_of(pc.equal(self.array, self.array[at]), bool)
+
+    def blanks(self) -> Any:
+        return (self.offsets[1:] == self.offsets[:-1]) | numpy_of(pc.utf8_is_space(self.array), bool)
+
+    def joined(self) -> TextColumn:
+        """All cells as one, which is faster to search."""
+        return column_from(self.data, np.array([0, len(self.data)]))
+
+    def distinct(self) -> tuple[TextColumn, Any]:
+        """The different cells in the order in which they appear, and for each cell its index among them."""
+        coded = self.array.dictionary_encode()
+        return TextColumn(coded.dictionary), numpy_of(coded.indices, np.int32)
+
+    def floats(self) -> Any:
+        """Raises ValueError unless each cell is a plain number."""
+        return numpy_of(self.array.cast(pa.float64()), np.float64)
+
+
+def column_from(data: Any, offsets: Any) -> TextColumn:
+    buffers = [None, pa.py_buffer(offsets.astype(np.int32, copy=False)), pa.py_buffer(data)]
+    return TextColumn(pa.Array.from_buffers(pa.string(), len(offsets) - 1, buffers))
+
+
+def column_with(cells: Sequence[str]) -> TextColumn:
+    encoded = [cell.encode() for cell in cells]
+    return column_from(b"".join(encoded), np.cumsum([0, *map(len, encoded)]))
+
+
+def arrow_of(indexes: Any) -> Any:
+    return pa.Array.from_buffers(pa.int64(), len(indexes), [None, pa.py_buffer(indexes.astype(np.int64))])
+
+
+def numpy_of(array: Any, dtype: Any) -> Any:
+    """The values under nulls are arbitrary."""
+    if dtype is bool:
+        array = array.cast(pa.uint8())
+    return np.frombuffer(array.buffers()[1] or b"", dtype, array.offset + len(array))[array.offset :]

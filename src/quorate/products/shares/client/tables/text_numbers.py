@@ -1,0 +1,162 @@
+"""Reads a column of texts as numbers. Only its own cells prove its decimal mark.
+
+Cells that differ only in their digits have one *shape*, such as `9.999,99 €`. A column has few shapes, so the rules of
+`spelling.py` run once for each, and pyarrow converts the digits.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from fractions import Fraction
+from typing import Any
+
+import numpy as np
+
+from quorate.products.shares.client.tables.numbers import Doubt, Numbers
+from quorate.products.shares.client.tables.spelling import TRUTHS, Spelling, is_gap, plain_number, spelling_of
+from quorate.products.shares.client.tables.text_column import TextColumn, column_from
+
+SHAPES_MAX = 20_000
+SAMPLE_CELLS = 30
+NAME_THE_MARK = "name the decimal mark: --decimal . or --decimal , (decimal= in Python)"
+MARK_NAMES = {".": "decimal point", ",": "decimal comma"}
+
+
+def numbers_of(cells: TextColumn, decimal: str, is_point_usual: Callable[[], bool]) -> Numbers:
+    """`is_point_usual` says whether the kind of file suggests a decimal point in 1.234."""
+    return _bare_numbers(cells, decimal) or _Shapes(cells).numbers(decimal, is_point_usual)
+
+
+def proved_marks(cells: TextColumn) -> set[str]:
+    return set(_Shapes(cells).proofs)
+
+
+def _exact(cells: TextColumn, mark: str) -> Callable[[int], Fraction]:
+    return lambda at: Fraction(plain_number(cells[at], mark))
+
+
+def _with_points(data: Any) -> Any:
+    return data + (data == ord(",")) * np.uint8(ord(".") - ord(","))
+
+
+def _bare_numbers(cells: TextColumn, decimal: str) -> Numbers | None:
+    """Digits with a minus and a mark that is known need no look at their shapes."""
+    data = cells.data
+    if not data.size or data.min() < ord(",") or data.max() > ord("9"):
+        return None
+    mark = "".join(mark for mark in ".," if (data == ord(mark)).any())
+    first = (spelling_of(cells[at]) for at in range(min(SAMPLE_CELLS, len(cells))))
+    if len(mark) > 1 or np.diff(cells.offsets).max() > 40:
+        return None
+    if mark and not (mark == decimal if decimal else any(one and one.marks == mark for one in first)):
+        return None
+    try:
+        floats = (column_from(_with_points(data), cells.offsets) if mark == "," else cells).floats()
+    except ValueError:
+        return None
+    remarks = (MARK_NAMES[mark],) if mark == "," else ()
+    return Numbers(floats, np.zeros(len(cells), bool), _exact(cells, mark), remarks)
+
+
+class _Shapes:
+    def __init__(self, cells: TextColumn) -> None:
+        self._cells = cells
+        data = cells.data
+        # A leading zero belongs to the shape: 0.125 has no mark for thousands.
+        is_digit = data - np.uint8(ord("0")) < 10
+        inside = np.zeros(len(data) + 1, bool)
+        inside[1:] = is_digit
+        inside[cells.offsets] = False
+        hidden = is_digit & (inside[:-1] | (data != ord("0")))
+        shapes, self._codes = column_from(data + hidden * (ord("9") - data), cells.offsets).distinct()
+        self._counts = np.bincount(self._codes)
+        self._texts = [shapes[code] for code in range(min(len(shapes), SHAPES_MAX))]
+        self._spellings = {code: one for code, text in enumerate(self._texts) if (one := spelling_of(text))}
+        self.proofs = {one.marks: code for code, one in reversed(self._spellings.items()) if len(one.marks) == 1}
+
+    def numbers(self, decimal: str, is_point_usual: Callable[[], bool]) -> Numbers:
+        mark, doubt = self._mark(decimal, is_point_usual)
+        floats, gaps = np.full(len(self._cells), np.nan), np.zeros(len(self._cells), bool)
+        order = np.argsort(np.minimum(self._codes, SHAPES_MAX).astype(np.uint16), kind="stable")
+        for code, (text, end) in enumerate(zip(self._texts, np.cumsum(self._counts), strict=False)):
+            rows = order[end - self._counts[code] : end]
+            if spelling := self._spellings.get(code):
+                floats[rows] = self._floats(rows, text, spelling, mark if mark in spelling.marks else spelling.marks)
+            elif text.strip().lower() in TRUTHS:
+                floats[rows] = TRUTHS[text.strip().lower()]
+            else:
+                gaps[rows] = is_gap(text)
+        if len(self._counts) > SHAPES_MAX:
+            doubt = Doubt(self._first(SHAPES_MAX), "the column holds text", "choose a column of numbers")
+        doubt = doubt or self._mixed_units(floats)
+        return Numbers(floats, gaps, _exact(self._cells, mark), self._remarks(mark), doubt)
+
+    def _floats(self, rows: Any, shape: str, spelling: Spelling, mark: str) -> Any:
+        starts = self._cells.offsets[rows].astype(np.intp)
+        letters = np.column_stack([self._cells.data[len(shape[:at].encode()) :][starts] for at in spelling.kept(mark)])
+        floats = column_from(_with_points(letters.ravel()), np.arange(len(rows) + 1) * letters.shape[1]).floats()
+        return -floats if spelling.is_negative else floats
+
+    def _first(self, code: int) -> int:
+        return int(np.argmax(self._codes == code))
+
+    def _example(self, code: int) -> str:
+        return self._cells[self._first(code)].strip()
+
+    def _mark(self, decimal: str, is_point_usual: Callable[[], bool]) -> tuple[str, Doubt | None]:
+        if mark := decimal or min(self.proofs, key=self.proofs.__getitem__, default=""):
+            for other in self.proofs.keys() - {mark}:
+                said = f"{self._example(self.proofs[other])!r} is no number with a {MARK_NAMES[mark]}"
+                said += "" if decimal else f", which {self._example(self.proofs[mark])} in this column has"
+                fix = f"correct it, or give --decimal {other}" if decimal else "write all its numbers in one way"
+                return mark, Doubt(self._first(self.proofs[other]), said, fix)
+        unclear = [code for code, one in self._spellings.items() if one.is_ambiguous]
+        if decimal or not unclear:
+            return mark or ".", None
+        if mark and not self._is_proof_a_slip(mark, unclear):
+            return mark, None
+        has_comma = any("," in self._spellings[code].digits for code in unclear)
+        if not mark and not has_comma and not self._looks_grouped(unclear) and is_point_usual():
+            return ".", None
+        cell = self._example(unclear[0])
+        said = f"{cell} can mean {plain_number(cell, '.')} or {plain_number(cell, ',')}"
+        # The search for totals still needs numbers. Read as thousands, they add up in either case.
+        return "." if has_comma else ",", Doubt(self._first(unclear[0]), said, NAME_THE_MARK)
+
+    def _is_proof_a_slip(self, mark: str, unclear: list[int]) -> bool:
+        """One 1.25 among many like 2.400 and 980 may be a slip of the hand."""
+        proofs = sum(self._counts[code] for code, one in self._spellings.items() if one.marks == mark)
+        marked = [code for code in unclear if mark in self._spellings[code].digits]
+        return bool(self._counts[marked].sum() > 4 * proofs) and self._looks_grouped(marked)
+
+    def _looks_grouped(self, unclear: list[int]) -> bool:
+        """A program that writes 980 without decimals does not write 1.250 for 1.25, nor three places in all others."""
+        bare = {len(one.digits) for one in self._spellings.values() if one.digits.isdigit() and one.digits != "0"}
+        if not bare:
+            return False
+        cells = self._cells.take(np.flatnonzero(np.isin(self._codes, unclear)))
+        return (3 in bare and not self.proofs) or bool(cells.matches(r"[.,]\d\d0").any())
+
+    def _mixed_units(self, floats: Any) -> Doubt | None:
+        """Accountants put the currency on some rows only, but 0.5 beside 50% is unclear."""
+        units = {one.unit: code for code, one in reversed(self._spellings.items())}
+        bare = [code for code, one in self._spellings.items() if not one.unit]
+        if units.keys().isdisjoint("%‰％") or not floats[np.isin(self._codes, bare)].any():
+            units.pop("", None)
+        if len(units) < 2:
+            return None
+        first, second = sorted(units.values())[:2]
+        said = f"{self._example(second)} has another unit than {self._example(first)}"
+        return Doubt(self._first(second), said, "write the whole column in one unit")
+
+    def _remarks(self, mark: str) -> tuple[str, ...]:
+        spellings = self._spellings.values()
+        remarks = sorted({f"in {one.unit}" for one in spellings if one.unit})
+        if any("," in one.digits or (one.is_ambiguous and not self.proofs) for one in spellings) or mark == ",":
+            remarks.append(MARK_NAMES[mark])
+        for code in [code for code, one in self._spellings.items() if one.is_flagged][:1]:
+            remarks.append(f"flags as in {self._example(code)!r} ignored")
+        if any(re.match(r"\D*\(", self._texts[code]) for code in self._spellings):
+            remarks.append("brackets as minus")
+        return tuple(remarks)

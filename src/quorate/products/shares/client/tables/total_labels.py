@@ -1,0 +1,67 @@
+"""Finds the rows whose label suggests a total. A label alone never removes a row."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from quorate.products.shares.client.tables.text_column import TextColumn
+
+_SUMS = (
+    "(?:grand |sub-? ?|sous-)?tota(?:l|ls|le|li|les|ux|al|lt|is)|insg|sum|sum[am]|summ[ae]|somm[ae]|soma"
+    "|(?:zwischen|gesamt|end|jahres)summe|(?:ins)?gesamt|(?:gesamt|teil)?ergebnis|zusammen|eindtotaal|i ?alt|yhteensä"
+    "|samtals|razem|ogółem|celkem|spolu|skupaj|ukupno|összesen|kokku|kopā|iš viso|toplam|jumlah|σύνολο|итого?|всего"
+    "|всього|разом|общо|укупно|المجموع|[合総小總]?計|[合总小]计|総数|[합총소]?계|รวม"
+)
+_WHOLES = "all|alle|overall|ensemble|tous|todos|both sexes|ambos sexos|全国"
+_SUMMARIES = (
+    "average|avg|mean|median|durchschnitt|mittelwert|moyenne|promedio|média|gemiddelde|średnia|среднее|平均|ø"
+    "|(?:min|max)(?:imum)?|std|count|anzahl|rows|(?:end|anfangs)?saldo|(?:closing |opening )?balance|(?:konto)?stand"
+)
+_ANY = f"{_SUMS}|{_WHOLES}|{_SUMMARIES}"
+_NO_LETTER = "[^a-zà-žа-я]"
+
+
+class Labels(NamedTuple):
+    """Masks over the rows, for one column of texts."""
+
+    hinted: Any
+    """The cell has such a word, or is one of a few empty ones."""
+    sums: Any
+    """It is a word for a sum, and little else."""
+    phrases: Any
+    """It has a word for a sum."""
+    summaries: Any
+    """It is a word for an average, a count or a balance."""
+
+
+def labels_of(columns: Sequence[TextColumn]) -> Iterator[Labels]:
+    for number, column in enumerate(columns):
+        none = np.zeros(len(column), bool)
+        empty = column.blanks() if number == 0 else none
+        if 2 * np.count_nonzero(empty) > len(column):
+            empty = none
+        if column.joined().matches(f"(?i){_ANY}")[0]:
+            hinted = column.matches(f"(?i)(?:^|{_NO_LETTER})(?:{_ANY})(?:$|{_NO_LETTER})")
+            if hinted.any() and not hinted.all():
+                yield _labels(column, hinted)
+        if empty.any():
+            yield Labels(empty, none, none, none)
+
+
+def _labels(column: TextColumn, hinted: Any) -> Labels:
+    cells = column.take(np.flatnonzero(hinted))
+
+    def having(pattern: str) -> Any:
+        found = hinted.copy()
+        found[hinted] = cells.matches(f"(?i){pattern}")
+        return found
+
+    return Labels(
+        hinted,
+        having(f"^{_NO_LETTER}*(?:{_SUMS}|{_WHOLES})(?: g[eé]n[eé]rale?| geral)?{_NO_LETTER}*$"),
+        having(f"(?:^|{_NO_LETTER})(?:{_SUMS})(?:$|{_NO_LETTER})|^all "),
+        having(f"^{_NO_LETTER}*(?:{_SUMMARIES}){_NO_LETTER}*$| average$"),
+    )
