@@ -54,10 +54,10 @@ def test_csv_is_read_as_spreadsheets_and_windows_save_it(tmp_path: Path, content
         ("a,b\n1,inf\n", "'inf' is no number"),
         ("a,b\n1,2\n3\n", "row 3 of t.csv: .* column b is missing"),
         ("a,b\n1,2\n3,4,5\n", "row 3 of t.csv: the row has 3 cells"),
-        ("a,b\nx,2\nTotal,2\n", "row 3 of t.csv: the last row is a total"),
+        ("a,b\nx,2\nTotal,3\n", "row 3 of t.csv: looks like a total"),
         ('b,a\n1,"x\n2,y\n', "stray quotation mark"),
         ("a;b\n1;1.234\n", "1.234 can mean 1.234 or 1234"),
-        ("a,b\n1,0.12345678912\n", "more than 9 places"),
+        ("a,b\n1,1e-30\n", "too small"),
         ("a,b\n1,9223372036854775808\n", "too large"),
         ("b,b\n1,2\n", "two columns named 'b'"),
         ("a,bb\n1,2\n", "did you mean bb"),
@@ -74,7 +74,7 @@ def test_what_is_wrong_with_a_file_is_named(tmp_path: Path, content: str, said: 
 
 def test_the_decimal_mark_is_stated_or_shown_by_another_cell(tmp_path: Path) -> None:
     assert read(tmp_path, "a;b\n1;1.234\n", decimal=".")["b"].values == [1.234]
-    assert read(tmp_path, "a;b\n1,5;1.234\n")["b"].values == [1234]
+    assert read(tmp_path, "a;b\nx;1.234\ny;1,5\n")["b"].values.tolist() == [1234, 1.5]
     assert read(tmp_path, "b\n1,5\n", decimal=",")["b"].values == [1.5]
 
 
@@ -143,5 +143,5 @@ def test_pandas_and_parquet_are_tables(tmp_path: Path) -> None:
 
 def test_parquet_without_its_extra_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "pyarrow", None)
-    with pytest.raises(MissingExtra, match=r"quorate\[parquet\]"):
+    with pytest.raises(MissingExtra, match=r"quorate\[shares\]"):
         read(tmp_path, b"PAR1\0")

@@ -18,7 +18,7 @@ from quorate.products.shares.client.tables.spelling import Kind
 
 FOOTER_ROWS_MAX = 1000
 NOTE = re.compile(
-    r"[*#©†¹²³(\[]|[-_=]{3}|\w\)|\d \w|[^:]*[^\d:]:|.* = |(\S+ ){5}|\d+ (rows|records)|[※注]|資料|出典"
+    r"[*#©†¹²³(\[]|[-_=`]{3}|\w\)|\d \w|[^:]*[^\d:]:|.* = |(\S+ ){5}|\d+ (rows|records)|[※注]|資料|出典"
     r"|(sources?|(foot)?notes?|quellen?|stand|fuente|fonte|notas?|bron|källa|kilde|lähde|źródło|zdroj|источник"
     r"|copyright|generated|exported|printed|created|last update|end of)\b",
     re.IGNORECASE,
@@ -128,15 +128,15 @@ def _is_cut_sentence(grid: Grid, at: int, usual: int) -> bool:
 
 def _require_even_rows(grid: Grid, header: Header, rows: Any, name: str, options: ReadingOptions) -> None:
     """In a row with more or fewer cells, the numbers may stand in the wrong columns."""
-    named = header.rows or [rows[0]]
+    named = header.rows or [rows[np.argsort(grid.widths[rows])[len(rows) // 2]]]
     width, widths = int(grid.widths[named].max()), grid.widths[rows]
     if widths.min() == widths.max() == width:
         return
-    # An empty last cell may have been pushed out too, unless most rows end so.
-    is_long = widths > max(width, np.median(widths))
-    if is_long.any() and grid.row(named[-1])[width - 1] and not grid.columns[width - 1].take(rows).blanks().any():
-        is_long[:] = False
-    is_long &= ~grid.columns[width - 1].take(rows).blanks()
+    is_long = np.zeros(len(rows), bool)
+    # Where the last column may be empty, one separator too many pushes out an empty cell.
+    last = grid.columns[width - 1].take(rows).blanks()
+    if last.any():
+        is_long = (widths > max(width, np.median(widths))) & ~last
     for column in grid.columns[width:]:
         is_long |= ~column.take(rows).blanks()
     for at in rows[is_long][:1]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import codecs
 import re
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import cached_property
 
@@ -69,10 +70,13 @@ class CsvSource(Source):
         """Unused columns count too: a row of totals has no sum in a column of rates."""
         numeric = self._header.numeric
         spread = numeric[:: max(1, -(-len(numeric) // TOTAL_COLUMNS_MAX))]
-        texts = set(range(len(self.names))) - set(numeric)
-        texts |= {at for at in numeric[:2] if at < numeric[-1] and np.isnan(self.numbers(at).floats).any()}
-        labels = labels_of([self.cells(at) for at in sorted(texts)[:LABEL_COLUMNS_MAX]])
-        return totals_of([self.numbers(at).floats for at in spread], labels)
+        texts = sorted(set(range(len(self.names))) - set(numeric))[:LABEL_COLUMNS_MAX]
+        with ThreadPoolExecutor(2) as threads:  # pyarrow works without the interpreter's lock
+            labels = threads.submit(lambda: list(labels_of({at: self.cells(at) for at in texts})))
+            columns = [numbers.floats for numbers in threads.map(self.numbers, spread)]
+        # A total also has its label among years or item numbers.
+        mixed = [at for at in numeric[:-1][:2] if np.isnan(self.numbers(at).floats).any()]
+        return totals_of(columns, [*labels.result(), *labels_of({at: self.cells(at) for at in mixed})])
 
     def advice(self, name: str) -> str:
         wanted = folded(name)

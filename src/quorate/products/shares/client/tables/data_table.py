@@ -56,7 +56,8 @@ class DataTable(Mapping[str, Column]):
             if not title or len(self._indexes[title]) > 1:
                 self._indexes.setdefault(others[-1], [index])
             for alias in filter(None, others):
-                self._aliases.setdefault(folded(alias), {})[alias if alias in self._indexes else title] = None
+                meant = alias if self._indexes.get(alias) == [index] else title or others[-1]
+                self._aliases.setdefault(alias, {})[meant] = None
         self._places: int | None = None
         self._stated: dict[str, _Statement] = {}
         self._read: dict[str, Column] = {}
@@ -120,7 +121,10 @@ class DataTable(Mapping[str, Column]):
         """The columns that `name` can mean. Upper and lower case matter only if both occur."""
         if name in self:
             return [name]
-        return [title for title in self if folded(title) == folded(name)] or list(self._aliases.get(folded(name), ()))
+        wanted = folded(name)
+        found = [title for title in self if folded(title) == wanted] or self._aliases.get(name)
+        others = (title for alias, titles in self._aliases.items() if folded(alias) == wanted for title in titles)
+        return list(dict.fromkeys(found or others))
 
     def title(self, name: str) -> str:
         """The column's name as the header spells it."""
@@ -298,7 +302,10 @@ class DataTable(Mapping[str, Column]):
             if column.categories:
                 continue
             numbers = self._source.numbers(self._index(title))
-            remarks = [*numbers.remarks, *([f"rounded to {column.places} places"] if column.rounded else [])]
+            remarks = [
+                *numbers.remarks,
+                *([f"rounded to {_counted(column.places, 'place')}"] if column.rounded else []),
+            ]
             if zeros := np.count_nonzero(numbers.gaps[self._rows()]):
                 remarks.append(f"{_counted(int(zeros), 'missing value')} as 0")
             if remarks:
@@ -315,21 +322,25 @@ def aligned(tables: Iterable[DataTable], work: Callable[[], Result]) -> Result:
             table._is_aligning = True
             if table._drops_gaps:  # the gaps of earlier work do not count
                 table._select(table._chosen)
-        while True:
-            before = [len(table._used) for table in own]
-            for table in own:
-                table._has_moved = False
-            try:
-                result = work()
-            except Exception:
-                if not _have_moved(own, before):
-                    raise
-            else:
-                if not _have_moved(own, before):
-                    return result
+        return _until_stable(own, work)
     finally:
         for table in own:
             table._is_aligning = False
+
+
+def _until_stable(tables: list[DataTable], work: Callable[[], Result]) -> Result:
+    while True:
+        before = [len(table._used) for table in tables]
+        for table in tables:
+            table._has_moved = False
+        try:
+            result = work()
+        except Exception:
+            if _have_moved(tables, before):
+                continue
+            raise
+        if not _have_moved(tables, before):
+            return result
 
 
 def _have_moved(tables: list[DataTable], used_before: list[int]) -> bool:

@@ -74,7 +74,9 @@ def _heads(sign: str, sample: str) -> bool:
     commas = Dialect(",")
     rows, count = commas.first_rows(sample), len(commas.first_rows(above))
     widths = {len(row) for row in rows[max(count - 1, 0) : count + 5]}
-    return sign == "," or not count or len(widths) > 1 or widths == {1}
+    first, *others = [list(map(kind_of, row)) for row in Dialect(sign).first_rows(sample[len(above) :])[:2]] or [[]]
+    is_header = Kind.NUMBER not in first and any(kinds.count(Kind.NUMBER) > 1 for kinds in others)
+    return is_header or sign == "," or not count or len(widths) > 1 or widths == {1}
 
 
 def _is_one_column(sample: str, options: ReadingOptions) -> bool:

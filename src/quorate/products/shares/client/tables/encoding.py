@@ -56,7 +56,8 @@ def _guess(data: bytes) -> str:
     # A few accents are too little for statistics. Other scripts show as runs of them, or as signs inside a word.
     foreign = rb"[\x80-\x9f\xa1-\xff]{3}|[\x81-\x83\x86-\x90\x98\x9a-\x9f\xa5\xaf\xb3\xb9\xbe\xec][a-z]"
     ranked = []
-    if re.search(foreign, sample):
+    words = re.findall(rb"[A-Za-z]*[\xc0-\xff][A-Za-z\xc0-\xff]*", sample)
+    if 10 * len(re.findall(foreign, sample)) > len(words):
         from charset_normalizer import from_bytes
 
         for match in from_bytes(sample, cp_isolation=list(USUAL), preemptive_behaviour=False):

@@ -55,10 +55,11 @@ def names_of(grid: Grid, header: Header) -> list[list[str]]:
     rows = [grid.row(at) for at in header.rows]
     if not rows:
         return [[str(number), f"column {number}"] for number in range(1, len(grid.columns) + 1)]
-    own = [list(filter(None, cells)) for cells in zip(*rows, strict=True)]
-    above = header.rows[0] - 1
-    if above >= 0 and _has_twins([" ".join(parts) for parts in own]) and any(grid.row(above)[1:]):
-        rows.insert(0, grid.row(above))
+    above = [grid.row(at) for at in np.flatnonzero(~grid.is_blank[: header.rows[0]])[-3:]]
+    above = [["", *row[1:]] for row in above if sum(map(bool, row[1:])) > 1]
+    own = [list(filter(None, cells)) for cells in zip(*above, *rows, strict=True)]
+    if _has_twins([" ".join(filter(None, cells)) for cells in zip(*rows, strict=True)]):
+        rows = above[-1:] + rows
     for row in rows[:-1]:  # a merged cell has its text in the first of its columns
         for at in range(1, len(row)):
             row[at] = row[at] or (row[at - 1] if rows[-1][at] else "")
@@ -118,12 +119,10 @@ def _is_title(grid: Grid, at: int, below: int, usual: int, numeric: list[int]) -
     if count <= 2 < usual and row[0] and _filled(grid, below) <= 2 and not grid.row(below)[-1] and not row[-1]:
         return True
     kinds = grid.kinds(below)
-    if not (Kind.TEXT in (kinds[column] for column in numeric) and Kind.NUMBER not in kinds):
-        is_names = _are_years([grid.row(below)[column] for column in numeric]) and len(numeric) > 1
-        if not is_names and not (
-            len(row) == 1 and kinds == [Kind.GAP] and grid.row(below)[0] == "x" != row[0] and " " in row[0]
-        ):
-            return False
+    cells = [grid.row(below)[column] for column in numeric]
+    has_words = any(kinds[column] is Kind.TEXT for column in numeric) and Kind.NUMBER not in kinds
+    if not (has_words or (len(cells) > 1 and _are_years(cells))):
+        return False
     if _filled(grid, below) < min(count, usual) and not row[0].startswith("#"):
         return False
     if len(row) == 1:
@@ -169,7 +168,8 @@ def _continues(grid: Grid, above: int, at: int, numeric: list[int]) -> bool:
         is_alone = not any(YEAR.fullmatch(below[column]) for column in numeric if kinds[column] is Kind.NUMBER)
         return is_alone and (has_no_label or is_open)
     if numbers:
-        return not row[0] and all(re.fullmatch("1[ .,']?000|'000", cell) for cell in numbers) and bool(words)
+        is_scale = all(re.fullmatch(r"(1[ .,']?|')000\D*", cell) for cell in numbers)
+        return is_scale and bool(words) and (not row[0] or len(set(words)) > 1)
     if not words or 2 * len(words) < len(cells) or any(word[0] in "<>" for word in words if not is_open):
         return False
     return has_no_label or is_open or len(set(words)) > 1 or any(UNIT.fullmatch(word) for word in words)

@@ -9,6 +9,8 @@ from typing import Any
 import numpy as np
 
 SAMPLE_ROWS = 500
+HUGE = 1e30
+GROUP_ROWS_MAX = 60
 BEYOND_CHANCE = 3
 """So many digits must agree before a row without a label is taken for a total."""
 
@@ -17,7 +19,9 @@ class RowSums:
     """Columns of floats, with 0 for a gap. Results have a row for each column."""
 
     def __init__(self, columns: Sequence[Any]) -> None:
-        self.columns = [np.where(abs(one) < 1e30, one, 0) if not abs(one).max() < 1e30 else one for one in columns]
+        self.columns = [
+            one if -HUGE < one.min() <= one.max() < HUGE else np.where(abs(one) < HUGE, one, 0) for one in columns
+        ]
         self.height = len(columns[0])
 
     @cached_property
@@ -58,8 +62,11 @@ class RowSums:
             error = abs(value[at, 0] - sums[at, 0]) / self.units[at, 0]
             size = min(abs(value[at, 0]) / self.units[at, 0], whole.sum(dtype=float) - whole.max()) / step
             found[round(size)] = np.log10(max(1, 2 * size / (1 + 4 * error)))  # columns that are multiples count once
-        digits = float(sum(found.values()))
-        return digits if 3 * agreeing.sum() >= np.count_nonzero(value) or digits > 4 * BEYOND_CHANCE else 0
+        # A sum is above its parts. Columns in which the row is not, as with rates, do not speak against it.
+        is_above = (abs(value) > abs(addends).max(axis=1, keepdims=True))[:, 0]
+        is_outer = row in (0, self.height - 1)
+        against = np.count_nonzero(is_above if is_outer and len(found) > 1 else value)
+        return float(sum(found.values())) if 3 * agreeing.sum() >= against else 0
 
     def grand_total(self, rows: Any) -> list[int]:
         """The one among `rows` that is the sum of all the others."""
@@ -73,10 +80,35 @@ class RowSums:
                 if not whole or error > unit * len(rows) ** 0.5 + abs(whole) * 1e-11:
                     continue
                 digits = self.digits(rows[at], np.delete(rows, at))
-                is_outer = at in (0, len(rows) - 1) and np.count_nonzero(values) > 3 and values.min() >= 0
+                is_outer = at in (0, len(rows) - 1)
                 is_plain = error < unit / 2 and (digits > 0 or values[at] >= 100 * unit)
-                if digits >= BEYOND_CHANCE or (is_outer and (is_plain or digits >= BEYOND_CHANCE / 2)):
+                is_plain = is_plain and np.count_nonzero(values) > 3 and (values.min() >= 0 or digits > 1)
+                if digits >= BEYOND_CHANCE or (is_outer and (is_plain or digits >= (1.5 if len(rows) > 3 else 2))):
                     return [int(rows[at])]
+        return []
+
+    def breakdown_end(self, row: int, parts: Any) -> int | None:
+        """How many of the first `parts` add up to the row, in long numbers. Further breakdowns of it may follow."""
+        value, running = self.values([row]), np.cumsum(self.values(parts[:SAMPLE_ROWS]), axis=1)
+        counts = np.arange(1, running.shape[1] + 1)
+        agreeing = self.agree(value, running, counts) & (counts > 1) & (abs(value) >= 100 * self.units)
+        digits = (agreeing * np.log10(1 + abs(value) / self.units / counts**1.5)).sum(axis=0)
+        return int(digits.argmax()) + 1 if digits.max() > 2 * BEYOND_CHANCE else None
+
+    def leading_group(self, rows: Any) -> list[int]:
+        """A few first or last rows that together are the sum of all others, as regions are of their towns."""
+        count = min(len(rows) // 4, GROUP_ROWS_MAX)
+        if count < 2:
+            return []
+        whole = np.array([[(column if len(rows) == self.height else column[rows]).sum()] for column in self.columns])
+        for outer in (rows[:count], rows[::-1][:count]):
+            running = np.cumsum(self.values(outer), axis=1)
+            chances = abs(running) / self.units / len(rows) ** 0.5 / np.arange(1, count + 1)
+            agreeing = self.agree(running, whole - running, len(rows))
+            digits = (agreeing * np.log10(1 + chances)).sum(axis=0)
+            digits[0] = 0  # one row is a case for `grand_total`
+            if digits.max() > BEYOND_CHANCE:
+                return [int(row) for row in outer[: digits.argmax() + 1]]
         return []
 
     def subtotals(self, rows: Any) -> list[int]:
@@ -90,7 +122,8 @@ class RowSums:
         values = self.values(rows)
         running = np.cumsum(values, axis=1)
         usable = np.flatnonzero((values >= 0).all(axis=1) & values.any(axis=1))
-        index, blocks = np.arange(len(rows)), {}
+        index = np.arange(len(rows))
+        blocks: dict[int, int] = {}
         for lead in usable[:: max(1, len(usable) // 4)]:
             ends = np.searchsorted(running[lead], running[lead] + values[lead] - self.units[lead] / 2)
             ends = np.clip(ends, index, len(rows) - 1)
@@ -99,7 +132,7 @@ class RowSums:
             blocks |= dict(zip(index[fits].tolist(), ends[fits].tolist(), strict=True))
         chain, covered, free = {}, 0, 0
         for at, end in sorted(blocks.items()):
-            if at >= free and blocks.get(at + 1, 0) <= max(end, end + (end > at + 1) * len(rows)):
+            if at >= free and (end > at + 1 or blocks.get(at + 1, 0) <= end):
                 # Any end of the block would have done, so a long one proves less.
                 chain[at] = self.digits(rows[at], rows[at + 1 : end + 1]) - np.log10(end - at) if end > at + 1 else 0
                 covered += end - at + 1

@@ -47,7 +47,11 @@ class TextColumn:
         return numpy_of(pc.equal(self.array, self.array[at]), bool)
 
     def blanks(self) -> Any:
-        return (self.offsets[1:] == self.offsets[:-1]) | numpy_of(pc.utf8_is_space(self.array), bool)
+        is_empty = self.offsets[1:] == self.offsets[:-1]
+        # As signed bytes, the starts of all kinds of spaces are at most 32.
+        if not self.data.size or self.data.view(np.int8).take(self.offsets[:-1], mode="clip").min() > ord(" "):
+            return is_empty
+        return is_empty | numpy_of(pc.utf8_is_space(self.array), bool)
 
     def joined(self) -> TextColumn:
         """All cells as one, which is faster to search."""
@@ -57,6 +61,9 @@ class TextColumn:
         """The different cells in the order in which they appear, and for each cell its index among them."""
         coded = self.array.dictionary_encode()
         return TextColumn(coded.dictionary), numpy_of(coded.indices, np.int32)
+
+    def integers(self) -> Any:
+        return numpy_of(self.array.cast(pa.int64()), np.int64)
 
     def floats(self) -> Any:
         """Raises ValueError unless each cell is a plain number."""

@@ -15,17 +15,24 @@ import numpy as np
 
 from quorate.products.shares.client.tables.numbers import Doubt, Numbers
 from quorate.products.shares.client.tables.spelling import TRUTHS, Spelling, is_gap, plain_number, spelling_of
-from quorate.products.shares.client.tables.text_column import TextColumn, column_from
+from quorate.products.shares.client.tables.text_column import TextColumn, column_from, column_with
 
 SHAPES_MAX = 20_000
+MANY_CELLS = 5
 SAMPLE_CELLS = 30
+CODE = re.compile(r"0[0-9]{5,}")
+FULL_WIDTH = str.maketrans("０１２３４５６７８９．，＋", "0123456789.,+")
 NAME_THE_MARK = "name the decimal mark: --decimal . or --decimal , (decimal= in Python)"
 MARK_NAMES = {".": "decimal point", ",": "decimal comma"}
 
 
 def numbers_of(cells: TextColumn, decimal: str, is_point_usual: Callable[[], bool]) -> Numbers:
     """`is_point_usual` says whether the kind of file suggests a decimal point in 1.234."""
-    return _bare_numbers(cells, decimal) or _Shapes(cells).numbers(decimal, is_point_usual)
+    if bare := _bare_numbers(cells, decimal):
+        return bare
+    if cells.joined().matches("[０-９]")[0]:
+        cells = column_with([cell.translate(FULL_WIDTH) for cell in cells])
+    return _Shapes(cells).numbers(decimal, is_point_usual)
 
 
 def proved_marks(cells: TextColumn) -> set[str]:
@@ -47,12 +54,17 @@ def _bare_numbers(cells: TextColumn, decimal: str) -> Numbers | None:
         return None
     mark = "".join(mark for mark in ".," if (data == ord(mark)).any())
     first = (spelling_of(cells[at]) for at in range(min(SAMPLE_CELLS, len(cells))))
-    if len(mark) > 1 or np.diff(cells.offsets).max() > 40:
+    if (
+        len(mark) > 1
+        or any(CODE.fullmatch(cells[at]) for at in range(min(3, len(cells))))
+        or np.diff(cells.offsets).max() > 40
+    ):
         return None
     if mark and not (mark == decimal if decimal else any(one and one.marks == mark for one in first)):
         return None
     try:
-        floats = (column_from(_with_points(data), cells.offsets) if mark == "," else cells).floats()
+        pointed = column_from(_with_points(data), cells.offsets) if mark == "," else cells
+        floats = pointed.floats() if mark else cells.integers().astype(float)
     except ValueError:
         return None
     remarks = (MARK_NAMES[mark],) if mark == "," else ()
@@ -74,6 +86,16 @@ class _Shapes:
         self._texts = [shapes[code] for code in range(min(len(shapes), SHAPES_MAX))]
         self._spellings = {code: one for code, text in enumerate(self._texts) if (one := spelling_of(text))}
         self.proofs = {one.marks: code for code, one in reversed(self._spellings.items()) if len(one.marks) == 1}
+        self._drop_series_number()
+
+    def _drop_series_number(self) -> None:
+        """Offices put a code such as 004711002 above the values of a series. It is text."""
+        padded = [code for code, one in self._spellings.items() if re.match("0[0-9]", one.digits)]
+        if len(padded) != 1 or self._counts[padded[0]] > 1 or not self._first(padded[0]) < 3 < len(self._cells):
+            return
+        shape = self._texts[padded[0]]
+        if CODE.fullmatch(shape) and "9" * len(shape) not in self._texts:
+            del self._spellings[padded[0]]
 
     def numbers(self, decimal: str, is_point_usual: Callable[[], bool]) -> Numbers:
         mark, doubt = self._mark(decimal, is_point_usual)
@@ -117,12 +139,26 @@ class _Shapes:
         if mark and not self._is_proof_a_slip(mark, unclear):
             return mark, None
         has_comma = any("," in self._spellings[code].digits for code in unclear)
+        if not mark and self._is_surely_grouped(unclear):
+            return "." if has_comma else ",", None
         if not mark and not has_comma and not self._looks_grouped(unclear) and is_point_usual():
             return ".", None
         cell = self._example(unclear[0])
         said = f"{cell} can mean {plain_number(cell, '.')} or {plain_number(cell, ',')}"
         # The search for totals still needs numbers. Read as thousands, they add up in either case.
         return "." if has_comma else ",", Doubt(self._first(unclear[0]), said, NAME_THE_MARK)
+
+    def _is_surely_grouped(self, unclear: list[int]) -> bool:
+        """Many cells like 980 and many like 1,250, but none like 1250 or 1,25."""
+        bare = [(len(one.digits), self._counts[code]) for code, one in self._spellings.items() if one.digits.isdigit()]
+        signs = {self._spellings[code].digits[-4] for code in unclear}
+        hundreds = sum(count for length, count in bare if length == 3)
+        if len(signs) > 1 or min(hundreds, self._counts[unclear].sum()) < MANY_CELLS or max(bare)[0] > 3:
+            return False
+        return self._has_last_zero(unclear)
+
+    def _has_last_zero(self, codes: list[int]) -> bool:
+        return bool(self._cells.take(np.flatnonzero(np.isin(self._codes, codes))).matches(r"[.,]\d\d0").any())
 
     def _is_proof_a_slip(self, mark: str, unclear: list[int]) -> bool:
         """One 1.25 among many like 2.400 and 980 may be a slip of the hand."""
@@ -133,10 +169,7 @@ class _Shapes:
     def _looks_grouped(self, unclear: list[int]) -> bool:
         """A program that writes 980 without decimals does not write 1.250 for 1.25, nor three places in all others."""
         bare = {len(one.digits) for one in self._spellings.values() if one.digits.isdigit() and one.digits != "0"}
-        if not bare:
-            return False
-        cells = self._cells.take(np.flatnonzero(np.isin(self._codes, unclear)))
-        return (3 in bare and not self.proofs) or bool(cells.matches(r"[.,]\d\d0").any())
+        return bool(bare) and ((3 in bare and not self.proofs) or self._has_last_zero(unclear))
 
     def _mixed_units(self, floats: Any) -> Doubt | None:
         """Accountants put the currency on some rows only, but 0.5 beside 50% is unclear."""

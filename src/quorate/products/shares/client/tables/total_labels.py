@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -10,15 +10,15 @@ import numpy as np
 from quorate.products.shares.client.tables.text_column import TextColumn
 
 _SUMS = (
-    "(?:grand |sub-? ?|sous-)?tota(?:l|ls|le|li|les|ux|al|lt|is)|insg|sum|sum[am]|summ[ae]|somm[ae]|soma"
+    "(?:grand |sub-? ?|sous-)?tota(?:l|ls|le|li|les|ux|al|lt|is)|insg|sum|sum[amy]|summ[ae]|somm[ae]|soma"
     "|(?:zwischen|gesamt|end|jahres)summe|(?:ins)?gesamt|(?:gesamt|teil)?ergebnis|zusammen|eindtotaal|i ?alt|yhteensä"
     "|samtals|razem|ogółem|celkem|spolu|skupaj|ukupno|összesen|kokku|kopā|iš viso|toplam|jumlah|σύνολο|итого?|всего"
     "|всього|разом|общо|укупно|المجموع|[合総小總]?計|[合总小]计|総数|[합총소]?계|รวม"
 )
 _WHOLES = "all|alle|overall|ensemble|tous|todos|both sexes|ambos sexos|全国"
 _SUMMARIES = (
-    "average|avg|mean|median|durchschnitt|mittelwert|moyenne|promedio|média|gemiddelde|średnia|среднее|平均|ø"
-    "|(?:min|max)(?:imum)?|std|count|anzahl|rows|(?:end|anfangs)?saldo|(?:closing |opening )?balance|(?:konto)?stand"
+    "average|avg|mean|median|durchschnitt|mittelwert|moyenne|promedio|média|gemiddelde|średni[ae]|среднее|平均|ø"
+    "|minimum|maximum|std|count|anzahl|rows|(?:end|anfangs)?saldo|(?:closing |opening )?balance|(?:konto)?stand"
 )
 _ANY = f"{_SUMS}|{_WHOLES}|{_SUMMARIES}"
 _NO_LETTER = "[^a-zà-žа-я]"
@@ -35,13 +35,15 @@ class Labels(NamedTuple):
     """It has a word for a sum."""
     summaries: Any
     """It is a word for an average, a count or a balance."""
+    repeats: bool = False
+    """One such label, among many others, has several rows: the nation among its provinces, year by year."""
 
 
-def labels_of(columns: Sequence[TextColumn]) -> Iterator[Labels]:
-    for number, column in enumerate(columns):
+def labels_of(columns: Mapping[int, TextColumn]) -> Iterator[Labels]:
+    for number, column in columns.items():
         none = np.zeros(len(column), bool)
-        empty = column.blanks() if number == 0 else none
-        if 2 * np.count_nonzero(empty) > len(column):
+        empty = column.blanks()
+        if 2 * np.count_nonzero(empty) > len(column) or (number > 1 and empty[:-3].any()):
             empty = none
         if column.joined().matches(f"(?i){_ANY}")[0]:
             hinted = column.matches(f"(?i)(?:^|{_NO_LETTER})(?:{_ANY})(?:$|{_NO_LETTER})")
@@ -64,4 +66,5 @@ def _labels(column: TextColumn, hinted: Any) -> Labels:
         having(f"^{_NO_LETTER}*(?:{_SUMS}|{_WHOLES})(?: g[eé]n[eé]rale?| geral)?{_NO_LETTER}*$"),
         having(f"(?:^|{_NO_LETTER})(?:{_SUMS})(?:$|{_NO_LETTER})|^all "),
         having(f"^{_NO_LETTER}*(?:{_SUMMARIES}){_NO_LETTER}*$| average$"),
+        2 * len(cells.distinct()[0]) < len(cells) < len(column) / 4,
     )

@@ -14,6 +14,8 @@ if TYPE_CHECKING:
     from quorate.products.shares.client.tables.total_labels import Labels
 
 LEVELS_MAX = 5
+CERTAIN_DIGITS = 15
+"""A row that agrees with the sum of all others in so many digits needs no label."""
 
 
 class Totals(NamedTuple):
@@ -29,19 +31,45 @@ def totals_of(columns: Sequence[Any], labelled: Iterable[Labels]) -> Totals:
         return Totals()
     sums = RowSums(columns)
     sure, doubtful, named = np.zeros((3, sums.height), bool)
+    has_number = np.any([~np.isnan(column) for column in columns], axis=0)
     for labels in labelled:
-        has_number = np.any([~np.isnan(column) for column in columns], axis=0)
         proved, likely = _by_labels(sums, labels, ~sure & has_number)
         sure |= proved
         doubtful |= likely
         named |= labels.sums & has_number
+    if np.count_nonzero(sure) == 1:
+        doubtful[_afterthoughts(sums, int(sure.argmax()), has_number)] = True
+    unnamed = _unnamed(sums, ~(sure | doubtful))
+    if unnamed:
+        doubtful[unnamed] = True
+        # If the remaining rows are just the parts of one total, those that were set aside are not.
+        parts = np.flatnonzero(~(sure | doubtful))
+        tops = (unnamed[0], unnamed[-1], *np.flatnonzero(sure)[:1], *np.flatnonzero(sure)[-1:])
+        sure[unnamed] = any(sums.digits(top, parts) >= CERTAIN_DIGITS for top in tops)
+    return Totals(*(np.flatnonzero(one).tolist() for one in (sure, doubtful & ~sure, named & ~sure & ~doubtful)))
+
+
+def _unnamed(sums: RowSums, left: Any) -> list[int]:
+    """The totals that only arithmetic shows, level by level."""
+    unnamed: list[int] = []
     for _ in range(LEVELS_MAX):
-        rows = np.flatnonzero(~(sure | doubtful))
-        found = sums.grand_total(rows) or (sums.subtotals(rows) if len(rows) > 3 else [])
+        rows = np.flatnonzero(left)
+        found = sums.grand_total(rows) or (sums.subtotals(rows) if len(rows) > 3 else []) or sums.leading_group(rows)
         if not found:
             break
-        doubtful[found] = True
-    return Totals(*(np.flatnonzero(one).tolist() for one in (sure, doubtful & ~sure, named & ~sure & ~doubtful)))
+        left[found] = False
+        unnamed += found
+    return unnamed
+
+
+def _afterthoughts(sums: RowSums, total: int, has_number: Any) -> Any:
+    """A few last rows that are not in the total, such as a share or a tax."""
+    rows = np.flatnonzero(has_number)
+    below = rows[rows > total]
+    if total == rows[0]:
+        rest = below[sums.breakdown_end(total, below) or len(below) :]
+        return rest if len(rest) == 1 and sums.values(rest).any() else []
+    return below if len(below) <= 3 and sums.digits(total, rows[rows < total]) else []
 
 
 def _by_labels(sums: RowSums, labels: Labels, left: Any) -> tuple[Any, Any]:
@@ -56,22 +84,43 @@ def _by_labels(sums: RowSums, labels: Labels, left: Any) -> tuple[Any, Any]:
         share = _share_adding_up(sums, rows, parts, labels.summaries[rows])
         is_named = (labels.phrases | labels.sums | labels.summaries)[rows]
         if 2 * np.count_nonzero(share) >= len(rows) and (marked is not last or labels.hinted.sum() < 4):
-            sure[rows] = (share >= 0.5) & is_named
+            # All Saints or a grade Average may fit by chance, but hardly as one of several such rows that all fit.
+            is_clear = labels.sums[rows] | (labels.phrases[rows] & _is_outside(parts)[rows])
+            all_fit = len(rows) > 1 and share.min() > 0 and not labels.summaries[rows].all()
+            sure[rows] = (share >= 0.5) & is_named & (is_clear | all_fit)
             doubtful[rows] = (share >= 0.3) | ((share > 0) & is_named)
             break
     parts = left & ~labels.hinted
     if not parts.any():
         return sure, doubtful | (left & labels.sums)
-    is_outside = ~np.logical_or.accumulate(parts) | ~np.logical_or.accumulate(parts[::-1])[::-1]
+    is_outside = _is_outside(parts)
+    outer = np.flatnonzero(labels.hinted & left & ~sure)
+    if 0 < len(outer) <= 3 < np.count_nonzero(parts) and is_outside[outer].all():
+        is_large = abs(sums.values(outer)).max(axis=1) > 0.9 * abs(sums.values(parts)).sum(axis=1)
+        doubtful[outer] |= is_large.mean() >= 0.5
     if np.count_nonzero(labels.summaries & ~is_outside) == 0:
         doubtful |= labels.summaries & left
+    for row in np.flatnonzero(labels.sums & left & is_outside & ~sure)[:2]:
+        sure[row] = _is_rough_total(sums, row, np.flatnonzero(parts))
     is_rare = np.count_nonzero(labels.phrases & ~is_outside) == 0
     for marked in (labels.sums, labels.phrases & ~labels.sums):
         rows = np.flatnonzero(marked & left & ~sure)
-        is_plain = marked is labels.sums or is_rare
+        is_plain = marked is labels.sums or is_rare or (len(rows) > 2 and labels.repeats)
         if len(rows) and (np.count_nonzero(sure & marked) > 1 or _could_be_totals(sums, rows, parts, is_plain)):
             doubtful[rows] = True
     return sure, doubtful
+
+
+def _is_outside(parts: Any) -> Any:
+    """The rows above the first part, and below the last."""
+    return ~np.logical_or.accumulate(parts) | ~np.logical_or.accumulate(parts[::-1])[::-1]
+
+
+def _is_rough_total(sums: RowSums, row: int, parts: Any) -> bool:
+    """It is the sum of a first breakdown, or close to the sum of many parts in several columns."""
+    value, whole = sums.values(row), sums.values(parts).sum(axis=1)
+    close = np.count_nonzero(abs(value - whole) < 0.02 * abs(value))
+    return bool(len(parts) >= 10 and close >= 3) or sums.breakdown_end(row, parts) is not None
 
 
 def _share_adding_up(sums: RowSums, rows: Any, parts: Any, is_summary: Any) -> Any:

@@ -17,7 +17,7 @@ from python_calamine import CalamineError, CalamineWorkbook, SheetTypeEnum, Shee
 
 
 def chosen_sheet(book: Any, names: list[str], wanted: str) -> Any:
-    """Without a wish, the first visible sheet with numbers: many workbooks begin with a cover."""
+    """Unless one is named, the first visible sheet with numbers: many workbooks begin with a cover."""
     if wanted:
         known = {str(number): name for number, name in enumerate(names, 1)}
         known |= {name.strip().casefold(): name for name in names}
@@ -52,7 +52,8 @@ def main(wanted: str, stored: str, memory_bytes: str) -> None:
     with open(sys.stdout.fileno(), "w", encoding="utf-8", newline="", closefd=False) as out:
         out.write(json.dumps([sheet.name if sheet else "", names]) + "\n")
         if sheet and sheet.start:
-            rows = ([text_of(cell, stored) for cell in row] for row in sheet.iter_rows())
+            margin = [""] * sheet.start[1]
+            rows = (margin + [text_of(cell, stored) for cell in row] for row in sheet.iter_rows())
             csv.writer(out, delimiter="\t").writerows(rows)
 
 

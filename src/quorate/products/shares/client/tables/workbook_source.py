@@ -47,7 +47,7 @@ def _converted(data: bytes, name: str, sheet: str) -> bytes:
     script = str(Path(__file__).with_name("workbook_process.py"))
     command = [sys.executable, "-P", script, sheet, STORED, str(memory_bytes)]
     done = subprocess.run(command, input=data, capture_output=True, check=False)
-    if done.returncode < 0 or b"MemoryError" in done.stderr:
+    if done.returncode < 0 or b"MemoryError" in done.stderr or b"limit exceeded" in done.stderr:
         said, limit = "the sheet spans far more than the file holds", f"{memory_bytes // MIB:,} MiB of memory"
         raise TooLarge(said, field=name, limit=limit, fix=SMALLER)
     if done.returncode:
