@@ -16,6 +16,7 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from cryptography.hazmat.primitives.hashes import SHA384
 
+from quorate.crypto.gmpy2_loading import load_gmpy2
 from quorate.crypto.signing import RandomBytes
 from quorate.errors import BadSignature
 
@@ -60,14 +61,13 @@ def sign_blindly(modulus: bytes, prime: bytes, message: bytes, draw: RandomBytes
     """The message meets the secret in one call of GMP, whose time and memory accesses depend only on sizes. That call
     works modulo n, because halves modulo the primes would have to be joined by ordinary arithmetic. Base and exponent
     are blinded too, and the result is checked, because a faulty one can give the key away. Raises BadSignature."""
-    from gmpy2 import mpz, powmod_sec  # only an issuer needs it, and every node imports this file
-
-    n = mpz.from_bytes(modulus)
+    gmp = load_gmpy2()  # only an issuer needs it, and every node imports this file
+    n = gmp.mpz.from_bytes(modulus)
     exponent, totient = _private_numbers(modulus, prime)
     factor = _below(int(n), draw)
     # (m r^e)^(d-1) * m r^(e-1) = m^d, so the factor r goes away without an inverse.
-    unblinder = mpz.from_bytes(message) * powmod_sec(factor, EXPONENT - 1, n) % n
-    power = powmod_sec(unblinder * factor % n, exponent - 1 + mpz.from_bytes(draw(16)) * totient, n)
+    unblinder = gmp.mpz.from_bytes(message) * gmp.powmod_sec(factor, EXPONENT - 1, n) % n
+    power = gmp.powmod_sec(unblinder * factor % n, exponent - 1 + gmp.mpz.from_bytes(draw(16)) * totient, n)
     signature = int(power * unblinder % n).to_bytes(len(modulus))
     if not answers(modulus, message, signature):
         raise BadSignature("this key cannot sign it", field="blinded")
@@ -77,12 +77,11 @@ def sign_blindly(modulus: bytes, prime: bytes, message: bytes, draw: RandomBytes
 @lru_cache(maxsize=_KEYS_CACHED)
 def _private_numbers(modulus: bytes, prime: bytes) -> tuple[mpz, mpz]:
     """The private exponent and the totient. They are derived once, so that a buyer cannot have it timed again."""
-    from gmpy2 import mpz, powmod_sec
-
-    p = mpz.from_bytes(prime)
-    totient = (p - 1) * (mpz.from_bytes(modulus) // p - 1)
+    gmp = load_gmpy2()
+    p = gmp.mpz.from_bytes(prime)
+    totient = (p - 1) * (gmp.mpz.from_bytes(modulus) // p - 1)
     # Euclid's algorithm branches on its numbers. EXPONENT is a prime, so a power gives the inverse too.
-    inverse = powmod_sec(totient, EXPONENT - 2, EXPONENT)
+    inverse = gmp.powmod_sec(totient, EXPONENT - 2, EXPONENT)
     return (1 + (EXPONENT - inverse) * totient) // EXPONENT, totient
 
 

@@ -73,7 +73,7 @@ def spellings_of(argument: Argument) -> tuple[str, dict[str, object], tuple[str,
         return "number", taken, (*refused, "2h", "2GB")
     if Path in kinds or (str in kinds and re.search(PATH_IN_HELP, said)):
         kind = Path if Path in kinds else str
-        return "path", {"~/a b": kind("/home/ann/a b"), "~$a.xlsx": kind("~$a.xlsx"), "-": kind("-")}, ()
+        return "path", {"~/a b": kind("/srv/user/a b"), "~$a.xlsx": kind("~$a.xlsx"), "-": kind("-")}, ()
     if str in kinds and re.search(TIME_IN_HELP, said):
         return "time", dict.fromkeys(MIDNIGHT, "2027-03-31T00:00:00.000+00:00"), ("01/02/2024", "March 3", "1e99d")
     return "other", {}, ()
@@ -83,7 +83,7 @@ def spellings_of(argument: Argument) -> tuple[str, dict[str, object], tuple[str,
 def at_home(tmp_path: Path) -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(tmp_path)
-        patch.setenv("HOME", "/home/ann")
+        patch.setenv("HOME", "/srv/user")
         patch.setenv("TZ", "CET-1CEST,M3.5.0,M10.5.0/3")
         time.tzset()
         yield
@@ -114,9 +114,9 @@ def parsed(line: str) -> Any:
 
 def test_the_words_of_a_program_stay_as_they_are() -> None:
     bound = parsed("run --hours 90m --file a=~/b --arg ~/c ~/a.wasm -- ~/d 1.000 --hours nan")
-    assert bound.args == ("/home/ann/a.wasm", "~/d", "1.000", "--hours", "nan")
+    assert bound.args == ("/srv/user/a.wasm", "~/d", "1.000", "--hours", "nan")
     options = bound.kwargs["options"]
-    assert (options.hours, options.file, options.arg) == (1.5, ("a=/home/ann/b",), ("~/c",))
+    assert (options.hours, options.file, options.arg) == (1.5, ("a=/srv/user/b",), ("~/c",))
     assert parsed("run --container ~/image.tar ~/inside").args == ("~/inside",)
 
 
@@ -192,10 +192,10 @@ def test_the_dashboard_reads_numbers_like_the_options() -> None:
 
 def test_a_tilde_is_the_home_but_keys_under_that_name_are_still_found(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("QUORATE_HOME", "~/q")
-    assert home_path() == home_path("~/q") == "/home/ann/q"
+    assert home_path() == home_path("~/q") == "/srv/user/q"
     os.makedirs("~/q")
     assert home_path() == typed_path("./~/q") == os.path.abspath("~/q")
-    assert typed_path("~/q") == "/home/ann/q"
+    assert typed_path("~/q") == "/srv/user/q"
 
 
 def test_names_from_other_systems(capsysbinary: pytest.CaptureFixture[bytes]) -> None:

@@ -317,7 +317,7 @@ def test_the_input_may_come_from_standard_input(module: Path, monkeypatch: pytes
 
 
 def test_standard_input_over_size_is_refused(module: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorate.cli.standard_input.INPUT_BYTES_MAX", 4)
+    monkeypatch.setattr("quorate.cli.job_draft.INPUT_BYTES_MAX", 4)
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"piped")))
     with pytest.raises(TooLarge, match="4 bytes") as caught:
         draft_of(JobOptions(wasm=module, input=Path("-")))

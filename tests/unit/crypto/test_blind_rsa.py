@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 import os
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -85,3 +87,21 @@ def test_a_modulus_with_small_factors_gets_no_message_that_shows_them() -> None:
             assert int.from_bytes(blind_rsa.blinded(smooth, b"message", os.urandom).message) % 3
         except BadSignature:
             continue
+
+
+DIVIDES = """import os, wasmtime
+from quorate.crypto.blind_rsa import sign_blindly
+store = wasmtime.Store()
+text = '(module (func (export "f") (result i32) (i32.div_u (i32.const 1) (i32.const 0))))'
+divide = wasmtime.Instance(store, wasmtime.Module(store.engine, text), []).exports(store)["f"]
+sign_blindly({n}, {p}, {blinded_msg}, os.urandom)
+try:
+    divide(store)
+except wasmtime.Trap as trap:
+    print(trap.trap_code.name)
+"""
+
+
+def test_after_signing_a_guest_that_divides_by_zero_ends_no_process() -> None:
+    done = subprocess.run([sys.executable, "-c", DIVIDES.format(**ONE)], capture_output=True, text=True)
+    assert done.stdout == "INTEGER_DIVISION_BY_ZERO\n", done.stderr
