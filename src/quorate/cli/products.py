@@ -52,7 +52,11 @@ DEMOS = [
         "and an outsider checks the case.",
     ),
 ]
-PRELOADED_WITH_NUMPY = ["quorate.products.shares.cli.run", "quorate.products.shares.client.sessions.job_hook"]
+PRELOADED_WITH_NUMPY = [
+    "quorate.products.shares.cli.run",
+    "quorate.products.shares.client.sessions.job_hook",
+    "quorate.products.shares.client.tables.csv_source",
+]
 """Modules for the warm process that has numpy."""
 
 

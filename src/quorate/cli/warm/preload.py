@@ -42,6 +42,7 @@ def preload_shares() -> list[Callable[[], object]]:
     """Loads what only jobs on shares need. Without the extra, each fork says that it is missing."""
 
     os.environ["OPENBLAS_NUM_THREADS"] = "1"  # numpy would start threads
+    os.environ["JE_ARROW_MALLOC_CONF"] = "background_thread:false"  # and so would pyarrow
     try:
         for name in (*products.PRELOADED_WITH_NUMPY, "quorate.mpc.dealer", "encodings.utf_8_sig"):
             import_module(name)

@@ -143,6 +143,7 @@ def test_headers_of_every_kind_name_their_columns() -> None:
     assert values(",2030,2031\na,1,2\nb,3,4\n", "2031") == [2, 4]
     assert values(",Men,,Women,\nkey,2030,2031,2030,2031\na,1,2,3,4\nb,5,6,7,8\n", "women 2031") == [4, 8]
     assert values("a,31\nb,14\n", "2", header_row=0) == [31, 14]
+    assert values("w," * 99 + "v\n" + "1," * 99 + "2\nSource: ours\n") == [2]
     assert values("v,v\n1,2\n", "column 2") == [2]
     assert values("v\n1,5\n2,25\n3,75\n") == [1.5, 2.25, 3.75]
 

@@ -15,7 +15,7 @@ from quorate.products.shares.client.tables.data_table import DataTable, Stated, 
 from quorate.products.shares.client.tables.file_kinds import source_of
 from quorate.products.shares.client.tables.fixed_point import Column, column_of
 from quorate.products.shares.client.tables.limits import FILE_BYTES_MAX
-from quorate.products.shares.client.tables.options import TEXT_OPTIONS, ReadingKeywords, options_of
+from quorate.products.shares.client.tables.options import TEXT_OPTIONS, LayoutKeywords, options_of
 from quorate.products.shares.client.tables.source import ArraySource, folded
 
 __all__ = ["FILE_BYTES_MAX", "Column", "DataTable", "aligned", "column_of", "folded", "table"]
@@ -28,7 +28,8 @@ def table(
     places: int | Mapping[str, int] | None = None,
     ranges: Stated | None = None,
     categories: Stated | None = None,
-    **reading: Unpack[ReadingKeywords],
+    decimal: str | None = "",
+    **reading: Unpack[LayoutKeywords],
 ) -> DataTable:
     """A table from the path of a CSV, xlsx or Parquet file, a DataFrame, a dict of columns, or an array.
 
@@ -42,7 +43,7 @@ def table(
     Operators see the number of rows and the ranges. Any two of them together could read the whole table.
     Raises BadTable with the row and the column.
     """
-    options = options_of(reading)
+    options = options_of({**reading, "decimal": decimal})
     columns = [columns] if isinstance(columns, str) else columns
     if isinstance(source, str | os.PathLike):
         found = DataTable(source_of(Path(source), options), Path(source).name, columns, options)

@@ -95,7 +95,7 @@ class CsvSource(Source):
 
 def _split(data: bytes, name: str, options: ReadingOptions) -> tuple[Grid, str]:
     data = data.rstrip(b"\x1a")
-    if not data.isascii():
+    if codecs.BOM_UTF8[0] in data:
         data = data.replace(b"\n" + codecs.BOM_UTF8, b"\n")  # files that were joined
     if re.match(rb"[^\r\n]*\r(?!\n)", data):
         data = data.replace(b"\r\r\n", b"\n").replace(b"\r\n", b"\n").replace(b"\r", b"\n")

@@ -235,6 +235,8 @@ class DataTable(Mapping[str, Column]):
             rows = self._in_words(sorted((*totals.sure, *totals.doubtful)))
             said = "looks like a total or a summary of other rows, which would count twice"
             fix = "leave it out with --totals drop, or use every row with --totals keep"
+            for use in [use for use in used if not self._options.missing and self._gaps(use).any()][:1]:
+                fix += f"; {use.title} also has gaps, so add --missing drop"
             raise BadTable(said, field=f"{rows} of {self.name}", fix=fix)
         is_kept[self._dropped(totals)] = False
         if not is_kept.any():

@@ -7,7 +7,7 @@ from contextlib import suppress
 from importlib.util import find_spec
 from pathlib import Path
 
-from quorate.errors import MissingExtra
+from quorate.errors import MissingExtra, TooLarge
 from quorate.files.saved_text import expanded, read_bytes
 from quorate.model.units import MIB
 from quorate.products.shares.client.tables.limits import FILE_BYTES_MAX, SMALLER, require_text_within
@@ -20,6 +20,13 @@ UNCOUNTED_BYTES_MAX = 16 * MIB
 
 
 def source_of(path: Path, options: ReadingOptions) -> Source:
+    try:
+        return _opened(path, options)
+    except MemoryError:
+        raise TooLarge("does not fit into memory", field=path.name, fix=SMALLER) from None
+
+
+def _opened(path: Path, options: ReadingOptions) -> Source:
     for package in ("pyarrow", "charset_normalizer"):
         if find_spec(package) is None:
             raise MissingExtra(package, "shares")
@@ -37,6 +44,7 @@ def source_of(path: Path, options: ReadingOptions) -> Source:
     from quorate.products.shares.client.tables.csv_source import CsvSource
 
     options.refuse("a CSV file", "sheet")
+    require_text_within(path.name, [data[:MIB]])
     return CsvSource(data, path.name, options)
 
 

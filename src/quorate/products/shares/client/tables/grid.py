@@ -5,6 +5,7 @@ from __future__ import annotations
 import csv
 import re
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import numpy as np
@@ -14,12 +15,12 @@ import pyarrow.csv
 from quorate.errors import BadTable
 from quorate.model.units import MIB
 from quorate.products.shares.client.tables.dialect import Dialect
-from quorate.products.shares.client.tables.limits import require_within
+from quorate.products.shares.client.tables.limits import ROW_BYTES_MAX, require_within
 from quorate.products.shares.client.tables.spelling import Kind, kind_of
 from quorate.products.shares.client.tables.text_column import TextColumn, arrow_of, column_with
 
 STRAY_QUOTE = "look for a stray quotation mark, or read all of them as text: --quotes text"
-ROW_BYTES_MAX = MIB
+PLAIN_COLUMNS_MAX = 64
 ODD_ROWS_AT_ONCE = 10_000
 
 
@@ -66,6 +67,25 @@ def grid_of(data: bytes, name: str, dialect: Dialect, sample: str) -> Grid:
 
 def _split(data: bytes, dialect: Dialect, width: int) -> tuple[list[Any], dict[int, str]]:
     """The columns of the rows with `width` cells, and the text of all other rows by their index."""
+    dialect = Dialect(dialect.separator, dialect.has_quotes and b'"' in data)
+    # Without quotation marks, each line end ends a row. pyarrow's own threads would not number the odd rows.
+    middle = 0 if dialect.has_quotes else data.rfind(b"\n", 0, len(data) // 2) + 1
+    halves = filter(None, (memoryview(data)[:middle], memoryview(data)[middle:]))
+    columns: list[Any] = [[column_with([]).array] for _ in range(width)]
+    odd: dict[int, str] = {}
+    with ThreadPoolExecutor(2) as threads:
+        for batches, others in threads.map(lambda half: _batches(half, dialect, width), halves):
+            above = sum(map(len, columns[0])) + len(odd)
+            odd.update((above + at, text) for at, text in others.items())
+            for at, parts in enumerate(columns):
+                parts += [batch[at] for batch in batches]
+            batches.clear()
+    for at, parts in enumerate(columns):
+        columns[at] = pa.concat_arrays(parts, pa.system_memory_pool())
+    return columns, odd
+
+
+def _batches(data: memoryview, dialect: Dialect, width: int) -> tuple[list[list[Any]], dict[int, str]]:
     odd: dict[int, str] = {}
 
     def set_aside(row: Any) -> str:
@@ -73,24 +93,23 @@ def _split(data: bytes, dialect: Dialect, width: int) -> tuple[list[Any], dict[i
         return "skip"
 
     names = list(map(str, range(width)))
-    has_quotes = dialect.has_quotes and b'"' in data
     pool = pa.system_memory_pool()  # numpy can use again what this one frees
-    columns: list[Any] = pyarrow.csv.read_csv(
+    # For each column of plain texts, pyarrow reserves the size of a whole block. A copy gives that back.
+    kind = pa.string() if width <= PLAIN_COLUMNS_MAX else pa.dictionary(pa.int32(), pa.string())
+    batches = pyarrow.csv.open_csv(
         pa.BufferReader(data),
         pyarrow.csv.ReadOptions(column_names=names, use_threads=False, block_size=ROW_BYTES_MAX),
         pyarrow.csv.ParseOptions(
             delimiter=dialect.separator,
-            quote_char=has_quotes and '"',
-            newlines_in_values=has_quotes,
+            quote_char=dialect.has_quotes and '"',
+            newlines_in_values=dialect.has_quotes,
             ignore_empty_lines=False,
             invalid_row_handler=set_aside,
         ),
-        pyarrow.csv.ConvertOptions(column_types=dict.fromkeys(names, pa.string()), check_utf8=False),
+        pyarrow.csv.ConvertOptions(column_types=dict.fromkeys(names, kind), check_utf8=False),
         pool,
-    ).columns
-    for at, column in enumerate(columns):
-        columns[at] = pa.concat_arrays([column_with([]).array, *column.chunks], pool)
-    return columns, odd
+    )
+    return [[pa.concat_arrays([part.cast(pa.string())], pool) for part in batch.columns] for batch in batches], odd
 
 
 def _with_odd_rows(columns: list[Any], odd: dict[int, str], dialect: Dialect, name: str) -> Grid:

@@ -119,7 +119,7 @@ def _is_title(grid: Grid, at: int, below: int, usual: int, numeric: list[int]) -
     if count <= 2 < usual and row[0] and _filled(grid, below) <= 2 and not grid.row(below)[-1] and not row[-1]:
         return True
     kinds = grid.kinds(below)
-    cells = [grid.row(below)[column] for column in numeric]
+    cells = [grid.columns[column][below].strip() for column in numeric]
     has_words = any(kinds[column] is Kind.TEXT for column in numeric) and Kind.NUMBER not in kinds
     if not (has_words or (len(cells) > 1 and _are_years(cells))):
         return False

@@ -13,6 +13,7 @@ from quorate.model.units import MIB
 FILE_BYTES_MAX = 256 * MIB
 """Also for what is unpacked from a workbook, or from one column of a Parquet file."""
 LIMITS = {"rows": 10_000_000, "columns": 20_000, "cells": 50_000_000, "bytes": FILE_BYTES_MAX}
+ROW_BYTES_MAX = MIB
 SMALLER = "save only the rows and columns that you need"
 
 
@@ -26,6 +27,8 @@ def require_text_within(name: str, blocks: Iterable[bytes]) -> None:
     """Counts line ends and separators, one block at a time."""
     counts: Counter[str] = Counter()
     for block in blocks:
+        if len(block) >= ROW_BYTES_MAX and b"\n" not in block and b"\r" not in block:
+            raise TooLarge("a row does not end", field=name, limit=f"{ROW_BYTES_MAX:,} bytes", fix="give a table")
         data = np.frombuffer(block, np.uint8)
         counts.update({sign: int(np.count_nonzero(data == ord(sign))) for sign in "\n\r,;\t|" if ord(sign) in block})
         rows = max(counts["\n"], counts["\r"])

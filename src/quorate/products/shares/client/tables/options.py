@@ -17,8 +17,7 @@ CHOICES = {
 }
 
 
-class ReadingKeywords(TypedDict, total=False):
-    decimal: str | None
+class LayoutKeywords(TypedDict, total=False):
     separator: str | None
     header_row: int | None
     encoding: str | None
@@ -26,6 +25,10 @@ class ReadingKeywords(TypedDict, total=False):
     quotes: str | None
     missing: str | None
     totals: str | None
+
+
+class ReadingKeywords(LayoutKeywords, total=False):
+    decimal: str | None
 
 
 @dataclass(frozen=True)

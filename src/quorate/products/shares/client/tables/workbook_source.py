@@ -63,7 +63,7 @@ def _unpacked_bytes(data: bytes, name: str) -> int:
     try:
         with zipfile.ZipFile(io.BytesIO(data)) as archive:
             size = sum(entry.file_size for entry in archive.infolist())
-    except (zipfile.BadZipFile, ValueError, NotImplementedError):
+    except (zipfile.BadZipFile, ValueError, RuntimeError):
         raise BadTable("is a damaged workbook", field=name, fix=SAVE_AGAIN) from None
     require_within(name, bytes=size)
     return size
