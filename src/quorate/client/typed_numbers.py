@@ -71,7 +71,8 @@ def real_number(text: str, name: str) -> float:
     """In the unit of the option `name`. It is finite."""
     if unit_of(name) != "percent":
         # 3,600 seconds are plainly an hour. An epsilon of 1,099 may be meant as 1.099, and would protect nothing.
-        _refuse_ambiguous(text, name, r"\.000" if unit_of(name) else r"\.000|,\d{3}")
+        is_fine = unit_of(name) in ("ms", "seconds")
+        _refuse_ambiguous(text, name, r"\.000" if is_fine else r"\.000|,\d{3}")
     try:
         return float(_quantity(text, name, "give a number, such as 2, 0.5 or 1e3"))
     except OverflowError:

@@ -136,8 +136,16 @@ def lacks_edition(data: bytes, file: str) -> bool:
     table = read_toml(data, file)
     if "order" in table or "conditions" in table:
         return False
+    return not all(map(_is_about_words, _terms(table, file)))
+
+
+def divides(data: bytes, file: str) -> bool:
+    return any(term.calls("/") for term in _terms(read_toml(data, file), file))
+
+
+def _terms(table: object, file: str) -> list[Term]:
     trees = [_rule(one, file, NEWEST_EDITION).condition.tree for one in typed(table, _PolicyKeys, file).rule]
-    return not all(_is_about_words(term) for tree in trees if tree for term in tree.walk())
+    return [term for tree in trees if tree for term in tree.walk()]
 
 
 def _is_about_words(term: Term) -> bool:

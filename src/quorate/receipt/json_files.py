@@ -18,6 +18,8 @@ from quorate.model.text_encodings import as_utf8
 _FORMAT_FIRST = re.compile(rb'\s*\{\s*"format"\s*:\s*"([ \w]*)"')
 _EXPONENT = re.compile(rb"\+1\d[\s,\]}]")
 _STRING_OR_POWER = re.compile(rb'"(?:[^"\\]++|\\.)*+"?|([\s:,\[]-?[1-9])(?:\.(\d{1,10}))?[eE]\+(1\d)(?=[\s,\]}])')
+_STRINGS_MAX = 200_000
+"""Each string costs a call and memory, and a forged file can have millions."""
 
 
 class _Head(msgspec.Struct):
@@ -27,7 +29,7 @@ class _Head(msgspec.Struct):
 def readable_json(data: bytes) -> bytes:
     """The file in UTF-8, with all digits for a round integer that was shortened to 1.5e+17."""
     data = as_utf8(data)
-    return _STRING_OR_POWER.sub(_in_digits, data) if _EXPONENT.search(data) else data
+    return _STRING_OR_POWER.sub(_in_digits, data, _STRINGS_MAX) if _EXPONENT.search(data) else data
 
 
 def _in_digits(found: re.Match[bytes]) -> bytes:

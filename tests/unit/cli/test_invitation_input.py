@@ -12,6 +12,7 @@ import pytest
 
 from quorate.access.invitations import InvitationLine, read_line
 from quorate.cli.invitation_input import invitation_from
+from quorate.cli.main import main
 from quorate.errors import InvalidField, TooLarge
 from quorate.node.admission.invitation import Invitation
 
@@ -75,3 +76,9 @@ def test_several_invitations_the_other_kind_and_a_long_text_are_refused() -> Non
         Invitation.parse(TENANT.text)
     with pytest.raises(TooLarge):
         read_line("a" * (2 << 20))
+
+
+def test_the_home_may_stand_before_the_invitation_of_a_tenant(tmp_path, monkeypatch, capsys) -> None:
+    monkeypatch.setenv("QUORATE_HOME", str(tmp_path))
+    main(["tenant", "join", "--home", str(tmp_path), "missing"])
+    assert "neither a file nor an invitation" in capsys.readouterr().err

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import tracemalloc
 from pathlib import Path
 
 import pytest
@@ -37,3 +38,12 @@ def test_only_the_values_count(name: str, tmp_path: Path) -> None:
 def test_a_round_integer_gets_its_digits_back() -> None:
     digits = rb'[10000000000000000,150000000000000000,"\" 1e+16,",1.0]'
     assert readable_json(rb'[1e+16,1.5e+17,"\" 1e+16,",1.0]') == digits
+
+
+def test_millions_of_strings_beside_an_exponent_take_little_memory() -> None:
+    tracemalloc.start()
+    try:
+        readable_json(b"[" + b'"",' * 2_000_000 + b"1e+17]")
+        assert tracemalloc.get_traced_memory()[1] < 100 << 20
+    finally:
+        tracemalloc.stop()

@@ -108,13 +108,13 @@ def invite(
         *WORLD,
     )
 )
-def join(invitation: Annotated[str, Parameter(allow_leading_hyphen=True)], /, *, output: OutputOptions = PLAIN) -> int:
+def join(invitation: str, /, *, output: OutputOptions = PLAIN) -> int:
     """Join a tenant. From then on, your commands go to its node, and its people see your jobs there.
 
     Parameters
     ----------
     invitation
-        The word that `quorate tenant invite` has printed, a file with it, or - for standard input.
+        The word that `quorate tenant invite` has printed, or a file with it.
     """
     from quorate.access.invitations import read_line
     from quorate.cli.invitation_input import invitation_from

@@ -124,7 +124,9 @@ def test_a_draft_is_read_as_it_will_be_signed_and_a_signed_clause_stays(tmp_path
 
 
 def test_an_unsigned_policy_gets_the_edition_if_it_matters(tmp_path: Path) -> None:
-    file, data = tmp_path / "policy.toml", policy_text(rule("half", allow="job.replicas / 2 > 1"))
+    file, data = tmp_path / "policy.toml", policy_text(rule("half", allow="job.replicas * 0.5 > 1.0"))
+    whole = policy_text(rule("half", deny="job.replicas / 2 == 1"))
+    assert policy_with_edition(file, whole) == whole
     policies = map(read_policy, (data, policy_with_edition(file, data)))
     assert [decide([one], Question("start", {"replicas": 3}, None)).allowed for one in policies] == [False, True]
     words = policy_text(rule("stays", deny=STAYS))

@@ -169,3 +169,12 @@ def test_a_notebook_reads_from_its_own_folder() -> None:
     write({"data/t.txt": "1", "book/u.txt": "2"})
     with pytest.raises(UnsentFiles, match=r"data/t\.txt.*book/u\.txt|book/u\.txt.*data/t\.txt"):
         builder_of(RunRequest(program="book/a.ipynb"))
+
+
+@pytest.mark.parametrize(
+    "files", [{"a.py": "# coding: hex\nx = 1"}, {"a.py": "import absent", "pyproject.toml": "a = " + "[" * 5000}]
+)
+def test_a_file_that_breaks_its_parser_gets_a_plain_error(files) -> None:
+    write(files)
+    with pytest.raises(UserError):
+        builder_of(RunRequest(program="a.py", runtime="python-small"))

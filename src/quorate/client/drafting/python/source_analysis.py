@@ -66,7 +66,7 @@ def _newer(path: str, source: bytes | str, flags: int, fault: SyntaxError) -> Sy
         tree = _tree(path, older.text, flags)
     except SyntaxError as other:
         raise fault if other.lineno == fault.lineno else other from None
-    except ValueError:
+    except (ValueError, LookupError):  # a `coding` comment may name a codec that makes no text
         raise fault from None
     if older.needs <= sys.version_info[:2]:
         raise fault

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from quorate.cli import render
 from quorate.client.signed_text_files import kept_signatures
-from quorate.policy.read import lacks_edition
+from quorate.policy.read import divides, lacks_edition
 from quorate.products.clauses.rules.clause import Clause
 from quorate.products.clauses.rules.parser import read_clause
 from quorate.texts.cel import NEWEST_EDITION
@@ -34,7 +34,10 @@ def clause_with_edition(file: Path, data: bytes) -> bytes:
 def policy_with_edition(file: Path, data: bytes) -> bytes:
     if _is_signed(file, data) or not lacks_edition(data, str(file)):
         return data
-    render.note(f"{file} is read with `{LINE}`, {_MEANING}")
+    # An unsigned policy may be in force already, and exact division could turn its no into a yes.
+    if divides(data, str(file)):
+        render.note(f"{file} follows edition 1, where 3 / 4 is 0; write `{LINE}` at its top, {_MEANING}")
+        return data
     return _with_line(data)
 
 

@@ -51,7 +51,7 @@ def entries_in(path: Path, text: str) -> dict[str, LockEntry]:
             name = normalised(table["name"])
             if name not in entries or _is_for_job(table):
                 entries[name] = LockEntry(str(table.get("version", "")), _address(table), part)
-    except (ValueError, LookupError, TypeError, AttributeError) as fault:
+    except (ValueError, LookupError, TypeError, AttributeError, RecursionError) as fault:
         reason = str(fault).partition(" (at ")[0].partition("\n")[0]
         raise MissingPackage(f"cannot be read: {reason}", field=path.name, fix="lock the project again") from None
     return entries

@@ -122,6 +122,8 @@ class Project:
                 self._add(line, path, self.lines, is_optional=True)
         except tomllib.TOMLDecodeError as fault:
             self.faults.append((path, str(fault)))
+        except RecursionError:
+            self.faults.append((path, "it is nested too deeply"))
         except (AttributeError, TypeError, ValueError, LookupError):
             self.faults.append((path, "a table or a list of dependencies has the wrong type"))
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import io
 import os
 import re
-import unicodedata
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
@@ -57,7 +56,7 @@ def numbers_of(work: ProposedWork, position: int, source: Any) -> OwnNumbers:
     if given.rows != length:
         said = f"it has {given.rows:,} rows" + (f" after {given.dropped:,} were left out" if given.dropped else "")
         raise OwnerShape(said, field=given.name, limit=f"{length:,}", fix=f"correct it, {ASK}")
-    keys = [unicodedata.normalize("NFC", text) for text in given.texts(key)] if key else []
+    keys = given.texts(key) if key else []
     if len(set(keys)) < len(keys):
         raise RowsNotAligned(f"two rows have the same {key}", field=given.name, fix="give each one row")
     order = sorted(range(length), key=keys.__getitem__) if key else slice(None)
