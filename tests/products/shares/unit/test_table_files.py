@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import csv
 import io
+import os
 import random
 import zipfile
 from decimal import Decimal
@@ -19,7 +20,7 @@ import pyarrow.parquet  # noqa: E402
 import xlsxwriter  # noqa: E402
 
 from quorate.errors import BadTable, InvalidField, TooLarge  # noqa: E402
-from quorate.products.shares.client.tables import DataTable, aligned, column_of, limits, table  # noqa: E402
+from quorate.products.shares.client.tables import DataTable, aligned, column_of, file_kinds, limits, table  # noqa: E402
 
 
 @pytest.fixture(autouse=True)
@@ -231,6 +232,94 @@ def test_limits_hold_for_what_a_file_unpacks_to(monkeypatch: pytest.MonkeyPatch)
     for unit in limits.LIMITS:
         with pytest.raises(TooLarge, match=f"{unit} or more"):
             table(unit)
+
+
+def test_text_is_counted_by_its_own_separator_before_it_is_loaded(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(file_kinds, "UNCOUNTED_BYTES_MAX", 0)
+    monkeypatch.setitem(limits.LIMITS, "cells", 8)
+    assert values("v     w\n  31     1\n  14     5\n") == values("v,w\n31,a b c d e f g h\n14,i\n") == [31, 14]
+    monkeypatch.delattr(file_kinds, "read_bytes")
+    for content, options in (("1 2 3\n", {}), ("1:2:3\n", {"separator": ":"})):
+        with pytest.raises(TooLarge, match="9 cells"):
+            read(content * 3, **options)
+
+
+def test_a_stream_is_counted_while_it_is_read() -> None:
+    pyarrow.parquet.write_table(pa.table({"v": [31, 14]}), "t.parquet")
+    for content in (b"v\n31\n14\n", Path("t.parquet").read_bytes()):
+        output, entry = os.pipe()
+        os.write(entry, content)
+        os.close(entry)
+        with open(output):
+            assert table(f"/dev/fd/{output}")["v"].values.tolist() == [31, 14]
+    with pytest.raises(TooLarge, match="does not end"):
+        table("/dev/zero")
+
+
+def test_a_large_parquet_file_is_not_loaded_and_must_not_change(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(file_kinds, "UNCOUNTED_BYTES_MAX", 0)
+    pyarrow.parquet.write_table(pa.table({"v": [31, 14], "w": [1, 5]}), "t.parquet")
+    found = table("t.parquet")
+    assert found["v"].values.tolist() == [31, 14]
+    os.utime("t.parquet", (0, 0))
+    with pytest.raises(BadTable, match="has changed"):
+        found["w"]
+
+
+def test_the_row_counts_of_a_parquet_file_must_agree() -> None:
+    pyarrow.parquet.write_table(pa.table({"v": [7] * 13}), "t.parquet")
+    whole = Path("t.parquet").read_bytes()
+    right, fewer, more = (bytes([0x16, 2 * rows]) for rows in (13, 9, 17))  # as Thrift writes a count
+    places = [at for at in range(len(whole)) if whole.startswith(right, at)]
+    assert len(places) == 3
+    damaged = [whole[:at] + wrong + whole[at + 2 :] for at in places for wrong in (fewer, more)]
+    for content in (*damaged, whole.replace(right, more)):
+        with pytest.raises(BadTable, match="damaged Parquet"):
+            values(content)
+
+
+def test_a_small_workbook_cannot_unfold_into_a_large_text() -> None:
+    with xlsxwriter.Workbook("t.xlsx") as book:
+        book.add_worksheet("Corner").write(2000, 16_000, 1)
+        book.add_worksheet("Echo").write_column(0, 0, ["𝄞" * 16_000] * 900)
+    for sheet in ("Corner", "Echo"):
+        with pytest.raises(TooLarge, match="spans"):
+            table("t.xlsx", sheet=sheet)
+
+
+@pytest.mark.parametrize("stored", [("", ""), (0, 0), (0, 6)])
+def test_a_formula_counts_only_if_it_was_calculated(stored: tuple[Any, Any]) -> None:
+    with xlsxwriter.Workbook("t.xlsx") as book:
+        sheet = book.add_worksheet()
+        sheet.write_column(0, 0, ["w", 9, 1, 7])
+        sheet.write_column(0, 1, ["v", 8])
+        for row, value in enumerate(stored, 3):
+            sheet.write_formula(f"B{row}", f"=A{row}-1", None, value)
+    found = table("t.xlsx", missing="zero")
+    assert found["w"].values.tolist() == [9, 1, 7]
+    if any(stored):
+        assert found["v"].values.tolist() == [8, 0, 6]
+    else:
+        with pytest.raises(BadTable, match=r"row 3.*uncalculated-formula"):
+            found["v"]
+
+
+def test_a_long_row_in_a_code_page_is_read() -> None:
+    assert values(f"v,key\n31,a\n14,é {'z' * 100_000}\n".encode("cp1252")) == [31, 14]
+
+
+def test_latin_letters_are_not_taken_for_another_script() -> None:
+    cut = read("Größe;key\n31;Köln-Süd\n14;Mü".encode()[:-1])
+    assert cut["Größe"].values.tolist() == [31, 14]
+    assert "damaged UTF-8" in cut.reading
+    assert "cp1250" in read("v;key\n31;Wrocław\n14;Oświęcim\n7;Elbląg\n".encode("cp1250")).reading
+
+
+def test_with_a_stated_range_the_places_of_long_floats_do_not_follow_the_cells() -> None:
+    assert {column_of([size / 3, 0], "v", within=(0, 50)).places for size in (1e-6, 1e-3, 1, 100)} == {10}
+    assert column_of([0.1 + 0.2], "v", within=(0, 10**18)).integers.tolist() == [3]
+    with pytest.raises(BadTable, match="narrower range"):
+        column_of([1e-10 / 3], "v", within=(0, 50))
 
 
 def random_table(draw: random.Random) -> tuple[bytes, list[Decimal]]:

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import io
 import os
-from contextlib import suppress
+from collections.abc import Iterator
 from importlib.util import find_spec
+from itertools import chain
 from pathlib import Path
+from typing import BinaryIO
 
-from quorate.errors import MissingExtra, TooLarge
+from quorate.errors import MissingExtra, TooLarge, UnreadableFile
 from quorate.files.saved_text import expanded, read_bytes
 from quorate.model.units import MIB
-from quorate.products.shares.client.tables.limits import FILE_BYTES_MAX, SMALLER, require_text_within
+from quorate.products.shares.client.tables.dialect import dialect_of, sample_of
+from quorate.products.shares.client.tables.limits import FILE_BYTES_MAX, SMALLER, require_text_within, require_within
 from quorate.products.shares.client.tables.options import TEXT_OPTIONS, ReadingOptions
 from quorate.products.shares.client.tables.source import Source
 
@@ -30,9 +34,11 @@ def _opened(path: Path, options: ReadingOptions) -> Source:
     for package in ("pyarrow", "charset_normalizer"):
         if find_spec(package) is None:
             raise MissingExtra(package, "shares")
-    _count_before_loading(path)
-    data = read_bytes(path, "table", FILE_BYTES_MAX, SMALLER)
-    if data.startswith(PARQUET_START) and b"\0" in data:
+    try:
+        data = _content(path, options)
+    except OSError as fault:
+        raise UnreadableFile(f"{path}: {fault.strerror}", field="table", fix="name a file that you can read") from None
+    if isinstance(data, str) or _is_parquet(data):
         from quorate.products.shares.client.tables.parquet_source import ParquetSource
 
         options.refuse("a Parquet file", *TEXT_OPTIONS)
@@ -48,9 +54,44 @@ def _opened(path: Path, options: ReadingOptions) -> Source:
     return CsvSource(data, path.name, options)
 
 
-def _count_before_loading(path: Path) -> None:
-    with suppress(OSError):  # `read_bytes` words the refusal
-        if UNCOUNTED_BYTES_MAX < os.stat(expanded(path)).st_size <= FILE_BYTES_MAX:
-            with open(expanded(path), "rb") as file:
-                if file.read(4) not in (PARQUET_START, *WORKBOOK_STARTS):
-                    require_text_within(path.name, iter(lambda: file.read(MIB), b""))
+def _is_parquet(start: bytes) -> bool:
+    return start.startswith(PARQUET_START) and b"\0" in start
+
+
+def _content(path: Path, options: ReadingOptions) -> bytes | str:
+    """Large texts are counted before they are loaded. A large Parquet file is not loaded: its path is returned."""
+    place = str(expanded(path))
+    with open(place, "rb") as file:
+        size = os.fstat(file.fileno()).st_size
+        if not os.path.isfile(place):
+            return _streamed(file, path.name, options)
+        if size <= UNCOUNTED_BYTES_MAX:
+            return file.read()
+        if size <= FILE_BYTES_MAX:
+            start = file.read(MIB)
+            if _is_parquet(start):
+                return place
+            _count_text(start, iter(lambda: file.read(MIB), b""), path.name, options)
+    return read_bytes(path, "table", FILE_BYTES_MAX, SMALLER)
+
+
+def _streamed(file: BinaryIO, name: str, options: ReadingOptions) -> bytes:
+    """A pipe can be read only once, so it is counted on the way."""
+    kept = io.BytesIO()
+
+    def block() -> bytes:
+        kept.write(data := file.read(MIB))
+        require_within(name, bytes=kept.tell())
+        return data
+
+    _count_text(block(), rest := iter(block, b""), name, options)
+    for _ in rest:
+        pass
+    return kept.getvalue()
+
+
+def _count_text(start: bytes, rest: Iterator[bytes], name: str, options: ReadingOptions) -> None:
+    if not _is_parquet(start) and not start.startswith(WORKBOOK_STARTS):
+        require_text_within(name, [start])  # bounds the work of guessing
+        separator = dialect_of(sample_of(start, options.header_row), options).separator
+        require_text_within(name, chain([start], rest), separator)

@@ -14,7 +14,14 @@ import numpy as np
 
 from quorate.errors import BadTable, InvalidField
 from quorate.products.shares.client.tables.numbers import Numbers, array_of, numbers_in
-from quorate.products.shares.client.tables.rounding import FOUND_PLACES_MAX, PLACES_MAX, Where, rounded
+from quorate.products.shares.client.tables.rounding import (
+    FOUND_PLACES_MAX,
+    PLACES_MAX,
+    WHOLE_LIMIT,
+    Where,
+    rounded,
+    rounded_for_range,
+)
 from quorate.products.shares.client.tables.spelling import is_gap
 
 __all__ = ["FOUND_PLACES_MAX", "PLACES_MAX", "Column", "categories_of", "column_of", "fixed_column"]
@@ -66,6 +73,9 @@ def fixed_column(numbers: Numbers, name: str, places: int | None, within: Sequen
     if places is not None and (type(places) is not int or not 0 <= places <= PLACES_MAX):
         raise InvalidField(f"{places!r} for {name}", field="places", limit=f"0 to {PLACES_MAX}", fix="such as 2")
     integers, places, is_cut = rounded(numbers, places, name, where)
+    if is_cut and within is not None:
+        bound = Fraction(max(map(abs, _stated_range(within, PLACES_MAX, name))), 10**PLACES_MAX)
+        integers, places, is_cut = rounded_for_range(numbers, float(min(bound, WHOLE_LIMIT)), where)
     low, high = _range_around(integers, places) if within is None else _stated_range(within, places, name)
     for at in np.flatnonzero((integers < low) | (integers > high))[:1]:
         raise BadTable(

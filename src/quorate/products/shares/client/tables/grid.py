@@ -6,6 +6,7 @@ import csv
 import re
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
+from functools import cache
 from typing import Any
 
 import numpy as np
@@ -37,6 +38,7 @@ class Grid:
                 blank = blank[column.take(blank).blanks()]
         self.is_blank = np.zeros(self.height, bool)
         self.is_blank[blank] = True
+        self._kind_of = cache(kind_of)
         self._kinds: dict[int, list[Kind]] = {}
 
     def row(self, at: int) -> list[str]:
@@ -44,14 +46,14 @@ class Grid:
 
     def kinds(self, at: int) -> list[Kind]:
         if at not in self._kinds:
-            self._kinds[at] = [kind_of(column[at]) for column in self.columns]
+            self._kinds[at] = [self._kind_of(column[at]) for column in self.columns]
         return self._kinds[at]
 
 
 def grid_of(data: bytes, name: str, dialect: Dialect, sample: str) -> Grid:
     separator = dialect.separator.encode()
     if separator == b" ":
-        data = b"\n".join(b" ".join(line.split()) for line in data.splitlines()) + b"\n"
+        data = _single_spaced(data)
     elif dialect.has_quotes and re.search(f'{re.escape(dialect.separator)} +"[^\\s,;"]', sample):
         data = re.sub(re.escape(separator) + rb' +(?=")', lambda _: separator, data)
     counts = Counter(map(len, reversed(dialect.first_rows(sample))))
@@ -65,13 +67,21 @@ def grid_of(data: bytes, name: str, dialect: Dialect, sample: str) -> Grid:
         raise BadTable("a row does not end", field=name, limit=f"{ROW_BYTES_MAX:,} bytes", fix=STRAY_QUOTE) from None
 
 
+def _single_spaced(data: bytes) -> bytes:
+    data = data.replace(b"\r\n", b"\n").translate(bytes.maketrans(b"\t\v\f\r", b"   \n"))
+    while b"  " in data:
+        data = data.replace(b"  ", b" ")
+    return data.replace(b" \n", b"\n").replace(b"\n ", b"\n").strip(b" ")
+
+
 def _split(data: bytes, dialect: Dialect, width: int) -> tuple[list[Any], dict[int, str]]:
     """The columns of the rows with `width` cells, and the text of all other rows by their index."""
     dialect = Dialect(dialect.separator, dialect.has_quotes and b'"' in data)
     # Without quotation marks, each line end ends a row. pyarrow's own threads would not number the odd rows.
-    middle = 0 if dialect.has_quotes else data.rfind(b"\n", 0, len(data) // 2) + 1
+    middle = 0 if dialect.has_quotes or width > PLAIN_COLUMNS_MAX else data.rfind(b"\n", 0, len(data) // 2) + 1
     halves = filter(None, (memoryview(data)[:middle], memoryview(data)[middle:]))
-    columns: list[Any] = [[column_with([]).array] for _ in range(width)]
+    empty = column_with([]).array
+    columns: list[Any] = [[empty] for _ in range(width)]
     odd: dict[int, str] = {}
     with ThreadPoolExecutor(2) as threads:
         for batches, others in threads.map(lambda half: _batches(half, dialect, width), halves):

@@ -23,14 +23,20 @@ def require_within(name: str, **counts: int) -> None:
             raise TooLarge(f"holds {count:,} {unit} or more", field=name, limit=f"{LIMITS[unit]:,} {unit}", fix=SMALLER)
 
 
-def require_text_within(name: str, blocks: Iterable[bytes]) -> None:
+def require_text_within(name: str, blocks: Iterable[bytes], separator: str = ",") -> None:
     """Counts line ends and separators, one block at a time."""
     counts: Counter[str] = Counter()
+    signs = {*",;\t|", separator}
     for block in blocks:
         if len(block) >= ROW_BYTES_MAX and b"\n" not in block and b"\r" not in block:
             raise TooLarge("a row does not end", field=name, limit=f"{ROW_BYTES_MAX:,} bytes", fix="give a table")
         data = np.frombuffer(block, np.uint8)
-        counts.update({sign: int(np.count_nonzero(data == ord(sign))) for sign in "\n\r,;\t|" if ord(sign) in block})
+        for sign in {*"\n\r", *signs}:
+            if sign.encode() in block:
+                found = data == ord(sign)
+                if sign == " ":  # a run of spaces parts two cells
+                    found = found[1:] & (data[:-1] > ord(" "))
+                counts[sign] += int(np.count_nonzero(found))
         rows = max(counts["\n"], counts["\r"])
-        cells = rows + max(counts[sign] for sign in ",;\t|")
+        cells = rows + max(counts[sign] for sign in signs)
         require_within(name, rows=rows - 1, cells=cells, columns=cells // (rows + 1))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -21,20 +22,26 @@ class ParquetSource(Source):
 
     form = "Parquet"
 
-    def __init__(self, data: bytes, name: str) -> None:
+    def __init__(self, content: bytes | str, name: str) -> None:
+        """`content` may be the path of a file, which then stays open."""
         super().__init__()
         self._name = name
         self._cells: dict[int, Any] = {}
         with self._refusing():
-            found = pyarrow.parquet.ParquetFile(pa.BufferReader(data))
+            self._stream = pa.BufferReader(content) if isinstance(content, bytes) else pa.OSFile(content)
+            self._opened_version = self._version()
+            found = pyarrow.parquet.ParquetFile(self._stream)
             self._groups = [found.metadata.row_group(at) for at in range(found.num_row_groups)]
             self._schema = found.schema_arrow
-            self.rows = range(sum(group.num_rows for group in self._groups))
+            self.rows = range(found.metadata.num_rows)
             self.names = self._schema.names
             require_within(name, rows=len(self.rows), columns=len(self.names))
+            self._require_rows(sum(group.num_rows for group in self._groups), len(self.rows))
             self._paths = [found.schema.column(at).path for at in range(found.metadata.num_columns)]
             # A long text that all rows repeat stays one text.
-            self._file = pyarrow.parquet.ParquetFile(pa.BufferReader(data), read_dictionary=self._paths)
+            self._file = pyarrow.parquet.ParquetFile(
+                self._stream, metadata=found.metadata, read_dictionary=self._paths, page_checksum_verification=True
+            )
 
     def cells(self, index: int) -> Any:
         if index not in self._cells:
@@ -45,12 +52,29 @@ class ParquetSource(Source):
     def _read(self, title: str, kind: Any) -> Any:
         if pa.types.is_nested(kind) or title not in self._paths:
             raise BadTable(f"column {title} holds {kind}", field=self._name, fix="choose one with numbers or texts")
-        size = sum(group.column(self._paths.index(title)).total_uncompressed_size for group in self._groups)
+        size, at = 0, self._paths.index(title)
+        for group in self._groups:
+            self._require_rows(group.column(at).num_values if at < group.num_columns else 0, group.num_rows)
+            size += group.column(at).total_uncompressed_size
         if pa.types.is_fixed_size_binary(kind):
             size = kind.byte_width * len(self.rows)
         require_within(self._name, bytes=size, cells=(len(self._cells) + 1) * len(self.rows))
         parts = [_array_of(chunk) for chunk in self._file.read([title], use_threads=False)[0].chunks]
+        if self._version() != self._opened_version:
+            raise BadTable("has changed since it was opened", field=self._name, fix="read it again")
+        self._require_rows(sum(map(len, parts)), len(self.rows))
         return np.ma.concatenate(parts) if any(map(np.ma.is_masked, parts)) else np.concatenate(parts)
+
+    def _version(self) -> int:
+        return os.fstat(self._stream.fileno()).st_mtime_ns if isinstance(self._stream, pa.OSFile) else 0
+
+    def _require_rows(self, found: int, stated: int) -> None:
+        """pyarrow does not compare the counts of a file, and stops at the lowest."""
+        if found != stated:
+            raise self._damaged(f"it counts both {stated:,} and {found:,} rows")
+
+    def _damaged(self, cause: str) -> BadTable:
+        return BadTable(f"is a damaged Parquet file: {cause}", field=self._name, fix="write it again")
 
     @contextmanager
     def _refusing(self) -> Iterator[None]:
@@ -59,11 +83,11 @@ class ParquetSource(Source):
         except MemoryError:
             raise TooLarge("does not fit into memory", field=self._name, fix=SMALLER) from None
         except (pa.ArrowException, OSError, UnicodeError) as fault:
-            said = f"is a damaged Parquet file: {' '.join(str(fault).split())[:100]}"
-            raise BadTable(said, field=self._name, fix="write it again") from None
+            raise self._damaged(" ".join(str(fault).split())[:100]) from None
 
 
 def _array_of(chunk: Any) -> Any:
+    chunk.validate(full=True)
     kind, nulls = chunk.type, numpy_of(chunk.is_null(), bool)
     if pa.types.is_dictionary(kind):
         listed = np.array([*_array_of(chunk.dictionary), None], object)

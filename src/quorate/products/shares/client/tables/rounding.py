@@ -16,6 +16,7 @@ FOUND_PLACES_MAX = 9
 """Numbers with more places are tiny, or come from a computation."""
 KEPT_DIGITS = 12
 KEPT_DIGITS_MIN = 6
+RANGED_DIGITS_MIN = 3
 FLOAT_DIGITS = 15
 WHOLE_LIMIT = 2**63
 SUM_LIMIT = 2**60
@@ -36,7 +37,7 @@ def rounded(numbers: Numbers, places: int | None, name: str, where: Where) -> Ro
     largest = abs(float(numbers.floats[top]))
     if largest > WHOLE_LIMIT:
         raise _too_large(largest, places or 0, where(top))
-    digits = math.floor(math.log10(largest)) + 1 if largest else 0
+    digits = _digits(largest)
     if places is None:
         found = _short_decimals(numbers.floats, digits) or _long_decimals(numbers, largest, digits, where)
         if found.is_cut and digits + PLACES_MAX < KEPT_DIGITS_MIN:
@@ -51,23 +52,45 @@ def rounded(numbers: Numbers, places: int | None, name: str, where: Where) -> Ro
     return Rounded(integers, places)
 
 
+def rounded_for_range(numbers: Numbers, bound: float, where: Where) -> Rounded:
+    """Operators see the places. So they follow from `bound`, the size of a stated range, and not from the cells."""
+    top = int(np.abs(numbers.floats).argmax())
+    largest = abs(float(numbers.floats[top]))
+    places = _most_places(max(bound, largest), len(numbers.floats))
+    if _digits(largest) + places < RANGED_DIGITS_MIN:
+        said = f"the stated range leaves {places} places, too few for numbers up to {largest:g}"
+        raise BadTable(said, field=where(top), fix="state a narrower range, or give --places (places= in Python)")
+    return Rounded(_integers(numbers, places, where), places, is_cut=True)
+
+
+def _digits(size: float) -> int:
+    return math.floor(math.log10(size)) + 1 if size else 0
+
+
+def _most_places(size: float, count: int) -> int:
+    """They leave room for the sum of `count` numbers of this size."""
+    room = math.floor(math.log10(SUM_LIMIT / count) - math.log10(size))
+    return max(0, min(max(FOUND_PLACES_MAX, KEPT_DIGITS - _digits(size)), room, PLACES_MAX))
+
+
 def _short_decimals(floats: Any, digits: int) -> Rounded | None:
     """The fewest places with which nothing is lost."""
     most = min(max(FOUND_PLACES_MAX, KEPT_DIGITS - digits), FLOAT_DIGITS - digits, PLACES_MAX)
     for places in range(most + 1):
         for part in (floats[:100], floats):
-            whole = np.rint(part.astype(float, copy=False) * 10.0**places)
-            if not np.array_equal((whole / 10.0**places).astype(part.dtype, copy=False), part):
+            whole = np.multiply(part, 10.0**places, dtype=float)
+            integers = np.rint(whole, out=whole).astype(np.int64)
+            if places:
+                whole /= 10.0**places
+            if not np.array_equal(whole.astype(part.dtype, copy=False), part):
                 break
         else:
-            return Rounded(whole.astype(np.int64), places)
+            return Rounded(integers, places)
     return None
 
 
 def _long_decimals(numbers: Numbers, largest: float, digits: int, where: Where) -> Rounded:
-    """Keeps as many places as leave room for the sum of the column."""
-    room = math.floor(math.log10(SUM_LIMIT / len(numbers.floats)) - math.log10(largest))
-    most = max(0, min(max(FOUND_PLACES_MAX, KEPT_DIGITS - digits), room, PLACES_MAX))
+    most = _most_places(largest, len(numbers.floats))
     for tried in sorted({max(0, min(most, FLOAT_DIGITS - digits)), most}):
         integers, places = _integers(numbers, tried, where), tried
         while places and not (integers % 10).any():

@@ -28,7 +28,7 @@ class TextColumn:
         return len(self.array)
 
     def __getitem__(self, at: int) -> str:
-        return str(self.data[self.offsets[at] : self.offsets[at + 1]], "utf-8")
+        return self.data[self.offsets.item(at) : self.offsets.item(at + 1)].tobytes().decode()
 
     def __iter__(self) -> Iterator[str]:
         return iter(self.array.to_pylist())

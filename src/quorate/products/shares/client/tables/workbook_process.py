@@ -9,11 +9,41 @@ from __future__ import annotations
 import csv
 import io
 import json
+import re
 import resource
 import sys
+import zipfile
 from typing import Any
 
 from python_calamine import CalamineError, CalamineWorkbook, SheetTypeEnum, SheetVisibleEnum
+
+FORMULA = rb'<c( r="\w+"|)%b[^<>]*+>\s*<f\b[^<>]*+>(?:[^<]*+</f>)?\s*+%b\s*</c>'
+NO_VALUE = FORMULA % (rb'(?![^<>]* t="str")', rb"(?:<v ?/>|<v></v>)?")
+ZERO = FORMULA % (b"", b"<v>0</v>")
+MARKED = rb'<c\1 t="inlineStr"><is><t>uncalculated-formula</t></is></c>'
+
+
+def with_marked_formulas(data: bytes) -> bytes:
+    """Programs that write xlsx do not calculate. They store nothing for a formula, or 0 for all of them, and ask for a
+    calculation on loading. Such a cell becomes text, so that it passes neither as a gap nor as a number."""
+    if not data.startswith(b"PK"):
+        return data
+    archive = zipfile.ZipFile(io.BytesIO(data))
+    names, changed = archive.namelist(), {}
+    is_stale = "xl/workbook.xml" in names and b'fullCalcOnLoad="1"' in archive.read("xl/workbook.xml")
+    for name in names:
+        if name.startswith("xl/worksheets/") and b"</f>" in (sheet := archive.read(name)):
+            marked = re.sub(NO_VALUE, MARKED, sheet)
+            if is_stale and not re.search(rb"</f><v>(?!0<)", marked):
+                marked = re.sub(ZERO, MARKED, marked)
+            if marked != sheet:
+                changed[name] = marked
+    if not changed:
+        return data
+    with zipfile.ZipFile(packed := io.BytesIO(), "w") as copy:
+        for name in names:
+            copy.writestr(name, changed.pop(name, None) or archive.read(name))
+    return packed.getvalue()
 
 
 def chosen_sheet(book: Any, names: list[str], wanted: str) -> Any:
@@ -44,13 +74,15 @@ def main(wanted: str, stored: str, memory_bytes: str) -> None:
     limit = int(memory_bytes) if allowed == resource.RLIM_INFINITY else min(allowed, int(memory_bytes))
     resource.setrlimit(resource.RLIMIT_DATA, (limit, limit))
     try:
-        book = CalamineWorkbook.from_filelike(io.BytesIO(sys.stdin.buffer.read()))
+        book = CalamineWorkbook.from_filelike(io.BytesIO(with_marked_formulas(sys.stdin.buffer.read())))
         names = [one.name for one in book.sheets_metadata if one.typ == SheetTypeEnum.WorkSheet]
         sheet = chosen_sheet(book, names, wanted)
     except CalamineError as fault:
         sys.exit(str(fault))
     with open(sys.stdout.fileno(), "w", encoding="utf-8", newline="", closefd=False) as out:
-        out.write(json.dumps([sheet.name if sheet else "", names]) + "\n")
+        extent = [last + 1 for last in sheet.end] if sheet and sheet.end else [0, 0]
+        out.write(json.dumps([sheet.name if sheet else "", names, *extent]) + "\n")
+        out.flush()
         if sheet and sheet.start:
             margin = [""] * sheet.start[1]
             rows = (margin + [text_of(cell, stored) for cell in row] for row in sheet.iter_rows())

@@ -6,28 +6,32 @@ import io
 import json
 import subprocess
 import sys
+import tempfile
 import zipfile
+from contextlib import suppress
 from dataclasses import replace
 from importlib.util import find_spec
 from pathlib import Path
+from typing import IO
 
 from quorate.errors import BadTable, MissingExtra, TooLarge
 from quorate.model.units import MIB
 from quorate.products.shares.client.tables.csv_source import CsvSource
-from quorate.products.shares.client.tables.limits import SMALLER, require_within
+from quorate.products.shares.client.tables.limits import FILE_BYTES_MAX, SMALLER, require_within
 from quorate.products.shares.client.tables.options import ReadingOptions
 from quorate.products.shares.client.tables.spelling import STORED
 
 SPARE_BYTES = 96 * MIB
 MEMORY_PER_BYTE = 8
+CELL_BYTES = 32
+"""What python-calamine takes for a cell. The empty ones above and left of a table count the same."""
 SAVE_AGAIN = "in a spreadsheet, save it as CSV or xlsx, without a password"
 
 
 class WorkbookSource(CsvSource):
     def __init__(self, data: bytes, name: str, options: ReadingOptions) -> None:
         options.refuse("a workbook", "separator", "encoding", "quotes")
-        head, _, text = _converted(data, name, options.sheet).partition(b"\n")
-        sheet, sheets = json.loads(head)
+        sheet, sheets, text = _converted(data, name, options.sheet)
         listed = ", ".join(map(repr, sheets))[:200]
         if not sheet:
             raise BadTable(f"has no sheet {options.sheet!r}", field=name, fix=f"give --sheet with one of {listed}")
@@ -40,20 +44,53 @@ class WorkbookSource(CsvSource):
         self.form = f"sheet {sheet!r} ({sheets.index(sheet) + 1} of {len(sheets)}), {self._header_words}"
 
 
-def _converted(data: bytes, name: str, sheet: str) -> bytes:
+def _converted(data: bytes, name: str, sheet: str) -> tuple[str, list[str], bytes]:
+    """The name of the chosen sheet, those of all sheets, and the CSV."""
     if find_spec("python_calamine") is None:
         raise MissingExtra("python-calamine", "shares")
     memory_bytes = SPARE_BYTES + MEMORY_PER_BYTE * _unpacked_bytes(data, name)
     script = str(Path(__file__).with_name("workbook_process.py"))
     command = [sys.executable, "-P", script, sheet, STORED, str(memory_bytes)]
-    done = subprocess.run(command, input=data, capture_output=True, check=False)
-    if done.returncode < 0 or b"MemoryError" in done.stderr or b"limit exceeded" in done.stderr:
-        said, limit = "the sheet spans far more than the file holds", f"{memory_bytes // MIB:,} MiB of memory"
-        raise TooLarge(said, field=name, limit=limit, fix=SMALLER)
-    if done.returncode:
-        cause = done.stderr.decode(errors="replace").strip().rpartition("\n")[2][:100]
+    with tempfile.TemporaryFile() as errors:
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors) as process:
+            assert process.stdin
+            assert process.stdout
+            try:
+                with suppress(BrokenPipeError), process.stdin:
+                    process.stdin.write(data)
+                found = _captured(process.stdout, name, memory_bytes)
+            except BaseException:
+                process.kill()
+                raise
+        errors.seek(0)
+        said = errors.read(MIB).decode(errors="replace")
+    if process.returncode < 0 or "MemoryError" in said or "limit exceeded" in said:
+        raise _too_wide(name, memory_bytes)
+    if process.returncode:
+        cause = said.strip().rpartition("\n")[2][:100]
         raise BadTable(f"is no workbook that can be read: {cause}", field=name, fix=SAVE_AGAIN)
-    return done.stdout
+    return found
+
+
+def _captured(output: IO[bytes], name: str, memory_bytes: int) -> tuple[str, list[str], bytes]:
+    head = output.readline()
+    if not head.endswith(b"\n"):  # the exit code tells why
+        return "", [], b""
+    sheet, sheets, rows, columns = json.loads(head)
+    if CELL_BYTES * rows * columns > memory_bytes:
+        raise _too_wide(name, memory_bytes)
+    require_within(name, rows=rows - 1, columns=columns, cells=rows * columns)
+    # A workbook stores a text once, however many cells repeat it.
+    text = output.read(min(memory_bytes // 2, FILE_BYTES_MAX) + 1)
+    require_within(name, bytes=len(text))
+    if len(text) > memory_bytes // 2:
+        raise _too_wide(name, memory_bytes)
+    return sheet, sheets, text
+
+
+def _too_wide(name: str, memory_bytes: int) -> TooLarge:
+    limit = f"{memory_bytes // MIB:,} MiB of memory"
+    return TooLarge("the sheet spans far more than the file holds", field=name, limit=limit, fix=SMALLER)
 
 
 def _unpacked_bytes(data: bytes, name: str) -> int:
