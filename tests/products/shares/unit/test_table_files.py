@@ -273,6 +273,7 @@ def test_the_row_counts_of_a_parquet_file_must_agree() -> None:
     places = [at for at in range(len(whole)) if whole.startswith(right, at)]
     assert len(places) == 3
     damaged = [whole[:at] + wrong + whole[at + 2 :] for at in places for wrong in (fewer, more)]
+    damaged.append(whole.replace(b"\x25\x02\x18\x01v", b"\x25\x00\x18\x01v"))  # no nulls allowed, yet they are counted
     for content in (*damaged, whole.replace(right, more)):
         with pytest.raises(BadTable, match="damaged Parquet"):
             values(content)

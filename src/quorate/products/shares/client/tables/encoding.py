@@ -71,10 +71,10 @@ def _guess(data: bytes) -> str:
     if _is_mostly_utf8(sample):
         return DAMAGED
     accents = re.findall(rb"(?<=[A-Za-z]{2})[\x80-\xff]|[\x80-\xff](?=[a-z]{2})", sample)
-    likely = LATIN if 2 * len(accents) > len(re.findall(rb"[\x80-\xff]", sample)) else USUAL
+    likely: tuple[str, ...] = LATIN if 2 * len(accents) > len(re.findall(rb"[\x80-\xff]", sample)) else USUAL
     # A few accents are too little for statistics. Other scripts show as runs of them, or as signs inside a word.
     foreign = rb"[\x80-\x9f\xa1-\xff]{3}|[\x81-\x83\x86-\x90\x98\x9a-\x9f\xa5\xaf\xb3\xb9\xbe\xec][a-z]"
-    ranked = []
+    ranked: list[str] = []
     words = re.findall(rb"[\xc0-\xff][A-Za-z\xc0-\xff]*", sample)
     if 10 * len(re.findall(foreign, sample)) > len(words):
         from charset_normalizer import from_bytes

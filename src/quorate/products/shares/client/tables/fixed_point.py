@@ -74,8 +74,8 @@ def fixed_column(numbers: Numbers, name: str, places: int | None, within: Sequen
         raise InvalidField(f"{places!r} for {name}", field="places", limit=f"0 to {PLACES_MAX}", fix="such as 2")
     integers, places, is_cut = rounded(numbers, places, name, where)
     if is_cut and within is not None:
-        bound = Fraction(max(map(abs, _stated_range(within, PLACES_MAX, name))), 10**PLACES_MAX)
-        integers, places, is_cut = rounded_for_range(numbers, float(min(bound, WHOLE_LIMIT)), where)
+        bound = Fraction(max(abs(end) for end in _stated_range(within, PLACES_MAX, name)), 10**PLACES_MAX)
+        integers, places, is_cut = rounded_for_range(numbers, float(min(bound, Fraction(WHOLE_LIMIT))), where)
     low, high = _range_around(integers, places) if within is None else _stated_range(within, places, name)
     for at in np.flatnonzero((integers < low) | (integers > high))[:1]:
         raise BadTable(

@@ -6,7 +6,7 @@ import csv
 import re
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from functools import cache
+from functools import cache, lru_cache
 from typing import Any
 
 import numpy as np
@@ -22,6 +22,8 @@ from quorate.products.shares.client.tables.text_column import TextColumn, arrow_
 
 STRAY_QUOTE = "look for a stray quotation mark, or read all of them as text: --quotes text"
 PLAIN_COLUMNS_MAX = 64
+RESERVED_BYTES_MAX = 64 * MIB
+"""For each column of plain texts, pyarrow reserves the size of the whole input. Beyond this, a copy gives it back."""
 ODD_ROWS_AT_ONCE = 10_000
 
 
@@ -38,15 +40,16 @@ class Grid:
                 blank = blank[column.take(blank).blanks()]
         self.is_blank = np.zeros(self.height, bool)
         self.is_blank[blank] = True
+        self._cells = lru_cache(8)(lambda at: [column[at] for column in columns])
         self._kind_of = cache(kind_of)
         self._kinds: dict[int, list[Kind]] = {}
 
     def row(self, at: int) -> list[str]:
-        return [" ".join(column[at].split()) for column in self.columns]
+        return [" ".join(cell.split()) for cell in self._cells(at)]
 
     def kinds(self, at: int) -> list[Kind]:
         if at not in self._kinds:
-            self._kinds[at] = [self._kind_of(column[at]) for column in self.columns]
+            self._kinds[at] = list(map(self._kind_of, self._cells(at)))
         return self._kinds[at]
 
 
@@ -80,22 +83,28 @@ def _split(data: bytes, dialect: Dialect, width: int) -> tuple[list[Any], dict[i
     # Without quotation marks, each line end ends a row. pyarrow's own threads would not number the odd rows.
     middle = 0 if dialect.has_quotes or width > PLAIN_COLUMNS_MAX else data.rfind(b"\n", 0, len(data) // 2) + 1
     halves = filter(None, (memoryview(data)[:middle], memoryview(data)[middle:]))
+    is_small = width <= PLAIN_COLUMNS_MAX and width * len(data) <= RESERVED_BYTES_MAX
     empty = column_with([]).array
     columns: list[Any] = [[empty] for _ in range(width)]
     odd: dict[int, str] = {}
     with ThreadPoolExecutor(2) as threads:
-        for batches, others in threads.map(lambda half: _batches(half, dialect, width), halves):
+        for batches, others in threads.map(lambda half: _batches(half, dialect, width, is_small), halves):
             above = sum(map(len, columns[0])) + len(odd)
             odd.update((above + at, text) for at, text in others.items())
             for at, parts in enumerate(columns):
                 parts += [batch[at] for batch in batches]
             batches.clear()
     for at, parts in enumerate(columns):
-        columns[at] = pa.concat_arrays(parts, pa.system_memory_pool())
+        columns[at] = pa.concat_arrays(parts, _pool(is_small))
     return columns, odd
 
 
-def _batches(data: memoryview, dialect: Dialect, width: int) -> tuple[list[list[Any]], dict[int, str]]:
+def _pool(is_small: bool) -> Any:
+    """pyarrow's own is faster, but numpy can use again what that of the system frees."""
+    return pa.default_memory_pool() if is_small else pa.system_memory_pool()
+
+
+def _batches(data: memoryview, dialect: Dialect, width: int, is_small: bool) -> tuple[list[list[Any]], dict[int, str]]:
     odd: dict[int, str] = {}
 
     def set_aside(row: Any) -> str:
@@ -103,8 +112,7 @@ def _batches(data: memoryview, dialect: Dialect, width: int) -> tuple[list[list[
         return "skip"
 
     names = list(map(str, range(width)))
-    pool = pa.system_memory_pool()  # numpy can use again what this one frees
-    # For each column of plain texts, pyarrow reserves the size of a whole block. A copy gives that back.
+    pool = _pool(is_small)
     kind = pa.string() if width <= PLAIN_COLUMNS_MAX else pa.dictionary(pa.int32(), pa.string())
     batches = pyarrow.csv.open_csv(
         pa.BufferReader(data),
@@ -119,6 +127,8 @@ def _batches(data: memoryview, dialect: Dialect, width: int) -> tuple[list[list[
         pyarrow.csv.ConvertOptions(column_types=dict.fromkeys(names, kind), check_utf8=False),
         pool,
     )
+    if is_small:
+        return [batch.columns for batch in batches], odd
     return [[pa.concat_arrays([part.cast(pa.string())], pool) for part in batch.columns] for batch in batches], odd
 
 

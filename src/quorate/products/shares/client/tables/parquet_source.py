@@ -52,6 +52,7 @@ class ParquetSource(Source):
     def _read(self, title: str, kind: Any) -> Any:
         if pa.types.is_nested(kind) or title not in self._paths:
             raise BadTable(f"column {title} holds {kind}", field=self._name, fix="choose one with numbers or texts")
+        self._require_sound_statistics(title)
         size, at = 0, self._paths.index(title)
         for group in self._groups:
             self._require_rows(group.column(at).num_values if at < group.num_columns else 0, group.num_rows)
@@ -64,6 +65,16 @@ class ParquetSource(Source):
             raise BadTable("has changed since it was opened", field=self._name, fix="read it again")
         self._require_rows(sum(map(len, parts)), len(self.rows))
         return np.ma.concatenate(parts) if any(map(np.ma.is_masked, parts)) else np.concatenate(parts)
+
+    def _require_sound_statistics(self, title: str) -> None:
+        """`group.column` ends the process if they are damaged, but a read raises. Without data, it unpacks nothing."""
+        hollow = pyarrow.parquet.ParquetFile(pa.BufferReader(b""), metadata=self._file.metadata)
+        for group in range(len(self._groups)):
+            try:
+                hollow.read_row_group(group, [title], use_threads=False)
+            except (pa.ArrowException, OSError) as fault:
+                if "histogram" in str(fault) or "Unencoded" in str(fault):
+                    raise
 
     def _version(self) -> int:
         return os.fstat(self._stream.fileno()).st_mtime_ns if isinstance(self._stream, pa.OSFile) else 0

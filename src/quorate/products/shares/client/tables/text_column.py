@@ -28,7 +28,7 @@ class TextColumn:
         return len(self.array)
 
     def __getitem__(self, at: int) -> str:
-        return self.data[self.offsets.item(at) : self.offsets.item(at + 1)].tobytes().decode()
+        return str(self.data[self.offsets.item(at) : self.offsets.item(at + 1)].tobytes(), "utf-8")
 
     def __iter__(self) -> Iterator[str]:
         return iter(self.array.to_pylist())

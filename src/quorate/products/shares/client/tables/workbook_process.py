@@ -42,7 +42,7 @@ def with_marked_formulas(data: bytes) -> bytes:
         return data
     with zipfile.ZipFile(packed := io.BytesIO(), "w") as copy:
         for name in names:
-            copy.writestr(name, changed.pop(name, None) or archive.read(name))
+            copy.writestr(name, changed.pop(name, b"") or archive.read(name))
     return packed.getvalue()
 
 
