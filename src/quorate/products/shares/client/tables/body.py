@@ -12,17 +12,21 @@ import numpy as np
 
 from quorate.errors import BadTable
 from quorate.products.shares.client.tables.grid import Grid
-from quorate.products.shares.client.tables.header import YEAR, Header
+from quorate.products.shares.client.tables.header import Header, has_years
 from quorate.products.shares.client.tables.options import ReadingOptions
 from quorate.products.shares.client.tables.spelling import Kind
 
 FOOTER_ROWS_MAX = 1000
-NOTE = re.compile(
-    r"[*#©†¹²³(\[]|[-_=`]{3}|\w\)|\d \w|[^:]*[^\d:]:|.* = |(\S+ ){5}|\d+ (rows|records)|[※注]|資料|出典"
-    r"|(sources?|(foot)?notes?|quellen?|stand|fuente|fonte|notas?|bron|källa|kilde|lähde|źródło|zdroj|источник"
-    r"|copyright|generated|exported|printed|created|last update|end of)\b",
+NOTE_WORD = re.compile(
+    r"[※注]|資料|出典|(sources?|(foot)?notes?|quellen?|stand|fuente|fonte|notas?|bron|källa|kilde|lähde|źródło|zdroj"
+    r"|источник|copyright|generated|exported|printed|created|last update|end of)\b",
     re.IGNORECASE,
 )
+NOTE = re.compile(
+    r"[*#©†¹²³(\[]|[-_=`]{3}|\w\)|\d \w|[^:]*[^\d:]:|.* = |(\S+ ){5}|\d+ (rows|records)|" + NOTE_WORD.pattern,
+    re.IGNORECASE,
+)
+BY_NUMBER = "call the columns 1, 2, ... with --header-row 0 --missing drop-text"
 
 
 class Body(NamedTuple):
@@ -42,9 +46,10 @@ def body_of(grid: Grid, header: Header, name: str, options: ReadingOptions) -> B
         is_data[skipped[what]] = False
 
     skip("repeated header", sorted(at for row in header.rows for at in _copies(grid, row)))
-    if second := _second_header(grid, header, is_data):
+    if header.rows and (second := _second_header(grid, header, is_data)):
         if options.header_row is None:
             fix = f"choose one: --header-row {header.rows[0] + 1} or --header-row {second + 1}"
+            fix += f"; if all is one table, remove the empty row above, or {BY_NUMBER}"
             raise BadTable("a second table begins here", field=f"row {second + 1} of {name}", fix=fix)
         skip("other tables", range(second, grid.height))
     skip("notes", sorted({*_footer(grid, header, np.flatnonzero(is_data)), *_comments(grid)}))
@@ -83,13 +88,13 @@ def _second_header(grid: Grid, header: Header, is_data: Any) -> int | None:
         at = next((at for at in range(start, min(start + 4, grid.height - 1)) if any(grid.row(at)[1:])), None)
         if at is None or not is_data[at] or Kind.NUMBER not in grid.kinds(at + 1)[1:]:
             continue
-        row, below, kinds = grid.row(at), grid.row(at + 1), grid.kinds(at)
+        row, kinds = grid.row(at), grid.kinds(at)
         numbers = [column for column, kind in enumerate(kinds) if kind is Kind.NUMBER]
         if not numbers and any(kinds[one] is Kind.TEXT and grid.kinds(at + 1)[one] is Kind.NUMBER for one in columns):
             return at
         if not numbers and Kind.TEXT in (kinds[one] for one in columns) and not NOTE.match(row[0]):
             return at
-        if len(numbers) > 1 and all(YEAR.fullmatch(row[one]) and not YEAR.fullmatch(below[one]) for one in numbers):
+        if has_years(grid, at, numbers):
             return at
     return None
 
@@ -104,7 +109,7 @@ def _footer(grid: Grid, header: Header, rows: Any) -> list[int]:
         is_note = bool(NOTE.match(cells[0]))
         if any(kinds[column] is Kind.NUMBER for column in columns):
             # The comma of "Source: Census, 2021" has cut the note in two.
-            if not (is_note and ":" in cells[0] and _is_cut_sentence(grid, at, rows[0])):
+            if not (NOTE_WORD.match(cells[0]) and ":" in cells[0] and _is_cut_sentence(grid, at, rows[0])):
                 break
         elif not is_short and len(cells) > 2 and not _is_cut_sentence(grid, at, rows[0]):
             break
@@ -141,15 +146,30 @@ def _require_even_rows(grid: Grid, header: Header, rows: Any, name: str, options
         is_long |= ~column.take(rows).blanks()
     for at in rows[is_long][:1]:
         said = f"the row has {grid.widths[at]} cells and the header has {width}"
-        fix = "put a cell with a separator in quotation marks; or give --separator or --header-row"
+        fix = "put a cell with a separator in quotation marks"
+        if widths.min() == widths.max():  # nothing shows which columns lack their names
+            fix += f"; or add the missing names, or {BY_NUMBER}"
+        if not options.separator and 5 * np.count_nonzero(widths != width) > len(rows):
+            fix += "; or give --separator"
         raise BadTable(said, field=f"row {at + 1} of {name}", fix=fix)
     names = grid.row(named[0])
     needed = max(at for at, cell in enumerate(names, 1) if cell)
-    if options.missing or (widths.max() == widths.min() > 1 and len(rows) > 2):
+    if widths.max() == widths.min() > 1 and len(rows) > 2:
         return
-    for at in rows[widths < needed][:1]:
-        said = (
-            f"the row has {grid.widths[at]} cells and the header has {width}, so column {names[needed - 1]} is missing"
-        )
-        fix = "correct the row; if only its last cells are missing, give --missing drop"
-        raise BadTable(said, field=f"row {at + 1} of {name}", fix=fix)
+    short = rows[widths < needed]
+    # Some programs never write the empty cells at the end of a row.
+    is_habit = len(short) > 2 and not last[widths >= width].any()
+    shifted = None if is_habit else next((at for at in short if _may_be_shifted(grid, header, at)), None)
+    if shifted is None and (options.missing or not len(short)):
+        return
+    at = short[0] if shifted is None else shifted
+    said = f"the row has {grid.widths[at]} cells and the header has {width}, so column {names[needed - 1]} is missing"
+    fix = "add a separator for each cell that it lacks"
+    fix += "; if only its last cells are missing, give --missing drop" if shifted is None else ""
+    raise BadTable(said, field=f"row {at + 1} of {name}", fix=fix)
+
+
+def _may_be_shifted(grid: Grid, header: Header, at: int) -> bool:
+    """Whether the last number of a short row would also fit the next column."""
+    numbers = [column for column, kind in enumerate(grid.kinds(at)) if kind is Kind.NUMBER]
+    return bool(numbers) and numbers[-1] + 1 in header.numeric

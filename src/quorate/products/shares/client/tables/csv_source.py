@@ -11,6 +11,7 @@ from functools import cached_property
 
 import numpy as np
 
+from quorate.errors import BadTable
 from quorate.products.shares.client.tables.body import body_of
 from quorate.products.shares.client.tables.dialect import NO_SEPARATOR, dialect_of, sample_of
 from quorate.products.shares.client.tables.encoding import other_readings, utf8_of
@@ -19,13 +20,14 @@ from quorate.products.shares.client.tables.header import SAMPLE_ROWS, header_of,
 from quorate.products.shares.client.tables.numbers import Numbers
 from quorate.products.shares.client.tables.options import ReadingOptions
 from quorate.products.shares.client.tables.source import Source, folded, rows_in_words
-from quorate.products.shares.client.tables.text_column import TextColumn
+from quorate.products.shares.client.tables.text_column import TextColumn, column_with
 from quorate.products.shares.client.tables.text_numbers import numbers_of, proved_marks
-from quorate.products.shares.client.tables.total_labels import labels_of
+from quorate.products.shares.client.tables.total_labels import labels_of, of_which
 from quorate.products.shares.client.tables.totals import Totals, totals_of
 
 TOTAL_COLUMNS_MAX = 24
 LABEL_COLUMNS_MAX = 12
+OF_WHICH_ROWS_MAX = 2000
 SEPARATED = {",": "commas", ";": "semicolons", "\t": "tabs", " ": "spaces", NO_SEPARATOR: "one column"}
 
 
@@ -38,7 +40,11 @@ class CsvSource(Source):
         data, self._encoding = utf8_of(data, name, options.encoding)
         self._grid, self._separator = _split(data, name, options)
         self._header = header_of(self._grid, name, options.header_row)
-        self._body = body_of(self._grid, self._header, name, options)
+        self.header_doubt = self._header.doubt
+        try:
+            self._body = body_of(self._grid, self._header, name, options)
+        except BadTable as refusal:
+            raise self.header_doubt or refusal from None
         self.rows = self._body.rows + 1
         self.aliases = names_of(self._grid, self._header)
         self.names = [names[0] for names in self.aliases]
@@ -55,7 +61,18 @@ class CsvSource(Source):
         return self._grid.columns[index].take(self._body.rows)
 
     def _read_numbers(self, index: int) -> Numbers:
-        return numbers_of(self.cells(index), self._decimal, lambda: self._is_point_usual)
+        return numbers_of(self._without_footnotes(self.cells(index)), self._decimal, lambda: self._is_point_usual)
+
+    def _without_footnotes(self, cells: TextColumn) -> TextColumn:
+        """(4) is text, and not -4, if each bracket in the column holds the number of a footnote."""
+        notes = self._body.skipped["notes"]
+        if not len(notes) or not (cells.data == ord("(")).any():
+            return cells
+        starts = (re.match(r"\(?(\d\d?)\D", " ".join(self._grid.row(at)).strip()) for at in notes)
+        marks = {f"({start[1]})" for start in starts if start}
+        if not {cell.strip() for cell in cells.take(np.flatnonzero(cells.matches(r"^\s*\(")))} <= marks:
+            return cells
+        return column_with(["footnote" if cell.strip() in marks else cell for cell in cells])
 
     @cached_property
     def _is_point_usual(self) -> bool:
@@ -76,7 +93,11 @@ class CsvSource(Source):
             columns = [numbers.floats for numbers in threads.map(self.numbers, spread)]
         # A total also has its label among years or item numbers.
         mixed = [at for at in numeric[:-1][:2] if np.isnan(self.numbers(at).floats).any()]
-        return totals_of(columns, [*labels.result(), *labels_of({at: self.cells(at) for at in mixed})])
+        labelled = [*labels.result(), *labels_of({at: self.cells(at) for at in mixed})]
+        keys = [self.cells(at) for at in (*texts, *numeric[:-1][:3])]
+        below = np.arange(1, min(len(self.rows), OF_WHICH_ROWS_MAX))
+        parents = [int(at) for key in keys[:2] for at in np.flatnonzero(of_which(key.take(below)))]
+        return totals_of(columns, labelled, keys, parents)
 
     def advice(self, name: str) -> str:
         wanted = folded(name)

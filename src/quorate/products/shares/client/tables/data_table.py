@@ -47,6 +47,7 @@ class DataTable(Mapping[str, Column]):
         self.name = name
         self._source = source
         self._options = options
+        self._header_doubt = getattr(source, "header_doubt", None)
         self._names = [title for title in source.names if title]
         self._indexes: dict[str, list[int]] = {}
         for index, title in enumerate(source.names):
@@ -71,6 +72,8 @@ class DataTable(Mapping[str, Column]):
             self._aliases = {key: one for key, one in self._aliases.items() if one.keys() <= set(self._names)}
 
     def __iter__(self) -> Iterator[str]:
+        if self._header_doubt:
+            raise self._header_doubt
         return iter(self._names)
 
     def __len__(self) -> int:
@@ -119,6 +122,11 @@ class DataTable(Mapping[str, Column]):
 
     def titles(self, name: str) -> list[str]:
         """The columns that `name` can mean. Upper and lower case matter only if both occur."""
+        if self._header_doubt:
+            # Who asks for a column by a cell of that row takes it for the header. But 2 may mean the second column.
+            if name not in self or (name.isdecimal() and 0 < int(name) <= len(self._source.names)):
+                return []
+            self._header_doubt = None
         if name in self:
             return [name]
         wanted = folded(name)
@@ -129,6 +137,8 @@ class DataTable(Mapping[str, Column]):
     def title(self, name: str) -> str:
         """The column's name as the header spells it."""
         found = self.titles(name)
+        if self._header_doubt:
+            raise self._header_doubt
         if not found:
             near = difflib.get_close_matches(str(name), self._names, 1)
             fix = f"did you mean {near[0]}?" if near else f"choose among {', '.join(self)[:200]}"
@@ -231,18 +241,27 @@ class DataTable(Mapping[str, Column]):
         for use in used if self._drops_gaps else ():
             is_kept &= ~self._gaps(use)
         totals = self._totals(used)
-        if totals.doubtful and not self._options.totals:
-            rows = self._in_words(sorted((*totals.sure, *totals.doubtful)))
-            said = "looks like a total or a summary of other rows, which would count twice"
-            fix = "leave it out with --totals drop, or use every row with --totals keep"
-            for use in [use for use in used if not self._options.missing and self._gaps(use).any()][:1]:
-                fix += f"; {use.title} also has gaps, so add --missing drop"
-            raise BadTable(said, field=f"{rows} of {self.name}", fix=fix)
+        self._require_clear(totals, used)
         is_kept[self._dropped(totals)] = False
         if not is_kept.any():
             said = f"no row has a value in {' and '.join(use.title for use in used)[:200]}"
             raise BadTable(said, field=self.name, fix="choose other columns")
         return np.flatnonzero(is_kept)
+
+    def _require_clear(self, totals: Totals, used: list[_Use]) -> None:
+        if totals.nested:
+            rows = totals.nested
+            said = "seems to contain other rows, and it is unclear which of them would count twice"
+            fix = "save only the rows of one level, or use every row with --totals keep"
+        elif totals.doubtful and not self._options.totals:
+            rows = self._dropped(totals)
+            said = "looks like a total or a summary of other rows, which would count twice"
+            fix = "leave it out with --totals drop, or use every row with --totals keep"
+        else:
+            return
+        for use in [use for use in used if not self._options.missing and self._gaps(use).any()][:1]:
+            fix += f"; {use.title} also has gaps, so add --missing drop"
+        raise BadTable(said, field=f"{self._in_words(rows)} of {self.name}", fix=fix)
 
     def _gaps(self, use: _Use) -> Any:
         index = self._index(use.title)
@@ -261,9 +280,7 @@ class DataTable(Mapping[str, Column]):
         return self._source.totals([self._index(use.title) for use in used if self._is_numeric(use)])
 
     def _dropped(self, totals: Totals) -> list[int]:
-        if not self._options.totals:
-            return list(totals.sure)
-        return sorted((*totals.sure, *totals.doubtful)) or list(totals.namesakes)
+        return sorted((*totals.sure, *totals.doubtful))
 
     def _column(self, title: str, rows: Any) -> Column:
         places, within, listed = self._statement(title)
@@ -297,8 +314,7 @@ class DataTable(Mapping[str, Column]):
         return [f"left out {part}" for part in (*parts, *self._source.skipped)]
 
     def _remarks(self) -> list[str]:
-        totals = self._totals(self._used)
-        kept = sorted(set(totals.namesakes) - set(self._dropped(totals)))
+        kept = self._totals(self._used).namesakes
         titles: dict[str, list[str]] = {}
         for title, column in self._read.items():
             if column.categories:

@@ -28,6 +28,8 @@ class Header(NamedTuple):
     rows: list[int]
     end: int
     numeric: list[int]
+    doubt: BadTable | None = None
+    """Its numbers may be data."""
 
 
 def header_of(grid: Grid, name: str, stated: int | None) -> Header:
@@ -42,12 +44,28 @@ def header_of(grid: Grid, name: str, stated: int | None) -> Header:
     numeric = _numeric_columns(grid, sample)
     if stated == 0:
         return Header([], 0, numeric)
-    rows = [stated - 1 if stated else _first_row(grid, filled[:2000].tolist(), sample, numeric, name)]
-    for at in filled[np.searchsorted(filled, rows[0]) + 1 : -1][:HEADER_ROWS_MAX].tolist():
-        if not _continues(grid, rows[-1], at, numeric):
+    top, doubt = (stated - 1, None) if stated else _first_row(grid, filled[:2000].tolist(), sample, numeric, name)
+    if doubt and Kind.TEXT not in grid.kinds(top):
+        raise doubt
+    rows = [top]
+    for at in filled[np.searchsorted(filled, top) + 1 : -1][: 0 if doubt else HEADER_ROWS_MAX].tolist():
+        continues = _continues(grid, rows[-1], at, numeric, bool(stated))
+        if continues is None and not stated:
+            fix = f"give --header-row {top + 1} if they are data, or --header-row {at + 1} if they name the columns"
+            raise BadTable("its numbers may be years", field=f"row {at + 1} of {name}", fix=fix)
+        if not continues:
             break
         rows.append(at)
-    return Header(rows, rows[-1] + 1, numeric)
+    return Header(rows, rows[-1] + 1, numeric, doubt)
+
+
+def has_years(grid: Grid, at: int, columns: list[int]) -> bool:
+    """Whether these cells are years, recent or close to one another, above cells that are not."""
+    row, below = grid.row(at), grid.row(at + 1)
+    if len(columns) < 2 or not all(YEAR.fullmatch(row[one]) and not YEAR.fullmatch(below[one]) for one in columns):
+        return False
+    years = sorted({int(row[one][:4]) for one in columns})
+    return 1900 <= years[0] <= years[-1] < 2100 or (len(years) > 2 and np.diff(years).max() <= 50)
 
 
 def names_of(grid: Grid, header: Header) -> list[list[str]]:
@@ -90,22 +108,24 @@ def _numeric_columns(grid: Grid, sample: list[int]) -> list[int]:
     return [at for at, kinds in enumerate(columns) if kinds.count(Kind.NUMBER) >= max(1, kinds.count(Kind.TEXT))]
 
 
-def _first_row(grid: Grid, rows: list[int], sample: list[int], numeric: list[int], name: str) -> int:
+def _first_row(
+    grid: Grid, rows: list[int], sample: list[int], numeric: list[int], name: str
+) -> tuple[int, BadTable | None]:
     data = _data_rows(grid, sample)
     usual = sorted(_filled(grid, at) for at in data)[(len(data) - 1) // 2]
     pairs = pairwise(rows)
     top = next((at for at, below in pairs if not _is_title(grid, at, below, usual, numeric)), rows[0])
     if not _is_data(grid, top, data, numeric):
-        return top
+        return top, None
     # A header may leave many cells empty, and so may the first rows of data.
     for at in reversed(rows[: rows.index(top)]):
         if any(grid.row(at)[1:]) and not _is_data(grid, at, data, numeric):
-            return at
+            return at, None
     said = "the header has numbers" if Kind.TEXT in grid.kinds(top) else "the header has only numbers"
     later = (at for at in sample if top < at < data[-1] and set(grid.kinds(at)) == {Kind.TEXT})
     number = next(later, top) + 1
     fix = f"give --header-row {number} if that row names the columns, or --header-row 0 to call them 1, 2, ..."
-    raise BadTable(said, field=f"row {top + 1} of {name}", fix=fix)
+    return top, BadTable(said, field=f"row {top + 1} of {name}", fix=fix)
 
 
 def _is_title(grid: Grid, at: int, below: int, usual: int, numeric: list[int]) -> bool:
@@ -151,8 +171,8 @@ def _is_data(grid: Grid, at: int, data: list[int], numeric: list[int]) -> bool:
     return not (counts_up and kinds[0] is Kind.TEXT)
 
 
-def _continues(grid: Grid, above: int, at: int, numeric: list[int]) -> bool:
-    """Whether a row has more names, or units. One that may be data with words for its numbers does not."""
+def _continues(grid: Grid, above: int, at: int, numeric: list[int], is_stated: bool) -> bool | None:
+    """Whether a row has more names, or units; None if only the user knows. Words in place of numbers are data."""
     row, upper, kinds = grid.row(at), grid.row(above), grid.kinds(at)
     if row == upper:
         return False
@@ -161,15 +181,16 @@ def _continues(grid: Grid, above: int, at: int, numeric: list[int]) -> bool:
     cells = [row[column] for column in numeric if row[column]]
     numbers = [row[column] for column in numeric if kinds[column] is Kind.NUMBER]
     words = [row[column] for column in numeric if kinds[column] is Kind.TEXT or row[column] in ("%", "€", "$", "£")]
-    has_no_label = not row[0] and 0 not in numeric
-    is_open = _has_twins(upper) or not all(upper[column] for column in numeric if column)
-    if _are_years(numbers) and len(numbers) > 1:
-        below = grid.row(at + 1)
-        is_alone = not any(YEAR.fullmatch(below[column]) for column in numeric if kinds[column] is Kind.NUMBER)
-        return is_alone and (has_no_label or is_open)
+    has_no_label = not row[0] and (0 not in numeric or not (numbers or any(row[:2])))
+    names = [upper[column] for column in numeric if column]
+    is_open = _has_twins(names) or not all(names)
+    if (has_no_label or is_open) and has_years(grid, at, [one for one in numeric if kinds[one] is Kind.NUMBER]):
+        has_own_label = bool(upper[0]) and row[0] not in ("", upper[0])
+        return True if is_open and not (has_own_label and all(names)) else None
     if numbers:
         is_scale = all(re.fullmatch(r"(1[ .,']?|')000\D*", cell) for cell in numbers)
         return is_scale and bool(words) and (not row[0] or len(set(words)) > 1)
     if not words or 2 * len(words) < len(cells) or any(word[0] in "<>" for word in words if not is_open):
         return False
-    return has_no_label or is_open or len(set(words)) > 1 or any(UNIT.fullmatch(word) for word in words)
+    are_names = not is_stated and len(set(words)) > max(3, 0.8 * len(numeric))  # as in a second language
+    return has_no_label or is_open or are_names or any(UNIT.fullmatch(word) for word in words)

@@ -87,6 +87,32 @@ class RowSums:
                     return [int(rows[at])]
         return []
 
+    def near_total(self, rows: Any) -> list[int]:
+        """A first or last row within a thousandth of the sum of many others. Its other cells may be of any kind."""
+        for column, unit in zip(self.columns if len(rows) > 7 else (), self.units[:, 0], strict=False):
+            values = column if len(rows) == self.height else column[rows]
+            at = 0 if values[0] > values[-1] else -1
+            is_close = abs(2 * values[at] - values.sum()) + unit / 2 < values[at] / 1000
+            if is_close and values.min() >= 0 and np.delete(values, at).max() < 0.9 * values[at]:
+                return [int(rows[at])]
+        return []
+
+    def containing(self, rows: Any) -> list[int]:
+        """Some of the `rows` that are sums of others, in a tree that is too uneven to find them all."""
+        rows = rows[:SAMPLE_ROWS]
+        if len(rows) < 5:
+            return []
+        for row in rows[np.argsort(-self.values(rows).sum(axis=0))[:5]]:
+            others = rows[rows != row]
+            end = self.breakdown_end(row, others)
+            if end and self.digits(row, others[:end]) > 4 * BEYOND_CHANCE:
+                return [int(row)]
+        for values in np.rint(self.values(rows) / self.units):
+            for order in (1, -1) if values.min() >= 0 and values.sum() < 2**53 else ():
+                if heads := _exact_heads(values[::order]):
+                    return list(map(int, rows[::order][heads]))
+        return []
+
     def breakdown_end(self, row: int, parts: Any) -> int | None:
         """How many of the first `parts` add up to the row, in long numbers. Further breakdowns of it may follow."""
         value, running = self.values([row]), np.cumsum(self.values(parts[:SAMPLE_ROWS]), axis=1)
@@ -140,3 +166,18 @@ class RowSums:
         strong = [at for at, digits in chain.items() if digits > 2 * BEYOND_CHANCE + np.log10(len(rows))]
         is_pattern = covered >= 0.8 * len(rows) and sum(chain.values()) >= max(BEYOND_CHANCE, len(chain))
         return [int(rows[at]) for at in (chain if is_pattern else strong)]
+
+
+def _exact_heads(values: Any) -> list[int]:
+    """Where whole numbers equal the sum of the next few, if that happens far more often than by chance."""
+    kept = np.flatnonzero((np.diff(values, prepend=0) != 0) & (values > 0))  # a row with one part repeats it
+    values = values[kept]
+    running = np.cumsum(values)
+    ends = np.minimum(np.searchsorted(running, running + values), len(values) - 1)
+    # The last part must fit to its last digit. Round numbers do that easily, and so do a few prices that recur.
+    whole = values.astype(np.int64)
+    chances = np.gcd(whole, whole[ends]) / values[ends]
+    is_hard = chances < 10.0**-BEYOND_CHANCE
+    fits = is_hard & (running[ends] == running + values)
+    is_often = len(set(values[fits])) >= 3 + len(values) // 100 + 30 * chances[is_hard].sum()
+    return list(kept[fits]) if is_often and 2 * len(set(values)) > len(values) else []

@@ -20,6 +20,8 @@ _SUMMARIES = (
     "average|avg|mean|median|durchschnitt|mittelwert|moyenne|promedio|média|gemiddelde|średni[ae]|среднее|平均|ø"
     "|minimum|maximum|std|count|anzahl|rows|(?:end|anfangs)?saldo|(?:closing |opening )?balance|(?:konto)?stand"
 )
+_GRAND = "grand total|gesamtergebnis|gesamtsumme|total g[eé]n[eé]ral|total geral|eindtotaal|общий итог"
+_OF_WHICH = "of which|thereof|davon|darunter|dont|di cui|waarvan|varav|heraf|hvorav|w tym|z toho|в том числе|из них"
 _ANY = f"{_SUMS}|{_WHOLES}|{_SUMMARIES}"
 _NO_LETTER = "[^a-zà-žа-я]"
 
@@ -37,6 +39,15 @@ class Labels(NamedTuple):
     """It is a word for an average, a count or a balance."""
     repeats: bool = False
     """One such label, among many others, has several rows: the nation among its provinces, year by year."""
+    wholes: Any = False
+    """It is a word such as All, which is also an answer in a survey."""
+    grand: Any = False
+    """It is what spreadsheets call their last total, and nothing else is called."""
+
+
+def of_which(column: TextColumn) -> Any:
+    """A mask of the rows that call themselves a part of the one above."""
+    return column.matches(f"(?i)^{_NO_LETTER}*(?:{_OF_WHICH})[ :]")
 
 
 def labels_of(columns: Mapping[int, TextColumn]) -> Iterator[Labels]:
@@ -66,5 +77,7 @@ def _labels(column: TextColumn, hinted: Any) -> Labels:
         having(f"^{_NO_LETTER}*(?:{_SUMS}|{_WHOLES})(?: g[eé]n[eé]rale?| geral)?{_NO_LETTER}*$"),
         having(f"(?:^|{_NO_LETTER})(?:{_SUMS})(?:$|{_NO_LETTER})|^all "),
         having(f"^{_NO_LETTER}*(?:{_SUMMARIES}){_NO_LETTER}*$| average$"),
-        2 * len(cells.distinct()[0]) < len(cells) < len(column) / 4,
+        2 * len(cells.distinct()[0]) < len(cells) < len(column) / 4 and not cells.matches(r"(\S+ ){7}").any(),
+        having(f"^{_NO_LETTER}*(?:{_WHOLES}){_NO_LETTER}*$"),
+        having(f"^{_NO_LETTER}*(?:{_GRAND}){_NO_LETTER}*$"),
     )

@@ -8,9 +8,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
-from quorate.products.shares.client.tables.row_sums import RowSums
+from quorate.products.shares.client.tables.group_sums import summing_group
+from quorate.products.shares.client.tables.row_sums import BEYOND_CHANCE, SAMPLE_ROWS, RowSums
 
 if TYPE_CHECKING:
+    from quorate.products.shares.client.tables.text_column import TextColumn
     from quorate.products.shares.client.tables.total_labels import Labels
 
 LEVELS_MAX = 5
@@ -24,9 +26,14 @@ class Totals(NamedTuple):
     sure: Sequence[int] = ()
     doubtful: Sequence[int] = ()
     namesakes: Sequence[int] = ()
+    nested: Sequence[int] = ()
+    """These contain other rows, and leaving them out would not make all count once."""
 
 
-def totals_of(columns: Sequence[Any], labelled: Iterable[Labels]) -> Totals:
+def totals_of(
+    columns: Sequence[Any], labelled: Iterable[Labels], keys: Sequence[TextColumn] = (), parents: Iterable[int] = ()
+) -> Totals:
+    """`keys` are the columns that may group the rows. `parents` are the rows above one that says "of which"."""
     if not columns or len(columns[0]) < 2:
         return Totals()
     sums = RowSums(columns)
@@ -37,16 +44,58 @@ def totals_of(columns: Sequence[Any], labelled: Iterable[Labels]) -> Totals:
         sure |= proved
         doubtful |= likely
         named |= labels.sums & has_number
-    if np.count_nonzero(sure) == 1:
-        doubtful[_afterthoughts(sums, int(sure.argmax()), has_number)] = True
+    if sure.any():
+        doubtful[_afterthoughts(sums, sure, has_number)] = True
     unnamed = _unnamed(sums, ~(sure | doubtful))
     if unnamed:
-        doubtful[unnamed] = True
         # If the remaining rows are just the parts of one total, those that were set aside are not.
-        parts = np.flatnonzero(~(sure | doubtful))
+        parts = np.setdiff1d(np.flatnonzero(~(sure | doubtful)), unnamed, assume_unique=True)
         tops = (unnamed[0], unnamed[-1], *np.flatnonzero(sure)[:1], *np.flatnonzero(sure)[-1:])
         sure[unnamed] = any(sums.digits(top, parts) >= CERTAIN_DIGITS for top in tops)
-    return Totals(*(np.flatnonzero(one).tolist() for one in (sure, doubtful & ~sure, named & ~sure & ~doubtful)))
+    grouped, nested = _grouped(sums, keys, ~(sure | doubtful), has_number)
+    doubtful[grouped] = True
+    doubtful[_unnamed(sums, ~(sure | doubtful)) if grouped else unnamed] = True
+    doubtful[_second_breakdowns(sums, sure | doubtful)] = True
+    left = has_number & ~(sure | doubtful)
+    if np.array_equal(left, has_number):
+        doubtful[sums.near_total(np.flatnonzero(left))] = True
+    rows = np.flatnonzero(left)
+    nested += [row for row in parents if left[row] and _holds_next(sums, row, rows)]
+    nested = [row for row in nested if left[row]] or sums.containing(rows)
+    masks = (sure, doubtful & ~sure, named & ~sure & ~doubtful)
+    return Totals(*(np.flatnonzero(one).tolist() for one in masks))._replace(nested=sorted(set(nested)))
+
+
+def _holds_next(sums: RowSums, row: int, rows: Any) -> bool:
+    """An amount is at least its part. A rate or an index need not be."""
+    return bool(row < rows[-1] and (sums.values(row) >= sums.values(rows[rows > row][0])).mean() > 0.8)
+
+
+def _grouped(sums: RowSums, keys: Sequence[TextColumn], left: Any, has_number: Any) -> tuple[list[int], list[int]]:
+    """The rows of each label that is the sum of the others, and those of one that the others hold several times."""
+    rows: list[int] = []
+    for _ in range(LEVELS_MAX):
+        group = summing_group(sums, keys, left, has_number)
+        if not group:
+            break
+        if group.is_nested:
+            return rows, group.rows.tolist()
+        left[group.rows] = False
+        rows += group.rows.tolist()
+    return rows, []
+
+
+def _second_breakdowns(sums: RowSums, is_total: Any) -> list[int]:
+    """Below each of several totals, a few rows may split it in another way than the rest: town and country."""
+    totals = np.flatnonzero(is_total)
+    if not 1 < len(totals) <= SAMPLE_ROWS:
+        return []
+    found = []
+    for total, end in zip(totals, [*totals[1:], sums.height], strict=True):
+        group = sums.leading_group(np.arange(total + 1, end))
+        if group and sums.digits(total, group) > BEYOND_CHANCE:
+            found += group
+    return found
 
 
 def _unnamed(sums: RowSums, left: Any) -> list[int]:
@@ -62,14 +111,14 @@ def _unnamed(sums: RowSums, left: Any) -> list[int]:
     return unnamed
 
 
-def _afterthoughts(sums: RowSums, total: int, has_number: Any) -> Any:
+def _afterthoughts(sums: RowSums, sure: Any, has_number: Any) -> Any:
     """A few last rows that are not in the total, such as a share or a tax."""
-    rows = np.flatnonzero(has_number)
-    below = rows[rows > total]
-    if total == rows[0]:
+    rows, total = np.flatnonzero(has_number & ~sure), int(np.flatnonzero(sure)[-1])
+    above, below = rows[rows < total], rows[rows > total]
+    if not len(above):
         rest = below[sums.breakdown_end(total, below) or len(below) :]
         return rest if len(rest) == 1 and sums.values(rest).any() else []
-    return below if len(below) <= 3 and sums.digits(total, rows[rows < total]) else []
+    return below if len(below) <= max(3, len(above) // 2) and sums.digits(total, above) else []
 
 
 def _by_labels(sums: RowSums, labels: Labels, left: Any) -> tuple[Any, Any]:
@@ -93,6 +142,8 @@ def _by_labels(sums: RowSums, labels: Labels, left: Any) -> tuple[Any, Any]:
     parts = left & ~labels.hinted
     if not parts.any():
         return sure, doubtful | (left & labels.sums)
+    if np.count_nonzero(sure) == 1 and (sure & labels.wholes).any() and np.count_nonzero(parts) < 6:
+        sure &= sums.digits(int(sure.argmax()), np.flatnonzero(parts)) >= 1  # None 3, Some 4, All 7
     is_outside = _is_outside(parts)
     outer = np.flatnonzero(labels.hinted & left & ~sure)
     if 0 < len(outer) <= 3 < np.count_nonzero(parts) and is_outside[outer].all():
@@ -105,10 +156,18 @@ def _by_labels(sums: RowSums, labels: Labels, left: Any) -> tuple[Any, Any]:
     is_rare = np.count_nonzero(labels.phrases & ~is_outside) == 0
     for marked in (labels.sums, labels.phrases & ~labels.sums):
         rows = np.flatnonzero(marked & left & ~sure)
+        if len(rows) == 1 and (marked & labels.wholes)[rows[0]] and _is_ordinary(sums, rows[0], parts):
+            continue
         is_plain = marked is labels.sums or is_rare or (len(rows) > 2 and labels.repeats)
         if len(rows) and (np.count_nonzero(sure & marked) > 1 or _could_be_totals(sums, rows, parts, is_plain)):
             doubtful[rows] = True
-    return sure, doubtful
+    return sure | (doubtful & is_outside & labels.grand), doubtful
+
+
+def _is_ordinary(sums: RowSums, row: int, parts: Any) -> bool:
+    """Deep in a list, and in no column the largest: the village Alle."""
+    is_deep = min(np.count_nonzero(parts[:row]), np.count_nonzero(parts[row:])) > 10
+    return bool(is_deep and (sums.values(row) <= sums.values(parts).max(axis=1)).all())
 
 
 def _is_outside(parts: Any) -> Any:
@@ -149,8 +208,10 @@ def _could_be_totals(sums: RowSums, rows: Any, parts: Any, is_plain: bool) -> bo
     together, whole = values.sum(axis=1), others.sum(axis=1)
     if not is_plain:
         return 2 * len(rows) <= others.shape[1] and bool((abs(together - whole) < 0.01 * abs(whole)).any())
+    if len(rows) > 5 * others.shape[1]:  # an extract that has only the rows for "Sex: Total"
+        return False
     if len(rows) > 1 or (abs(together) > abs(others).max(axis=1)).any():
         return True
     is_central = (others.min(axis=1) <= together) & (together <= others.max(axis=1))
     may_be_rate = (sums.units[:, 0] < 1) | (others.min(axis=1) < 0) | (others.shape[1] > 5)
-    return bool((is_central & may_be_rate).any())
+    return bool((is_central & (may_be_rate | _is_outside(parts)[rows[0]])).any())

@@ -1,0 +1,95 @@
+"""Finds the label whose rows are the sum of all others, as a nation is of its provinces, year by year."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+import numpy as np
+
+from quorate.products.shares.client.tables.row_sums import BEYOND_CHANCE, SAMPLE_ROWS, RowSums
+
+if TYPE_CHECKING:
+    from quorate.products.shares.client.tables.text_column import TextColumn
+
+TIMES_MAX = 4
+CLOSE = 0.01
+GOLDEN_RATIO = (1 + 5**0.5) / 2
+
+
+class Group(NamedTuple):
+    """It `is_nested` if the other rows add up to more, because they contain one another too."""
+
+    rows: Any
+    is_nested: bool
+
+
+def summing_group(sums: RowSums, keys: Sequence[TextColumn], left: Any, has_number: Any) -> Group | None:
+    """Looks among the rows that are `left`. `keys` are the columns that may hold labels."""
+    rows = np.flatnonzero(left & has_number)
+    if len(rows) < 6:
+        return None
+    for column, unit in zip(sums.columns, sums.units[:, 0], strict=True):
+        values = column if len(rows) == sums.height else column[rows]
+        for inside in _candidates(values, rows, keys, has_number):
+            own, others = values[inside].sum(), values[~inside].sum()
+            if own <= 0 or others < own / 2:
+                continue
+            # 100 + 200 = 300 is as likely as 1 + 2 = 3.
+            step = unit * max(1, np.gcd.reduce(np.rint(np.minimum(abs(values) / unit, 2.0**62)).astype(np.int64)))
+            times = max(1, round(others / own))
+            has_parts = np.count_nonzero(values[~inside]) >= 1.5 * times * np.count_nonzero(values[inside])
+            is_close = has_parts and times <= TIMES_MAX and abs(others - times * own) <= 3 * CLOSE * own
+            weighted = np.where(inside, values, values / times) / step
+            if is_close and any(_adds_up(weighted, inside, one) for one in _periods(inside, rows, keys)):
+                return Group(rows[inside], times > 1)
+            if has_parts and own > 10**5 * step and _is_one_level(values / step, inside, rows, keys):
+                return Group(rows[inside], True)
+    return None
+
+
+def _is_one_level(values: Any, inside: Any, rows: Any, keys: Sequence[TextColumn]) -> bool:
+    """Whether the rows with codes of one length have exactly the same sum: 0, then 01 and 02, then 0101."""
+    own = values[inside].sum()
+    for key in keys if round(own) % 100 else ():
+        lengths = np.diff(key.offsets)[rows[~inside]]
+        fits = abs(np.bincount(lengths, values[~inside]) - own) < 0.5
+        if (fits & (np.bincount(lengths) >= 2 * np.count_nonzero(inside))).any():
+            return True
+    return False
+
+
+def _candidates(values: Any, rows: Any, keys: Sequence[TextColumn], has_number: Any) -> Iterator[Any]:
+    """Masks of the rows that share a label, or a heading above them, with the largest value."""
+    top = int(values.argmax())
+    # A sample saves time. Even steps could meet the same label each time.
+    sample = np.union1d((np.arange(2 * SAMPLE_ROWS) * GOLDEN_RATIO % 1 * len(rows)).astype(int), top)
+    some = values[sample]
+    for key in keys:
+        own = some[key.take(rows[sample]).equals(int(np.searchsorted(sample, top)))]
+        if 2 * TIMES_MAX * own.sum() > some.sum() and own.mean() > 1.2 * some.mean():
+            yield key.equals(rows[top])[rows]
+    if not has_number.all():
+        sections = np.cumsum(~has_number)[rows]
+        yield sections == sections[top]
+
+
+def _periods(inside: Any, rows: Any, keys: Sequence[TextColumn]) -> Iterator[Any]:
+    """Ways to number the rows so that a total and its parts have the same number."""
+    yield np.zeros(len(rows), int)
+    yield np.cumsum(inside)
+    yield np.cumsum(inside) - inside
+    yield np.arange(len(rows)) % np.count_nonzero(inside)
+    for key in keys:
+        yield key.distinct()[1][rows]
+
+
+def _adds_up(values: Any, inside: Any, periods: Any) -> bool:
+    own, others = np.bincount(periods, values * inside), np.bincount(periods, values * ~inside)
+    errors = abs(own - others)
+    fits = errors < CLOSE * own
+    sizes, first = np.unique(own[fits], return_index=True)  # a sum that repeats counts once
+    # The first digit is for free, because the group was chosen for its size.
+    digits = np.log10(np.maximum(1, sizes / (1 + 2 * errors[fits][first]) / 5)).sum()
+    needed = BEYOND_CHANCE + 1 if len(sizes) == 1 or errors.max() > 0.5 else 2
+    return bool(fits.sum() >= 0.8 * np.count_nonzero(own) and digits >= needed)

@@ -1,0 +1,126 @@
+"""No row that may be data vanishes unasked, and no row that contains others counts unasked."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+np = pytest.importorskip("numpy", reason="needs the extra shares")
+pytest.importorskip("pyarrow", reason="needs the extra shares")
+
+from quorate.errors import BadTable  # noqa: E402
+from quorate.products.shares.client.tables import table  # noqa: E402
+
+TOWNS = {2029: [4127, 2093, 871], 2030: [4211, 2150, 902], 2031: [4302, 2177, 955]}
+PARTS = [(name, year, value) for year, row in TOWNS.items() for name, value in zip("abd", row, strict=True)]
+LAND = [("c", year, sum(row)) for year, row in TOWNS.items()]
+
+
+@pytest.fixture(autouse=True)
+def in_own_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+def values(lines: str, name: str = "v", **options: Any) -> list[float]:
+    Path("t.csv").write_text(lines.replace("/", "\n"))
+    return table("t.csv", **options)[name].values.tolist()
+
+
+def by_year(rows: Iterable[tuple[str, int, int]]) -> str:
+    return "key,year,v/" + "/".join("{},{},{}".format(*row) for row in rows)
+
+
+@pytest.mark.parametrize(
+    ("lines", "right"),
+    [
+        ("key,v,in,w,in/a,2010,CHF,1990,CHF/b,31,CHF,14,CHF", [2010, 31]),
+        ("key,v,w/,1750,2050/b,31,14", [1750, 31]),
+        ("key,v,w/a,31,14//b,2150,1650/c,7,9", [31, 2150, 7]),
+        ("key,v,w/a,31,y/b,14,y/Gate: 2, 9,y", [31, 14, 9]),
+        ("key,v/a,3.1/b,1.4/Grand Total,2.6", [3.1, 1.4]),
+        ("key,v,w,y,q/Ort,Alter,Lohn,Miete,Zins/a,31,1,2,3/b,14,4,5,6", [31, 14]),
+        ("sex,v/" + "Total,3/" * 6 + "Men,2", [3] * 6 + [2]),
+        ("key,v/" + "a,3/" * 11 + "Alle,4/" + "b,5/" * 11, [3] * 11 + [4] + [5] * 11),
+        ("key,v/a,31/b,(2)/c,(14)/2) Restated", [31, -2, -14]),
+    ],
+)
+def test_clear_rows_need_no_option(lines: str, right: list[float]) -> None:
+    assert values(lines) == right
+
+
+@pytest.mark.parametrize(
+    ("lines", "option", "value", "right"),
+    [
+        ("key,v,w/,1950,2000/b,31,14", "header_row", 1, [1950, 31]),
+        ("key,v,w/a,open,late/b,31,1/c,14,5", "missing", "drop-text", [31, 14]),
+        ("key,v/a,31/b,(2)/c,14/2) Under half a ton", "missing", "drop-text", [31, 14]),
+        ("key,v,note/a,31,y/b,14", "missing", "drop", [31, 14]),
+        ("key,v/Few,2/Most,6/All,8", "totals", "keep", [2, 6, 8]),
+        ("key,v/a,31/b,14/Total,20", "totals", "drop", [31, 14]),
+        ("key,v/a,31/b,14/Sum,45/c,7/d,9/Sum,16/Total,61/Change,4", "totals", "drop", [31, 14, 7, 9]),
+        ("v/8405/" + "1100/1300/" * 3 + "1201", "totals", "drop", [1100, 1300] * 3 + [1201]),
+    ],
+)
+def test_unclear_rows_name_their_option(lines: str, option: str, value: Any, right: list[float]) -> None:
+    with pytest.raises(BadTable, match=f"--{option.replace('_', '-')} {value}"):
+        values(lines)
+    assert values(lines, **{option: value}) == right
+
+
+@pytest.mark.parametrize("lines", ["key,v,w/a,31,1//b,2010,2020/c,7,9", "key;v/a;31;1/b;2010;2/c;7;9"])
+def test_columns_by_number_have_every_row(lines: str) -> None:
+    with pytest.raises(BadTable, match="--header-row 0 --missing drop-text"):
+        values(lines)
+    assert values(lines, "2", header_row=0, missing="drop-text") == [31, 2010, 7]
+
+
+def test_a_firm_named_total_is_never_dropped() -> None:
+    assert values("key,v/a,310/b,140/Total,70", totals="drop") == [310, 140, 70]
+
+
+def test_a_short_row_whose_numbers_may_have_moved_is_no_gap() -> None:
+    with pytest.raises(BadTable, match=r"row 3.*add a separator"):
+        values("key,v,w/a,3,140/b,250/c,4,170", missing="drop")
+    assert values("key,v,w/a,3,140/b,5/c,4/d,1", missing="drop") == [3, 5, 4, 1]
+
+
+def test_a_row_with_numbers_is_the_header_for_who_calls_a_column_by_it() -> None:
+    lines = "size,2,40/a,31,7/b,14,9"
+    assert values(lines, "40") == [7, 9]
+    for ask in (lambda: values(lines, "2"), lambda: values(lines), lambda: list(table("t.csv"))):
+        with pytest.raises(BadTable, match="--header-row 0"):
+            ask()
+
+
+@pytest.mark.parametrize("order", [lambda row: row, lambda row: (row[1], row[0]), lambda row: row[2] % 7])
+def test_a_label_that_is_the_sum_of_the_others_is_found_in_any_order(order: Any) -> None:
+    lines = by_year(sorted(PARTS + LAND, key=order))
+    with pytest.raises(BadTable, match="--totals drop"):
+        values(lines)
+    assert values(lines, totals="drop") == [row[2] for row in sorted(PARTS, key=order)]
+
+
+def test_a_second_breakdown_goes_with_its_total() -> None:
+    towns = [41273, 20931, 8713, 5519, 30011, 7207, 9341]
+    parts = [("town", 2030, value) for value in towns]
+    total, split = ("Total", 2030, sum(towns)), [("hills", 2030, 50021), ("plains", 2030, sum(towns) - 50021)]
+    assert values(by_year([total, *parts, total, *parts, total, *split, *parts]), totals="drop") == towns * 3
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        "key,v/Fruit,31/of which pears,14/Nuts,9",
+        "code,v/0,933801/01,412700/0101,5/0102,200300/02,521101/0201,9/0202,310000",
+        by_year(sorted(PARTS + LAND + [(f"{name}1", *rest) for name, *rest in PARTS])),
+        "v/70/9338/9338/4127/5211/15/16/8094/8094/2093/6001/17/18/7472/7472/3301/4171/19/6520/6520/2511/4009/20",
+    ],
+)
+def test_rows_that_contain_one_another_unclearly_can_only_be_kept(lines: str) -> None:
+    for totals in (None, "drop"):
+        with pytest.raises(BadTable, match="one level"):
+            values(lines, totals=totals)
+    assert len(values(lines, totals="keep")) == lines.count("/")
