@@ -23,6 +23,14 @@ def require_within(name: str, **counts: int) -> None:
             raise TooLarge(f"holds {count:,} {unit} or more", field=name, limit=f"{LIMITS[unit]:,} {unit}", fix=SMALLER)
 
 
+def _count(sign: str, block: bytes) -> int:
+    data = np.frombuffer(block, np.uint8)
+    found = data == ord(sign)
+    if sign == " ":  # a run of spaces counts once
+        found = found[1:] & (data[:-1] > ord(" "))
+    return int(np.count_nonzero(found))
+
+
 def require_text_within(name: str, blocks: Iterable[bytes], separator: str = ",") -> None:
     """Counts line ends and separators, one block at a time."""
     counts: Counter[str] = Counter()
@@ -30,13 +38,7 @@ def require_text_within(name: str, blocks: Iterable[bytes], separator: str = ","
     for block in blocks:
         if len(block) >= ROW_BYTES_MAX and b"\n" not in block and b"\r" not in block:
             raise TooLarge("a row does not end", field=name, limit=f"{ROW_BYTES_MAX:,} bytes", fix="give a table")
-        data = np.frombuffer(block, np.uint8)
-        for sign in {*"\n\r", *signs}:
-            if sign.encode() in block:
-                found = data == ord(sign)
-                if sign == " ":  # a run of spaces parts two cells
-                    found = found[1:] & (data[:-1] > ord(" "))
-                counts[sign] += int(np.count_nonzero(found))
+        counts.update({sign: _count(sign, block) for sign in {*"\n\r", *signs} if sign.encode() in block})
         rows = max(counts["\n"], counts["\r"])
         cells = rows + max(counts[sign] for sign in signs)
         require_within(name, rows=rows - 1, cells=cells, columns=cells // (rows + 1))
