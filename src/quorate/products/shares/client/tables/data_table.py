@@ -47,7 +47,7 @@ class DataTable(Mapping[str, Column]):
         self.name = name
         self._source = source
         self._options = options
-        self._header_doubt = getattr(source, "header_doubt", None)
+        self._header_doubt = source.header_doubt
         self._names = [title for title in source.names if title]
         self._indexes: dict[str, list[int]] = {}
         for index, title in enumerate(source.names):

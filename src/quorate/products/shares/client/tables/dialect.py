@@ -70,13 +70,15 @@ def _fit(rows: list[list[str]]) -> int:
 
 def _heads(sign: str, sample: str) -> bool:
     """A sign that only joins lists inside the cells of a comma file is missing from the header."""
+    if sign == ",":
+        return True
     above = sample[: sample.rfind("\n", 0, sample.index(sign)) + 1]
     commas = Dialect(",")
     rows, count = commas.first_rows(sample), len(commas.first_rows(above))
     widths = {len(row) for row in rows[max(count - 1, 0) : count + 5]}
     first, *others = [list(map(kind_of, row)) for row in Dialect(sign).first_rows(sample[len(above) :])[:2]] or [[]]
     is_header = Kind.NUMBER not in first and any(kinds.count(Kind.NUMBER) > 1 for kinds in others)
-    return is_header or sign == "," or not count or len(widths) > 1 or widths == {1}
+    return is_header or not count or len(widths) > 1 or widths == {1}
 
 
 def _is_one_column(sample: str, options: ReadingOptions) -> bool:

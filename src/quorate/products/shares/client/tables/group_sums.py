@@ -29,22 +29,20 @@ def summing_group(sums: RowSums, keys: Sequence[TextColumn], left: Any, has_numb
     rows = np.flatnonzero(left & has_number)
     if len(rows) < 6:
         return None
-    for column, unit in zip(sums.columns, sums.units[:, 0], strict=True):
-        values = column if len(rows) == sums.height else column[rows]
-        for inside in _candidates(values, rows, keys, has_number):
-            own, others = values[inside].sum(), values[~inside].sum()
-            if own <= 0 or others < own / 2:
-                continue
-            # 100 + 200 = 300 is as likely as 1 + 2 = 3.
-            step = unit * max(1, np.gcd.reduce(np.rint(np.minimum(abs(values) / unit, 2.0**62)).astype(np.int64)))
-            times = max(1, round(others / own))
-            has_parts = np.count_nonzero(values[~inside]) >= 1.5 * times * np.count_nonzero(values[inside])
-            is_close = has_parts and times <= TIMES_MAX and abs(others - times * own) <= 3 * CLOSE * own
-            weighted = np.where(inside, values, values / times) / step
-            if is_close and any(_adds_up(weighted, inside, one) for one in _periods(inside, rows, keys)):
-                return Group(rows[inside], times > 1)
-            if has_parts and own > 10**5 * step and _is_one_level(values / step, inside, rows, keys):
-                return Group(rows[inside], True)
+    for values, unit, inside in _candidates(sums, rows, keys, has_number):
+        own, others = values[inside].sum(), values[~inside].sum()
+        if own <= 0 or others < own / 2:
+            continue
+        # 100 + 200 = 300 is as likely as 1 + 2 = 3.
+        step = unit * max(1, np.gcd.reduce(np.rint(np.minimum(abs(values) / unit, 2.0**62)).astype(np.int64)))
+        times = max(1, round(others / own))
+        has_parts = np.count_nonzero(values[~inside]) >= 1.5 * times * np.count_nonzero(values[inside])
+        is_close = has_parts and times <= TIMES_MAX and abs(others - times * own) <= 3 * CLOSE * own
+        weighted = np.where(inside, values, values / times) / step
+        if is_close and any(_adds_up(weighted, inside, one) for one in _periods(inside, rows, keys)):
+            return Group(rows[inside], times > 1)
+        if has_parts and own > 10**5 * step and _is_one_level(values / step, inside, rows, keys):
+            return Group(rows[inside], True)
     return None
 
 
@@ -59,19 +57,22 @@ def _is_one_level(values: Any, inside: Any, rows: Any, keys: Sequence[TextColumn
     return False
 
 
-def _candidates(values: Any, rows: Any, keys: Sequence[TextColumn], has_number: Any) -> Iterator[Any]:
-    """Masks of the rows that share a label, or a heading above them, with the largest value."""
-    top = int(values.argmax())
+def _candidates(sums: RowSums, rows: Any, keys: Sequence[TextColumn], has_number: Any) -> Iterator[tuple[Any, ...]]:
+    """A column, its unit, and a mask of the rows that share a label or a heading with its largest value."""
+    columns = sums.columns if len(rows) == sums.height else sums.values(rows)
+    tops = [values.argmax() for values in columns]
     # A sample saves time. Even steps could meet the same label each time.
-    sample = np.union1d((np.arange(2 * SAMPLE_ROWS) * GOLDEN_RATIO % 1 * len(rows)).astype(int), top)
-    some = values[sample]
-    for key in keys:
-        own = some[key.take(rows[sample]).equals(int(np.searchsorted(sample, top)))]
-        if 2 * TIMES_MAX * own.sum() > some.sum() and own.mean() > 1.2 * some.mean():
-            yield key.equals(rows[top])[rows]
-    if not has_number.all():
-        sections = np.cumsum(~has_number)[rows]
-        yield sections == sections[top]
+    sample = np.union1d((np.arange(2 * SAMPLE_ROWS) * GOLDEN_RATIO % 1 * len(rows)).astype(int), tops)
+    labels = [key.take(rows[sample]).distinct()[1] for key in keys]
+    sections = None if has_number.all() else np.cumsum(~has_number)[rows]
+    for values, unit, top in zip(columns, sums.units[:, 0], tops, strict=True):
+        some, at = values[sample], np.searchsorted(sample, top)
+        for key, codes in zip(keys, labels, strict=True):
+            own = some[codes == codes[at]]
+            if 2 * TIMES_MAX * own.sum() > some.sum() and own.mean() > 1.2 * some.mean():
+                yield values, unit, key.equals(rows[top])[rows]
+        if sections is not None:
+            yield values, unit, sections == sections[top]
 
 
 def _periods(inside: Any, rows: Any, keys: Sequence[TextColumn]) -> Iterator[Any]:

@@ -24,6 +24,8 @@ class Source(ABC):
     """Ends a refusal if the file has other tables."""
     is_plain = True
     seeks_totals = True
+    header_doubt: BadTable | None = None
+    """The header may be data. This is the refusal, unless the user calls a column by its name there."""
 
     def __init__(self) -> None:
         self._numbers: dict[int, Numbers] = {}

@@ -20,6 +20,7 @@ _FLAG = (
     r"(?:\s+(?!bn|cr|dr|db|ns|us|sec)[bcdefinprsuv]{1,3}|\s+[EPR]|\s*\([a-jn-su-zEPR]\)|\s*\[(?![kmKM]\])[\w ,]{1,12}\]"
     r"|\s*(?:[*†‡]{1,3}|\(\*+\)|⁽?[¹²³⁴-⁹][⁾)]|[ᵃᵇᶜᵈᵉᵖʳᴱ])|\s+\(?\d\))"
 )
+_PLAIN = re.compile(r"-?[0-9]+(?:[.,][0-9]+)?")
 _NUMBER = re.compile(
     rf"""\s*(?:'|=")?(?P<before>(?:[{_MINUS}+(]\s*)?(?:(?P<currency>{_CURRENCY})\s*)?[{_MINUS}+(]?)"""
     r"(?P<digits>[.,]?[0-9](?:[0-9.,]|['’ \xa0\u202f\u2009](?=[0-9]{3}))*)(?P<power>[eE][-+]?[0-9]{1,3})?"
@@ -103,6 +104,6 @@ def kind_of(cell: str) -> Kind:
     cell = cell.strip()
     if not cell:
         return Kind.EMPTY
-    if re.fullmatch(r"-?[0-9]+(?:[.,][0-9]+)?", cell) or spelling_of(cell):
+    if _PLAIN.fullmatch(cell) or spelling_of(cell):
         return Kind.NUMBER
     return Kind.GAP if is_gap(cell) else Kind.TEXT

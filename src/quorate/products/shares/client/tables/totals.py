@@ -57,9 +57,9 @@ def totals_of(
     doubtful[_unnamed(sums, ~(sure | doubtful)) if grouped else unnamed] = True
     doubtful[_second_breakdowns(sums, sure | doubtful)] = True
     left = has_number & ~(sure | doubtful)
-    if np.array_equal(left, has_number):
-        doubtful[sums.near_total(np.flatnonzero(left))] = True
     rows = np.flatnonzero(left)
+    if np.array_equal(left, has_number):
+        doubtful[sums.near_total(rows)] = True
     nested += [row for row in parents if left[row] and _holds_next(sums, row, rows)]
     nested = [row for row in nested if left[row]] or sums.containing(rows)
     masks = (sure, doubtful & ~sure, named & ~sure & ~doubtful)
