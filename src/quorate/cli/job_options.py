@@ -67,7 +67,7 @@ OPTION_OF_FIELD = {
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
-class ReadingOptions:
+class TableFileOptions:
     """The options that say how the file of a table is read, by one owner or by several."""
 
     decimal: Annotated[str, Parameter(group=TABLES)] = ""
@@ -91,7 +91,7 @@ class ReadingOptions:
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
-class TableOptions(ReadingOptions):
+class TableOptions(TableFileOptions):
     """Also what the columns hold. With several owners, the proposal says that."""
 
     places: Annotated[tuple[str, ...], Parameter(group=TABLES)] = ()

@@ -142,8 +142,8 @@ class WholeNumber(Expression):
 
 
 class ConditionList:
-    """Asks many conditions in one call, which is eight times as fast. One fault spoils the whole list: then each
-    condition is asked alone."""
+    """Asks many conditions of edition 1 in one call, which is eight times as fast. One fault spoils the whole list:
+    then each condition is asked alone."""
 
     def __init__(self, conditions: Sequence[Condition]) -> None:
         self._conditions = tuple(conditions)
@@ -160,7 +160,7 @@ class ConditionList:
 
 
 class FirstYes:
-    """Finds the first yes among `conditions` in one call, and asks none after it. Those from `all_from` on are all
+    """Finds the first yes among `conditions`, and asks none after it. Those from `all_from` on are all
     asked, so that a fault of any of them shows."""
 
     def __init__(self, conditions: Sequence[Condition], all_from: int) -> None:

@@ -118,6 +118,7 @@ def test_a_draft_is_read_as_it_will_be_signed_and_a_signed_clause_stays(tmp_path
     signatures_path(file).write_bytes(sign(CLAUSE_TYPE, data, authority("a")).to_bytes())
     assert clause_with_edition(file, data) == data
     assert answer(read_draft(file, data, []), facts) is answer(read_clause(data, unbound=[]), facts) is False
+    assert clause_with_edition(file, data + b"# edited\n") == data + b"# edited\n"
     assert "edition 1" in edition_notes(read_draft(file, data, []), data)[0]
     with pytest.raises(BadText, match="conditions"):
         read_clause(b"conditions = 3\n" + data, unbound=[])

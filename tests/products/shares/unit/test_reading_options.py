@@ -10,10 +10,10 @@ from types import SimpleNamespace
 import pytest
 
 import quorate.shares as qs
-from quorate.cli.job_options import FOR_READING, ReadingOptions
+from quorate.cli.job_options import FOR_READING, TableFileOptions
 from quorate.cli.main import main
 from quorate.errors import BadTable, InvalidField, OwnerShape
-from quorate.products.shares.cli.arguments import keys_of, levels_of, titles_of
+from quorate.products.shares.cli.arguments import argument_of, keys_of, levels_of, titles_of
 from quorate.products.shares.client.owners.inputs import numbers_of, opened
 from quorate.products.shares.client.tables import Column
 from quorate.products.shares.client.tables.options import ReadingKeywords
@@ -29,7 +29,7 @@ def asked_for(*, is_average: bool) -> SimpleNamespace:
 
 
 def test_each_keyword_of_a_table_is_an_option() -> None:
-    names = {field.name for field in dataclasses.fields(ReadingOptions)}
+    names = {field.name for field in dataclasses.fields(TableFileOptions)}
     assert names == set(FOR_READING) == ReadingKeywords.__optional_keys__
 
 
@@ -75,3 +75,10 @@ def test_names_keys_and_levels_as_people_type_them() -> None:
     assert titles_of(table, 'b, "a,b"') == ["b", "a,b"]
     assert keys_of(table, "name", "Zo\u00eb")[1].integers == 1
     assert levels_of("0.5, 99.9%") == [0.5, 0.999]
+
+
+def test_an_argument_with_marks_for_thousands_is_refused() -> None:
+    assert [argument_of("x", text) for text in ("1_000", "1.125", "100,200")] == [1000, 1.125, [100, 200]]
+    for text in ("1.000", "52,000", "1,250,000.50"):
+        with pytest.raises(InvalidField, match="ambiguous"):
+            argument_of("x", text)

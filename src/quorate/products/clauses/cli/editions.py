@@ -19,14 +19,19 @@ _MEANING = "so 3 / 4 is 0.75, and int(3 / 4) is 0"
 
 def read_draft(file: Path, data: bytes, unbound: list[str]) -> Clause:
     """The clause with the meaning that it will have after `clause sign`."""
-    return read_clause(data, str(file), unbound, 1 if _is_signed(file, data) else NEWEST_EDITION)
+    if _is_signed(file, data):
+        return read_clause(data, str(file), unbound)
+    clause = read_clause(data, str(file), unbound, NEWEST_EDITION)
+    # Signing has written the digests of its files. So this is a copy or an edit of a text that divided whole numbers.
+    was_signed = bool(clause.files) or kept_signatures(file) is not None
+    return read_clause(data, str(file), []) if was_signed and _divides(clause) else clause
 
 
 def clause_with_edition(file: Path, data: bytes) -> bytes:
     clause = read_draft(file, data, [])
     if not _lacks_line(clause, data):
         return data
-    if any(each.calls("/") for each in clause.expressions):
+    if _divides(clause):
         render.note(f"{file} gets `{LINE}`, {_MEANING}")
     return _with_line(data)
 
@@ -52,6 +57,10 @@ def edition_notes(clause: Clause, data: bytes) -> list[str]:
         if any(each.calls("*", "/") for each in (step.amount, *step.values) if each):
             notes.append(f"step {step.name} computes exactly, and drops a fraction that is left at the end")
     return notes
+
+
+def _divides(clause: Clause) -> bool:
+    return any(each.calls("/") for each in clause.expressions)
 
 
 def _is_signed(file: Path, data: bytes) -> bool:

@@ -28,7 +28,7 @@ FRAMEWORKS = ("bottle", "django", "falcon", "flask", "flask_cors", "flask_login"
 ASYNC_FRAMEWORKS = ("aiohttp", "fastapi", "litestar", "quart", "sanic", "starlette")
 _FACTORIES = ("create_app", "make_app")
 _GUARD = "_quorate_late_errors"
-_TAKES_ERROR = re.compile(rb"exc_info\(\)|__traceback__")
+_TAKES_ERROR = re.compile(rb"exc_info\(\)|__traceback__|\(type\(\w+\),")
 _FILE_NAME = re.compile(r"\w[\w./-]{0,200}\.(sql|html|css|js|txt|md|csv|json|svg|png|jpg|ico)")
 
 

@@ -6,13 +6,14 @@ import contextlib
 import csv
 import json
 import math
+import re
 import unicodedata
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
 from quorate import shares as qs
-from quorate.cli.job_options import FOR_READING, ReadingOptions, TableOptions
+from quorate.cli.job_options import FOR_READING, TableFileOptions, TableOptions
 from quorate.errors import InvalidField
 from quorate.files.saved_text import read_text
 from quorate.model.units import MIB
@@ -61,6 +62,13 @@ def value_of(text: str) -> Any:
     return [value_of(part.strip()) for part in text.removesuffix(",").split(",")] if "," in text else text
 
 
+def argument_of(name: str, text: str) -> Any:
+    """`value_of`, unless the marks may group thousands."""
+    if re.fullmatch(r"-?[1-9]\d{0,2}(\.000|(,\d{3})*,0\d\d(,\d{3})*(\.\d+)?)", text.strip()):
+        raise InvalidField("its value is ambiguous", field=name, fix="write 1000 or 1_000, 1.0, or a list as [1, 0]")
+    return value_of(text)
+
+
 def numbers_of(text: str, option: str) -> list[float]:
     numbers = [value_of(part) for part in names_of(text)]
     if not all(type(number) in (int, float) and abs(number) < math.inf for number in numbers):
@@ -76,7 +84,7 @@ def levels_of(text: str) -> list[float]:
     return levels
 
 
-def reading_of(options: ReadingOptions) -> dict[str, Any]:
+def reading_of(options: TableFileOptions) -> dict[str, Any]:
     """The keywords of `qs.table` that are given."""
     return {name: getattr(options, name) for name in FOR_READING if getattr(options, name) not in (None, "")}
 
@@ -102,8 +110,9 @@ def secrets_of(
         table.state(_of(table, places), _of(table, ranges), _of(table, listed))
     secrets = {}
     for name, text in values.items():
-        secrets[name] = column_of(value_of(text), name, places.get(name, usual), ranges.get(name))
-        require_weights_kept(secrets[name], value_of(text))
+        value = argument_of(name, text)
+        secrets[name] = column_of(value, name, places.get(name, usual), ranges.get(name))
+        require_weights_kept(secrets[name], value)
     return tables, secrets
 
 

@@ -15,7 +15,7 @@ from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import PAID, WORLD, Kind, epilogue
-from quorate.cli.job_options import ReadingOptions
+from quorate.cli.job_options import TableFileOptions
 
 if TYPE_CHECKING:
     from quorate.cli.option_cache import PreparedApp
@@ -130,7 +130,7 @@ def _show(reading: ProposalReading) -> None:
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
-class OwnerOptions(ReadingOptions):
+class OwnerOptions(TableFileOptions):
     """How an owner joins."""
 
     yes: bool = False
@@ -208,7 +208,7 @@ def _ask(name: str, output: OutputOptions) -> None:
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
-class GatherOptions(ReadingOptions):
+class GatherOptions(TableFileOptions):
     """How a proposer waits and pays."""
 
     wait: float = 300

@@ -18,7 +18,7 @@ from quorate.cli.usage_errors import WrongUsage
 from quorate.errors import ContradictoryOptions, WrongArguments
 from quorate.model.job import PARTS
 from quorate.products.shares.cli import function_call
-from quorate.products.shares.cli.arguments import named, secrets_of, value_of
+from quorate.products.shares.cli.arguments import argument_of, named, secrets_of
 from quorate.products.shares.cli.function_call import ReadyCall, previewed, ready
 from quorate.products.shares.cli.scripts import as_script, function_in
 from quorate.products.shares.client.program import SharesProgram
@@ -110,5 +110,5 @@ def _bound(path: Path, options: JobOptions) -> tuple[SharesProgram, dict[str, An
     if faults:
         fix = "give each one once: --file NAME=TABLE, --secret NAME=value, or --arg NAME=value, which operators see"
         raise WrongArguments(faults[0], field=f"{title}({', '.join(parameters)})", fix=fix)
-    values = {name: value_of(text) for name, text in public.items()}
+    values = {name: argument_of(name, text) for name, text in public.items()}
     return program, dict(zip(names, tables, strict=True)) | secrets | values
