@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -68,6 +69,13 @@ def test_the_templates_are_clauses_and_the_flood_gives_the_numbers_of_its_story(
             out := subprocess.check_output([sys.executable, f"{name}.py"], cwd=tmp_path)
         )
         assert json.loads(out)[key] == wanted
+
+
+def test_a_new_clause_that_divides_is_signed_with_exact_numbers(typed: Typing) -> None:
+    file = Path("flood.toml")
+    file.write_text(re.sub(r"(?m)^when = .*", 'when = "1 / 2 > 0"', re.sub(r"(?m)^conditions.*", "", file.read_text())))
+    assert "gets `conditions = 2`" in typed("clause sign flood.toml --as office").stderr
+    assert read_clause(file.read_bytes()).edition == 2
 
 
 def test_signatures_bind_the_text_and_its_programs(typed: Typing) -> None:

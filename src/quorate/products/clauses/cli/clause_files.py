@@ -290,7 +290,7 @@ def _completed(file: Path, data: bytes, home: Path, *, pin: bool) -> bytes:
         make, value = ("cover new", "ID") if word in contracts else ("key new", "did:...")
         fix = f'write {word} = "{value}" under [names], or make it here: quorate {make} {word}'
         raise errors.BadText(f"{word} stands for nothing", field=f"{file}: names", fix=fix)
-    completed = clause_with_edition(file, pinned(data, names, digests, str(file)))
+    completed = pinned(clause_with_edition(file, data), names, digests, str(file))
     for path, content in lists.items():
         write_whole(file.parent / path, content, secret=False, field="file")
         render.note(f"wrote {path}; pass it on with the clause")
