@@ -42,6 +42,8 @@ def by_year(rows: Iterable[tuple[str, int, int]]) -> str:
         ("key,v,w/a,31,y/b,14,y/Gate: 2, 9,y", [31, 14, 9]),
         ("key,v/a,3.1/b,1.4/Grand Total,2.6", [3.1, 1.4]),
         ("key,v,w,y,q/Ort,Alter,Lohn,Miete,Zins/a,31,1,2,3/b,14,4,5,6", [31, 14]),
+        ("key,v,w/1,2,3/a,31,5/b,14,9/c,7,1", [31, 14, 7]),
+        ("key,v/a,31/b,14/Carried forward,45/Brought forward,45/c,7/Total,52", [31, 14, 7]),
         ("sex,v/" + "Total,3/" * 6 + "Men,2", [3] * 6 + [2]),
         ("key,v/" + "a,3/" * 11 + "Alle,4/" + "b,5/" * 11, [3] * 11 + [4] + [5] * 11),
         ("key,v/a,31/b,(2)/c,(14)/2) Restated", [31, -2, -14]),
@@ -61,6 +63,16 @@ def test_clear_rows_need_no_option(lines: str, right: list[float]) -> None:
         ("key,v/Few,2/Most,6/All,8", "totals", "keep", [2, 6, 8]),
         ("key,v/a,31/b,14/Total,20", "totals", "drop", [31, 14]),
         ("key,v/a,31/b,14/Sum,45/c,7/d,9/Sum,16/Total,61/Change,4", "totals", "drop", [31, 14, 7, 9]),
+        ("key,v/East,45/a,31/b,14/West,16/a,7/b,9/Grand Total,61", "totals", "drop", [31, 14, 7, 9]),
+        ("key,v/a,31/b,14/c,7//Number of records,3", "totals", "drop", [31, 14, 7]),
+        (
+            "key,v,w,y,q/f,3100,920,1500,770/m,1400,810,2600,650/town,4520,1738,4117,1427",
+            "totals",
+            "drop",
+            [3100, 1400],
+        ),
+        ("key,v,w,y,/a,31,1,2,/b,14,/c,7,/d,9,/e,2,5,6,", "missing", "drop", [31, 14, 7, 9, 2]),
+        (by_year([("a", 2028, 3000), *LAND, *PARTS]), "totals", "drop", [3000, *(row[2] for row in PARTS)]),
         ("v/8405/" + "1100/1300/" * 3 + "1201", "totals", "drop", [1100, 1300] * 3 + [1201]),
     ],
 )
@@ -124,3 +136,13 @@ def test_rows_that_contain_one_another_unclearly_can_only_be_kept(lines: str) ->
         with pytest.raises(BadTable, match="one level"):
             values(lines, totals=totals)
     assert len(values(lines, totals="keep")) == lines.count("/")
+
+
+def test_rows_that_give_twice_their_total_are_refused() -> None:
+    with pytest.raises(BadTable, match="seems to contain other rows"):
+        values("key,v/men,31/young,40/women,14/old,5/Total,45", totals="drop")
+
+
+def test_a_number_with_letters_is_not_called_text_to_drop() -> None:
+    with pytest.raises(BadTable, match="write the number alone"):
+        values("key,v/a,31/b,14 DR")

@@ -158,7 +158,7 @@ def _require_even_rows(grid: Grid, header: Header, rows: Any, name: str, options
         return
     short = rows[widths < needed]
     # Some programs never write the empty cells at the end of a row.
-    is_habit = len(short) > 2 and not last[widths >= width].any()
+    is_habit = len(short) > 2 and not grid.columns[needed - 1].take(rows[widths >= needed]).blanks().any()
     shifted = None if is_habit else next((at for at in short if _may_be_shifted(grid, header, at)), None)
     if shifted is None and (options.missing or not len(short)):
         return

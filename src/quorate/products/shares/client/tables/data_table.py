@@ -25,6 +25,7 @@ Stated = Mapping[str, Sequence[Any]]
 Result = TypeVar("Result")
 GAP_FIX = "fill it in; or leave out such rows with --missing drop, or count them as 0 with --missing zero"
 TEXT_FIX = "correct it, list the categories of this column, or leave out such rows with --missing drop-text"
+UNIT_FIX = "write the number alone, or list the categories of this column; --missing drop-text would lose such rows"
 
 
 class _Use(NamedTuple):
@@ -298,9 +299,11 @@ class DataTable(Mapping[str, Column]):
             # Text comes first, because its option deals with the gaps too.
             is_text = is_bad & ~numbers.gaps
             at = int((is_text if is_text.any() else is_bad).argmax())
-            said = what_is_wrong(self._source.cells(self._index(title))[rows[at]])
+            cell = self._source.cells(self._index(title))[rows[at]]
+            said = what_is_wrong(cell)
             said += f"; {is_bad.sum():,} of {len(rows):,} rows have no number" if is_bad.sum() > 1 else ""
-            raise BadTable(said, field=where(at), fix=TEXT_FIX if is_text.any() else GAP_FIX)
+            text_fix = UNIT_FIX if str(cell).strip()[:1].isdigit() else TEXT_FIX
+            raise BadTable(said, field=where(at), fix=text_fix if is_text.any() else GAP_FIX)
         return fixed_column(numbers, title, places, within, where)
 
     def _in_words(self, rows: Sequence[int]) -> str:

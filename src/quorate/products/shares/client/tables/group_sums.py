@@ -14,6 +14,8 @@ if TYPE_CHECKING:
 
 TIMES_MAX = 4
 CLOSE = 0.01
+UNMATCHED_MAX = 0.2
+"""Some years may have the parts without their total."""
 GOLDEN_RATIO = (1 + 5**0.5) / 2
 
 
@@ -37,7 +39,7 @@ def summing_group(sums: RowSums, keys: Sequence[TextColumn], left: Any, has_numb
         step = unit * max(1, np.gcd.reduce(np.rint(np.minimum(abs(values) / unit, 2.0**62)).astype(np.int64)))
         times = max(1, round(others / own))
         has_parts = np.count_nonzero(values[~inside]) >= 1.5 * times * np.count_nonzero(values[inside])
-        is_close = has_parts and times <= TIMES_MAX and abs(others - times * own) <= 3 * CLOSE * own
+        is_close = has_parts and times <= TIMES_MAX and abs(others - times * own) <= UNMATCHED_MAX * own
         weighted = np.where(inside, values, values / times) / step
         if is_close and any(_adds_up(weighted, inside, one) for one in _periods(inside, rows, keys)):
             return Group(rows[inside], times > 1)

@@ -88,7 +88,14 @@ class RowSums:
         return []
 
     def near_total(self, rows: Any) -> list[int]:
-        """A first or last row within a thousandth of the sum of many others. Its other cells may be of any kind."""
+        """A first or last row within a thousandth of the sum of many others; its other cells may be of any kind. Or
+        one that is within a hundredth in many columns, as if a small part were not listed."""
+        if 2 < len(rows) <= SAMPLE_ROWS:
+            for row in (rows[0], rows[-1]):
+                value, parts = self.values(row), self.values(rows[rows != row])
+                is_near = abs(value - parts.sum(axis=1)) + self.units[:, 0] < value / 100
+                if len(set(value[is_near & (parts.max(axis=1) < 0.9 * value)])) >= max(4, len(value) / 4):
+                    return [int(row)]
         for column, unit in zip(self.columns if len(rows) > 7 else (), self.units[:, 0], strict=False):
             values = column if len(rows) == self.height else column[rows]
             at = 0 if values[0] > values[-1] else -1
@@ -137,14 +144,14 @@ class RowSums:
                 return [int(row) for row in outer[: digits.argmax() + 1]]
         return []
 
-    def subtotals(self, rows: Any) -> list[int]:
+    def subtotals(self, rows: Any, digits_min: float = BEYOND_CHANCE) -> list[int]:
         """Those among `rows` that are each the sum of the rows next to them, all below or all above."""
         for ordered in (rows, rows[::-1]):
-            if found := self._heads(ordered[:SAMPLE_ROWS]):
-                return found if len(rows) <= SAMPLE_ROWS else self._heads(ordered)
+            if found := self._heads(ordered[:SAMPLE_ROWS], digits_min):
+                return found if len(rows) <= SAMPLE_ROWS else self._heads(ordered, digits_min)
         return []
 
-    def _heads(self, rows: Any) -> list[int]:
+    def _heads(self, rows: Any, digits_min: float) -> list[int]:
         values = self.values(rows)
         running = np.cumsum(values, axis=1)
         usable = np.flatnonzero((values >= 0).all(axis=1) & values.any(axis=1))
@@ -164,7 +171,8 @@ class RowSums:
                 covered += end - at + 1
                 free = end + 1
         strong = [at for at, digits in chain.items() if digits > 2 * BEYOND_CHANCE + np.log10(len(rows))]
-        is_pattern = covered >= 0.8 * len(rows) and sum(chain.values()) >= max(BEYOND_CHANCE, len(chain))
+        is_unlikely = not digits_min or sum(chain.values()) >= max(digits_min, len(chain))
+        is_pattern = covered >= 0.8 * len(rows) and is_unlikely
         return [int(rows[at]) for at in (chain if is_pattern else strong)]
 
 

@@ -14,11 +14,13 @@ _SUMS = (
     "|(?:zwischen|gesamt|end|jahres)summe|(?:ins)?gesamt|(?:gesamt|teil)?ergebnis|zusammen|eindtotaal|i ?alt|yhteensä"
     "|samtals|razem|ogółem|celkem|spolu|skupaj|ukupno|összesen|kokku|kopā|iš viso|toplam|jumlah|σύνολο|итого?|всего"
     "|всього|разом|общо|укупно|المجموع|[合総小總]?計|[合总小]计|総数|[합총소]?계|รวม"
+    "|(?:carried|brought) forward|übertrag"
 )
 _WHOLES = "all|alle|overall|ensemble|tous|todos|both sexes|ambos sexos|全国"
 _SUMMARIES = (
     "average|avg|mean|median|durchschnitt|mittelwert|moyenne|promedio|média|gemiddelde|średni[ae]|среднее|平均|ø"
     "|minimum|maximum|std|count|anzahl|rows|(?:end|anfangs)?saldo|(?:closing |opening )?balance|(?:konto)?stand"
+    "|number of (?:records|rows|entries)|(?:record|row) count"
 )
 _GRAND = "grand total|gesamtergebnis|gesamtsumme|total g[eé]n[eé]ral|total geral|eindtotaal|общий итог"
 _OF_WHICH = "of which|thereof|davon|darunter|dont|di cui|waarvan|varav|heraf|hvorav|w tym|z toho|в том числе|из них"

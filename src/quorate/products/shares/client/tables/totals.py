@@ -56,6 +56,10 @@ def totals_of(
     doubtful[grouped] = True
     doubtful[_unnamed(sums, ~(sure | doubtful)) if grouped else unnamed] = True
     doubtful[_second_breakdowns(sums, sure | doubtful)] = True
+    if len(last := np.flatnonzero(named & (sure | doubtful))) == 1:
+        subtotals, unexplained = _reconciled(sums, int(last[0]), np.flatnonzero(has_number & ~(sure | doubtful)))
+        doubtful[subtotals] = True
+        nested += unexplained
     left = has_number & ~(sure | doubtful)
     rows = np.flatnonzero(left)
     if np.array_equal(left, has_number):
@@ -64,6 +68,23 @@ def totals_of(
     nested = [row for row in nested if left[row]] or sums.containing(rows)
     masks = (sure, doubtful & ~sure, named & ~sure & ~doubtful)
     return Totals(*(np.flatnonzero(one).tolist() for one in masks))._replace(nested=sorted(set(nested)))
+
+
+def _reconciled(sums: RowSums, total: int, rows: Any) -> tuple[list[int], list[int]]:
+    """If the rows give a multiple of their total, as in a pivot table: the subtotals that explain it, or else the
+    largest row."""
+    if len(rows) < 4:
+        return [], []
+    value, parts = sums.values([total]), sums.values(rows)
+    is_amount = (parts.min(axis=1) >= 0) & (parts.max(axis=1) < value[:, 0])
+    for times in range(2, LEVELS_MAX):
+        if not is_amount.any() or not sums.agree(value, parts.sum(axis=1)[:, None] / times, len(rows))[is_amount].all():
+            continue
+        found = sums.subtotals(rows, digits_min=0)
+        if found and sums.digits(total, np.setdiff1d(rows, found)):
+            return found, []
+        return [], [int(rows[parts[is_amount][0].argmax()])]
+    return [], []
 
 
 def _holds_next(sums: RowSums, row: int, rows: Any) -> bool:
