@@ -9,7 +9,7 @@ from hashlib import sha384
 from pathlib import Path
 
 PACKAGE = Path(__file__).parents[1]
-FOLDERS = ("attestation", "crypto", "enclave", "execute", "language", "model", "mpc", "privacy")
+FOLDERS = ("attestation", "crypto", "enclave", "execute", "files", "language", "model", "mpc", "privacy")
 """With the files beside them, these have all that the enclave and its workers import of Quorate."""
 
 

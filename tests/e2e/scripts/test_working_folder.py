@@ -14,7 +14,7 @@ from quorate.errors import BadScript
 pytestmark = pytest.mark.slow
 
 IMPORTS = "import os, sys\nfrom pathlib import Path\n"
-WHERE = IMPORTS + "print(Path.cwd(), Path(__file__).resolve().parents[1], Path.home(), os.listdir())"
+WHERE = IMPORTS + "print(Path.cwd(), Path(__file__).resolve().parents[1], Path.home(), sorted(os.listdir()))"
 
 
 def saved(source, out=None, **request):
