@@ -118,7 +118,10 @@ def quote_of(data: bytes, family: HardwareFamily) -> IntelQuote:
     signature, key = proof.take(64), proof.take(64)
     if version > 3:
         _expect(proof, _QUOTING_REPORT)
-        proof = _last(proof)
+        outer, proof = proof, _last(proof)
+        # The length of the proof is not signed, so it must not reach into the zeros that may follow a quote.
+        if len(signed) + 4 + outer.at != whole.at:
+            raise MalformedEvidence("the lengths in the quote do not fit", fix="get the quote again")
     quoting = proof.take(SGX_BYTES)
     quoting_signature = proof.take(64)
     authentication = proof.sized(2)
