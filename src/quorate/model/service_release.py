@@ -7,10 +7,13 @@ from typing import Annotated, Literal
 import msgspec
 
 from quorate.model.codec import Part, Value
+from quorate.model.protocols import Since
 from quorate.model.units import KIB, MIB, Count, FuelAmount, Hash, KeyBytes, Ms, Node, Word
 from quorate.model.workspace import FILES_MAX, NAME_BYTES_MAX, FilePath
 
 TICK_MS_MIN = 20
+EDITION = 2
+"""The newest edition of the rules by which members run a release (docs/adr/0164)."""
 
 
 class FolderItem(Part, frozen=True):
@@ -33,7 +36,8 @@ class FolderListing(Value, frozen=True, tag="folder_listing"):
 class Release(Value, frozen=True, tag="release"):
     """`files` is the folder of the program. `entry` is `module:name` of a WSGI app, or the path of a WASI module; a
     site has none. `runtime` is the digest of a Python runtime, or missing. `memory_bytes` and `fuel` hold for one
-    request. With `every_ms`, the service gets a tick so often. `environment` has entries of the form NAME=value."""
+    request. With `every_ms`, the service gets a tick so often. `environment` has entries of the form NAME=value.
+    `migrate` is `module:function`, which runs once when a Python app of edition 2 takes over."""
 
     size_max = 32 * KIB
 
@@ -47,6 +51,8 @@ class Release(Value, frozen=True, tag="release"):
     state_bytes: Count
     every_ms: Ms
     label: Word
+    edition: Annotated[int, msgspec.Meta(ge=1, le=EDITION), Since(10)] = 1
+    migrate: Annotated[str, msgspec.Meta(max_length=256), Since(10)] = ""
 
 
 class ReleaseOrder(Value, frozen=True, tag="release_order"):

@@ -22,6 +22,8 @@ from quorate.products.services.runtime.runner_interface import AppCall, AppState
 START_FUEL = 6 * 10**10
 """For the import of a Python app."""
 REQUEST_FUEL_MIN, REQUEST_FUEL_MAX = 10**5, 10**11
+TAKEOVER_FUEL = REQUEST_FUEL_MAX
+"""For the import on the real state and the migration together."""
 ANSWER_BYTES_MAX = 8 * MIB
 _ENTRY = re.compile(r"[\w.-]+:[\w.]+(\(\))?", re.ASCII)
 

@@ -16,7 +16,10 @@ from quorate.model.web import WebReply, WebRequest
 
 class AppCall(msgspec.Struct, frozen=True):
     """One request. The app's clock shows `time_ms`, and its random numbers follow from `seed`. A read has the `number`
-    of the last message, and whatever it writes or sends is dropped."""
+    of the last message, and whatever it writes or sends is dropped.
+
+    A call that `is_start` is the takeover of a Python app of edition 2. It imports the app and runs the release's
+    `migrate`, with `TAKEOVER_FUEL`. Its request is not served. Any reply but 200 says in one line why it has failed."""
 
     request: WebRequest
     origin: MessageOrigin
@@ -24,6 +27,7 @@ class AppCall(msgspec.Struct, frozen=True):
     time_ms: int
     seed: bytes
     is_read: bool = False
+    is_start: bool = False
 
 
 class AppState(msgspec.Struct, frozen=True):
