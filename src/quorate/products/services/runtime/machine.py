@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import wasmtime
+from msgspec.structs import replace
 
 from quorate.crypto.digests import digest
 from quorate.errors import MalformedBytes, UserError
@@ -39,7 +40,7 @@ from quorate.model.workspace import NO_WORKSPACE, Workspace
 from quorate.products.services.runtime import cgi
 from quorate.products.services.runtime.file_tree import AppTree
 from quorate.products.services.runtime.memory_reset import AppImage
-from quorate.products.services.runtime.messages import START_FUEL, module_in
+from quorate.products.services.runtime.messages import START_FUEL, TAKEOVER_FUEL, module_in
 from quorate.products.services.runtime.runner_interface import AppCall, AppEnd, AppState
 
 HARNESS = Path(__file__).with_name("wsgi.py.txt").read_text("utf-8")
@@ -49,6 +50,13 @@ NO_OWN_SERVER = "FLASK_RUN_FROM_CLI=true"
 """With it, `app.run()` does nothing."""
 _MODULE = "__import__('sys').modules['_quorate_wsgi']"
 _BEGIN = f"{_MODULE} = type(__import__('sys'))('_quorate_wsgi'); exec({HARNESS!a}, vars({_MODULE})); {_MODULE}.begin"
+_SHIPPED = "__import__('sys').modules['_quorate_app.harness']"
+"""From edition 2 on, the release brings its harness: `products/services/guest/`."""
+_IMPORT_SHIPPED = (
+    "import sys; sys.dont_write_bytecode = True; sys.path.insert(0, '/app/.packages'); import _quorate_app.harness"
+)
+_AGAIN = b"\1"
+"""With this output, a shipped harness asks for the same call once more: on its present memory, without its writes."""
 
 
 class AppFailed(Exception):
@@ -88,11 +96,16 @@ class AppMachine(WasmtimeEngine):
         """The end of a request, and the sentence if the app has failed. Raises HostFault."""
         if refusal := cgi.refusal_of(call.request):
             return AppEnd(refusal, state), ""
-        visit, fuel = None, int(self._release.fuel)
+        visit, fuel = None, self._fuel(call)
         try:
             task, enter = self._wasi_request(call) if self._image is None else self._python_request(call, self._image)
             visit = self._visit(task, state, call.seed)
             ended = self._entered(visit, enter)
+            if self._asks_again(visit, ended):
+                spent = ended.fuel_used
+                visit = self._visit(replace(task, limits=replace(task.limits, fuel=fuel - spent)), state, call.seed)
+                ended = self._entered(visit, enter)
+                ended = replace(ended, fuel_used=spent + ended.fuel_used)
             fuel = ended.fuel_used
             return self._end(visit, ended, call, state), ""
         except GuestStopped as stop:
@@ -118,13 +131,10 @@ class AppMachine(WasmtimeEngine):
         """Imports the app, and yields the memory. Raises AppFailed and HostFault."""
         try:
             visit = self._begun()
-            modules = self._prepared(visit, "start()")
-            if visit.tree.state.is_read or visit.tree.tmp.entries or _has_open_files(visit):
-                visit = self._begun()
-                self._prepared(visit, f"preload({modules!a})")
-            self._prepared(visit, "finish()")
+            if self._release.edition == 1:
+                visit = self._imported_in_edition_1(visit)
         except GuestStopped as stop:
-            slow = f"its import takes more than {START_FUEL:,} fuel; does it loop, or start a server?"
+            slow = f"its import takes more than {self._fuel(None):,} fuel; does it loop, or start a server?"
             raise AppFailed(slow) if stop.status is RunStatus.OUT_OF_FUEL else self._failure(stop, None) from None
         except MalformedBytes as fault:
             raise AppFailed(f"the program cannot be used: {fault}") from None
@@ -134,6 +144,24 @@ class AppMachine(WasmtimeEngine):
         for at in range(0, self.memory.own.size, MIB):
             yield visit.session.read(at, min(MIB, self.memory.own.size - at))
         self._drop()
+
+    def _imported_in_edition_1(self, visit: AppVisit) -> AppVisit:
+        modules = self._prepared(visit, "start()")
+        if visit.tree.state.is_read or visit.tree.tmp.entries or _has_open_files(visit):
+            visit = self._begun()
+            self._prepared(visit, f"preload({modules!a})")
+        self._prepared(visit, "finish()")
+        return visit
+
+    def _asks_again(self, visit: AppVisit, ended: RunEnd) -> bool:
+        has_returned = ended.status is RunStatus.SUCCESS and not visit.session.ending
+        is_shipped = self._image is not None and self._release.edition > 1
+        return is_shipped and has_returned and visit.session.streams.output == _AGAIN
+
+    def _fuel(self, call: AppCall | None) -> int:
+        if call is None:
+            return START_FUEL if self._release.edition == 1 else TAKEOVER_FUEL
+        return TAKEOVER_FUEL if call.is_start else self._release.fuel
 
     def _wasi_request(self, call: AppCall) -> tuple[Task, Callable[[], int]]:
         if self._code is None:
@@ -160,14 +188,17 @@ class AppMachine(WasmtimeEngine):
             self._clean_bytes = self.memory.mapped_bytes
         self.memory.held_bytes, self.memory.refused = self._clean_bytes, False
         head = "\0".join(map("=".join, cgi.variables_of(call).items())).encode("latin-1")
-        source = f"{_MODULE}.serve({len(head)}, {len(call.request.body)}, {cgi.body_bytes_max(call)})"
+        harness = _MODULE if self._release.edition == 1 else _SHIPPED
+        source = f"{harness}.serve({len(head)}, {len(call.request.body)}, {cgi.body_bytes_max(call)})"
+        if call.is_start:
+            source = f"{harness}.start({self._release.migrate!a})"
         return self._task(call, head + call.request.body, NO_WORKSPACE), partial(self._turn, source)
 
     def _task(self, call: AppCall | None, stdin: bytes, workspace: Workspace) -> Task:
         """Without `call`, it is for the image."""
         limits = Limits(
             memory_bytes=self._release.memory_bytes,
-            fuel=self._release.fuel if call else START_FUEL,
+            fuel=self._fuel(call),
             output_bytes=HEADERS_BYTES_MAX + (cgi.body_bytes_max(call) if call else MIB),
             log_bytes=MESSAGE_LOG_BYTES_MAX,
         )
@@ -241,7 +272,8 @@ class AppMachine(WasmtimeEngine):
         release = self._release
         visit = self._visit(self._task(None, b"", NO_WORKSPACE), AppState(EMPTY_FOLDER, 0), encode(release))
         environment = (*self._runtime.environment, *ENVIRONMENT, NO_OWN_SERVER, *release.environment)
-        self._output(visit, self._entered(visit, partial(self._turn, f"{_BEGIN}({release.entry!a}, {environment!a})")))
+        begin = _BEGIN if release.edition == 1 else f"{_IMPORT_SHIPPED}; {_SHIPPED}.prepare"
+        self._output(visit, self._entered(visit, partial(self._turn, f"{begin}({release.entry!a}, {environment!a})")))
         return visit
 
     def _prepared(self, visit: AppVisit, call: str) -> str:
@@ -281,6 +313,9 @@ class AppMachine(WasmtimeEngine):
             RunStatus.NOT_GIVEN: "a service has no sockets; let the app answer as CGI does",
             RunStatus.NATIVE_STACK_OVERFLOW: "the stack of the app overflowed; its calls go too deep",
         }
+        if call and call.is_start:
+            what = f"the migration {release.migrate}" if release.migrate else "its import"
+            sentences[RunStatus.OUT_OF_FUEL] = f"{what} used up {TAKEOVER_FUEL:,} fuel; does it loop?"
         crashed = f"the app crashed with {stop.status.replace('_', ' ')}; its log may say why"
         why = stop.reason or sentences.get(stop.status, crashed)
         return AppFailed(why, 507 if stop.status is RunStatus.DISK_LIMIT else 500)

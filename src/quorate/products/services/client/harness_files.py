@@ -1,0 +1,16 @@
+"""The files of the harness, which travel with each Python app of edition 2."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from quorate.model.workspace import PACKAGES
+from quorate.products.services import guest
+
+HARNESS_PACKAGE = "_quorate_app"
+
+
+def harness_files() -> dict[str, bytes]:
+    """By their paths in the release."""
+    sources = sorted(Path(guest.__file__).parent.glob("*.py"))
+    return {f"{PACKAGES}{HARNESS_PACKAGE}/{source.name}": source.read_bytes() for source in sources}

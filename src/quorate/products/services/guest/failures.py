@@ -1,0 +1,63 @@
+"""Turns an exception into a traceback in the log, and one line with the fix."""
+
+from __future__ import annotations
+
+import sys
+import traceback
+
+from .paths import PROJECT, is_own
+
+FRAMES_MAX = 20
+NO_SOCKETS = "a service has no sockets, so let the visitor bring the data"
+_SOCKET_FILES = ("/socket.py", "/socketserver.py", "/http/client.py", "/urllib/request.py", "/smtplib.py")
+
+
+class Unsupported(BaseException):
+    """The app needs what a service lacks. Its text is the whole line. No framework takes it for an error of a view."""
+
+
+def for_owner(fault: BaseException) -> str:
+    """With the place and the text of the error."""
+    if isinstance(fault, Unsupported):
+        return str(fault)
+    _log(fault)
+    own = [(file, line) for file, line in _places(fault) if is_own(file)]
+    place = f"{own[-1][0].removeprefix(PROJECT)}, line {own[-1][1]}: " if own else ""
+    text = str(fault).strip().partition("\n")[0][:200]
+    return "; ".join(filter(None, [f"{place}{type(fault).__name__}: {text}".removesuffix(": "), _advice(fault)]))
+
+
+def for_visitor(fault: BaseException) -> str:
+    """The text of an error may hold secrets, so only the log has it."""
+    if isinstance(fault, Unsupported):
+        return str(fault)
+    _log(fault)
+    return f"the app failed with {type(fault).__name__[:60]}; {_advice(fault) or 'its log says where'}"
+
+
+def _log(fault: BaseException) -> None:
+    """The frames of the framework before the first line of the app say nothing to its author."""
+    places = _places(fault)
+    first = next((number for number, (file, _) in enumerate(places) if is_own(file)), 0)
+    sys.stderr.write("".join(traceback.format_exception(fault, limit=-min(FRAMES_MAX, len(places) - first))))
+
+
+def _places(fault: BaseException) -> list[tuple[str, int]]:
+    return [(frame.f_code.co_filename, line) for frame, line in traceback.walk_tb(fault.__traceback__)]
+
+
+def _advice(fault: BaseException) -> str:
+    text = str(fault).lower()
+    if isinstance(fault, MemoryError):
+        return "it needs more memory than its release allows"
+    if isinstance(fault, RecursionError):
+        return "its calls go too deep"
+    if "start new thread" in text or "support processes" in text:
+        return "a service has no threads or processes, so do the work in the request or in a tick"
+    if NO_SOCKETS in text or any(file.removesuffix("c").endswith(_SOCKET_FILES) for file, _ in _places(fault)):
+        return NO_SOCKETS
+    if "read-only file" in text or "readonly database" in text or "unable to open database" in text:
+        return "only the project's folder can be written, so use a path in it, and make its folders first"
+    if "no such table" in text or "no such column" in text or "has no column named" in text:
+        return "its database lacks a table or column, so serve it with --migrate MODULE:FUNCTION"
+    return ""
