@@ -11,11 +11,10 @@ from typing import Any, Literal, NamedTuple, TypeVar
 from starlette.datastructures import ImmutableMultiDict, UploadFile
 
 from quorate.client.client import Client
-from quorate.client.typed_numbers import whole_number
-from quorate.errors import InvalidField, NotAllowed, PolicyRefused, QuorateError
+from quorate.client.drafting.forms import Form
+from quorate.errors import NotAllowed, PolicyRefused, QuorateError
 
 Tone = Literal["good", "busy", "warn", "bad", "plain"]
-DIGITS_MAX = 18
 T = TypeVar("T")
 
 
@@ -64,31 +63,13 @@ PageAnswer = Page | Download | Elsewhere
 
 
 @dataclass(frozen=True)
-class PageRequest:
+class PageRequest(Form):
     """One request. `fields` are those of the query or the form, and of the path. `opened` has what is costly to find
     out about settled jobs; it outlasts the request."""
 
     client: Client
     fields: ImmutableMultiDict[str, str | UploadFile]
     opened: MutableMapping[str, Any]
-
-    def texts(self, name: str) -> list[str]:
-        return [value for value in self.fields.getlist(name) if isinstance(value, str)]
-
-    def text(self, name: str) -> str:
-        return "".join(self.texts(name)[-1:]).strip()
-
-    def number(self, name: str) -> int | None:
-        """None if the field is empty. It takes the spellings of the option with this name."""
-        if not (text := self.text(name)):
-            return None
-        if not 0 <= (number := whole_number(text, name)) < 10**DIGITS_MAX:
-            limit = f"{DIGITS_MAX} digits, not negative"
-            raise InvalidField(repr(text[:40]), field=name, limit=limit, fix="give a whole number")
-        return number
-
-    def files(self, name: str) -> list[UploadFile]:
-        return [value for value in self.fields.getlist(name) if isinstance(value, UploadFile) and value.filename]
 
 
 PageMaker = Callable[[PageRequest], Awaitable[PageAnswer]]

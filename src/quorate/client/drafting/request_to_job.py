@@ -302,7 +302,8 @@ def _module(request: RunRequest) -> Runnable:
 def python_runnable(request: RunRequest, script: Script | None = None) -> Runnable:
     """A checked script with what it imports. Without `script`, it is the program of the request."""
     script = script or script_of(request.program, request.arguments)
-    script = script._replace(project=None, is_alone=True) if request.is_uploaded else script
+    if request.is_uploaded:  # the folder of the uploads may lie below the current one
+        script = script._replace(path=Path(script.path).name, project=None, is_alone=True, is_uploaded=True)
     sent = [file.path for file in listed(request.files, request.folders)]
     read = read_script(script, sent, request.note)
     if is_open := has_lanes(request):

@@ -53,6 +53,11 @@ class Script(NamedTuple):
     also: tuple[Path | str, ...] = ()
     """Files and modules that it runs without an import, such as tests."""
     notebook: Notebook | None = None
+    is_uploaded: bool = False
+
+    @property
+    def lacks_starter(self) -> bool:
+        return self.is_alone and not self.is_uploaded
 
     @property
     def layout(self) -> ImportFolders:
@@ -118,7 +123,7 @@ def read_script(script: Script, sent: Sequence[str], note: Callable[[str], None]
     own = {name for path in sent if path.endswith(".py") for name in path[:-3].split("/")}
     own -= PACKAGE_OF.keys()  # a sent examples/polars.py is not what `import polars` finds
     own |= {path[:-3].removesuffix("/__init__") for path in sent if path.endswith(".py")}
-    own |= set() if script.is_alone else {"multiprocessing"}  # the starter has it
+    own |= set() if script.lacks_starter else {"multiprocessing"}  # the starter has it
     return ReadScript(script, importer, sources, [module for module in sources.imported if module.name not in own])
 
 
@@ -170,7 +175,7 @@ class ScriptSources:
                 self.imported.append(ImportedModule(name.partition(".")[0], place, min(reach, most)))
         self._sent = sent
         self._is_newer = is_newer
-        self._is_alone = script.is_alone
+        self._lacks_starter = script.lacks_starter
 
     @cached_property
     def problems(self) -> list[ScriptFault]:
@@ -185,7 +190,7 @@ class ScriptSources:
             elif is_native:
                 problems += native_problems_in(file, reach)
             else:
-                problems += problems_in(file, reach, self._sent, self._is_alone)
+                problems += problems_in(file, reach, self._sent, self._lacks_starter)
         return problems
 
 

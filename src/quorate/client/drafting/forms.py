@@ -1,0 +1,167 @@
+"""Makes a job from a web form: that of the dashboard, or one that is sent to `quorate api`."""
+
+from __future__ import annotations
+
+import shlex
+import shutil
+import tempfile
+from dataclasses import replace
+from pathlib import Path
+from typing import cast
+
+from starlette.datastructures import ImmutableMultiDict, UploadFile
+
+from quorate.client.draft import Draft
+from quorate.client.drafting import bytecode
+from quorate.client.drafting.builder import Builder
+from quorate.client.drafting.defaults import QUORUM, AskedLimits
+from quorate.client.drafting.input_sources import is_contract
+from quorate.client.drafting.request_to_job import RunRequest, builder_of, refuse_script_options
+from quorate.client.proofs.arguments import named_texts
+from quorate.client.typed_numbers import whole_number
+from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, QuorateError
+from quorate.model.buying import NOW
+from quorate.model.demands import ProofMethod
+from quorate.model.units import MIB
+from quorate.model.workspace import path_fault
+from quorate.privacy.tiers import tier_called
+from quorate.verify.methods import chosen, method_named
+
+DIGITS_MAX = 18
+LIMITS = {
+    "fuel": ("fuel", 1),
+    "memory_bytes": ("memory-mib", MIB),
+    "run_ms": ("run-seconds", 1000),
+    "output_bytes": ("output-kib", 1024),
+}
+"""The field of the form and its unit for each limit."""
+
+
+class Form:
+    """Reads the fields of a form or a query."""
+
+    def __init__(self, fields: ImmutableMultiDict[str, str | UploadFile]) -> None:
+        self.fields = fields
+
+    def texts(self, name: str) -> list[str]:
+        return [value for value in self.fields.getlist(name) if isinstance(value, str)]
+
+    def text(self, name: str) -> str:
+        return "".join(self.texts(name)[-1:]).strip()
+
+    def number(self, name: str) -> int | None:
+        """None if the field is empty. It takes the spellings of the option with this name."""
+        if not (text := self.text(name)):
+            return None
+        if not 0 <= (number := whole_number(text, name)) < 10**DIGITS_MAX:
+            limit = f"{DIGITS_MAX} digits, not negative"
+            raise InvalidField(repr(text[:40]), field=name, limit=limit, fix="give a whole number")
+        return number
+
+    def files(self, name: str) -> list[UploadFile]:
+        return [value for value in self.fields.getlist(name) if isinstance(value, UploadFile) and value.filename]
+
+
+def draft_of(form: Form, notes: list[str]) -> Draft:
+    """Compilers and the reader of scripts need files. They get them in a folder that only this user can open."""
+    with tempfile.TemporaryDirectory(prefix="quorate-") as folder:
+        try:
+            request = replace(
+                _request(form, Path(folder)), note=lambda line: notes.append(line.replace(f"{folder}/", ""))
+            )
+            builder = _builder(request, is_proved=method_named(form.text("proof")).is_proved)
+        except QuorateError as fault:
+            fault.message, fault.field = (text.replace(f"{folder}/", "") for text in (fault.message, fault.field))
+            raise
+    if (tier := tier_called(form.text("privacy"))).step_ms:
+        builder.privacy(*tier.privacy)
+    _give_proof(builder, form)
+    builder.privacy(*tier_called(form.text("privacy")).privacy)
+    if allowed := form.text("allow"):
+        builder.allow(allowed)
+    builder.buy(form.text("buy") or NOW)
+    if (budget := form.number("budget")) is not None:
+        builder.budget(budget)
+    if name := form.text("name"):
+        builder.name(name)
+    return replace(builder.build(), name=Path(request.program).name)
+
+
+def _builder(request: RunRequest, *, is_proved: bool) -> Builder:
+    """The arguments of a contract are its function, and then NAME=VALUE for each parameter."""
+    path, (function, *words) = Path(request.program), request.arguments or ("",)
+    if not (is_proved or is_contract(path)):
+        return builder_of(request)
+    refuse_script_options(request.needed, None)
+    if is_proved:
+        bytecode.require_kind_with_proofs(path, function)
+        if not request.public:
+            raise ContradictoryOptions("a proof shows the arguments", field="privacy", fix="choose the privacy none")
+    if request.files or any(request.inputs):
+        raise ContradictoryOptions("a function of bytecode reads only its arguments", field="file", fix="leave it out")
+    builder = Builder().bytecode(path, function, named_texts(words, "arg"), public=request.public)
+    return builder.everyday(request.limits)
+
+
+def _request(form: Form, folder: Path) -> RunRequest:
+    tier = tier_called(form.text("privacy"))
+    if tier.is_joint:
+        said = "a script for shares runs on this machine with your rights, so no page starts it"
+        raise PolicyRefused(said, field="privacy", fix="quorate run SCRIPT --file TABLE --privacy shares")
+    if tier.is_split:
+        fix = f"quorate run MODEL.onnx --input FILE --privacy {tier.name}"
+        raise PolicyRefused("this page cannot cut and test a model", field="privacy", fix=fix)
+    if len(programs := form.files("program")) != 1:
+        raise InvalidField(f"{len(programs)} are chosen", field="program", limit="1", fix="choose one file")
+    if "/" in (programs[0].filename or ""):
+        raise InvalidField("its name has a folder", field="program", fix="name it without one")
+    try:
+        arguments = shlex.split(form.text("arguments"))
+    except ValueError as fault:
+        raise InvalidField(str(fault), field="arguments", fix="write them as in a shell") from None
+    limits = {limit: count * unit for limit, (name, unit) in LIMITS.items() if (count := form.number(name)) is not None}
+    return RunRequest(
+        program=_saved(programs[0], folder),
+        arguments=arguments,
+        files=[f"{file.filename}={_saved(file, folder)}" for file in form.files("file")],
+        inputs=[b"".join([*map(str.encode, form.texts("input")), *(file.file.read() for file in form.files("input"))])],
+        environment=dict(map(_variable, form.texts("env"))),
+        runtime=form.text("runtime"),
+        seed=form.number("seed"),
+        public=not tier.wraps_keys,
+        limits=AskedLimits(**limits),
+        is_uploaded=True,
+        needed="skip" if form.text("skip-missing") else "ask",
+    )
+
+
+def _variable(entry: str) -> tuple[str, str]:
+    """Unlike `--env NAME`, a form never takes a value from this machine."""
+    name, equals, value = entry.partition("=")
+    if not (name and equals):
+        raise InvalidField("it lacks a name or a value", field="env", fix="write NAME=value")
+    return name, value
+
+
+def _saved(upload: UploadFile, folder: Path) -> Path:
+    name = upload.filename or ""
+    if "=" in name or path_fault(name):
+        raise InvalidField(f"{name[:80]!r} cannot name a file of a job", field="file", fix="rename it")
+    try:
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        with (folder / name).open("xb") as file:
+            shutil.copyfileobj(upload.file, file)
+    except OSError as fault:
+        raise InvalidField(f"{name[:80]}: {fault.strerror}", field="file", fix="choose each file once") from None
+    return folder / name
+
+
+def _give_proof(builder: Builder, form: Form) -> None:
+    if not form.text("proof") and form.number("replication") is None:
+        return  # the builder knows whether providers can vote on this program
+    method, replicas = form.text("proof") or QUORUM.method, form.number("replication")
+    if (method, replicas) == (QUORUM.method, None):
+        builder.proof(QUORUM.method)  # `Client.fit` chooses how many
+        return
+    proof = chosen(cast(ProofMethod, method), replicas)
+    builder.replication(proof.replicas).proof(proof.method)
