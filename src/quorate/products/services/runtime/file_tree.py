@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from typing import cast
 
@@ -26,9 +27,8 @@ _SENT_NAME = re.compile(rb"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 _LOCK = b".lock"
 
 
-class AppTree(FileTree):
-    """A name that `/state` lacks and `/app` has is lent to `/state`, and kept there once the app changes it. So a
-    relative path finds what lay beside the program. `library` is placed when the guest first looks under `/usr`."""
+class RequestTree(FileTree, ABC):
+    """What all editions share. `library` is placed when the guest first looks under `/usr`."""
 
     def __init__(
         self,
@@ -41,10 +41,9 @@ class AppTree(FileTree):
         super().__init__(meter, (), ())
         self._filled, self._release, self._library = True, release, library
         self._reader = PieceReader(pieces, meter, max(release.state_bytes, release.memory_bytes))
-        self._lent: dict[bytes, FolderItem | None] = {}
         self._has_devices = False
-        self.app = self._folder(FolderItem("app", True, 0, release.files), fixed=True)
-        self.state = self._folder(FolderItem("state", True, state.size_bytes, state.folder), fixed=False)
+        self._state_before = state
+        self._mount(state)
         self.tmp, self._stream, self._send = FolderInode(), FolderInode(), FolderInode()
         self._place(b"tmp", self.tmp, fixed=False)
         for name in (b"dev", b"out", b"usr"):
@@ -52,6 +51,63 @@ class AppTree(FileTree):
         self._place(b"out/stream", self._stream, fixed=False)
         self._place(b"out/send", self._send, fixed=False)
         self.root.fixed = True
+
+    def add(self, end: PathEnd, inode: AnyInode) -> AnyInode:
+        if isinstance(inode, LinkInode):
+            raise CallRefused(Errno.NOTSUP)
+        return super().add(end, cast(AnyInode, PieceFile(self._reader)) if type(inode) is FileInode else inode)
+
+    @abstractmethod
+    def _mount(self, state: AppState) -> None:
+        """Places `/app` and `/state`."""
+
+    @abstractmethod
+    def saved(self) -> AppState:
+        """Puts the new pieces of the state. Raises GuestStopped if it is too large, too wide or too deep."""
+
+    @property
+    def has_sent(self) -> bool:
+        return bool(self._stream.entries or self._send.entries)
+
+    def sent(self) -> tuple[tuple[tuple[str, bytes], ...], ...]:
+        """The events and the letters. Raises GuestStopped."""
+        return _sent("stream", self._stream), _sent("send", self._send)
+
+    def _require_room(self, size_bytes: int) -> None:
+        """A state that is above a lowered limit may still shrink."""
+        if size_bytes > max(self._release.state_bytes, self._state_before.size_bytes):
+            raise GuestStopped(RunStatus.DISK_LIMIT)
+
+    def _folder(self, item: FolderItem, fixed: bool) -> PieceFolder:
+        folder = PieceFolder(self._reader, item)
+        self._place(item.name.encode(), folder, fixed)
+        return folder
+
+    def _prepare(self, names: list[bytes]) -> None:
+        """Makes what a path from the root is about to look for."""
+        if names[0] == b"usr":
+            for path, content in self._library:
+                self._place(path.lstrip("/").encode(), FileInode(content), fixed=True)
+            self._library = ()
+        elif names[0] == b"dev" and not self._has_devices:
+            self._has_devices = True
+            for name, stream in DEVICES.items():
+                self._place(b"dev/" + name, StreamInode(stream, STREAM_RIGHTS[stream]), fixed=True)
+
+    def _movable(self, end: PathEnd) -> Inode:
+        inode = super()._movable(end)
+        end.folder.require_changeable()
+        return inode
+
+
+class AppTree(RequestTree):
+    """The tree of WASI programs, and of Python apps of edition 1. A name that `/state` lacks and `/app` has is lent to
+    `/state`, and kept there once the app changes it. So a relative path finds what lay beside the program."""
+
+    def _mount(self, state: AppState) -> None:
+        self._lent: dict[bytes, FolderItem | None] = {}
+        self.app = self._folder(FolderItem("app", True, 0, self._release.files), fixed=True)
+        self.state = self._folder(FolderItem("state", True, state.size_bytes, state.folder), fixed=False)
 
     def find(self, start: FolderInode, path: bytes, follow: bool) -> PathEnd:
         names = [name for name in path.split(b"/", 4) if name not in (b"", b".")] or [b"."]
@@ -65,13 +121,7 @@ class AppTree(FileTree):
             self._lend(names[0])
         return super().find(start, path, follow)
 
-    def add(self, end: PathEnd, inode: AnyInode) -> AnyInode:
-        if isinstance(inode, LinkInode):
-            raise CallRefused(Errno.NOTSUP)
-        return super().add(end, cast(AnyInode, PieceFile(self._reader)) if type(inode) is FileInode else inode)
-
     def saved(self) -> AppState:
-        """Puts the new pieces of `/state`. Raises GuestStopped if it is too large, too wide or too deep."""
         before = self.state.item
         if self.changed:
             lent = sum(item.size_bytes + ITEM_BYTES for item in self._lent.values() if item)
@@ -80,34 +130,13 @@ class AppTree(FileTree):
         self._require_room(after.size_bytes)
         return AppState(after.piece, after.size_bytes)
 
-    def sent(self) -> tuple[tuple[tuple[str, bytes], ...], ...]:
-        """The events and the letters. Raises GuestStopped."""
-        return _sent("stream", self._stream), _sent("send", self._send)
-
-    def _require_room(self, size_bytes: int) -> None:
-        """A state that is above a lowered limit may still shrink."""
-        if size_bytes > max(self._release.state_bytes, self.state.item.size_bytes):
-            raise GuestStopped(RunStatus.DISK_LIMIT)
-
-    def _folder(self, item: FolderItem, fixed: bool) -> PieceFolder:
-        folder = PieceFolder(self._reader, item)
-        self._place(item.name.encode(), folder, fixed)
-        return folder
-
     def _prepare(self, names: list[bytes]) -> None:
-        """Makes what a path from the root is about to look for."""
         if names[0] == b"state" and names[1:]:
             self._lend(names[1])
         elif names[:2] == [b"app", b"instance"] and b"instance" not in self.app.entries:
             self._place(b"app/instance", LinkInode(b"../state"), fixed=True)  # Flask keeps databases there
-        elif names[0] == b"usr":
-            for path, content in self._library:
-                self._place(path.lstrip("/").encode(), FileInode(content), fixed=True)
-            self._library = ()
-        elif names[0] == b"dev" and not self._has_devices:
-            self._has_devices = True
-            for name, stream in DEVICES.items():
-                self._place(b"dev/" + name, StreamInode(stream, STREAM_RIGHTS[stream]), fixed=True)
+        else:
+            super()._prepare(names)
 
     def _lend(self, name: bytes) -> None:
         """Notes only names of the two listings. Others are without number, and the guest pays no memory for them."""
@@ -120,11 +149,6 @@ class AppTree(FileTree):
             self._lent[name] = item
             self._enter(self.state, name, self._reader.inode(item, fixed=False), self._meter.started_ns)
 
-    def _movable(self, end: PathEnd) -> Inode:
-        inode = super()._movable(end)
-        end.folder.require_changeable()
-        return inode
-
     def _item(self, name: str, inode: Inode, saved: dict[PieceFile, Digest]) -> FolderItem:
         """A file with many names is `saved` once, as the guest has paid for it once."""
         if isinstance(inode, PieceFile):
@@ -134,17 +158,17 @@ class AppTree(FileTree):
         if isinstance(inode, PieceFolder) and not inode.is_read:
             return FolderItem(name, True, inode.item.size_bytes, inode.item.piece)
         assert isinstance(inode, FolderInode)
-        items = [self._item(inner.decode(), entry, saved) for inner, entry in _kept(inode)]
+        items = [self._item(inner.decode(), entry, saved) for inner, entry in kept_entries(inode)]
         if inode is self.state:
             items = [item for item in items if item != self._lent.get(item.name.encode())]
         try:
             piece, size_bytes = put_listing(self._reader.pieces, items)
         except TooLarge:
-            raise _too_wide() from None
+            raise too_wide() from None
         return FolderItem(name, True, size_bytes, piece)
 
 
-def _kept(folder: FolderInode) -> list[tuple[bytes, Inode]]:
+def kept_entries(folder: FolderInode) -> list[tuple[bytes, Inode]]:
     """SQLite locks a database with an empty folder beside it. An open connection would leave it locked for ever."""
     return [
         (name, inode)
@@ -163,14 +187,18 @@ def _size_of(inode: Inode, depth: int) -> int:
         return inode.size
     if isinstance(inode, PieceFolder) and not inode.is_read:
         return inode.item.size_bytes
+    require_shape(inode, depth)
+    return sum(ITEM_BYTES + _size_of(inner, depth + 1) for _, inner in kept_entries(inode))
+
+
+def require_shape(folder: FolderInode, depth: int) -> None:
     if depth > PATH_DEPTH_MAX:
         raise GuestStopped(RunStatus.DISK_LIMIT, f"/state would be more than {PATH_DEPTH_MAX} folders deep")
-    if len(inode.entries) > FILES_MAX:
-        raise _too_wide()
-    return sum(ITEM_BYTES + _size_of(inner, depth + 1) for _, inner in _kept(inode))
+    if len(folder.entries) > FILES_MAX:
+        raise too_wide()
 
 
-def _too_wide() -> GuestStopped:
+def too_wide() -> GuestStopped:
     reason = f"a folder of /state would have more than {FILES_MAX:,} names, or 2 MiB of them; use several folders"
     return GuestStopped(RunStatus.DISK_LIMIT, reason)
 

@@ -38,9 +38,10 @@ from quorate.model.units import MIB
 from quorate.model.web import HEADERS_BYTES_MAX, sentence
 from quorate.model.workspace import NO_WORKSPACE, Workspace
 from quorate.products.services.runtime import cgi
-from quorate.products.services.runtime.file_tree import AppTree
+from quorate.products.services.runtime.file_tree import AppTree, RequestTree
 from quorate.products.services.runtime.memory_reset import AppImage
 from quorate.products.services.runtime.messages import START_FUEL, TAKEOVER_FUEL, module_in
+from quorate.products.services.runtime.project_tree import ProjectTree
 from quorate.products.services.runtime.runner_interface import AppCall, AppEnd, AppState
 
 HARNESS = Path(__file__).with_name("wsgi.py.txt").read_text("utf-8")
@@ -70,7 +71,7 @@ class AppVisit(NamedTuple):
     """The world of one request."""
 
     session: WasiSession
-    tree: AppTree
+    tree: RequestTree
 
 
 class AppMachine(WasmtimeEngine):
@@ -147,6 +148,7 @@ class AppMachine(WasmtimeEngine):
 
     def _imported_in_edition_1(self, visit: AppVisit) -> AppVisit:
         modules = self._prepared(visit, "start()")
+        assert isinstance(visit.tree, AppTree)
         if visit.tree.state.is_read or visit.tree.tmp.entries or _has_open_files(visit):
             visit = self._begun()
             self._prepared(visit, f"preload({modules!a})")
@@ -231,7 +233,8 @@ class AppMachine(WasmtimeEngine):
     def _visit(self, task: Task, state: AppState, seed: bytes) -> AppVisit:
         assert self._store is not None
         session = self._wasi.session = WasiSession(task, self._store, self.memory)
-        tree = session.tree = AppTree(session.meter, self.pieces, self._release, state, self._library)
+        kind = ProjectTree if self._image is not None and self._release.edition > 1 else AppTree
+        tree = session.tree = kind(session.meter, self.pieces, self._release, state, self._library)
         session.descriptors, session.seed = OpenFiles(session.meter, tree.root), digest("app random", seed)
         if self._image is not None:
             session.descriptors.preopen(_Fonts(tree), fonts_path(self._runtime).encode())
@@ -292,11 +295,15 @@ class AppMachine(WasmtimeEngine):
         return output
 
     def _end(self, visit: AppVisit, ended: RunEnd, call: AppCall, state: AppState) -> AppEnd:
+        if call.is_start and isinstance(visit.tree, ProjectTree):
+            for conflict in visit.tree.conflicts():
+                visit.session.streams.remark(conflict)
         reply, log = cgi.reply_of(self._output(visit, ended), call), bytes(visit.session.streams.log)
         if reply.status == 500:  # a framework has caught the failure
             return AppEnd(reply, state, ended.fuel_used, log)
         if call.is_read:
-            return AppEnd(reply, state, ended.fuel_used, log, wrote=visit.tree.saved() != state)
+            wrote = visit.tree.saved() != state or (self._release.edition > 1 and visit.tree.has_sent)
+            return AppEnd(reply, state, ended.fuel_used, log, wrote=wrote)
         events, letters = visit.tree.sent()
         return AppEnd(reply, visit.tree.saved(), ended.fuel_used, log, events, letters)
 
@@ -326,7 +333,7 @@ class _Fonts(FolderInode):
 
     fixed, names = True, 1
 
-    def __init__(self, tree: AppTree) -> None:
+    def __init__(self, tree: RequestTree) -> None:
         super().__init__()
         self._tree = tree
 

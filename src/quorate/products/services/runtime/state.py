@@ -38,6 +38,21 @@ class PieceReader:
         self.pieces, self.meter, self.file_bytes_max = pieces, meter, file_bytes_max
         self._recent: dict[Digest, bytes] = {}  # its order of eviction decides fuel, so no library may define it
         self._numbers = count(FIRST_NUMBER)
+        self._listings: dict[Digest, dict[bytes, FolderItem]] = {}
+
+    def next_number(self) -> int:
+        return next(self._numbers)
+
+    def listing(self, folder: FolderItem | None) -> dict[bytes, FolderItem]:
+        """The items by their names, or none if it is no folder. A request pays once for each listing."""
+        if folder is None or not folder.is_folder:
+            return {}
+        if (listing := self._listings.get(folder.piece)) is None:
+            items = _items(content_of(self.pieces, folder.piece, FOLDER))
+            self.meter.pay(ENTRY_FUEL * len(items))
+            self.meter.hold(ENTRY_BYTES * len(items))
+            listing = self._listings[folder.piece] = {item.name.encode(): item for item in items}
+        return listing
 
     def data(self, piece: Digest) -> bytes:
         data = self._recent.pop(piece, None)
@@ -136,6 +151,10 @@ class PieceFile(FileInode):
             del self._changed.get(size // DATA_BYTES, bytearray())[size % DATA_BYTES :]
             self.hold(meter, sum(map(len, self._changed.values())))
         self.size, self.modified_ns = size, meter.civil_ns
+
+    def is_still(self, item: FolderItem) -> bool:
+        """Whether it was found with the content of `item`, and nothing was written since."""
+        return self._piece == item.piece and not self._changed and self.size == self._kept == self._first_size
 
     def saved(self) -> Digest:
         """Puts the new pieces, and returns the digest that `put_file` would give the content."""

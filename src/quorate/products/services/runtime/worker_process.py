@@ -23,10 +23,11 @@ from quorate.model.units import KIB, MIB, Digest
 from quorate.products.services.runtime import messages
 from quorate.products.services.runtime.fork_server import fork_on_demand
 from quorate.products.services.runtime.machine import AppFailed, AppMachine
+from quorate.products.services.runtime.password_hashes import SCRYPT_BYTES_MAX
 
 CACHE_BYTES = 32 * MIB
 BATCH_BYTES = MIB
-HOST_BYTES = 192 * MIB
+HOST_BYTES = 192 * MIB + SCRYPT_BYTES_MAX
 """What a worker may take beside the memory of its guest."""
 
 

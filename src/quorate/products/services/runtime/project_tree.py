@@ -1,0 +1,96 @@
+"""The files of a Python app of edition 2. `/app` is the folder of its project, with the state above the shipped files.
+
+`/state` is the same folder, but its listing leaves out what is only shipped. `/release` has the shipped files alone.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from itertools import islice
+
+from quorate.execute.wasm.wasi.abi import CallRefused, Errno
+from quorate.execute.wasm.wasi.inodes import FolderInode, Inode
+from quorate.execute.wasm.wasi.tree import AnyInode, PathEnd
+from quorate.model.service_release import FolderItem
+from quorate.products.services.runtime import overlay
+from quorate.products.services.runtime.file_tree import RequestTree
+from quorate.products.services.runtime.overlay import CODE_FOLDERS, REMOVED, OverlayFolder
+from quorate.products.services.runtime.password_hashes import HashDevice
+from quorate.products.services.runtime.runner_interface import AppState
+
+CONFLICTS_TOLD = 8
+_INSTANCE = b"instance"
+_UNLISTED = CODE_FOLDERS | {b".quorate"}
+"""The harness keeps its notes in the last one."""
+
+
+class ProjectTree(RequestTree):
+    def _mount(self, state: AppState) -> None:
+        self._shipped = FolderItem("release", True, 0, self._release.files)
+        self._stored = FolderItem("state", True, state.size_bytes, state.folder)
+        self.app = OverlayFolder(self._reader, self._shipped, self._stored)
+        self._state_view, self._new_instance = FolderInode(), FolderInode()
+        self._enter(self.root, b"app", self.app, self._meter.started_ns)
+        self._enter(self.root, b"state", self._state_view, self._meter.started_ns)
+
+    def find(self, start: FolderInode, path: bytes, follow: bool) -> PathEnd:
+        if start is not self.root:
+            if start is self._state_view and path != b".":
+                start = self.app
+            return super().find(start, path, follow)
+        top, _, inner = posixpath.normpath(path).partition(b"/")
+        if top not in (b"app", b"state"):
+            self._prepare([top, inner])
+        elif inner:
+            return self._find_in_project(path if top == b"app" else path.replace(b"state", b"app", 1), inner, follow)
+        return super().find(start, path, follow)
+
+    def listed(self, folder: FolderInode) -> list[tuple[bytes, Inode]]:
+        if folder is self._state_view:
+            kept = overlay.difference(self._reader, self.app, self._shipped)
+            return [entry for entry in self.listed(self.app) if entry[0] in kept]
+        return [entry for entry in super().listed(folder) if entry[0] not in _UNLISTED or folder.fixed]
+
+    def add(self, end: PathEnd, inode: AnyInode) -> AnyInode:
+        if end.inode is None and (end.name == REMOVED or end.name in CODE_FOLDERS):
+            raise CallRefused(Errno.PERM)
+        if end.folder is self._new_instance and _INSTANCE not in self.app.entries:
+            self._enter(self.app, _INSTANCE, end.folder, self._meter.civil_ns)
+            self._new_instance = FolderInode()
+        return super().add(end, inode)
+
+    def saved(self) -> AppState:
+        if not self.changed:
+            return self._state_before
+        kept = overlay.difference(self._reader, self.app, self._shipped)
+        self._require_room(overlay.size_of(kept))
+        return AppState(*overlay.put_difference(self._reader.pieces, kept, {}))
+
+    def conflicts(self) -> list[str]:
+        """Sentences for the owner about files of the release that the state hides. Raises GuestStopped."""
+        found = overlay.conflicts(self._reader, self._shipped, self._stored)
+        told = list(islice(found, CONFLICTS_TOLD))
+        if more := sum(1 for _ in found):
+            told.append(f"state and release differ at {more:,} more paths")
+        return told
+
+    def _find_in_project(self, path: bytes, inner: bytes, follow: bool) -> PathEnd:
+        folder, _, name = inner.partition(b"/")
+        if folder == _INSTANCE and name:
+            if self._is_at_top(name.partition(b"/")[0]):
+                return super().find(self.app, name, follow)
+            if _INSTANCE not in self.app.entries:  # apps of edition 1 did not have to make this folder
+                return super().find(self._new_instance, name, follow)
+        return super().find(self.root, path, follow)
+
+    def _is_at_top(self, name: bytes) -> bool:
+        """Edition 1 has kept the files of Flask's `instance/` at the top of the state. They are still found there."""
+        stored = self._reader.listing(self._stored)
+        return name != _INSTANCE and name in stored and name not in self._reader.listing(stored.get(_INSTANCE))
+
+    def _prepare(self, names: list[bytes]) -> None:
+        if names[0] == b"release" and b"release" not in self.root.entries:
+            self._folder(self._shipped, fixed=True)
+        elif names[0] == b"dev" and not self._has_devices:
+            self._place(b"dev/password-hash", HashDevice(), fixed=False)
+        super()._prepare(names)
