@@ -46,6 +46,7 @@ class Rules(NamedTuple):
     has_named_bonds: bool = False
     takes_large_results: bool = False
     judges_sealed_jobs: bool = False
+    service_edition: int = 1
 
     def allows(self, capability: str) -> bool:
         return capability.partition(":")[0] not in self.later_kinds
@@ -69,6 +70,7 @@ RULES: Mapping[int, Rules] = {
         clauses_name_operators=True,
         pays_unfinished_runs=True,
         seals_links=True,
+        service_edition=2,
     ),
 }
 

@@ -3,7 +3,7 @@ that key, so the owner's node only passes them on."""
 
 from __future__ import annotations
 
-from typing import Annotated, TypeAlias
+from typing import Annotated, Literal, TypeAlias
 
 import msgspec
 
@@ -16,6 +16,7 @@ from quorate.model.web import WebLine, WebReply
 CALL_BYTES_MAX = 3 * MIB
 """How many bytes of pieces or of history one question or answer carries."""
 CALL_PIECES_MAX = 1024
+TRIAL_LINES_MAX = 8
 
 SealedCallBytes: TypeAlias = Annotated[bytes, msgspec.Meta(max_length=CALL_BYTES_MAX + 256 * KIB)]
 CarriedBytes: TypeAlias = Annotated[bytes, msgspec.Meta(max_length=CALL_BYTES_MAX)]
@@ -82,6 +83,25 @@ class PiecesLacking(Value, frozen=True, tag="pieces_lacking"):
     """Pieces that the member asks for."""
 
     digests: PieceDigests
+
+
+class AskTrial(Value, frozen=True, tag="ask_trial"):
+    """The member tries a prepared release on a copy of its state. The same `attempt` asks about the same trial."""
+
+    first_protocol = 10
+
+    release: Hash
+    attempt: Bytes32
+
+
+class TrialShown(Value, frozen=True, tag="trial_shown"):
+    """A release has `failed` if it does not start. It is `harmful` if it loses data or breaks a page. The first of the
+    `lines` then says why. All others are warnings."""
+
+    first_protocol = 10
+
+    verdict: Literal["running", "good", "harmful", "failed"]
+    lines: Annotated[tuple[WebLine, ...], msgspec.Meta(max_length=TRIAL_LINES_MAX)]
 
 
 class AskOrdered(Value, frozen=True, tag="ask_ordered"):

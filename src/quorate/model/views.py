@@ -401,7 +401,7 @@ class NodeView(msgspec.Struct, frozen=True):
     """What a node says about itself. `waits_for` is empty if nothing keeps it from its work. `capabilities` are those
     of its own standing offer. A requester's node has `offers` of providers, and still lacks `offers_missing` that the
     ledger lists. `removed_founders` are the names from the genesis that are no members any more. `copies` says how far
-    the bucket has followed, if there is one."""
+    the bucket has followed, if there is one. `protocol` is in force."""
 
     network: str
     node: str
@@ -418,6 +418,7 @@ class NodeView(msgspec.Struct, frozen=True):
     offers_missing: Small
     removed_founders: tuple[str, ...]
     copies: str = ""
+    protocol: Small = 9
 
 
 class ValidatorView(msgspec.Struct, frozen=True):

@@ -31,6 +31,7 @@ def condition_of(node: Node) -> NodeView:
         capabilities=tuple(word for part in parts for word in part.capabilities),
         offers=sum(part.offers for part in parts),
         offers_missing=sum(part.offers_missing for part in parts),
+        protocol=node.members.protocol,
         removed_founders=tuple(one.name for one in founders if one.removed_ms),
         copies=(node.ports.copies.backlog() or "up to date") if node.ports.copies else "",
     )

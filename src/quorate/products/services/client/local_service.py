@@ -9,20 +9,22 @@ from collections.abc import Callable, Mapping
 
 from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import value_digest
-from quorate.errors import BadScript, CannotRunHere
+from quorate.errors import CannotRunHere
 from quorate.hosting.head_chain import message_id
 from quorate.hosting.merkle_dag import put_release
 from quorate.model.service_release import Release, ReleaseOrder
 from quorate.model.service_slot import MessageOutcome, MessageSlot, ServiceMessage
 from quorate.model.units import DIGEST_BYTES, Digest, Millis
 from quorate.model.web import WebRequest, sentence
+from quorate.products.services.client import rollout
 from quorate.products.services.client.local_store import HereStore
 from quorate.products.services.client.log_lines import MessageLine, lines_of
 from quorate.products.services.node.event_ring import EventRing
 from quorate.products.services.rules.backend import Served
 from quorate.products.services.rules.owner_signatures import order_request
-from quorate.products.services.rules.slot_execution import NO_START, WROTE, ServiceProgram, tick_after, tick_due_ms
+from quorate.products.services.rules.slot_execution import NEEDS_MESSAGE, WROTE, ServiceProgram, tick_after, tick_due_ms
 from quorate.products.services.rules.static_sites import site_served
+from quorate.products.services.rules.trial import Trial
 from quorate.products.services.runtime.runner_interface import AppRunner
 
 
@@ -44,8 +46,15 @@ class HereService:
     def version(self) -> int:
         return self._store.head.version
 
-    async def release(self, release: Release, pieces: Mapping[Digest, bytes]) -> bool:
-        """Makes it the program, and says whether it is a new one. Raises BadScript if it does not start."""
+    async def release(
+        self,
+        release: Release,
+        pieces: Mapping[Digest, bytes],
+        progress: Callable[[str], None] = lambda line: None,
+        *,
+        force: bool = False,
+    ) -> bool:
+        """Makes it the program, and says whether it is a new one. Raises BadScript if it fails its trial."""
         store = self._store
         if lack := release.kind != "site" and self._program.runner.lacks(release):
             raise CannotRunHere(lack, field="target")
@@ -55,10 +64,12 @@ class HereService:
             if (digest := put_release(store, release)) == store.head.release:
                 return False
             # Tried first, so that a version that does not start uses up no number.
-            if fault := release.kind != "site" and await self._program.runner.trial(release, store):
-                raise BadScript(NO_START + fault, field="target", fix="mend the app")
+            shown = await Trial(self._program, self._name, store.head, digest, now_ms()).run()
+            rollout.require_passed(shown, force=force, warn=progress)
             request = order_request(ReleaseOrder(store.head.service, store.head.version + 1, digest))
-            await self._applied(ServiceMessage(secrets.token_bytes(DIGEST_BYTES), "owner", request, b""))
+            outcome = await self._applied(ServiceMessage(secrets.token_bytes(DIGEST_BYTES), "owner", request, b""))
+        rollout.require_taken(outcome.reply)
+        rollout.show_log(outcome.log, progress)
         self._has_warned = False
         return True
 
@@ -86,6 +97,8 @@ class HereService:
                 served, log = Served(end.reply), end.log.decode(errors="replace")
                 if end.wrote and not self._has_warned:
                     self._has_warned, log = True, f"{log}{WROTE}\n"
+        if served.reply == NEEDS_MESSAGE:
+            return await self.send(name, ServiceMessage(secrets.token_bytes(DIGEST_BYTES), "visitor", request, b""))
         self._report(
             MessageLine(None, now_ms(), "visitor", f"{request.method} {request.target}", served.reply.status, log)
         )

@@ -39,10 +39,12 @@ def lines_of_reads(notes: Iterable[ReadNote]) -> list[MessageLine]:
 
 
 def lines_of(entry: SlotEntry) -> Iterator[MessageLine]:
-    """Quorate itself answers an order of the owner, and the log of the order is that answer."""
+    """Quorate itself answers an order of the owner, and the log of the order ends with that answer."""
     for message, outcome in zip(entry.slot.messages, entry.outcomes, strict=True):
         request = f"{message.request.method} {message.request.target}"
-        log = (outcome.reply.body if message.origin == "owner" else outcome.log).decode(errors="replace")
+        log = outcome.log.decode(errors="replace")
+        if message.origin == "owner":
+            log = "".join(f"{line}\n" for line in log.splitlines()) + outcome.reply.body.decode(errors="replace")
         yield MessageLine(
             outcome.answered.number, entry.slot.time_ms, message.origin, request, outcome.reply.status, log
         )

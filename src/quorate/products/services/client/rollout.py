@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from typing import cast
 
+from quorate.client.file_formatting import printable
 from quorate.client.formatting.units import file_size
+from quorate.crypto.digests import value_digest
 from quorate.errors import BadScript, NoNetwork, QuorateError, StateConflict, WrongResult
 from quorate.hosting.head_chain import message_id
 from quorate.hosting.merkle_dag import HeldPieces, release_of
@@ -20,19 +23,24 @@ from quorate.model.service_admin_calls import (
     AskOrdered,
     AskPieces,
     AskPrepared,
+    AskTrial,
     HeadShown,
     MessageDone,
     PiecesGiven,
     PiecesLacking,
+    TrialShown,
 )
 from quorate.model.service_release import Release
-from quorate.model.service_slot import ServiceHead, ServiceMessage
+from quorate.model.service_slot import ServiceMessage
 from quorate.model.units import Digest
 from quorate.model.web import LINE_CHARACTERS_MAX, WebReply
-from quorate.products.services.client.member_calls import ServiceMembers, outcomes
+from quorate.products.services.client.member_calls import ConfirmedAnswer, ServiceMembers, outcomes
 
 START_TRIES = 60
 """A call waits ten seconds. A member that has never compiled the runtime needs many of them."""
+TRIAL_POLLS = 240
+MEND = "mend it and repeat this; nothing has changed"
+KEEP_DATA = "keep the data: leave out a --migrate that has run, or name a function that only changes what is new"
 TOLD_BYTES = 50_000_000
 LAST_MEMBER_S = 5.0
 """So long the order waits for the last member. If that is later, it takes the pieces from the others."""
@@ -136,19 +144,80 @@ def _loads(pieces: Iterable[bytes]) -> Iterator[tuple[bytes, ...]]:
     yield tuple(load)
 
 
-async def ordered(members: ServiceMembers, order: ServiceMessage, release: Digest) -> ServiceHead:
-    """The head after the order. Its name makes it count once, however many members hear it. Raises StateConflict if
-    another order was faster."""
+async def tried(members: ServiceMembers, ask: AskTrial) -> TrialShown:
+    """The first verdict that more members give than may lie. Their states can differ by a few messages, and so can
+    their words. Raises NotServing."""
 
-    async def through(seat: ServiceSeat) -> ServiceHead:
+    async def shown_by(seat: ServiceSeat) -> TrialShown:
+        for _ in range(TRIAL_POLLS):
+            if (shown := await members.ask(seat, ask, TrialShown)).verdict != "running":
+                return shown
+        raise NoNetwork(f"{seat.operator} is still trying it", field="member")
+
+    enough = members.record.liars_max + 1
+    said = defaultdict[str, list[TrialShown]](list)
+    faults = list[QuorateError]()
+    async with members.at_once(shown_by) as tasks:
+        async for shown in outcomes(tasks, faults):
+            (alike := said[shown.verdict]).append(shown)
+            if len(alike) >= enough:
+                return max(alike, key=lambda one: len(one.lines))
+    raise members.too_few("agree on the trial", max(map(len, said.values()), default=0), enough, faults)
+
+
+def require_passed(shown: TrialShown, *, force: bool, warn: Callable[[str], None]) -> None:
+    """Raises BadScript. With `force`, a harm is only a warning."""
+    lines = [printable(line) for line in shown.lines]
+    why = lines[0] if lines else "its trial has failed"
+    if shown.verdict == "failed":
+        raise BadScript(why, field="target", fix=MEND)
+    if shown.verdict == "harmful" and not force:
+        cure = "mend it, or change the data with --migrate" if why.startswith("GET ") else KEEP_DATA
+        raise BadScript(f"on a copy of the state, {why}", field="target", fix=f"{cure}; --force takes it as it is")
+    for line in lines:
+        warn(f"warning: {line}")
+
+
+def require_taken(reply: WebReply) -> None:
+    """Raises BadScript if the reply to an order says that the release does not start."""
+    if reply.status == 422:
+        raise BadScript(printable(reply.body.decode(errors="replace").strip()), field="target", fix=MEND)
+
+
+async def ordered(members: ServiceMembers, order: ServiceMessage, release: Digest) -> ConfirmedAnswer:
+    """The name of the order makes it count once, however many members hear it. Raises BadScript if the release does
+    not start, and StateConflict if another order was faster."""
+
+    async def through(seat: ServiceSeat) -> tuple[ConfirmedAnswer, WebReply]:
         done = await members.ask(seat, AskOrdered(order), MessageDone)
         confirmed = await members.confirmed(done.answered.number)
-        if confirmed.answered.message != message_id(order):
+        if (confirmed.answered.message, confirmed.answered.reply) != (message_id(order), value_digest(done.reply)):
             raise WrongResult(f"{seat.operator} names another message than the order", field="member")
-        return confirmed.head
+        return confirmed, done.reply
 
-    head = await members.in_turn(through)
-    if head.release != release:
-        said = f"version {head.version} was ordered from elsewhere at the same time"
+    for left in reversed(range(START_TRIES // len(members.record.seats))):
+        try:
+            confirmed, reply = await members.in_turn(through)
+            break
+        except NoNetwork:
+            if not left or await members.missing():  # members that are only busy with a migration answer this
+                raise
+    require_taken(reply)
+    if confirmed.head.release != release:
+        said = f"version {confirmed.head.version} was ordered from elsewhere at the same time"
         raise StateConflict(said, field="service", fix="look at quorate service logs, and try again")
-    return head
+    return confirmed
+
+
+async def start_log(members: ServiceMembers, confirmed: ConfirmedAnswer) -> bytes:
+    """What the app has printed when it took over. That has happened, so a silent member must not make it a failure."""
+    number = confirmed.answered.number
+    with contextlib.suppress(QuorateError):
+        (entry,) = await members.entries(number, confirmed)
+        return entry.outcomes[number - entry.slot.number].log
+    return b""
+
+
+def show_log(log: bytes, progress: Callable[[str], None]) -> None:
+    for line in log.decode(errors="replace").splitlines():
+        progress(f"  {printable(line)}")

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from quorate import errors
-from quorate.api.endpoints import admission
+from quorate.api.endpoints import admission, overview
 from quorate.client.api_client import CONNECTIONS_MAX, ApiClient
 from quorate.client.blocking_methods import Blocking, blocking
 from quorate.client.draw_verifier import DrawVerifier
@@ -26,7 +26,9 @@ from quorate.client.money import VALID_MS, checked_amount, order_of
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.merkle_dag import put_release
 from quorate.hosting.money import has_lapsed, why_halted
+from quorate.model.protocols import rules_among
 from quorate.model.service import ChangeService, OpenService, ServiceRecord, ServiceSeat, ServiceStatus, ServiceTerms
+from quorate.model.service_admin_calls import AskTrial
 from quorate.model.service_api import ServiceVisit
 from quorate.model.service_reads import AskReadNotes, ReadNote, ReadNotes
 from quorate.model.service_receipt import RecordProof, ServiceReceipt
@@ -94,11 +96,17 @@ class Services:
         self.runner: Callable[[], AppRunner] = _local_runner
 
     async def serve(
-        self, app: PackedRelease, name: str, wish: HostingWish = USUAL, progress: Callable[[str], None] = _silent
+        self,
+        app: PackedRelease,
+        name: str,
+        wish: HostingWish = USUAL,
+        progress: Callable[[str], None] = _silent,
+        *,
+        force: bool = False,
     ) -> Serving:
         """Opens the service, or gives it a new version. `packed` makes the `app`. A new service gets the money of one
         day, and the rest when the members have started it. Raises BadScript if it does not start: the former version
-        stays, and a new service ends."""
+        stays, and a new service ends. Without `force`, so does a version that deletes rows or breaks a page."""
         require_service_name(name)
         nodes = await self._api.ask(admission.members, None) if wish.gateways else []
         wish = wish.with_gateway_ids(nodes)
@@ -127,13 +135,30 @@ class Services:
                     progress(f"version {before.version} has {', '.join(lost)}, and the new one has not")
                 progress(f"starting it on {', '.join(sorted(seat.operator for seat in record.seats))}")
                 await rollout.prepare(members, release, app.pieces, rollout.upload_counter(progress))
+                if app.release.kind != "site":
+                    await self._try(members, before, release, progress, force=force)
+                if app.release.migrate and release == before.former:
+                    progress("this program has had its migration, which does not run again")
             record = await self._funded(record, wish, is_new=is_new)
         except errors.UserError:
             if is_new:
                 await self._changed(record, status="ended")
             raise
-        head = before if before.release == release else await self._ordered(members, before, release)
+        head = before if before.release == release else await self._ordered(members, before, release, progress)
         return self._serving(record, head, app.release)._replace(is_new_version=head.version > before.version)
+
+    async def edition(self) -> int:
+        """The newest edition of releases that this network runs."""
+        return rules_among([(await self._api.ask(overview.node_state, None)).protocol]).service_edition
+
+    async def _try(
+        self, members: ServiceMembers, head: ServiceHead, release: Digest, warn: Callable[[str], None], *, force: bool
+    ) -> None:
+        if await self.edition() > 1:
+            shown = await rollout.tried(members, AskTrial(release, self._draw(DIGEST_BYTES)))
+            rollout.require_passed(shown, force=force, warn=warn)
+        elif head.state_bytes:
+            warn("it was tried on an empty state; after quorate network upgrade, members try it on the real one")
 
     def _serving(self, record: ServiceRecord, head: ServiceHead, release: Release | None) -> Serving:
         halted = why_halted(record, head, self._now_ms())
@@ -186,15 +211,21 @@ class Services:
             await self._api.ask(endpoints.post_service, order_of(self._draw_verifier, opening))
         return await self.record(name)
 
-    async def _ordered(self, members: ServiceMembers, head: ServiceHead, release: Digest) -> ServiceHead:
+    async def _ordered(
+        self, members: ServiceMembers, head: ServiceHead, release: Digest, progress: Callable[[str], None] = _silent
+    ) -> ServiceHead:
         order = ReleaseOrder(head.service, head.version + 1, release)
         message = order_message(
             self._draw_verifier.identity, self._draw_verifier.network, order, self._draw(DIGEST_BYTES)
         )
-        return await rollout.ordered(members, message, release)
+        confirmed = await rollout.ordered(members, message, release)
+        if progress is not _silent:
+            rollout.show_log(await rollout.start_log(members, confirmed), progress)
+        return confirmed.head
 
-    async def rollback(self, name: str) -> Serving:
-        """Orders the former program as the next version. The state stays as it is."""
+    async def rollback(self, name: str, *, force: bool = False) -> Serving:
+        """Orders the former program as the next version. The state stays, and no migration runs. It is tried as in
+        `serve`, because it may not fit the present data."""
         members = self._members(await self.record(name))
         if (former := (head := await members.head()).former) is None:
             raise errors.InvalidField(
@@ -202,6 +233,7 @@ class Services:
             )
         self._require_open(members.record, head)
         await rollout.prepare(members, former, {}, _silent)
+        await self._try(members, head, former, _silent, force=force)
         head = await self._ordered(members, head, former)
         return self._serving(members.record, head, await rollout.described(members, former))
 
@@ -298,11 +330,11 @@ class Services:
         return await self._api.ask(endpoints.visit_service, visit)
 
     async def logs(self, name: str, last: int = 20) -> tuple[MessageLine, ...]:
-        """The last messages, with what the app has printed. Then the reads that have failed or tried to write."""
+        """The last messages, with what the app has printed. Among them, by their time, the reads that have failed."""
         members = self._members(await self.record(name))
         count = await members.count()
         messages = [line async for line in _lines(members, max(0, count - last), count)]
-        return (*messages, *await _read_lines(members))
+        return _by_time(messages, await _read_lines(members))
 
     async def follow(self, name: str, last: int = 20) -> AsyncIterator[MessageLine]:
         """The same, and then each new message. It waits while members are away, and finds those who replace them."""
@@ -311,11 +343,10 @@ class Services:
         said = set[str]()
         for turn in itertools.count():
             try:
-                async for line in _lines(members, number, await members.count()):
-                    number += 1
-                    yield line
+                messages = [line async for line in _lines(members, number, await members.count())]
+                number += len(messages)
                 noted = await _read_lines(members) if turn % NOTES_EVERY == 0 else ()
-                for line in (one for one in noted if one.request not in said):
+                for line in _by_time(messages, [one for one in noted if one.request not in said]):
                     yield line
                 said.update(one.request for one in noted)
             except errors.NotServing:
@@ -390,6 +421,10 @@ async def _require_message(members: ServiceMembers, number: int) -> int:
     return count
 
 
+def _by_time(messages: list[MessageLine], reads: list[MessageLine]) -> tuple[MessageLine, ...]:
+    return tuple(sorted((*messages, *reads), key=lambda line: line.time_ms))
+
+
 async def _read_lines(members: ServiceMembers) -> list[MessageLine]:
     """Only the member that ran a read knows of it. So nobody confirms these lines, and a slow member is left out."""
     notes: list[ReadNote] = []
@@ -416,6 +451,7 @@ class BlockingServices(Blocking[Services]):
     """`Services` without asyncio."""
 
     serve = blocking(Services.serve)
+    edition = blocking(Services.edition)
     rollback = blocking(Services.rollback)
     list = blocking(Services.list)
     record = blocking(Services.record)

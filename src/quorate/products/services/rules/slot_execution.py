@@ -28,16 +28,20 @@ from quorate.model.service_slot import (
     StreamEvent,
 )
 from quorate.model.units import MINUTE_MS, Digest, Fuel, Millis
-from quorate.model.web import OWN_PATHS, TICKS_HEADER, WebRequest, header_of, sentence
+from quorate.model.web import OWN_PATHS, TICKS_HEADER, WebHeader, WebReply, WebRequest, header_of, sentence
 from quorate.products.services.rules.owner_signatures import order_in
 from quorate.products.services.runtime.runner_interface import AppCall, AppEnd, AppRunner, AppState
 
 PIECES_A_STEP = 64
+FAULT_BYTES = 1024
 ENTRY_BYTES = 512
 """What a message counts in the history, beside its bodies and its log."""
 TICK = WebRequest("POST", OWN_PATHS + "tick", (), b"")
+START = WebRequest("POST", OWN_PATHS + "start", (), b"")
 NO_START = "it does not start: "
 WROTE = "a read has changed /state, and the change was dropped: use POST, PUT, PATCH or DELETE"
+NEEDS_MESSAGE = WebReply(503, (WebHeader("quorate-writes", "1"),), b"this request writes: send it as a message\n")
+"""In edition 2, the reply to a read that has written. No app can set this header."""
 NO_RELEASE = sentence(503, "this service has no program yet")
 NO_WRITES = sentence(405, "this service is a folder of files; it answers only GET and HEAD")
 
@@ -72,12 +76,30 @@ class ServiceProgram:
 
     async def read(self, head: ServiceHead, request: WebRequest, time_ms: int, nonce: bytes) -> AppEnd:
         """Answers from the state of `head`, and changes nothing. A site is read from its pieces, and not here."""
-        release, state = self.release(head), _state_of(head)
+        release, state = self.release(head), state_of(head)
         if release is None or release.kind == "site":
             return AppEnd(NO_WRITES if release else NO_RELEASE, state)
         seed = self.key.keyed("read seed", nonce, value_digest(request))
         call = AppCall(request, "visitor", head.count - 1, max(time_ms, head.time_ms), seed, is_read=True)
-        return (await self.runner.run(release, state, [call], self.pieces))[0]
+        (end,) = await self.runner.run(release, state, [call], self.pieces)
+        return AppEnd(NEEDS_MESSAGE, state, end.fuel) if end.wrote and release.edition > 1 else end
+
+    async def start(self, head: ServiceHead, ordered: Digest, time_ms: int) -> AppEnd:
+        """Starts a release on the state of `head`. The reply is 200, or else 422 with the state as it was."""
+        release, state = release_of(self.pieces, ordered), state_of(head)
+        runs = sentence(200, f"{version_name(head.version + 1, release.label)} runs")
+        if release.kind != "site" and (fault := await self.runner.trial(release, self.pieces)):
+            return AppEnd(sentence(422, NO_START + fault), state)
+        if release.kind != "python" or release.edition == 1:
+            return AppEnd(runs, state)
+        if ordered in (head.release, head.former):  # it has had its migration
+            release = replace(release, migrate="")
+        call = AppCall(START, "owner", head.count, time_ms, self._seed(head.count), is_start=True)
+        (end,) = await self.runner.run(release, state, [call], self.pieces)
+        if end.reply.status == 200:
+            return replace(end, reply=runs)
+        why = end.reply.body[:FAULT_BYTES].decode(errors="replace").strip()
+        return AppEnd(sentence(422, NO_START + why), state, end.fuel, end.log)
 
     async def apply(self, before: ServiceHead, slot: MessageSlot) -> SlotEntry:
         """The entry of a slot that follows `before`. Raises WorldError if this machine cannot run it now."""
@@ -102,7 +124,7 @@ class ServiceProgram:
         return SlotEntry(slot, tuple(outcomes), head, None)
 
     async def _ends(self, head: ServiceHead, messages: Sequence[ServiceMessage], slot: MessageSlot) -> list[AppEnd]:
-        release, state = self.release(head), _state_of(head)
+        release, state = self.release(head), state_of(head)
         if release is None or release.kind == "site":
             return [AppEnd(NO_WRITES if release else NO_RELEASE, state)] * len(messages)
         calls = [
@@ -117,16 +139,14 @@ class ServiceProgram:
     async def _switched(
         self, head: ServiceHead, message: ServiceMessage, now: Millis
     ) -> tuple[ServiceHead, list[AppEnd]]:
-        order, state = order_in(message), _state_of(head)
+        order, state = order_in(message), state_of(head)
         if order is not None:  # members keep its pieces for a replay, whatever the reply is
             head = replace(head, history_bytes=head.history_bytes + await self._bytes_under(order.release))
         if order is None or order.version != head.version + 1:
             return head, [AppEnd(sentence(409, f"the next version is {head.version + 1}"), state)]
-        release = release_of(self.pieces, order.release)
-        if release.kind != "site" and (fault := await self.runner.trial(release, self.pieces)):
-            return head, [AppEnd(sentence(422, NO_START + fault), state)]
-        switched = replace(head, version=order.version, release=order.release, former=head.release, tick_ms=now)
-        return switched, [AppEnd(sentence(200, f"{version_name(order.version, release.label)} runs"), state)]
+        if (end := await self.start(head, order.release, now)).reply.status == 200:
+            head = replace(head, version=order.version, release=order.release, former=head.release, tick_ms=now)
+        return head, [end]
 
     async def _bytes_under(self, release: Digest) -> int:
         """It reads the pieces, because the sizes in a listing are only the owner's word."""
@@ -179,5 +199,5 @@ def _runs_of(messages: Sequence[ServiceMessage]) -> Iterator[list[ServiceMessage
         yield from ([one] for one in run) if is_order else [run]
 
 
-def _state_of(head: ServiceHead) -> AppState:
+def state_of(head: ServiceHead) -> AppState:
     return AppState(head.state, head.state_bytes)

@@ -7,6 +7,7 @@ import asyncio
 from collections import OrderedDict, deque
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -14,7 +15,9 @@ from quorate.errors import MalformedBytes, QuorateError
 from quorate.hosting.head_chain import first_head, milestone_of, roots_of
 from quorate.hosting.merkle_dag import RELEASE, RELEASE_BRANCHES_MAX, Branch, lacking
 from quorate.model.codec import decode, encode
+from quorate.model.protocols import RULES
 from quorate.model.service import ServiceRecord
+from quorate.model.service_admin_calls import AskTrial, CallDeclined, TrialShown
 from quorate.model.service_slot import AgreedSlot, MessageSlot, Milestone, ServiceHead, ServiceMessage, SlotEntry
 from quorate.model.units import MIB, Digest
 from quorate.node.loop_turn import Turn, Work
@@ -43,6 +46,14 @@ AGAIN_S = 0.25
 _SNAPSHOT = b"snapshot"
 
 
+class RunningTrial(NamedTuple):
+    """The last trial that the owner has asked for. The pieces of `head` stay until it is done."""
+
+    ask: AskTrial
+    head: ServiceHead
+    task: asyncio.Task[TrialShown | CallDeclined]
+
+
 class ServiceReplica:
     """`at` is the place of `head`. `ran` is an entry after it that is not agreed yet. `target` is the furthest place
     that is known to be agreed. `make_progress` is called in a turn whenever work beside the loop has ended."""
@@ -60,6 +71,7 @@ class ServiceReplica:
         self.at = self.target = milestone_of(self.head)
         self.recent = deque([self.head], RECENT_HEADS)
         self.ran: SlotEntry | None = None
+        self.trial: RunningTrial | None = None
         self.uploads = ServiceUploads(node, self.chunks, record().owner)
         self._malformed = deque[Digest](maxlen=MESSAGES_MAX)
         self.moved_ms = self._saved_ms = node.now()
@@ -119,7 +131,9 @@ class ServiceReplica:
             self._malformed.append(order.release)
             return False
         release = self.program.release(replace(self.head, release=order.release))
-        return release is not None and (release.kind == "site" or not self.program.runner.lacks(release))
+        if release is None or release.edition > RULES[self._node.members.protocol].service_edition:
+            return False
+        return release.kind == "site" or not self.program.runner.lacks(release)
 
     def advance(self, held: MessageSlot | None, turn: Turn) -> Iterator[SlotEntry]:
         """Commits and yields an entry if it is agreed, and begins the next work. `held` may run before it is agreed."""
@@ -212,7 +226,8 @@ class ServiceReplica:
             turn.saves_side_rows = True
 
     def _save(self, *, is_whole: bool) -> None:
-        heads = (*self.recent, *((self.ran.head,) if self.ran else ()))
+        tried = (self.trial.head,) if self.trial and not self.trial.task.done() else ()
+        heads = (*self.recent, *tried, *((self.ran.head,) if self.ran else ()))
         recent = [root for head in heads for root in roots_of(head)]
         releases = [Branch(one, RELEASE) for one in self.history.releases]
         self.chunks.snapshot([*roots_of(self.head), *(releases if is_whole else ())], recent, is_whole=is_whole)
@@ -243,7 +258,7 @@ class ServiceReplica:
             self._node.put(self._make_progress)
 
     async def close(self) -> None:
-        tasks = list(self._tasks.values())
+        tasks = [*self._tasks.values(), *((self.trial.task,) if self.trial else ())]
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)

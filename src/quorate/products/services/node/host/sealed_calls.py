@@ -21,12 +21,14 @@ from quorate.model.service_admin_calls import (
     AskOrdered,
     AskPieces,
     AskPrepared,
+    AskTrial,
     CallDeclined,
     HeadShown,
     MessageDone,
     PiecesGiven,
     PiecesLacking,
     SealedCall,
+    TrialShown,
 )
 from quorate.model.service_receipt import AnswerAttested, AskAttested, MemberWord
 from quorate.model.units import NodeId
@@ -35,15 +37,18 @@ from quorate.node.loop_turn import in_turn
 from quorate.node.node import Node
 from quorate.node.organisation_caps import COMPILING, OrganisationCaps
 from quorate.products.services.node.host.hosted_service import HostedService
+from quorate.products.services.node.host.replica import RunningTrial
 from quorate.products.services.node.host.state_transfer import save_rows
 from quorate.products.services.rules.owner_signatures import is_owners_permit
 from quorate.products.services.rules.sealed_calls import question_in, sealed_reply
 from quorate.products.services.rules.slot_execution import NO_START
+from quorate.products.services.rules.trial import Trial
 
 Q = TypeVar("Q", bound=Value)
 CALLS_MAX = 16
 """The most calls of one node that are being answered."""
 ORDER_S = 120
+TRIAL_POLL_S = 5
 
 
 class SealedQuestions:
@@ -58,6 +63,7 @@ class SealedQuestions:
         self.add(AskPieces, _pieces, for_members=True)
         self.add(PiecesGiven, self._upload)
         self.add(AskPrepared, self._prepared)
+        self.add(AskTrial, self._trial)
         self.add(AskOrdered, self._ordered)
         self.add(AskAttested, partial(attested, node))
 
@@ -113,6 +119,29 @@ class SealedQuestions:
             with charged(allowance):
                 fault = runner.lacks(release) or await runner.trial(release, chunks)
         return sentence(422, NO_START + fault) if fault else PiecesLacking(())
+
+    async def _trial(self, hosted: HostedService, ask: AskTrial) -> TrialShown | CallDeclined:
+        """A trial can outlast many calls. A service has one at a time, and a newer one ends it."""
+        _require_running(hosted)
+        replica, hosted.used_ms = hosted.replica, self._node.now()
+        if replica.trial is None or replica.trial.ask != ask:
+            if replica.trial is not None:
+                replica.trial.task.cancel()
+            trial = Trial(hosted.program, hosted.record.name, hosted.head, ask.release, self._node.ports.clock.now_ms())
+            replica.trial = RunningTrial(ask, hosted.head, asyncio.create_task(self._tried(hosted, trial)))
+        await asyncio.wait([task := replica.trial.task], timeout=TRIAL_POLL_S)
+        if task.cancelled():
+            raise NotServing("another version is being tried", field="service")
+        return task.result() if task.done() else TrialShown("running", ())
+
+    async def _tried(self, hosted: HostedService, trial: Trial) -> TrialShown | CallDeclined:
+        allowance = self._node.part(OrganisationCaps).allowance(COMPILING, hosted.record.owner)
+        try:
+            async with turn_of(allowance):
+                with charged(allowance):
+                    return await trial.run()
+        except QuorateError as fault:
+            return CallDeclined(fault.message[:LINE_CHARACTERS_MAX])
 
     async def _ordered(self, hosted: HostedService, ask: AskOrdered) -> MessageDone:
         node, key = self._node, message_id(ask.message)

@@ -24,6 +24,7 @@ from quorate.products.services.node.proxy.upstream import Upstream
 from quorate.products.services.node.proxy.writes import send_message
 from quorate.products.services.node.record_cache import ServiceRecords
 from quorate.products.services.rules.backend import Served, count_in
+from quorate.products.services.rules.slot_execution import NEEDS_MESSAGE
 
 UPSTREAMS_MAX = 1_024
 NAMES_PER_S = 20
@@ -34,6 +35,10 @@ TOO_MANY_NAMES = sentence(503, "this gateway is asked for too many names that it
 NOBODY = sentence(503, "no member of this service answers: try again later")
 BUSY = sentence(503, "all members of this service are busy: try again later")
 BEHIND = sentence(503, "no member that answers has your last message yet: try again later")
+
+
+async def _as_message(upstream: Upstream, request: WebRequest) -> Served:
+    return await send_message(upstream, ServiceMessage(upstream.nonce(), "visitor", request, b""))
 
 
 class NetworkBackend:
@@ -79,7 +84,7 @@ class NetworkBackend:
             # Who sends no cookies also sees what was written through this gateway, as long as a member has it.
             wished = max(least, upstream.count)
             if isinstance(got := await read_app(upstream, request, wished), WebReply):
-                return Served(got)
+                return await _as_message(upstream, request) if got == NEEDS_MESSAGE else Served(got)
             reasons = set(got)
             if reasons & {"site", "halted"}:
                 upstream.doubt_version()
