@@ -112,7 +112,7 @@ def send(
     path
         The path, with its query.
     method
-        GET reads, and gets no number.
+        A GET that only reads gets no number.
     header
         Such as 'Content-Type: text/plain'. Repeat it for each.
     """
@@ -299,10 +299,16 @@ def start(name: OfService, /, *, output: OutputOptions = PLAIN) -> int:
     return _done(found.record, f"{name} is {lines.standing(found)}; {lines.place(url)}", output)
 
 
-@app.command(help_epilogue=epilogue("quorate service rollback book", errors.InvalidField, *CALLED))
-def rollback(name: OfService, /, *, output: OutputOptions = PLAIN) -> int:
-    """Bring the former program back, as the next version. The state stays as it is. A second rollback undoes it."""
-    back = _change(name, lambda services: services.rollback(name))
+@app.command(help_epilogue=epilogue("quorate service rollback book", errors.InvalidField, errors.BadScript, *CALLED))
+def rollback(name: OfService, /, *, force: bool = False, output: OutputOptions = PLAIN) -> int:
+    """Bring the former program back, as the next version. The state stays as it is. A second rollback undoes it.
+
+    Parameters
+    ----------
+    force
+        Bring it back although its trial on the present state has deleted rows or broken a page.
+    """
+    back = _change(name, lambda services: services.rollback(name, force=force))
     return output.answer(
         {"name": name, "version": back.head.version, "label": back.label, "program": back.head.release},
         f"{name} runs its former program again: {lines.version(back)}",

@@ -17,6 +17,7 @@ from quorate.model.service_slot import MessageOutcome, MessageSlot, ServiceMessa
 from quorate.model.units import DIGEST_BYTES, Digest, Millis
 from quorate.model.web import WebRequest, sentence
 from quorate.products.services.client import rollout
+from quorate.products.services.client.import_salt import salted
 from quorate.products.services.client.local_store import HereStore
 from quorate.products.services.client.log_lines import MessageLine, lines_of
 from quorate.products.services.node.event_ring import EventRing
@@ -61,7 +62,7 @@ class HereService:
         async with self._turn:
             for piece in pieces.values():
                 store.put(piece)
-            if (digest := put_release(store, release)) == store.head.release:
+            if (digest := put_release(store, salted(release, store, store.key))) == store.head.release:
                 return False
             # Tried first, so that a version that does not start uses up no number.
             shown = await Trial(self._program, self._name, store.head, digest, now_ms()).run()

@@ -47,6 +47,7 @@ from quorate.products.services.client.hosting_options import (
     checked_request,
     require_service_name,
 )
+from quorate.products.services.client.import_salt import salted
 from quorate.products.services.client.log_lines import MessageLine, lines_of, lines_of_reads
 from quorate.products.services.client.member_calls import CallingTools, ServiceMembers
 from quorate.products.services.rules.owner_signatures import order_message, permit_for
@@ -122,7 +123,8 @@ class Services:
             progress(
                 f"{operator} runs a gateway and a member: it can send again what other gateways bring, with changes"
             )
-        members, release = self._members(record), put_release(app.pieces, app.release)
+        members = self._members(record)
+        release = put_release(app.pieces, salted(app.release, app.pieces, members.key))
         await asyncio.gather(*map(members.give_key, (*record.seats, *record.copies)))
         before = await members.head()
         is_new = not before.version and not record.start.count

@@ -1,0 +1,33 @@
+"""Gives a release the secret from which its app draws random numbers on import. Without it, everybody who has the
+source of the app could compute a key such as `app.secret_key = os.urandom(24)`."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from quorate.hosting.keys import ServiceKey
+from quorate.hosting.merkle_dag import EMPTY_FOLDER, Pieces, listing_of, put_file, put_listing
+from quorate.model.service_release import FolderItem, Release
+from quorate.model.units import Digest
+from quorate.model.workspace import PACKAGES
+from quorate.products.services.client.harness_files import HARNESS_PACKAGE
+
+SALT_PATH = f"{PACKAGES}{HARNESS_PACKAGE}/salt"
+
+
+def salted(release: Release, pieces: Pieces, key: ServiceKey) -> Release:
+    """The salt is the same in all versions of one service. `pieces` gets the new ones."""
+    if release.kind != "python" or release.edition == 1:
+        return release
+    return replace(release, files=_with_file(pieces, release.files, SALT_PATH, key.keyed("import salt"))[0])
+
+
+def _with_file(pieces: Pieces, folder: Digest, path: str, data: bytes) -> tuple[Digest, int]:
+    name, _, rest = path.partition("/")
+    items = {item.name: item for item in listing_of(pieces, folder)}
+    if rest:
+        piece, size_bytes = _with_file(pieces, items[name].piece if name in items else EMPTY_FOLDER, rest, data)
+    else:
+        piece, size_bytes = put_file(pieces, data), len(data)
+    items[name] = FolderItem(name, bool(rest), size_bytes, piece)
+    return put_listing(pieces, list(items.values()))
