@@ -48,27 +48,12 @@ def test_a_site_leaves_out_secrets_and_says_so() -> None:
     assert (packed("site").release.kind, packed("site").needs) == ("site", ())
 
 
-def test_a_file_named_like_credentials_travels_with_a_warning() -> None:
-    write({"index.html": "", "credentials.json": "{}"}, "site")
-    notes: list[str] = []
-    assert "credentials.json" in paths("site", PackOptions(note=notes.append))
-    assert notes == ["named like credentials, and everybody can read them: credentials.json; move away what is secret"]
-
-
 def test_keys_inside_other_files_and_copies_of_databases_stay_behind() -> None:
     begin, key = "-----BEGIN PRIVATE " + "KEY-----", "M" * 64
     inside = {"account.json": f'{{"key": "{begin}\\n{key}"}}', "config.yml": f"key: |\n  {begin}\n  {key}"}
     copies = dict.fromkeys(("book.sqlite3-wal", "prod.env.bak", "book.db~", "terraform.tfstate"), "")
     write({**inside, **copies, "pem.js": f'head = "{begin}\\n" + key'}, "site")
     assert paths("site") == ["pem.js"]
-
-
-def test_the_folder_of_an_app_does_not_become_a_site_that_shows_its_source() -> None:
-    write({"main.py": "SECRET_KEY = 'a'", "templates/index.html": ""}, "shop")
-    with pytest.raises(UserError, match=r"would show main\.py to everybody"):
-        packed("shop")
-    write({"index.html": ""}, "shop")
-    assert "main.py" in paths("shop")
 
 
 def test_a_python_app_brings_its_modules_its_pages_and_flask() -> None:

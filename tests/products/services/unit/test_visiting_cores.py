@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import gzip
+
 import pytest
 
 from quorate.errors import MalformedBytes
@@ -35,6 +37,57 @@ async def test_a_site_finds_its_files() -> None:
     assert (await asked("OPTIONS /"))[0] == 405
     _, headers, body = await asked("HEAD /a%20b/x.JS")
     assert (headers["content-type"], headers["content-length"], body) == ("text/javascript; charset=utf-8", "10", b"")
+
+
+async def test_a_page_is_found_without_its_ending() -> None:
+    files = {name: name.encode() for name in ("faq.html", "news.html", "news/v1.2.html", "a.html", "a/index.html")}
+    for target in ("faq", "news", "news/v1.2"):
+        assert (await asked(f"GET /{target}", files))[::2] == (200, f"{target}.html".encode())
+    for target, location in {"//faq/?q": "/faq?q", "/news/": "/news", "/a": "/a/"}.items():
+        assert (await asked(f"GET {target}", files))[1]["location"] == location
+
+
+async def test_a_deep_link_gets_the_single_page_and_a_missing_file_does_not() -> None:
+    html = "text/html,*/*;q=0.8"
+    for target, accept in (("/cart/7?x=a.js", "*/*"), ("/people/a.b", html), ("/%C3%A4", html), ("/cart/", html)):
+        assert (await asked(f"GET {target}", accept=accept))[::2] == (200, b"home")
+    for target, accept in (("/a.js", html), ("/a.tar", "*/*"), ("/api", "application/json"), ("/.git/HEAD", html)):
+        assert (await asked(f"GET {target}", accept=accept))[0] == 404
+    assert (await asked("GET /api", accept="*/*", sec_fetch_dest="empty"))[0] == 404
+    files = FILES | {"404.html": b"lost"}
+    assert (await asked("GET /cart", files, accept=html))[::2] == (404, b"lost")
+    assert (await asked("GET /cart", files | {"200.html": b"app"}, accept=html))[::2] == (200, b"app")
+
+
+@pytest.mark.parametrize("size", [512, 65_536, 65_537, 200_000])
+async def test_text_is_compressed_for_who_accepts_it(size: int) -> None:
+    text = str(list(range(40_000))).encode()[:size]
+    files = {"a.js": text, "a.png": text}
+    _, headers, body = await asked("GET /a.js", files, accept_encoding="br, GZIP; q=0.5")
+    assert gzip.decompress(body) == text
+    assert len(body) < 0.6 * size
+    assert (headers["content-encoding"], headers["vary"], headers.get("content-length")) == (
+        "gzip",
+        "accept-encoding",
+        None,
+    )
+    assert await asked("HEAD /a.js", files, accept_encoding="gzip") == (200, headers, b"")
+    assert (await asked("GET /a.js", files, accept_encoding="gzip", if_none_match=headers["etag"]))[0] == 304
+    assert (await asked("GET /a.js", files, range="bytes=9-", if_range=headers["etag"]))[::2] == (200, text)
+    assert (await asked("GET /a.js", files, range="bytes=9-", accept_encoding="gzip"))[::2] == (206, text[9:])
+    for name, accepted in (("a.js", "gzip;q=0.0"), ("a.js", "br"), ("a.png", "gzip")):
+        assert (await asked(f"GET /{name}", files, accept_encoding=accepted))[2] == text
+
+
+async def test_only_names_with_a_hash_are_kept_for_long() -> None:
+    hashed = "assets/index-Dk3_x9Qa.js assets/a-B-qTzWmc.svg js/7.0c1f9e2b.chunk.js main-5KQWZ2TB.js _astro/a.Xy.css"
+    chosen = (
+        "assets/Sans-SemiBold.woff2 assets/a-IMG_2041.jpg assets/app-settings.js assets/a-1280x720.png app.20240131.js "
+        "assets/my-NavBarV2.js assets/a-Dk3_x9Qa.html people/a-0c1f9e2b.png _nuxt/builds/latest.json a-3.7.1.min.js"
+    )
+    for path in f"{hashed} {chosen}".split():
+        caching = (await asked(f"GET /{path}", {path: b""}))[1]["cache-control"]
+        assert caching.endswith("immutable" if path in hashed.split() else "no-cache"), path
 
 
 async def test_a_hostile_site_cannot_make_a_gateway_read_folders_without_end() -> None:

@@ -59,6 +59,9 @@ class VersionOptions:
     """NAME=value, or NAME for the value that it has here, which keeps a secret off the command line. Repeat it."""
     file: tuple[str, ...] = ()
     """A further file or folder for the app, also a hidden one. Repeat it."""
+    public: tuple[str, ...] = ()
+    """A path or pattern, such as 'examples/*.py', that visitors may read although it looks like source code or a
+    secret. Repeat it."""
     memory_mib: int = 0
     """The most memory of one request (default: 128 for Python, else 64)."""
     state_mib: int = 0
@@ -158,7 +161,7 @@ def serve(
     wish, options = hosting.wish(), version.packing()
 
     async def served(client: Client) -> tuple[Serving, str]:
-        release = packed(target, options)
+        release = packed(target, options, public=version.public)
         foreground.on_interruption("interrupted; the same command goes on from here, and pays nothing twice")
         serving = await client.services.serve(release, name, wish, render.note)
         return serving, await lines.address(client.services, name)
@@ -183,7 +186,7 @@ def _serve_here(
     if port is not None and not 0 <= port <= PORT_MAX:
         raise errors.InvalidField(str(port), field="port", limit=f"0 to {PORT_MAX}", fix="0 takes a free one")
     options = version.packing()
-    return foreground.run(lambda: serve_here(target, name, options, port, output))
+    return foreground.run(lambda: serve_here(target, name, options, port, output, version.public))
 
 
 def _say_served(serving: Serving, url: str) -> None:

@@ -32,11 +32,13 @@ USUAL_NAMES = ("", "app", "main", "src", "wsgi")
 OWN_HOSTS = ("localhost", "127.0.0.1")
 
 
-async def serve_here(target: str, name: str, options: PackOptions, port: int | None, output: OutputOptions) -> int:
+async def serve_here(
+    target: str, name: str, options: PackOptions, port: int | None, output: OutputOptions, public: tuple[str, ...] = ()
+) -> int:
     """Runs until it is interrupted."""
     require_service_name(name := name or name_for(target))
     path, seen = home_folder() / "here" / f"{name}.sqlite", _marks(target, options)
-    first = packed(target, options)
+    first = packed(target, options, public=public)
 
     async def name_at(host: str) -> str | None:
         return name if host in OWN_HOSTS else None  # not every resolver knows NAME.localhost
@@ -55,7 +57,9 @@ async def serve_here(target: str, name: str, options: PackOptions, port: int | N
                 render.say(f"{url} runs on this machine alone; each saved change starts a new version; Ctrl-C ends it")
             foreground.on_interruption(f"{name} has ended; its state stays in {path}")
             await asyncio.gather(
-                serve_gateway(listener, service, others=name_at), service.tick(), _watch(service, target, options, seen)
+                serve_gateway(listener, service, others=name_at),
+                service.tick(),
+                _watch(service, target, options, seen, public),
             )
     return 0
 
@@ -76,7 +80,9 @@ def _listener(port: int | None) -> socket.socket:
     return listen_tcp("127.0.0.1:0", field="port")
 
 
-async def _watch(service: HereService, target: str, options: PackOptions, seen: set[tuple[str, int, int]]) -> None:
+async def _watch(
+    service: HereService, target: str, options: PackOptions, seen: set[tuple[str, int, int]], public: tuple[str, ...]
+) -> None:
     """A change that does not reach the release gives no new version, and an error is said once."""
     quiet = options._replace(note=lambda line: None)
     said = ""
@@ -86,7 +92,7 @@ async def _watch(service: HereService, target: str, options: PackOptions, seen: 
             continue
         seen = now
         try:
-            new = await asyncio.to_thread(packed, target, quiet)
+            new = await asyncio.to_thread(packed, target, quiet, public=public)
             if await service.release(new.release, new.pieces) or said:
                 render.note(f"{version_name(service.version, options.label)} runs")
             said = ""

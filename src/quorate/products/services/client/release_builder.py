@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Literal, NamedTuple
 
@@ -23,6 +23,7 @@ from quorate.model.codec import decode, encode
 from quorate.model.service_release import TICK_MS_MIN, Release
 from quorate.model.units import MIB, Fuel, Millis
 from quorate.model.workspace import FILES_MAX, PACKAGES, path_fault
+from quorate.products.services.client.site_files import publishable, site_folder, site_warnings
 from quorate.products.services.runtime.messages import release_fault
 
 RUNTIME = "python"
@@ -38,7 +39,6 @@ _UNASKED = re.compile(
     r"(~|\.(bak|backup|old|orig))?"
 )
 _UNASKED_CONTENT = re.compile(rb"\ASQLite format 3\0|" + PRIVATE_KEY)
-_SOURCE = re.compile(r"([^/]+/)?([^/]+\.(py|go|rs|php|rb)|package\.json)")
 _TOOLS = ("__pycache__", "node_modules")
 
 
@@ -70,15 +70,22 @@ class _Found(NamedTuple):
     files: dict[str, bytes]
 
 
-def packed(path: str | os.PathLike[str], options: PackOptions | None = None) -> PackedRelease:
-    """`path` may be `app.py:name`. The same files give the same release. Raises a UserError."""
+def packed(
+    path: str | os.PathLike[str], options: PackOptions | None = None, *, public: Sequence[str] = ()
+) -> PackedRelease:
+    """`path` may be `app.py:name`. The same files give the same release. `public` has paths and patterns that
+    visitors may read although they look like source or secrets. Raises a UserError."""
     options, left_out = options or PackOptions(), list[str]()
     kind, entry, files = _found(os.fspath(path), options.note, left_out)
-    if secrets := sorted(name for name in files if has_secret_name(name) and not name.startswith(PACKAGES)):
-        # An app may need them, so they are not left out.
-        readers = "everybody" if kind == "site" else "its providers"
-        options.note(f"named like credentials, and {readers} can read them: {some(secrets)}; move away what is secret")
+    secrets = sorted(name for name in files if has_secret_name(name) and not name.startswith(PACKAGES))
+    if secrets and kind != "site":  # an app may need them, so they are not left out
+        options.note(
+            f"named like credentials, and its providers can read them: {some(secrets)}; move away what is secret"
+        )
     files |= _further(options.files, files, left_out)
+    files = publishable(files, public, options.note, is_site=kind == "site")
+    for warning in site_warnings(files) if kind == "site" else ():
+        options.note(warning)
     if left_out := sorted(set(left_out) - set(files)):
         more = f" and {len(left_out) - 3} more" if left_out[3:] else ""
         options.note(f"left out, as hidden, a key or a database: {', '.join(left_out[:3])}{more}")
@@ -136,11 +143,9 @@ def _found(text: str, note: Callable[[str], None], left_out: list[str]) -> _Foun
         app = python_app(path, name, runtime_named(RUNTIME), note)
         return _Found("python", app.entry, _files(folder, {*ASSETS, *app.beside}, left_out) | app.files)
     if path.is_dir() and not (path / "Cargo.toml").is_file() and not any(path.glob("*.go")):
+        folder = site_folder(path, note).resolve()
         if not (files := _files(folder, _names_in(folder), left_out)):
             raise InvalidField(f"{path} has no file to show", field="program", fix="put an index.html into it")
-        if "index.html" not in files and (source := next(filter(_SOURCE.fullmatch, files), None)):
-            said, fix = f"as a site, {path} would show {source} to everybody", "name the app, or add an index.html"
-            raise InvalidField(said, field="program", fix=fix)
         return _Found("site", "", files)
     if not path.is_dir() and path.suffix.lower() not in (".go", ".rs", ".wasm", ".wat"):
         limit = "a .py, .wasm, .wat, .go or .rs file, or a folder"

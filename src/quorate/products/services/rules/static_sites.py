@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 from bisect import bisect_left
-from collections.abc import AsyncGenerator, Sequence
-from functools import lru_cache
+from collections.abc import AsyncGenerator, Callable, Sequence
+from functools import lru_cache, partial
 from typing import NamedTuple
 from urllib.parse import quote, unquote_to_bytes
 
@@ -16,38 +16,17 @@ from quorate.model.units import Digest
 from quorate.model.web import LINE_CHARACTERS_MAX, WebHeader, WebReply, WebRequest, header_of, sentence
 from quorate.model.workspace import PATH_DEPTH_MAX
 from quorate.products.services.rules.backend import Served
+from quorate.products.services.rules.site_compression import accepts_gzip, deflated, gzipped
+from quorate.products.services.rules.site_file_names import has_content_hash, is_compressible, media_type
 from quorate.products.services.rules.slot_execution import NO_WRITES
 
-INDEX, NOT_FOUND = "index.html", "404.html"
+INDEX, FALLBACK, NOT_FOUND = "index.html", "200.html", "404.html"
+GZIP_BYTES_MIN = 512
+FOR_A_YEAR = WebHeader("cache-control", "public, max-age=31536000, immutable")
+ASK_AGAIN = WebHeader("cache-control", "no-cache")
+"""A browser asks again each time, so it never mixes the files of two versions from its cache."""
 LISTINGS_BYTES_MAX = 2 * FolderListing.size_max
 _RANGE = re.compile(r"bytes=([0-9]{0,18})-([0-9]{0,18})")
-# The table of `mimetypes` depends on the machine. Every gateway must give a file the same type.
-_ENDINGS = {
-    "text/html; charset=utf-8": "html htm",
-    "text/css; charset=utf-8": "css",
-    "text/javascript; charset=utf-8": "js mjs",
-    "text/plain; charset=utf-8": "txt md",
-    "text/csv; charset=utf-8": "csv",
-    "text/vtt; charset=utf-8": "vtt",
-    "application/json": "json map",
-    "application/manifest+json": "webmanifest",
-    "application/xml": "xml rss atom",
-    "image/jpeg": "jpg jpeg",
-    "image/svg+xml": "svg",
-    "image/x-icon": "ico",
-    "audio/mpeg": "mp3",
-}
-_SAME_AS_ENDING = {
-    "application": "wasm pdf zip",
-    "image": "png gif webp avif",
-    "font": "woff woff2 ttf otf",
-    "audio": "ogg wav flac",
-    "video": "mp4 webm",
-}
-MEDIA_TYPES = {
-    **{ending: kind for kind, endings in _ENDINGS.items() for ending in endings.split()},
-    **{ending: f"{kind}/{ending}" for kind, endings in _SAME_AS_ENDING.items() for ending in endings.split()},
-}
 
 
 class SitePage(NamedTuple):
@@ -57,6 +36,7 @@ class SitePage(NamedTuple):
     file: Branch | None = None
     start: int = 0
     end: int = 0
+    is_gzipped: bool = False
 
 
 def site_served(pieces: Pieces, folder: Digest, request: WebRequest) -> Served:
@@ -67,7 +47,12 @@ def site_served(pieces: Pieces, folder: Digest, request: WebRequest) -> Served:
         for data in read_file(pieces, file, page.start, page.end):
             yield data
 
-    return Served(page.reply, rest=body(page.file) if page.file else None)
+    if page.file is None:
+        return Served(page.reply)
+    parts = body(page.file)
+    if page.is_gzipped:
+        parts = gzipped(parts, page.end, lambda _, part: deflated(part))
+    return Served(page.reply, rest=parts)
 
 
 def page_of(pieces: Pieces, folder: Digest, request: WebRequest) -> SitePage:
@@ -76,22 +61,46 @@ def page_of(pieces: Pieces, folder: Digest, request: WebRequest) -> SitePage:
         return SitePage(_with(NO_WRITES, "allow", "GET, HEAD"))
     path, mark, query = request.target.partition("?")
     names = [name for name in unquote_to_bytes(path.encode("latin-1")).decode(errors="replace").split("/") if name]
-    item = _found(pieces, folder, [*names, INDEX] if path.endswith("/") else names)
-    if item and item.is_folder and not path.endswith("/"):
-        # Made from the names, because a browser takes `//name/` for another host.
-        place = f"/{quote('/'.join(names))}/{mark}{query}"[:LINE_CHARACTERS_MAX]
-        return SitePage(_with(sentence(308, "this is a folder"), "location", place))
-    if item and not item.is_folder:
-        return _asked_part(item, request)
-    if (item := _found(pieces, folder, [NOT_FOUND])) and not item.is_folder:
-        return _page(404, item, request, range(item.size_bytes))
+    file_at = partial(_file_at, pieces, folder)
+    as_folder = [[*names, INDEX]]
+    as_page = [[*names[:-1], f"{names[-1]}.html"]] if names else []
+    has_slash = path.endswith("/")
+    for place in as_folder + as_page if has_slash else [names, *as_folder, *as_page]:
+        if (item := file_at(place)) is None:
+            continue
+        if has_slash == (place in as_folder):
+            return _asked_part(item, request, FOR_A_YEAR if has_content_hash("/".join(place)) else ASK_AGAIN)
+        # The page's relative links need the other form. It is made from the names, because a browser takes `//name/`
+        # for another host.
+        location = f"/{quote('/'.join(names))}{'' if has_slash else '/'}{mark}{query}"[:LINE_CHARACTERS_MAX]
+        moved = _with(sentence(308, "this is a page" if has_slash else "this is a folder"), "location", location)
+        return SitePage(_with(moved, ASK_AGAIN.name, ASK_AGAIN.value))
+    return _missing(file_at, names, request)
+
+
+def _missing(file_at: Callable[[Sequence[str]], FolderItem | None], names: list[str], request: WebRequest) -> SitePage:
+    not_found = file_at([NOT_FOUND])
+    if _is_deep_link(names, request) and (item := file_at([FALLBACK]) or (None if not_found else file_at([INDEX]))):
+        return _asked_part(item, request, ASK_AGAIN)
+    if not_found:
+        return _page(404, not_found, request, range(not_found.size_bytes), [ASK_AGAIN])
     return SitePage(sentence(404, "this site has no such file"))
+
+
+def _is_deep_link(names: list[str], request: WebRequest) -> bool:
+    """Whether the script of a single page may know this path. Who wants a file or data must not get a page instead."""
+    last = names[-1] if names else ""
+    if media_type(last) or any(name.startswith(".") for name in names):
+        return False
+    accept = header_of(request, "accept")
+    # curl, crawlers and previews of links take anything. So does `fetch`, but a browser says that it is one.
+    return "text/html" in accept or (accept == "*/*" and "." not in last and not header_of(request, "sec-fetch-dest"))
 
 
 _items = lru_cache(maxsize=32)(items_in)
 
 
-def _found(pieces: Pieces, folder: Digest, names: Sequence[str]) -> FolderItem | None:
+def _file_at(pieces: Pieces, folder: Digest, names: Sequence[str]) -> FolderItem | None:
     """The owner of a site chooses its folders, and the gateway reads them for nothing. So their sum has a limit."""
     item, read_bytes = FolderItem("/", True, 0, folder), 0
     for depth, name in enumerate(names):
@@ -105,17 +114,24 @@ def _found(pieces: Pieces, folder: Digest, names: Sequence[str]) -> FolderItem |
         if at == len(items) or items[at].name != name:
             return None
         item = items[at]
-    return item
+    return None if item.is_folder else item
 
 
-def _asked_part(item: FolderItem, request: WebRequest) -> SitePage:
+def _asked_part(item: FolderItem, request: WebRequest, caching: WebHeader) -> SitePage:
     size, tag = item.size_bytes, f'"{item.piece.hex()}"'
-    known = (WebHeader("etag", tag), WebHeader("accept-ranges", "bytes"))
-    if {tag, "*"} & {one.strip().removeprefix("W/") for one in header_of(request, "if-none-match").split(",")}:
-        return SitePage(WebReply(304, (*known, WebHeader("cache-control", "no-cache")), b""))
     part = _range_in(header_of(request, "range"), size) if header_of(request, "if-range") in ("", tag) else None
+    shrinks = size >= GZIP_BYTES_MIN and is_compressible(item.name)
+    is_gzipped = shrinks and part is None and accepts_gzip(header_of(request, "accept-encoding"))
+    # Ranges count plain bytes. With a weak tag, nobody continues a compressed download with them.
+    known = [caching, WebHeader("etag", f"W/{tag}" if is_gzipped else tag)]
+    if not is_gzipped:
+        known.append(WebHeader("accept-ranges", "bytes"))
+    if shrinks:
+        known.append(WebHeader("vary", "accept-encoding"))
+    if {tag, "*"} & {one.strip().removeprefix("W/") for one in header_of(request, "if-none-match").split(",")}:
+        return SitePage(WebReply(304, tuple(known), b""))
     if part is None:
-        return _page(200, item, request, range(size), known)
+        return _page(200, item, request, range(size), known, is_gzipped=is_gzipped)
     if not part:
         return SitePage(_with(sentence(416, f"this file has {size} bytes"), "content-range", f"bytes */{size}"))
     return _page(206, item, request, part, (*known, WebHeader("content-range", f"bytes {part[0]}-{part[-1]}/{size}")))
@@ -131,16 +147,22 @@ def _range_in(header: str, size: int) -> range | None:
     return range(int(first), min(size, int(last) + 1) if last else size)
 
 
-def _page(status: int, item: FolderItem, request: WebRequest, part: range, more: Sequence[WebHeader] = ()) -> SitePage:
+def _page(
+    status: int,
+    item: FolderItem,
+    request: WebRequest,
+    part: range,
+    more: Sequence[WebHeader],
+    *,
+    is_gzipped: bool = False,
+) -> SitePage:
     headers = (
-        WebHeader("content-type", MEDIA_TYPES.get(item.name.rpartition(".")[2].lower(), "application/octet-stream")),
-        WebHeader("content-length", str(len(part))),
-        # A browser asks again each time, so it never mixes the files of two versions from its cache.
-        WebHeader("cache-control", "no-cache"),
+        WebHeader("content-type", media_type(item.name) or "application/octet-stream"),
+        WebHeader("content-encoding", "gzip") if is_gzipped else WebHeader("content-length", str(len(part))),
         WebHeader("x-content-type-options", "nosniff"),
     )
     file = item_branch(item) if part and request.method == "GET" else None
-    return SitePage(WebReply(status, (*headers, *more), b""), file, part.start, part.stop)
+    return SitePage(WebReply(status, (*headers, *more), b""), file, part.start, part.stop, is_gzipped)
 
 
 def _with(reply: WebReply, name: str, value: str) -> WebReply:

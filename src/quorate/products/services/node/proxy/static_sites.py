@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import aclosing
+from functools import partial
 
 from cachetools import LRUCache
 
@@ -13,13 +14,17 @@ from quorate.errors import NotServing, UnknownBlob
 from quorate.hosting.merkle_dag import DATA, EMPTY_FOLDER, Branch, HeldPieces, children, read_file
 from quorate.model.codec import Value
 from quorate.model.service_reads import SITE_PIECES_MAX, AskSitePieces, SitePiecesGiven
-from quorate.model.units import MIB, Digest, NodeId
-from quorate.model.web import WebRequest
+from quorate.model.units import KIB, MIB, Digest, NodeId
+from quorate.model.web import WebReply, WebRequest
 from quorate.products.services.node.proxy.upstream import Upstream
 from quorate.products.services.rules.backend import Served
+from quorate.products.services.rules.site_compression import deflated, gzipped
 from quorate.products.services.rules.static_sites import page_of
 
 CACHE_BYTES = 64 * MIB
+DEFLATED_BYTES = 16 * MIB
+WHOLE_BYTES_MAX = 32 * KIB
+"""A file up to this size is answered without a stream, which would cost more than the file."""
 PIECE_BYTES = 256
 """What a piece counts in the cache beside its content."""
 FETCH_MS = 10_000
@@ -43,6 +48,7 @@ class SiteCache:
 
     def __init__(self) -> None:
         self._pieces = LRUCache[tuple[Digest, Digest], bytes](CACHE_BYTES, lambda piece: PIECE_BYTES + len(piece))
+        self._deflated = LRUCache[tuple[Digest, Branch, int], bytes](DEFLATED_BYTES, lambda one: PIECE_BYTES + len(one))
         self._coming: dict[tuple[Digest, Digest], asyncio.Event] = {}
 
     async def served(self, upstream: Upstream, folder: Digest, request: WebRequest) -> Served:
@@ -57,6 +63,10 @@ class SiteCache:
         if page.file is None:
             return Served(page.reply)
         parts = self._read(upstream, [page.file], page.start, page.end)
+        if page.is_gzipped:
+            parts = gzipped(parts, page.end, partial(self._deflate, upstream.record.service, page.file))
+        if page.end - page.start <= WHOLE_BYTES_MAX:
+            return Served(WebReply(page.reply.status, page.reply.headers, b"".join([part async for part in parts])))
         first = await anext(parts)  # while the status can still say that it failed
 
         async def body() -> AsyncGenerator[bytes, None]:
@@ -66,6 +76,11 @@ class SiteCache:
                     yield part
 
         return Served(page.reply, rest=body())
+
+    def _deflate(self, service: Digest, file: Branch, offset: int, part: bytes) -> bytes:
+        if (blocks := self._deflated.get((service, file, offset))) is None:
+            blocks = self._deflated[service, file, offset] = deflated(part)
+        return blocks
 
     async def _read(
         self, upstream: Upstream, branches: Sequence[Branch], start: int, end: int

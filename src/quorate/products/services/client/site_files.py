@@ -1,0 +1,155 @@
+"""Decides what everybody may read: which folder of a project is its site, and which files must not become public."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+import shlex
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from fnmatch import fnmatchcase
+from pathlib import Path
+from urllib.parse import unquote
+
+from quorate.client.drafting.excluded_files import PRIVATE_KEY, has_secret_name, some
+from quorate.client.drafting.input_sources import content_of
+from quorate.client.file_formatting import printable
+from quorate.errors import InvalidField
+from quorate.model.units import MIB
+from quorate.model.workspace import PACKAGES
+from quorate.products.services.rules.site_file_names import has_content_hash
+
+INDEX = "index.html"
+BUILD_FOLDERS = ("dist", "build", "out", "_site", ".output/public", "build/client", "dist/*/browser", "dist/*")
+OF_OTHER_HOSTS = ("_headers", "_redirects", "netlify.toml", "vercel.json")
+_UNBUILT = re.compile(rb"""<script[^<>]{1,200}src=["'][^"']{1,200}\.(jsx|tsx?)["']""")
+_SCRIPT_AT_ROOT = re.compile(r"""<script[^<>]{1,200}src=["']/([^/"'][^"'?#]{0,200})""")
+_COPY = r"(~|\.(bak|backup|old|orig|save|txt))?"
+_PYTHON = re.compile(rf"(?i).*\.(py[cw]?|ipynb|sql){_COPY}")
+_SOURCE = re.compile(
+    r"(?i)(.*\.(php[0-9]?|phtml|e?rb|go|rs|java|jsp|kt|scala|cs|cshtml|aspx?|exs?|cgi|lua|c|cpp|sh|ps1|tf|ejs"
+    rf"|[jt]sx|[mc]?ts|vue|svelte|astro)|dockerfile|procfile|(docker-)?compose\.ya?ml|appsettings[\w.]*\.json){_COPY}"
+)
+_NODE_SERVER = re.compile(
+    rb"""(?m)^(?:(?:const|let|var) [^=\n]{1,80}= ?require\(|require\(|import (?:[^"'\n]{1,80} from )?)["'](?:node:)?"""
+    rb"""(?:express|fastify|koa|hono|https?|ws|pg|mysql2?|mongoose|mongodb|sqlite3|dotenv|nodemailer|stripe)["'/]"""
+)
+# Each begins with fixed letters, which makes the search fast. Keys that are meant for browsers are not among them.
+_TOKENS = (
+    PRIVATE_KEY,
+    rb"AKIA(?<![\w+/]AKIA)(?![A-Z2-7]{9}EXAMPLE)[A-Z2-7]{16}(?![\w+/])",
+    rb"k_live_(?<=[sr]k_live_)[A-Za-z0-9]{20}",
+    rb"gh[pousr]_[A-Za-z0-9]{36}\b",
+    rb"github_pat_\w{40}",
+    rb"glpat-[\w-]{20}",
+    rb"xox[bpa]-[0-9]{8,16}-[\w-]{16}",
+    rb"sk-(?<![\w-]sk-)(?:(?:proj|ant|or)-[\w-]{40}|[A-Za-z0-9]{32})",
+    rb"sb_secret_[\w-]{20}",
+    rb"://[\w.-]{0,64}:(?!pass(?:word)?@)[\w%!.~*+=-]{6,128}@(?!localhost|127\.|(?:\w+\.)?example\.)[\w-]+\.\w",
+)
+_SETTINGS = re.compile(
+    rf"(?i)(.*\.(ini|cfg|conf|toml|ya?ml|properties)|.*(config|settings|env)[\w.-]*\.js(on)?){_COPY}"
+)
+_SECRET_SETTING = re.compile(
+    rb"""(?i)(secret(_?(access_?)?key)?|password)["']?[ \t]*[:=][ \t]*["']?[\w!@#%^&*+/-]{6}"""
+)
+_TRANSLATION = re.compile(r"(^|/)(locales?|i18n|langs?|translations)/")
+_SERVED_FOLDER = re.compile(rb"""(?m)^[^#\n]*(static_folder|StaticFiles\(\s*directory) ?= ?["']([\w./-]*)["']\s*[,)]""")
+
+
+def site_folder(folder: Path, note: Callable[[str], None]) -> Path:
+    """The folder itself, or the build of a project whose sources no browser can run."""
+    if not (folder / "package.json").is_file():
+        return folder
+    if (folder / INDEX).is_file() and not _needs_bundler(folder):
+        return folder
+    pages = (page for name in BUILD_FOLDERS for page in sorted(folder.glob(f"{name}/{INDEX}")))
+    if (page := next(pages, None)) is None:
+        fix = "run `npm run build`, or name the folder of the finished pages; a Node.js server cannot be a service"
+        raise InvalidField(f"{folder} has the sources of a project, and no build of it", field="program", fix=fix)
+    note(f"serving the build in {page.parent}, and not the sources")
+    sources = (folder / INDEX, *folder.glob("src/**/*"), *folder.glob("public/**/*"))
+    if newer := [str(one) for one in sources if one.is_file() and one.stat().st_mtime > page.stat().st_mtime]:
+        note(f"changed since that build: {some(sorted(newer), 3)}; `npm run build` brings it up to date")
+    return page.parent
+
+
+def _needs_bundler(folder: Path) -> bool:
+    package, page = (content_of(folder / name, "program", 256 * MIB) for name in ("package.json", INDEX))
+    return bool(re.search(rb"\b(vite|parcel) build", package) or _UNBUILT.search(page))
+
+
+def site_warnings(files: Mapping[str, bytes]) -> Iterator[str]:
+    """Why the site may not look as it does elsewhere."""
+    if INDEX not in files:
+        yield f"it has no {INDEX} at its top, so / is not found"
+    scripts = _SCRIPT_AT_ROOT.findall(files.get(INDEX, b"").decode(errors="replace"))
+    if missing := [f"/{path}" for path in scripts if unquote(path) not in files]:
+        yield f"{INDEX} loads {some(missing, 3)}, which the site does not have; build it for the base path /"
+    if rules := [name for name in OF_OTHER_HOSTS if name in files]:
+        yield f"the rules in {some(rules)} are not followed; deep links get 200.html, or {INDEX} without a 404.html"
+
+
+def publishable(
+    files: Mapping[str, bytes], public: Sequence[str], note: Callable[[str], None], *, is_site: bool
+) -> dict[str, bytes]:
+    """The files without source maps, which no page needs. Raises InvalidField if visitors could read other source, or
+    a secret. `public` has the paths, folders and patterns that the user wants to show anyway."""
+    for pattern in public:
+        if not any(_matches(path, pattern) for path in files):
+            fix = "give its path inside the served folder; a file that was left out travels with --file"
+            raise InvalidField(f"no file is named {pattern[:80]!a}", field="public", fix=fix)
+    visible = files if is_site else _static_files(files)
+    unasked = sorted(path for path in visible if not any(_matches(path, pattern) for pattern in public))
+    maps = {path for path in unasked if path.endswith(".map") and b'"sourcesContent"' in files[path]}
+    shown = [path for path in unasked if path not in maps and files[path].strip()]
+    secrets = [path for path in shown if _has_secret(path, files[path])]
+    if not is_site:  # a site has a database only if the user has named it
+        secrets += [path for path in shown if files[path].startswith(b"SQLite format 3\0")]
+    sources = [path for path in shown if _PYTHON.fullmatch(path) or (is_site and _is_source(path, files[path]))]
+    if private := list(dict.fromkeys(secrets + sources)):
+        why = " and ".join(word for word, found in (("secrets", secrets), ("source code", sources)) if found)
+        way = "name the app or the folder of the pages, move them away" if is_site else "move them away"
+        fix = f"{way}, or allow each path or pattern: --public {printable(shlex.quote(private[0]))}"
+        said = f"{'as a site, it' if is_site else 'its static folder'} would show {some(private, 8)} to everybody"
+        raise InvalidField(f"{said}, with what looks like {why}", field="program", fix=fix)
+    if maps:
+        note(f"left out, as source maps with the source in them: {some(sorted(maps), 3)}; --public '*.map' shows them")
+    return {path: content for path, content in files.items() if path not in maps}
+
+
+def _matches(path: str, pattern: str) -> bool:
+    pattern = posixpath.normpath(pattern)
+    return path == pattern or path.startswith(f"{pattern}/") or fnmatchcase(path, pattern)
+
+
+def _static_files(files: Mapping[str, bytes]) -> list[str]:
+    """What frameworks hand out with no view: each static/, and the folders that the source names in its place."""
+    own = [path for path in files if not path.startswith(PACKAGES)]
+    folders = {
+        posixpath.normpath(posixpath.join(posixpath.dirname(path) if how == b"static_folder" else "", name.decode()))
+        for path in own
+        if path.endswith(".py")
+        for how, name in _SERVED_FOLDER.findall(files[path])
+    }
+    starts = tuple("" if folder == "." else f"{folder}/" for folder in folders)
+    return [path for path in own if "/static/" in f"/{path}" or path.startswith(starts)]
+
+
+def _is_text(content: bytes) -> bool:
+    return b"\0" not in content[:1024]
+
+
+def _is_source(path: str, content: bytes) -> bool:
+    if path.endswith((".js", ".mjs", ".cjs")):
+        return b"\n//# sourceMappingURL=data:" in content or bool(_NODE_SERVER.search(content[:8192]))
+    if path.endswith("ts") and not _is_text(content):  # a segment of a video
+        return False
+    return bool(_SOURCE.fullmatch(posixpath.basename(path))) or content.startswith((b"#!/", b"<?php"))
+
+
+def _has_secret(path: str, content: bytes) -> bool:
+    if not _TRANSLATION.search(path):  # the texts of a login form are often in auth.json
+        is_settings = _SETTINGS.fullmatch(posixpath.basename(path)) and not has_content_hash(path)
+        if has_secret_name(path) or (is_settings and _SECRET_SETTING.search(content)):
+            return True
+    return _is_text(content) and any(re.search(token, content) for token in _TOKENS)

@@ -1,0 +1,97 @@
+"""No source and no secret becomes public unless the user says so."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+
+from quorate.errors import InvalidField
+from quorate.hosting.merkle_dag import files_under
+from quorate.products.services.client.release_builder import PackOptions, packed
+from quorate.products.services.client.site_files import publishable
+
+PRIVATE = {
+    "back/end/conf.py": "DEBUG = 1",
+    "mail.PHP.bak": "mail()",
+    "deploy": "#!/bin/sh",
+    "dump.sql": "insert",
+    "src/cart.ts": "let a: number",
+    "api.js": "// start\nconst web = require('express')",
+    "api.mjs": 'import { createServer } from "node:http"',
+    "bundle.js": "a()\n//# sourceMappingURL=data:application/json;base64,e30=",
+    "credentials.json": "{}",
+    "config.json": '{"db": {"password": "tr0ub4dor"}}',
+    "pay.js": "key='sk_" + "live_" + "a1" * 12 + "'",
+    "page.html": "AKIA" + "Q2" * 8,
+    "notes.md": "postgres://shop:" + "tr0ub4dor@db.shop.test/a",
+}
+HARMLESS = {
+    "index.html": "postgres://user:password@db.shop.test/a <input type=password>",
+    "pay.js": "key='pk_" + "live_" + "a1" * 12 + "'; login({password: entered})",
+    "film/1.ts": "G@\0\x10",
+    "locales/en/auth.json": '{"password": "Password"}',
+    "package.json": '{"scripts": {"build": "tailwindcss"}}',
+}
+
+
+def served(folder: Path, files: dict[str, str], *public: str) -> tuple[list[str], str]:
+    """The paths of the site, and the notes."""
+    for path, text in files.items():
+        (folder / path).parent.mkdir(parents=True, exist_ok=True)
+        (folder / path).write_text(text)
+    notes: list[str] = []
+    release, pieces, _ = packed(folder, PackOptions(note=notes.append), public=public)
+    return sorted(path for path, _ in files_under(pieces, release.files)), "\n".join(notes)
+
+
+@pytest.mark.parametrize("path", PRIVATE)
+def test_a_private_file_is_named_and_needs_the_flag(tmp_path: Path, path: str) -> None:
+    with pytest.raises(InvalidField, match=f"would show {path} to everybody.*--public {path}"):
+        served(tmp_path, {"index.html": "", path: PRIVATE[path]})
+    assert path in served(tmp_path, {}, path)[0]
+
+
+def test_what_only_resembles_one_passes(tmp_path: Path) -> None:
+    assert served(tmp_path, HARMLESS) == (sorted(HARMLESS), "")
+
+
+def test_the_flag_allows_only_what_it_names(tmp_path: Path) -> None:
+    with pytest.raises(InvalidField, match=r"show c\.rb to"):
+        served(tmp_path, {"lessons/a.rb": "1", "b.sh": "1", "c.rb": "1"}, "./lessons/", "*.sh")
+    with pytest.raises(InvalidField, match="no file is named 'lesson'"):
+        served(tmp_path, {}, "lesson")
+
+
+def test_a_further_file_of_a_site_is_public_too(tmp_path: Path) -> None:
+    served(tmp_path, {"index.html": "", ".env": "A=b"})
+    with pytest.raises(InvalidField, match=r"show \.env to"):
+        packed(tmp_path, PackOptions(files=(f".env={tmp_path}/.env",)))
+
+
+def test_source_maps_stay_behind(tmp_path: Path) -> None:
+    paths, notes = served(tmp_path, {"index.html": "", "a.js.map": '{"sourcesContent": ["a"]}', "level.map": "#"})
+    assert paths == ["index.html", "level.map"]
+    assert "a.js.map" in notes
+    assert "a.js.map" in served(tmp_path, {}, "*.map")[0]
+
+
+def test_of_a_project_only_the_build_is_served(tmp_path: Path) -> None:
+    with pytest.raises(InvalidField, match="npm run build"):
+        served(tmp_path, {"package.json": '{"scripts": {"build": "vite build"}}', "index.html": "", "src/a.js": ""})
+    paths, notes = served(tmp_path, {"dist/index.html": '<script src="/shop/b.js">', "dist/_redirects": ""})
+    assert paths == ["_redirects", "index.html"]
+    assert "loads /shop/b.js" in notes
+    assert "_redirects are not followed" in notes
+    assert "changed since" not in notes
+    os.utime(tmp_path / "dist/index.html", (0, 0))
+    assert "changed since" in served(tmp_path, {})[1]
+
+
+def test_of_an_app_only_the_static_folders_are_public() -> None:
+    files = {"shop/web.py": b"Flask(__name__, static_folder='../www')", "secrets.json": b"{}", "static/a.js": b"1"}
+    assert publishable(files, (), print, is_site=False) == files
+    for path in ("shop/static/secrets.json", "www/old.py"):
+        with pytest.raises(InvalidField, match=f"static folder would show {path} to"):
+            publishable(files | {path: b"1"}, (), print, is_site=False)
