@@ -187,12 +187,12 @@ def put_listing(pieces: Pieces, items: Sequence[FolderItem]) -> tuple[Digest, in
 
 
 def put_folder(pieces: Pieces, files: Mapping[str, bytes]) -> tuple[Digest, int]:
-    """The digest and the size of a folder with these files, by their paths."""
+    """The digest and the size of a folder with these files, by their paths. One that ends with / is a folder."""
     items, folders = [], dict[str, dict[str, bytes]]()
     for path, data in files.items():
-        name, _, rest = path.partition("/")
-        if rest:
-            folders.setdefault(name, {})[rest] = data
+        name, slash, rest = path.partition("/")
+        if slash:
+            folders.setdefault(name, {}).update({rest: data} if rest else {})
         else:
             items.append(FolderItem(name, False, len(data), put_file(pieces, data)))
     for name, inner in folders.items():

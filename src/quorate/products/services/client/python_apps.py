@@ -1,121 +1,197 @@
-"""Reads a Python web app without running it: its WSGI object, its own modules, and the packages that it needs."""
+"""Packs the code of a Python web app without running it: its own modules, its packages and the harness."""
 
 from __future__ import annotations
 
-import ast
+import os
 import re
-from collections.abc import Callable, Iterator
+import sys
+from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-from packaging.requirements import InvalidRequirement, Requirement
-from packaging.utils import canonicalize_name
+from packaging.requirements import Requirement
 
 from quorate.client.drafting.input_sources import python_source
-from quorate.client.drafting.python.packages.collector import PackageGathering
+from quorate.client.drafting.python.import_paths import ImportFolders, modules_below
 from quorate.client.drafting.python.packages.importing_script import Importer
-from quorate.client.drafting.python.packages.inline_metadata import declared
-from quorate.client.drafting.python.packages.package import Package
-from quorate.client.drafting.python.packages.project import Project
+from quorate.client.drafting.python.preflight_checks import ImportedModule, ScriptFault
 from quorate.client.drafting.python.script import Script, ScriptSources, report_faults
-from quorate.client.drafting.python.source_analysis import parsed
-from quorate.errors import BadScript, MissingEntry
+from quorate.client.drafting.python.source_analysis import Reach
+from quorate.errors import BadScript, MissingPackage
 from quorate.execute.runtimes.published import PublishedRuntime
 from quorate.model.workspace import PACKAGES
+from quorate.products.services.client.app_packages import KNOWN, AppPackages
+from quorate.products.services.client.app_requirements import project_of
+from quorate.products.services.client.app_search import AppPlace, module_file
+from quorate.products.services.client.harness_files import HARNESS_PACKAGE, harness_files
 
-FRAMEWORKS = ("bottle", "django", "falcon", "flask", "flask_cors", "flask_login", "flask_sqlalchemy", "werkzeug")
-"""An import of these is enough to fetch them. Any other name could be a stranger's package."""
-ASYNC_FRAMEWORKS = ("aiohttp", "fastapi", "litestar", "quart", "sanic", "starlette")
-_FACTORIES = ("create_app", "make_app")
+DJANGO = f"{HARNESS_PACKAGE}.for_django"
+_WSGI = ("bottle", "django", "falcon", "flask", "flask_cors", "flask_login", "flask_sqlalchemy", "werkzeug")
+_ASGI = ("fastapi", "litestar", "quart", "starlette")
 _GUARD = "_quorate_late_errors"
 _TAKES_ERROR = re.compile(rb"exc_info\(\)|__traceback__|\(type\(\w+\),")
-_FILE_NAME = re.compile(r"\w[\w./-]{0,200}\.(sql|html|css|js|txt|md|csv|json|svg|png|jpg|ico)")
+_DOTTED_TEXT = re.compile(r"""["']([A-Za-z_]\w*(?:\.\w+)*)(?::\w+)?["']""")
+_DJANGO_LISTS = re.compile(r"(?m)^\s*\w*(?:_APPS|MIDDLEWARE)\s*\+?=\s*[\[(]([^\])]*)")
+_NOT_RUN = re.compile(r"(^|/)(tests?(/|\.py|_)|management/|[wa]sgi\.py|conftest\.py)")
+_NEVER_READ = re.compile(r".*\.(po|pyi|pyx|(js|css)\.map)|django/contrib/gis/.*|sqlalchemy/testing/suite/.*")
+_TRANSLATION = re.compile(r"django/.*/locale/([a-z]+)\w*/LC_MESSAGES/.*")
 
 
 class PythonApp(NamedTuple):
-    """`beside` has paths in the folder of the app that it seems to need: its packages, and files that it names."""
+    """`sources` are its own modules, `packages` all other files of the release that hold code. `migrate` and
+    `environment` are what its framework and its layout need."""
 
     entry: str
-    files: dict[str, bytes]
-    beside: set[str]
+    sources: dict[str, bytes]
+    packages: dict[str, bytes]
+    migrate: str = ""
+    environment: tuple[str, ...] = ()
 
 
-def python_app(path: Path, name: str, runtime: PublishedRuntime, note: Callable[[str], None]) -> PythonApp:
-    """`name` is that of the WSGI object, or empty. Raises a UserError."""
-    source, folder = python_source(path), path.resolve().parent
-    tree = parsed(path.name, source)
-    sources = ScriptSources(Script(f"{path.stem}.py", source, folder), (), is_newer=False)
-    imported = [module for module in sources.imported if module.name not in runtime.modules]
-    for module in imported:
-        if module.name in ASYNC_FRAMEWORKS:
-            fix = "write it with Flask or another WSGI framework"
-            raise BadScript(f"{module.name} needs an event loop with sockets", field=module.place, fix=fix)
-    entry = f"{path.stem}:{name or _wsgi_name(path.name, tree)}"
-    app = Importer(path.name, source, folder)
-    wanted = declared(path.name, source)[0] if app.has_block else _listed(path.with_name("requirements.txt"))
-    named = {canonicalize_name(one.name) for one in wanted}
-    frameworks = sorted({module.name for module in imported if module.name in FRAMEWORKS})
-    wanted += [Requirement(one) for one in frameworks if canonicalize_name(one) not in named]
-    gathering, wanting = PackageGathering(app, None, [runtime]), Package(path.name, needs=tuple(wanted))
-    if not gathering.add_if_installed(wanting):
-        note(f"fetching {', '.join(one.name for one in wanted)}")
-        gathering.add_fetched(wanting)
-    packages = gathering.files()
+def python_app(
+    place: AppPlace, runtime: PublishedRuntime, note: Callable[[str], None], edition: int, migrate: str
+) -> PythonApp:
+    """Raises a UserError."""
+    sources = _sources(place, migrate.partition(":")[0])
+    code = code_of(sources.files)
+    if edition == 1:
+        _require_first_edition(place, sources.imported)
+    packages = _packages(place, sources, runtime, note, migrate)
+    entry = f"{place.module}:{place.expression}"
+    if edition == 1:
+        return _with_guard(PythonApp(entry, sources.files, {}), packages, place)
+    files = {PACKAGES + path: content for path, content in _trimmed(packages, code).items()} | harness_files()
+    environment = (f"PYTHONPATH={place.base.name}",) if place.base != place.root else ()
+    if place.settings is None:
+        return PythonApp(entry, sources.files, files, migrate, environment)
+    is_chosen = place.expression and b"DJANGO_SETTINGS_MODULE" in python_source(place.file)
+    arguments = (entry if place.expression else "", "" if is_chosen else place.settings)
+    return PythonApp(
+        f"{DJANGO}:application{arguments!a}", sources.files, files, migrate or f"{DJANGO}:migrate", environment
+    )
+
+
+def code_of(sources: dict[str, bytes]) -> str:
+    """All of them as one text, without the lines that are comments."""
+    return re.sub(r"(?m)^[ \t]*#.*", "", b"\n".join(sources.values()).decode(errors="replace"))
+
+
+def _sources(place: AppPlace, migration: str) -> ScriptSources:
+    """Frameworks import modules that a text names, and Django much of each package that its settings name."""
+    path = place.file.relative_to(place.root).as_posix()
+    layout = ImportFolders(place.base, place.base.name if place.base != place.root else "", within=(place.root,))
+    package = ".".join(place.file.relative_to(place.base).parts[:-1])
+    script = Script(path, python_source(place.file), place.file.parent, package=package, project=layout)
+    named = {package, migration, place.settings or ""}
+    while True:
+        sources = ScriptSources(script._replace(also=tuple(sorted(named))), (), is_newer=False)
+        code = code_of(sources.files)
+        texts = {text for text in _DOTTED_TEXT.findall(code) if "." in text and not text.endswith((".html", ".py"))}
+        texts.update(re.findall(r"""from_object\(\s*["'](\w+)""", code), _django_apps(code))
+        more = {text for text in texts if _is_module(place.base, text)}
+        for top in {name.partition(".")[0] for name in _django_apps(code)}:
+            files = (file.relative_to(place.base) for file in modules_below(place.base / top, "*.py"))
+            more.update(".".join(one.with_suffix("").parts) for one in files if not _NOT_RUN.search(one.as_posix()))
+        if more <= named:
+            return sources
+        named |= more
+
+
+def _is_module(base: Path, text: str) -> bool:
+    """Whether the text names a module, or a class in one."""
+    module, _, last = text.rpartition(".")
+    return bool(
+        module_file(base, text) or (module and (last[0].isupper() or "." in module) and module_file(base, module))
+    )
+
+
+def _django_apps(code: str) -> list[str]:
+    return _DOTTED_TEXT.findall(" ".join(_DJANGO_LISTS.findall(code))) if "INSTALLED_APPS" in code else []
+
+
+def _packages(
+    place: AppPlace, sources: ScriptSources, runtime: PublishedRuntime, note: Callable[[str], None], migrate: str
+) -> dict[str, bytes]:
+    code, app = code_of(sources.files), Importer(place.file.name, python_source(place.file), place.root)
+    project = project_of(app, place.base)
+    if (made := re.search(r"startproject' using Django (\d+\.\d+)", code)) and not _has_version(
+        project.bounds("django")
+    ):
+        project.constraints["django"] = [f"django=={made[1]}.*"]
+    named = dict.fromkeys(_django_apps(code), "the settings") | {migrate.partition(":")[0]: "migrate"}
+    if place.settings is not None:
+        named |= {text: "the settings" for text in _DOTTED_TEXT.findall(code) if text.startswith("rest_framework")}
+    tops = ((name.partition(".")[0], where) for name, where in named.items())
+    imported = [*sources.imported, *(ImportedModule(top, where, Reach.PERHAPS) for top, where in tops if top)]
+    imported = [one for one in imported if one.name not in runtime.modules and not _is_own(place, one.name)]
+    imported = [one for one in imported if not one.name.startswith("_") and not _only_serves(one.name, code)]
+    gathering = AppPackages(app, project, runtime, code)
+    packages = gathering.files({one.name for one in imported if one.reach or one.name in _WSGI}, note)
     brought = {inner.partition("/")[0].removesuffix(".py") for inner in packages}
-    lacking = [module for module in imported if module.name not in brought and not module.name.startswith("_")]
-    report_faults([module.missing(runtime.name) for module in lacking], note)
-    files = sources.files | {PACKAGES + inner: content for inner, content in packages.items()}
-    if _may_report_late_errors(sources.files, packages):
-        # Members of all releases must use the same fuel, so the harness cannot change. The guard is part of the app.
-        files[f"{PACKAGES}{_GUARD}.py"] = Path(__file__).with_name("late_errors.py.txt").read_bytes()
-        files[f"{path.stem}.py"] += f"\nimport {_GUARD}\n".encode()
-    own_packages = {inner.partition("/")[0] for inner in sources.files if "/" in inner}
-    return PythonApp(entry, files, own_packages | set(_named_files(sources.files)))
+    lacking = {one.name: one for one in sorted(imported, key=lambda one: one.reach) if one.name not in brought}
+    report_faults([_missing(one, gathering, runtime) for one in lacking.values()], note)
+    return packages
 
 
-def _may_report_late_errors(sources: dict[str, bytes], packages: dict[str, bytes]) -> bool:
-    """Whether the app or a middleware could give `start_response` an error after the first bytes of a page. The
-    frameworks choose their status before. Other apps get no guard, and so keep the digest of their release."""
-    others = (code for path, code in packages.items() if path.partition("/")[0].removesuffix(".py") not in FRAMEWORKS)
+def _has_version(needs: list[Requirement]) -> bool:
+    return any(need.specifier for need in needs)
+
+
+def _is_own(place: AppPlace, module: str) -> bool:
+    """Also in a folder that the app may add to `sys.path`."""
+    patterns = [f"{module}.py", f"{module}/*.py", *([] if module in KNOWN else [f"*/{module}/__init__.py"])]
+    return any(os.path.isfile(file) for pattern in patterns for file in place.base.glob(pattern))
+
+
+def _only_serves(module: str, code: str) -> bool:
+    """Whether it is a server that only the main block imports."""
+    return module in ("uvicorn", "waitress", "gevent") and not re.search(rf"(?m)^(import|from) .*\b{module}\b", code)
+
+
+def _missing(module: ImportedModule, gathering: AppPackages, runtime: PublishedRuntime) -> ScriptFault:
+    if module.name in sys.stdlib_module_names:  # the harness has some, and the trial names the others
+        return module.missing(runtime.name)._replace(reach=Reach.HARMLESS)
+    unknown = f"the runtime {runtime.name} has no module {module.name}"
+    fault = gathering.fault_of(module.name) or MissingPackage(unknown, fix="list its package in requirements.txt")
+    return ScriptFault(module.reach, MissingPackage(fault.message, field=module.place, fix=fault.fix))
+
+
+def _trimmed(packages: dict[str, bytes], code: str) -> dict[str, bytes]:
+    """Most of Django's bytes are translations. An app with one fixed language gets only that."""
+    languages = re.findall(r"""LANGUAGE_CODE\s*=\s*(?:["']([a-z]+))?""", code)
+    is_fixed = (
+        languages
+        and all(languages)
+        and not re.search(r"LocaleMiddleware|i18n|\b(activate|override)\(", re.sub(r"https?:\S+", "", code))
+    )
+    kept = {}
+    for path, content in packages.items():
+        translation = _TRANSLATION.fullmatch(path)
+        if not (_NEVER_READ.fullmatch(path) or (is_fixed and translation and translation[1] not in ("en", *languages))):
+            kept[path] = content
+    return kept
+
+
+def _require_first_edition(place: AppPlace, imported: list[ImportedModule]) -> None:
+    needs = [f"{module.name} speaks ASGI, which" for module in imported if module.name in _ASGI]
+    if (place.settings is not None and place.file.parent != place.root) or not place.expression:
+        needs.append("a Django project")
+    if place.base != place.root:
+        needs.append("a package in src/")
+    if re.search(r"\(.+\)", place.expression):
+        needs.append("a factory with arguments")
+    for what in needs:
+        fix = "update the machines, and run: quorate network upgrade"
+        raise BadScript(f"{what} needs protocol 10", field="program", fix=fix)
+
+
+def _with_guard(app: PythonApp, packages: dict[str, bytes], place: AppPlace) -> PythonApp:
+    """The harness of edition 1 cannot change, and overlooks an error that `start_response` gets after the first bytes
+    of a page. The frameworks choose their status before. Other apps get no guard, and so keep their digest."""
+    others = (code for path, code in packages.items() if path.partition("/")[0].removesuffix(".py") not in _WSGI)
     middleware = (code for code in others if b"start_response" in code)
-    return any(map(_TAKES_ERROR.search, (*sources.values(), *middleware)))
-
-
-def _wsgi_name(path: str, tree: ast.Module) -> str:
-    bound, made = set[str](), list[str]()
-    for node in tree.body:
-        if isinstance(node, ast.Assign | ast.AnnAssign):
-            targets = node.targets if isinstance(node, ast.Assign) else [node.target]
-            names = [part.id for one in targets for part in getattr(one, "elts", [one]) if isinstance(part, ast.Name)]
-            bound.update(names)
-            if isinstance(node.value, ast.Call) and ast.unparse(node.value.func).endswith(("Flask", "Bottle")):
-                made += names
-        elif isinstance(node, ast.FunctionDef):
-            bound.add(node.name)
-        elif isinstance(node, ast.ImportFrom):
-            bound.update(alias.asname or alias.name for alias in node.names)
-    found = [name for name in ("application", "app") if name in bound] + made[: len(made) == 1]
-    for name in (*found, *(f"{factory}()" for factory in _FACTORIES if factory in bound)):
-        return name
-    raise MissingEntry("it has no `app`, `application` or `create_app`", field=path, fix=f"name it: {path}:NAME")
-
-
-def _listed(path: Path) -> list[Requirement]:
-    """An app gets all of its requirements.txt, because frameworks import much by name."""
-    project, fix = Project(path.parent), "write one package on each line, as flask>=3"
-    if path.is_file():
-        project.read_requirements(path)
-    for file, reason in project.faults:
-        raise BadScript(reason, field=str(file), fix=fix)
-    try:
-        return [Requirement(line) for lines in project.lines.values() for line in lines]
-    except InvalidRequirement as fault:
-        raise BadScript(str(fault).partition("\n")[0], field=str(path), fix=fix) from None
-
-
-def _named_files(sources: dict[str, bytes]) -> Iterator[str]:
-    """Texts in the source that look like the path of a page, a schema or data."""
-    for source in sources.values():
-        for text in re.findall(r"""["'](?:\./)?([^"'\s]+)["']""", source.decode(errors="replace")):
-            if _FILE_NAME.fullmatch(text) and ".." not in text:
-                yield text
+    sources, files = dict(app.sources), {PACKAGES + path: content for path, content in packages.items()}
+    if any(map(_TAKES_ERROR.search, (*sources.values(), *middleware))):
+        files[f"{PACKAGES}{_GUARD}.py"] = Path(__file__).with_name("late_errors.py.txt").read_bytes()
+        sources[place.file.relative_to(place.root).as_posix()] += f"\nimport {_GUARD}\n".encode()
+    return app._replace(sources=sources, packages=files)

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Literal, NamedTuple
 
 from quorate.client.drafting.excluded_files import PRIVATE_KEY, Sieve, has_secret_name, some
-from quorate.client.drafting.files import Named, gathered
+from quorate.client.drafting.files import Named, gathered, placed
 from quorate.client.drafting.input_sources import content_of, module_of
 from quorate.client.drafting.toolchains import built
 from quorate.errors import ContradictoryOptions, InvalidField, MalformedBytes, TooLarge, UnreadableFile
@@ -20,9 +20,11 @@ from quorate.execute.wasm.compile_limits import inspect
 from quorate.execute.wasm.import_policy import check_program
 from quorate.hosting.merkle_dag import HeldPieces, put_folder, put_release
 from quorate.model.codec import decode, encode
-from quorate.model.service_release import TICK_MS_MIN, Release
+from quorate.model.service_release import EDITION, TICK_MS_MIN, Release
 from quorate.model.units import MIB, Fuel, Millis
 from quorate.model.workspace import FILES_MAX, PACKAGES, path_fault
+from quorate.products.services.client import app_files
+from quorate.products.services.client.app_search import AppPlace, find_app
 from quorate.products.services.client.site_files import publishable, site_folder, site_warnings
 from quorate.products.services.runtime.messages import release_fault
 
@@ -65,24 +67,41 @@ class PackedRelease(NamedTuple):
 
 
 class _Found(NamedTuple):
+    """A further file may take the place of a `spare` one."""
+
     kind: Literal["python", "wasi", "site"]
     entry: str
     files: dict[str, bytes]
+    spare: frozenset[str] = frozenset()
+    migrate: str = ""
+    environment: tuple[str, ...] = ()
 
 
 def packed(
-    path: str | os.PathLike[str], options: PackOptions | None = None, *, public: Sequence[str] = ()
+    path: str | os.PathLike[str],
+    options: PackOptions | None = None,
+    *,
+    public: Sequence[str] = (),
+    edition: int = EDITION,
+    migrate: str = "",
 ) -> PackedRelease:
-    """`path` may be `app.py:name`. The same files give the same release. `public` has paths and patterns that
-    visitors may read although they look like source or secrets. Raises a UserError."""
+    """`path` may be `app.py:name` or `package.module:factory()`. The same files give the same release. `public` has
+    paths and patterns that visitors may read although they look like source or secrets. `edition` is the newest that
+    the members know, and `migrate` is `module:function`. Raises a UserError."""
     options, left_out = options or PackOptions(), list[str]()
-    kind, entry, files = _found(os.fspath(path), options.note, left_out)
+    place = find_app(os.fspath(path))
+    if migrate and not place:
+        raise ContradictoryOptions("is for a Python app", field="migrate", fix="leave it out")
+    if migrate and edition == 1:
+        raise InvalidField("needs protocol 10", field="migrate", fix="update the machines: quorate network upgrade")
+    found = _python(place, options, left_out, edition, migrate) if place else _found(Path(path), options.note, left_out)
+    kind, entry, files = found[:3]
     secrets = sorted(name for name in files if has_secret_name(name) and not name.startswith(PACKAGES))
     if secrets and kind != "site":  # an app may need them, so they are not left out
         options.note(
             f"named like credentials, and its providers can read them: {some(secrets)}; move away what is secret"
         )
-    files |= _further(options.files, files, left_out)
+    files |= _further(options.files, {name: files[name] for name in files.keys() - found.spare}, left_out)
     files = publishable(files, public, options.note, is_site=kind == "site")
     for warning in site_warnings(files) if kind == "site" else ():
         options.note(warning)
@@ -97,12 +116,14 @@ def packed(
         files=put_folder(pieces, files)[0],
         entry=entry,
         runtime=known.program.digest if known else None,
-        environment=options.environment,
+        environment=(*found.environment, *options.environment),
         memory_bytes=options.memory_bytes or MEMORY_BYTES[kind],
         fuel=Fuel(0 if kind == "site" else options.fuel or FUEL),
         state_bytes=0 if kind == "site" else options.state_bytes or STATE_BYTES,
         every_ms=Millis(options.every_ms),
         label=options.label,
+        edition=edition if place else 1,
+        migrate=found.migrate,
     )
     _check(release, options)
     put_release(pieces, release)
@@ -129,19 +150,29 @@ def _check(release: Release, options: PackOptions) -> None:
         raise InvalidField(fault.message, field="release", limit=limit, fix="put long values into files") from None
 
 
-def _found(text: str, note: Callable[[str], None], left_out: list[str]) -> _Found:
-    start, is_named, name = text.rpartition(".py:")
-    path, name = (Path(start + ".py"), name) if is_named and not os.path.exists(text) else (Path(text), "")
+def _python(place: AppPlace, options: PackOptions, left_out: list[str], edition: int, migrate: str) -> _Found:
+    from quorate.products.services.client.python_apps import code_of, python_app  # slow to import
+
+    root, note = place.root, options.note
+    app = python_app(place, runtime_named(RUNTIME), note, edition, migrate)
+    code, names = code_of(app.sources), {*ASSETS, *app_files.needed_names(app.sources)}
+    files = _files(root, names, left_out) | app.sources
+    spare: dict[str, bytes] = {}
+    if edition > 1:
+        others = app_files.other_names(root, [name for name in _names_in(root) if name not in names], code)
+        spare = app_files.spare_files(others, code, lambda name: _files(root, [name], left_out), note)
+        given = {placed(one)[0] for one in options.files}
+        missed = {path for path in left_out if given.isdisjoint((path, *map(str, Path(path).parents)))}
+        spare |= app_files.needed_databases(root, missed, code, note)
+        spare |= app_files.empty_folders(root, [*names, *others], files | spare)
+    whole = spare | files | app.packages
+    return _Found("python", app.entry, whole, frozenset(spare.keys() - files), app.migrate, app.environment)
+
+
+def _found(path: Path, note: Callable[[str], None], left_out: list[str]) -> _Found:
     if not os.path.exists(path):
         raise UnreadableFile(f"{path}: No such file or directory", field="program", fix="name a file or a folder")
-    if (path / "app.py").is_file():  # as a site, it would show its source to everybody
-        path /= "app.py"
     folder = path.resolve() if path.is_dir() else path.resolve().parent
-    if path.suffix.lower() == ".py" and not path.is_dir():
-        from quorate.products.services.client.python_apps import python_app  # slow to import
-
-        app = python_app(path, name, runtime_named(RUNTIME), note)
-        return _Found("python", app.entry, _files(folder, {*ASSETS, *app.beside}, left_out) | app.files)
     if path.is_dir() and not (path / "Cargo.toml").is_file() and not any(path.glob("*.go")):
         folder = site_folder(path, note).resolve()
         if not (files := _files(folder, _names_in(folder), left_out)):
@@ -171,6 +202,11 @@ def _further(named: Iterable[Named], taken: dict[str, bytes], left_out: list[str
     folders = [one for one in named if os.path.isdir(os.fspath(one).rpartition("=")[2])]
     single, sieve = [one for one in named if one not in folders], Sieve(left_out=left_out)
     files = {file.path: file.content for file in gathered(single, folders, sieve)}
+    for top, source in map(placed, named):
+        for path in [path for path in files if app_files.has_log(files[path]) and Path(path).is_relative_to(top)]:
+            if os.path.isfile(local := source / Path(path).relative_to(top)):
+                files[path] = app_files.database_at(local)
+                files = {name: content for name, content in files.items() if name not in (f"{path}-wal", f"{path}-shm")}
     for path, content in files.items():
         clashes = (other for other in taken if other.startswith(f"{path}/") or path.startswith(f"{other}/"))
         if taken.get(path, content) != content or any(clashes):
@@ -193,7 +229,7 @@ def _files(root: Path, names: Iterable[str], left_out: list[str]) -> dict[str, b
 def _walked(root: Path, paths: Iterable[str], above: tuple[Path, ...], left_out: list[str]) -> Iterator[str]:
     for path in paths:
         real = Path(os.path.realpath(root / path))
-        if real.name in _TOOLS:
+        if real.name in _TOOLS or os.path.isfile(real / "pyvenv.cfg"):
             continue
         if _is_unasked(path) or (real.is_relative_to(root) and _is_unasked(str(real.relative_to(root)))):
             left_out.append(path)

@@ -73,6 +73,8 @@ class Project:
         self.name = self.pythons = ""
         self.lines: dict[str, list[str]] = {}
         self.places: dict[str, str] = {}
+        self.required: set[str] = set()
+        """The names that are not only in a group or an extra."""
         self.faults: list[tuple[Path, str]] = []
         self.constraints: dict[str, list[str]] = {}
         self.hashes: dict[str, str] = {}
@@ -159,6 +161,8 @@ class Project:
         elif not (is_optional and normalised(named[0]) in lines):
             lines.setdefault(normalised(named[0]), []).append(line.strip())
             self.places.setdefault(normalised(named[0]), path.name)
+            if not is_optional:
+                self.required.add(normalised(named[0]))
 
     def text(self, path: Path) -> str:
         """A comment may be in any encoding: names and versions are ASCII."""

@@ -1,0 +1,128 @@
+"""Chooses the files that travel beside the code of a Python web app."""
+
+from __future__ import annotations
+
+import os
+import re
+import sqlite3
+import tempfile
+from collections.abc import Callable, Collection, Iterable
+from contextlib import closing
+from pathlib import Path
+
+from quorate.client.drafting.excluded_files import has_secret_name, is_of_tool, some
+from quorate.errors import UnreadableFile, UserError
+from quorate.model.units import MIB
+from quorate.model.workspace import path_fault
+
+SQLITE = b"SQLite format 3\0"
+UNNAMED_BYTES_MAX = 8 * MIB
+"""Of a file or folder at the top of a project whose name is nowhere in the code."""
+_MARKS = ("requirements.txt", "pyproject.toml", "Pipfile", "setup.py", "manage.py", "Procfile", ".git")
+_FILE_NAME = re.compile(r"\w[\w./-]{0,200}\.(sql|html|css|js|txt|md|csv|json|svg|png|jpg|ico)")
+_FOR_DEVELOPERS = ("tests", "test", "docs", "htmlcov", "screenshots", "uv.lock", "poetry.lock", "Pipfile.lock")
+_MAKES_TABLES = re.compile(r"(?i)create table|create_(all|tables?)\b|executescript|INSTALLED_APPS")
+_READS_DOTENV = re.compile(r"""dotenv|decouple|read_env|environ\b|getenv|\.env["']""")
+_Walk = Callable[[str], dict[str, bytes]]
+
+
+def needed_names(sources: dict[str, bytes]) -> set[str]:
+    """The app's own packages, and texts in its source that look like the path of a page, a schema or data."""
+    texts = re.findall(r"""["'](?:\./)?([^"'\s]+)["']""", b"\n".join(sources.values()).decode(errors="replace"))
+    packages = {path.partition("/")[0] for path in sources if "/" in path}
+    return packages | {text for text in texts if _FILE_NAME.fullmatch(text) and ".." not in text}
+
+
+def other_names(root: Path, names: list[str], code: str) -> list[str]:
+    """Which of these at the top of the folder may matter. A lone file may lie among the user's downloads, so outside
+    a project only what its code names does."""
+    is_project = not Path.home().is_relative_to(root) and any(os.path.lexists(root / mark) for mark in _MARKS)
+    usual = [name for name in names if is_project and name not in _FOR_DEVELOPERS and not name.startswith(".")]
+    found = [
+        name
+        for name in names
+        if name in (*usual, ".env", ".flaskenv", "instance", "migrations") or is_named(name, code)
+    ]
+    return [name for name in found if not is_of_tool(root / name)]
+
+
+def spare_files(names: list[str], code: str, walk: _Walk, note: Callable[[str], None]) -> dict[str, bytes]:
+    """The files under these names. The app may do without them, so what cannot travel is only named."""
+    files, skipped = dict[str, bytes](), list[str]()
+    for name in names:
+        try:
+            found = walk(name)
+        except UserError:
+            skipped.append(name)
+            continue
+        if not is_named(name, code) and sum(map(len, found.values())) > UNNAMED_BYTES_MAX:
+            skipped.append(name)
+            continue
+        secrets = {path for path in found if has_secret_name(path) and not is_named(os.path.basename(path), code)}
+        skipped += sorted(secrets)
+        files |= {path: content for path, content in found.items() if path not in secrets}
+    if skipped:
+        note(f"left out, as large, linked or like credentials: {some(skipped)}; --file sends one")
+    return files
+
+
+def is_named(name: str, code: str) -> bool:
+    return bool(re.search(rf"""["'/]{re.escape(name)}["'/?]""", code))
+
+
+def empty_folders(root: Path, names: Iterable[str], files: Collection[str]) -> dict[str, bytes]:
+    """An app may write into uploads/ without making it. Each path ends with a slash."""
+    filled = {str(folder) for path in files for folder in Path(path).parents}
+    found, due = {}, [root / name for name in names]
+    for folder in due:
+        path = folder.relative_to(root).as_posix()
+        is_plain = not (folder.name.startswith((".", "__")) or folder.is_symlink() or path_fault(f"app/{path}"))
+        if is_plain and os.path.isdir(folder) and not is_of_tool(folder):
+            due += folder.glob("*")
+            if path not in filled:
+                found[f"{path}/"] = b""
+    return found
+
+
+def needed_databases(root: Path, left_out: set[str], code: str, note: Callable[[str], None]) -> dict[str, bytes]:
+    """A database holds what the user has tried at home, so it travels only if the app cannot make its tables. Of the
+    other files that are left out, those that the app will miss are named."""
+    files = {}
+    for path in sorted(left_out):
+        local = os.path.relpath(root / path)
+        option = f"--file {path}" if local == path else f"--file {path}={local}"
+        if os.path.basename(path) == ".env" and os.path.isfile(local) and _READS_DOTENV.search(code):
+            note(f"the app runs without the values of {path}; give them with --env, or send it with {option}")
+        elif is_named(os.path.basename(path), code) and not os.path.islink(local) and _is_database(root / path):
+            if _MAKES_TABLES.search(code):
+                note(f"a new service starts without the rows of {path}; to start with them, add {option}")
+            else:
+                note(f"sending {path} as the first data, as the app does not make it; its providers can read it")
+                files[path] = database_at(root / path)
+    return files
+
+
+def has_log(content: bytes) -> bool:
+    """Whether it is a database whose newest rows may lie in a write-ahead log beside it."""
+    return content.startswith(SQLITE) and content[18:19] == b"\2"
+
+
+def database_at(path: Path) -> bytes:
+    """One file with all that is committed, also what is still in a write-ahead log. Raises UnreadableFile."""
+    try:
+        with tempfile.TemporaryDirectory() as folder:
+            source = sqlite3.connect(f"{path.resolve().as_uri()}?mode=rw", uri=True)  # or it would leave -shm behind
+            with closing(source), closing(sqlite3.connect(f"{folder}/copy")) as copy:
+                source.execute("BEGIN").execute("SELECT count(*) FROM sqlite_master")  # a backup would wait for ever
+                source.backup(copy)
+                copy.execute("PRAGMA journal_mode=DELETE")
+            return Path(folder, "copy").read_bytes()
+    except (sqlite3.Error, OSError) as fault:
+        raise UnreadableFile(f"{path}: {fault}", field="file", fix="stop what writes to it, or repair it") from None
+
+
+def _is_database(path: Path) -> bool:
+    if not (os.path.isfile(path) and os.access(path, os.R_OK)):
+        return False
+    with path.open("rb") as file:
+        return file.read(len(SQLITE)) == SQLITE

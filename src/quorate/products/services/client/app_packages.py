@@ -1,0 +1,248 @@
+"""Chooses the packages of a web app.
+
+A project's list is written for another machine: it has a server, drivers of databases, often all that was installed,
+and versions for an older Python. So a listed package that cannot travel stops the app only if the app imports it, and
+a version that cannot run gives way. Both are said.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Collection
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from itertools import chain
+
+from packaging.requirements import Requirement
+from packaging.specifiers import Specifier
+from packaging.version import Version
+
+from quorate.client.drafting.excluded_files import some
+from quorate.client.drafting.python.packages.collector import PackageGathering, require_room
+from quorate.client.drafting.python.packages.importing_script import Importer
+from quorate.client.drafting.python.packages.installed import installed
+from quorate.client.drafting.python.packages.known import PACKAGE_OF
+from quorate.client.drafting.python.packages.package import Package, allows, applies
+from quorate.client.drafting.python.packages.project import Project, normalised
+from quorate.client.drafting.python.packages.resolution import Supply, resolved
+from quorate.client.drafting.python.packages.wheels import Index
+from quorate.errors import MissingPackage
+from quorate.execute.runtimes.published import PublishedRuntime
+
+WHOLE_LIST_MAX = 40
+"""Frameworks import much by name, so a list travels whole. Of a longer one, only what the code mentions does."""
+DOWNLOADS_AT_ONCE = 4
+_WEB_MODULES = """
+    aiofiles aiosqlite alembic bleach bottle crispy_bootstrap4 crispy_bootstrap5 dj_database_url django
+    django_extensions falcon fastapi flask flask_admin flask_babel flask_bcrypt flask_caching flask_ckeditor flask_cors
+    flask_httpauth flask_jwt_extended flask_login flask_mail flask_marshmallow flask_migrate flask_moment flask_restful
+    flask_session flask_sqlalchemy flask_wtf itsdangerous marshmallow peewee python_multipart quart starlette werkzeug
+    whitenoise wtforms bcrypt uvicorn waitress
+"""
+_DJANGO_MODULES = ("allauth", "ckeditor", "crispy_forms", "debug_toolbar", "environ", "taggit", "widget_tweaks")
+KNOWN = (
+    PACKAGE_OF
+    | {module: normalised(module) for module in _WEB_MODULES.split()}
+    | {module: normalised(f"django-{module}") for module in _DJANGO_MODULES}
+    | {"corsheaders": "django-cors-headers", "decouple": "python-decouple", "django_filters": "django-filter"}
+    | {"jwt": "pyjwt", "rest_framework": "djangorestframework", "slugify": "python-slugify"}
+    | {"rest_framework_simplejwt": "djangorestframework-simplejwt"}
+)
+"""By top-level module. An import of these is enough to fetch them. Any other name could be a stranger's package."""
+_ON_DEMAND = (("wtforms", r"\bEmail\(", "email_validator"), ("starlette", r"\.form\(", "python_multipart"))
+"""With this module and such words in the app, the library imports that module."""
+_PLUGINS = re.compile(r"(django|flask|quart).*|email-validator|python-(dotenv|multipart)|itsdangerous|pygments|pytz")
+_TOOLS = re.compile(
+    r"(gunicorn|uvicorn|uwsgi|waitress|gevent|eventlet|greenlet|uvloop|httptools|psycopg2?|mysqlclient|pip|pipenv|wheel"
+    r"|setuptools|virtualenv|pkg-resources|pytest|coverage|tox|black|ruff|flake8|pylint|astroid|isort|mypy|autopep8"
+    r"|pycodestyle|pre-commit|sphinx|ipython|pywin32|types|quorate|enum34|typing|dataclasses|argparse)(-.*)?"
+)
+OLDEST = {
+    "django": "3.2.25",
+    "asgiref": "3.8.1",
+    "flask": "2.2.5",
+    "werkzeug": "2.3.8",
+    "itsdangerous": "2.0.1",
+    "sqlalchemy": "2.0.44",
+    "flask-sqlalchemy": "3.0.5",
+    "flask-login": "0.6.3",
+    "flask-wtf": "1.0.1",
+    "alembic": "1.13.3",
+    "mako": "1.2.4",
+    "wtforms": "2.3.3",
+    "bottle": "0.13.2",
+    "urllib3": "1.26.20",
+    "requests": "2.28.2",
+    "pytz": "2020.1",
+    "markdown": "3.3.7",
+    "flask-cors": "3.0.10",
+    "pydantic": "1.10.26",
+    "djangorestframework": "3.12.4",
+}
+"""An older version gives way to this one, for the sake of the runtime's Python or of another one here. The newest
+would lack names that an old app imports."""
+_NO_PASSWORDS = "hash passwords with scrypt or PBKDF2, as werkzeug.security and Django do"
+_FIXES = {
+    "bcrypt|argon2": _NO_PASSWORDS,
+    "psycopg|mysql|asyncpg": "a service has no sockets either, so keep its data in SQLite",
+    "pydantic": "members cannot count the work of machine code alike, so use Starlette or Quart, or list pydantic<2",
+    "": "if it is pure Python, install it in the project's virtual environment, and that copy travels",
+}
+
+
+class AppPackages:
+    """`refused` says why a package does not travel, by its name."""
+
+    def __init__(self, app: Importer, project: Project, runtime: PublishedRuntime, code: str) -> None:
+        """`code` is the app's own source."""
+        self._app = app
+        self._project = project
+        self._runtime = runtime
+        self._code = code
+        self._index = Index()
+        self._loosened: set[str] = set()
+        self._chosen: dict[str, Package] = {}
+        self._taken: list[str] = []
+        self.refused: dict[str, MissingPackage] = {}
+
+    def files(self, modules: Collection[str], note: Callable[[str], None]) -> dict[str, bytes]:
+        """`modules` are those that the app imports and lacks. Raises a UserError."""
+        implied = [then for module, words, then in _ON_DEMAND if module in modules and re.search(words, self._code)]
+        modules = sorted({*modules, *implied})
+        listed = self._listed(modules)
+        known = {one: KNOWN[one] for one in modules if one in KNOWN and KNOWN[one] not in listed}
+        names = [*listed, *known.values()]
+        gathering = PackageGathering(self._app, None, [self._runtime])
+        if not names or (self._has_no_outdated_copy(names) and gathering.add_if_installed(self._wanting(names))):
+            return gathering.files()
+        note(f"fetching {some(names)}")
+        self._take_all(listed, known)
+        if self._index.has_old_no and any(map(self.fault_of, modules)):
+            self._index = Index(asks_again=True)
+            self._take_all(listed, known)
+        require_room(self._chosen)
+        self._report(note)
+        return {path: content for package in self._chosen.values() for path, content in package.read().items()}
+
+    def fault_of(self, module: str) -> MissingPackage | None:
+        """Why the package that would bring this module does not travel."""
+        for name, fault in self.refused.items():
+            if _may_bring(name, module):
+                fix = next(fix for words, fix in _FIXES.items() if re.search(words, fault.message))
+                return MissingPackage(fault.message, fix=fix if "compiled" in fault.message else fault.fix)
+        return None
+
+    def _listed(self, modules: Collection[str]) -> list[str]:
+        """Frameworks come first, because in a conflict the later package stays behind."""
+        project, words = self._project, set(re.findall(r"\w+", self._code.lower()))
+        names = [one for one in project.lines if one not in self._runtime.packages and one != project.name]
+        names = [one for one in names if any(applies(Requirement(line), self._runtime) for line in project.lines[one])]
+        imported = {one for one in names if any(_may_bring(one, module) for module in modules)}
+        others = [one for one in names if not _TOOLS.fullmatch(one)]
+        whole = project.required if len(others) <= WHOLE_LIST_MAX else ()
+        used = {one for one in others if one in whole or one.replace("-", "_") in words}
+        families = {module.partition("_")[0] for module in modules} & {"django", "flask", "quart", "starlette"}
+        plugins = (_PLUGINS.fullmatch(one) for one in others if families and not whole)
+        used |= {one[0] for one in plugins if one and one[1] in (None, *families)}
+        return sorted(imported | used, key=lambda one: (one not in families, one not in imported, one))
+
+    def _take_all(self, listed: list[str], known: dict[str, str]) -> None:
+        self._taken, self.refused = [], {}
+        with ThreadPoolExecutor(DOWNLOADS_AT_ONCE) as pool:
+            list(pool.map(self._download, listed))
+        for name in listed:
+            self._take(name)
+        for module, name in known.items():
+            if not any(module in package.modules for package in self._chosen.values()):
+                self._take(name)
+        django = self._chosen.get("django")
+        if django and Version(django.version) < Version("4.2"):
+            self._take("legacy-cgi")
+
+    def _download(self, name: str) -> None:
+        if not any(need.url for need in self._bounds(name)):
+            bounds = sorted({str(bound) for need in self._bounds(name) for bound in need.specifier})
+            self._index.newest(name, ",".join(bounds), self._runtime.runtime.version)
+
+    def _take(self, name: str) -> None:
+        """Loosens the versions that a refusal names, one after another, until the package fits those taken before."""
+        before, supply = set(self._loosened), Supply(self._index, bounds=self._bounds, installed=self._copy)
+        while True:
+            try:
+                self._chosen = resolved(self._wanting([*self._taken, name]), self._runtime, supply)
+            except MissingPackage as fault:
+                self.refused.setdefault(name, fault)
+                named = (one for one in re.findall(r"[\w-]+", fault.message) if one not in self._runtime.packages)
+                capped = [one for one in named if any(map(_is_cap, chain(*(n.specifier for n in self._bounds(one)))))]
+                if not capped:
+                    self._loosened = before
+                    return
+                self._loosened.add(min(capped, key=lambda one: one in OLDEST))
+            else:
+                self.refused.pop(name, None)
+                self._taken.append(name)
+                return
+
+    def _wanting(self, names: list[str]) -> Package:
+        needs = (need for name in names for need in self._bounds(name) or [Requirement(name)])
+        return Package("the app", needs=tuple(needs))
+
+    def _stated(self, name: str) -> list[Requirement]:
+        needs = [need for need in self._project.bounds(name) if applies(need, self._runtime)]
+        # Conda's `pip freeze` gives the folders in which its packages were built.
+        return [Requirement(name) if re.fullmatch(r"file:///.*/work(/.*)?", one.url or "") else one for one in needs]
+
+    def _bounds(self, name: str) -> list[Requirement]:
+        needs = self._stated(name)
+        bounds = [bound for need in needs for bound in need.specifier]
+        extras = ",".join(sorted({extra for need in needs for extra in need.extras} - {"standard"}))
+        if any(need.url for need in needs):
+            return needs
+        if name in OLDEST and any(_is_below(bound, OLDEST[name]) for bound in bounds):
+            bounds = [Specifier(f"=={OLDEST[name]}")]
+        if (
+            name == "werkzeug"
+            and not bounds
+            and any(_is_below(b, "2.3") for n in self._stated("flask") for b in n.specifier)
+        ):
+            bounds = [Specifier(f"=={OLDEST[name]}")]
+        if name in self._loosened:
+            lowest = (bound.version.removesuffix(".*") for bound in bounds if bound.operator in ("==", "~=", ">=", ">"))
+            bounds = [Specifier(f">={Version(version).public}") for version in lowest]
+        return [Requirement(f"{name}[{extras}]{','.join(map(str, bounds))}")] if needs or bounds else []
+
+    def _copy(self, name: str) -> Package | None:
+        with suppress(MissingPackage):
+            return next(filter(None, (installed(name, each) for each in self._app.environments())), None)
+        return None
+
+    def _has_no_outdated_copy(self, names: list[str]) -> bool:
+        oldest = OLDEST | {"django": "4.2"}
+        copies = filter(None, map(self._copy, oldest.keys() & names))
+        return all(allows(Requirement(f"{one.name}>={oldest[one.name]}"), one.version) for one in copies)
+
+    def _report(self, note: Callable[[str], None]) -> None:
+        versions = {name: package.version for name, package in self._chosen.items()} | dict(self._runtime.packages)
+        changed = [name for name in versions if not all(allows(need, versions[name]) for need in self._stated(name))]
+        if changed:
+            taken = some([f"{name} {versions[name]}" for name in changed], 12)
+            note(f"other versions than the project names, to fit Python {self._runtime.runtime.version}: {taken}")
+        if unused := sorted(self._project.lines.keys() - versions.keys()):
+            note(f"packages left out, as unused, compiled or not found: {some(unused, 8)}")
+
+
+def _may_bring(name: str, module: str) -> bool:
+    plain = normalised(module).replace("-", "")
+    core = re.sub(r"^(python|django|py)-?|-(binary|python|cffi|py)$", "", name)
+    return KNOWN.get(module) == name or plain in (name.replace("-", ""), core.replace("-", ""))
+
+
+def _is_cap(bound: Specifier) -> bool:
+    return bound.operator in ("==", "~=", "<", "<=")
+
+
+def _is_below(bound: Specifier, version: str) -> bool:
+    """Whether it allows only older versions."""
+    return (
+        _is_cap(bound) and not bound.contains(version) and Version(bound.version.removesuffix(".*")) <= Version(version)
+    )

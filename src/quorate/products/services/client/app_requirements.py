@@ -1,0 +1,85 @@
+"""Reads which packages a web project declares, wherever it does so."""
+
+from __future__ import annotations
+
+import ast
+import json
+import os
+import tomllib
+from contextlib import suppress
+from pathlib import Path
+
+from packaging.requirements import InvalidRequirement, Requirement
+
+from quorate.client.drafting.python.packages.importing_script import Importer
+from quorate.client.drafting.python.packages.inline_metadata import declared
+from quorate.client.drafting.python.packages.package import name_of
+from quorate.client.drafting.python.packages.project import Project, folders_above, normalised
+from quorate.client.drafting.python.source_analysis import parsed
+from quorate.errors import BadScript
+
+_LISTS = (
+    *("requirements.txt", "Requirements.txt", "requirement.txt", "requirements.in"),
+    *(f"requirements/{name}.txt" for name in ("production", "prod", "base", "common")),
+)
+_FIX = "write one package on each line, as flask>=3"
+
+
+def project_of(app: Importer, folder: Path) -> Project:
+    """The block of the app, or else the nearest folder that lists packages. Raises BadScript."""
+    if app.has_block:
+        project = Project(folder)
+        for need in declared(app.path, app.source)[0]:
+            _add(project, str(need))
+        return project
+    for project in map(Project, folders_above(folder)):
+        _read(project)
+        if project.lines:
+            if project.folder != folder:  # it may list the packages of many other programs
+                project.required.clear()
+            return project
+    return Project(folder)
+
+
+def _read(project: Project) -> None:
+    readers = dict.fromkeys(_LISTS, Project.read_requirements)
+    others = {"pyproject.toml": Project.read_pyproject, "Pipfile": _read_pipfile, "setup.py": _read_setup}
+    for name, read in (*readers.items(), *others.items()):
+        if not project.required and os.path.isfile(path := project.folder / name):
+            try:
+                read(project, path)
+                for line in (line for lines in project.lines.values() for line in lines):
+                    Requirement(line)
+            except InvalidRequirement as fault:
+                raise BadScript(str(fault).partition("\n")[0], field=str(path), fix=_FIX) from None
+    for file, reason in project.faults:
+        raise BadScript(reason, field=str(file), fix=_FIX if file.suffix == ".txt" else "correct it")
+
+
+def _read_pipfile(project: Project, path: Path) -> None:
+    try:
+        for name, wish in tomllib.loads(project.text(path)).get("packages", {}).items():
+            table = {"version": wish} if isinstance(wish, str) else wish
+            address = table.get("git") or table.get("path") or table.get("file")
+            bounds = f" @ {address}" if address else table.get("version", "").removeprefix("*")
+            _add(project, f"{name}[{','.join(table.get('extras', ()))}]{bounds}")
+        if os.path.isfile(path := path.with_suffix(".lock")):
+            for name, locked in json.loads(project.text(path)).get("default", {}).items():
+                project.constraints[normalised(name)] = [name + locked.get("version", "")]
+    except (ValueError, TypeError, AttributeError, RecursionError) as fault:
+        project.faults.append((path, str(fault).partition("\n")[0]))
+
+
+def _read_setup(project: Project, path: Path) -> None:
+    """Only a literal list counts, because the file is not run."""
+    with suppress(BadScript, ValueError, TypeError):
+        for node in ast.walk(parsed(path.name, project.text(path).encode())):
+            if isinstance(node, ast.keyword) and node.arg == "install_requires" and isinstance(node.value, ast.List):
+                for line in ast.literal_eval(node.value):
+                    _add(project, line)
+
+
+def _add(project: Project, line: str) -> None:
+    name = name_of(Requirement(line))
+    project.lines.setdefault(name, []).append(line)
+    project.required.add(name)

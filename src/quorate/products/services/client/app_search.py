@@ -1,0 +1,216 @@
+"""Finds the Python web app that a user means, as gunicorn, uvicorn and `flask run` would, but without running it."""
+
+from __future__ import annotations
+
+import ast
+import os
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.client.drafting.excluded_files import is_of_tool, some
+from quorate.client.drafting.input_sources import python_source
+from quorate.client.drafting.python.import_paths import package_root
+from quorate.client.drafting.python.packages.project import Project
+from quorate.client.drafting.python.source_analysis import parsed
+from quorate.errors import BadScript, InvalidField, MissingEntry, UnreadableFile
+
+USUAL_FILES = ("wsgi.py", "asgi.py", "app.py", "application.py", "main.py", "run.py", "server.py")
+DEPTH_MAX = 2
+"""An app may lie so many folders below the one that the user names."""
+_NO_APP_INSIDE = ("tests", "test", "docs", "examples", "migrations", "static", "templates", "build", "__pycache__")
+_FACTORIES = ("create_app", "make_app")
+_MAKERS = ("Flask", "Bottle", "Quart", "Starlette", "FastAPI", "falcon.App", *_FACTORIES)
+_OF_THE_WEB = re.compile(r"(?i)flask|bottle|quart|starlette|fastapi|falcon|[wa]sgi|start_response|_app\b|import.* app")
+_DOTTED = re.compile(r"[\w-]+(\.\w+)*")
+_SETTINGS = re.compile(r"""(?m)^[^#\n]*DJANGO_SETTINGS_MODULE["'][\s,\]=]*(?:["']([\w.]+)["'])?""")
+_PROCFILE = re.compile(
+    r"""(?m)^web:.*?\s(?:"([a-z_][\w.]*:[a-z_].*?)"|'([a-z_][\w.]*:[a-z_].*?)'|([a-z_][\w.]*:[a-z_]\S*))"""
+)
+_FLASK_APP = re.compile(r"""(?m)^(?:export )?\s*FLASK_APP\s*=\s*(["']?)(.+?)\1\s*(?:#.*)?$""")
+
+
+class AppPlace(NamedTuple):
+    """Imports start from `base`. `expression` gives the app in the module `file`. A Django project has `settings`: the
+    name of their module, or an empty text if it is computed. With `manage.py` as its file, it has no expression."""
+
+    base: Path
+    file: Path
+    expression: str
+    settings: str | None = None
+
+    @property
+    def module(self) -> str:
+        return ".".join(self.file.relative_to(self.base).with_suffix("").parts).removesuffix(".__init__")
+
+    @property
+    def root(self) -> Path:
+        """The folder that travels. The paths in the state start there, so it follows from the app's place alone."""
+        return self.base.parent if self.base.name == "src" and self.file.parent != self.base else self.base
+
+
+def find_app(target: str, within: Path | None = None) -> AppPlace | None:
+    """None if the target is something else, such as a site. Raises a UserError."""
+    within = within or Path()
+    name, _, expression = (target, "", "") if os.path.exists(within / target) else target.partition(":")
+    path = within / name
+    if os.path.isfile(path) and path.suffix.lower() == ".py":
+        return _in_file(path.resolve(), expression)
+    if os.path.isdir(path) and not expression:
+        return _in_folder(path.resolve())
+    for base in (within.resolve(), within.resolve() / "src") if _DOTTED.fullmatch(name) else ():
+        if file := module_file(base, name):
+            return _in_file(file, expression, base)
+    if os.path.isfile(path / "__init__.py"):
+        return _in_file(path.resolve() / "__init__.py", expression)
+    if expression and not name.endswith(".py"):
+        fix = "run the command in the folder in which you would run gunicorn or uvicorn"
+        raise UnreadableFile(f"{within.resolve()} has no module {name[:80]!r}", field="program", fix=fix)
+    return None
+
+
+def module_file(base: Path, module: str) -> Path | None:
+    path = module.replace(".", "/")
+    return next(filter(os.path.isfile, (base / path / "__init__.py", base / f"{path}.py")), None)
+
+
+def _in_folder(folder: Path) -> AppPlace | None:
+    if os.path.isfile(folder / "Cargo.toml") or any(folder.glob("*.go")):
+        return _in_file(folder / "app.py", "") if os.path.isfile(folder / "app.py") else None
+    level = [folder]
+    for _ in range(1 if os.path.isfile(folder / "index.html") else DEPTH_MAX + 1):
+        found = list(dict.fromkeys(app for one in level for app in _apps_at_top(one)))
+        if found[1:]:
+            names = [os.path.relpath(app.file) for app in found]
+            said = f"the folder has several apps: {some(names)}"
+            raise InvalidField(said, field="program", fix=f"name one: quorate serve {names[0]}")
+        if found:
+            return found[0]
+        level = [inner for one in level for inner in sorted(one.glob("[!.]*/")) if _may_hold_app(inner)]
+    return _in_file(folder / "app.py", "") if os.path.isfile(folder / "app.py") else None  # says what it lacks
+
+
+def _may_hold_app(folder: Path) -> bool:
+    return os.path.isdir(folder) and not (folder.name in _NO_APP_INSIDE or folder.is_symlink() or is_of_tool(folder))
+
+
+def _apps_at_top(folder: Path) -> list[AppPlace]:
+    """What the project says of itself counts before the names of its files."""
+    for target in _declared_targets(folder):
+        with suppress(UnreadableFile, MissingEntry):  # it may be left over from another layout
+            if app := find_app(target, folder):
+                return [app]
+    if _SETTINGS.search(_text(folder / "manage.py")):
+        return [_in_file(folder / "manage.py", "")]
+    for name in ("app.py", *USUAL_FILES, "__init__.py"):
+        if name == "app.py" or _OF_THE_WEB.search(_text(folder / name)):
+            with suppress(MissingEntry, UnreadableFile):
+                return [_in_file(folder / name, "")]
+    found = []
+    for file in sorted(folder.glob("*.py")):
+        if not re.match("(conf)?test", file.name) and any(f"{maker}(" in _text(file) for maker in _MAKERS):
+            with suppress(MissingEntry, BadScript):
+                found.append(_in_file(file, ""))
+    # A script that only imports the factory, to fill the database, is no second app.
+    return [app for app in found if ".run(" in _text(app.file)] or found
+
+
+def _declared_targets(folder: Path) -> Iterator[str]:
+    targets = ["".join(spellings).replace("\\", "") for spellings in _PROCFILE.findall(_text(folder / "Procfile"))]
+    targets += [value for name in (".env", ".flaskenv") for _, value in _FLASK_APP.findall(_text(folder / name))]
+    for target in targets:
+        if folder in (folder / target).resolve().parents:
+            yield target
+
+
+def _in_file(file: Path, expression: str, base: Path | None = None) -> AppPlace:
+    tree, text = parsed(file.name, python_source(file)), _text(file)
+    settings = _SETTINGS.search(text)
+    if settings and file.name == "manage.py" and not expression:
+        package = file.parent / (settings[1] or "").partition(".")[0]
+        for server in filter(os.path.isfile, (package / "wsgi.py", *sorted(file.parent.glob("*/wsgi.py")))):
+            found = _in_file(server, "", file.parent)
+            return found._replace(settings=settings[1] or "") if found.settings is None else found
+        return AppPlace(file.parent, file, "", settings[1] or "")
+    expression = _checked(expression, tree) if expression else _app_in(file, tree)
+    return AppPlace(base or _base_of(file, text), file, expression, settings[1] or "" if settings else None)
+
+
+def _base_of(file: Path, text: str) -> Path:
+    """Many projects have a stray __init__.py, so a file counts as part of a package only if it behaves so."""
+    for folder in file.parents[: DEPTH_MAX + 1]:
+        name = re.escape(folder.name)
+        is_named = re.search(rf"""(?m)^\s*(from|import) {name}\b|SETTINGS_MODULE\W+{name}\.""", text)
+        modules = ("__init__", *re.findall(rf"\b{name}\.(\w+)", text))
+        has_namesake = module_file(folder, folder.name) or os.path.isdir(folder / folder.name)
+        if is_named and not has_namesake and any(module_file(folder, one) for one in modules):
+            return folder.parent
+    if file.name == "__init__.py" or re.search(r"(?m)^from \.", text):
+        return package_root(file.parent)
+    return file.parent
+
+
+def _checked(expression: str, tree: ast.Module) -> str:
+    """As for gunicorn, it is a name, or a call with literal arguments. A factory needs no brackets."""
+    try:
+        node = ast.parse(expression.strip(), mode="eval").body
+        for argument in (*node.args, *(one.value for one in node.keywords)) if isinstance(node, ast.Call) else ():
+            ast.literal_eval(argument)
+        is_plain = bool(re.fullmatch(r"[\w.]+", ast.unparse(node.func if isinstance(node, ast.Call) else node)))
+    except (SyntaxError, ValueError, TypeError, RecursionError):
+        is_plain = False
+    if not is_plain:
+        fix = "write module:name, or module:factory('text') with literal arguments"
+        raise InvalidField(f"{expression[:80]!r} names no app", field="program", fix=fix)
+    name = ast.unparse(node)
+    own = [
+        one.args
+        for one in tree.body
+        if isinstance(one, ast.FunctionDef) and one.name == name and not one.decorator_list
+    ]
+    is_factory = any(len(one.args + one.posonlyargs) == len(one.defaults) and not one.vararg for one in own)
+    return f"{name}()" if is_factory or name in _FACTORIES else name
+
+
+def _app_in(file: Path, tree: ast.Module) -> str:
+    bound, made = set[str](), list[str]()
+    for node in _run_on_import(tree.body):
+        if isinstance(node, ast.Assign | ast.AnnAssign):
+            targets = node.targets if isinstance(node, ast.Assign) else [node.target]
+            names = [part.id for one in targets for part in getattr(one, "elts", [one]) if isinstance(part, ast.Name)]
+            bound.update(names)
+            if isinstance(node.value, ast.Call) and ast.unparse(node.value.func).endswith(_MAKERS):
+                made += names
+        elif isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+            bound.add(node.name)
+        elif isinstance(node, ast.ImportFrom):
+            bound.update(alias.asname or alias.name for alias in node.names)
+    found = [name for name in ("application", "app") if name in bound] + made[: len(made) == 1]
+    for name in (*found, *(_call_of(factory, tree) for factory in _FACTORIES if factory in bound)):
+        return name
+    shown = os.path.relpath(file)
+    raise MissingEntry("it has no `app`, `application` or `create_app`", field=shown, fix=f"name it: {shown}:NAME")
+
+
+def _call_of(factory: str, tree: ast.Module) -> str:
+    """With the arguments that the file itself gives it when it runs as a script."""
+    for node in ast.walk(tree):
+        if isinstance(node, ast.Call) and ast.unparse(node.func) == factory:
+            with suppress(InvalidField):
+                return _checked(ast.unparse(node), tree)
+    return f"{factory}()"
+
+
+def _run_on_import(statements: list[ast.stmt]) -> Iterator[ast.stmt]:
+    for node in statements:
+        yield node
+        if isinstance(node, ast.Try | ast.If):
+            is_script = isinstance(node, ast.If) and ast.unparse(node.test) == "__name__ == '__main__'"
+            yield from _run_on_import(node.orelse if is_script else node.body + node.orelse)
+
+
+def _text(path: Path) -> str:
+    """Empty if it cannot be read."""
+    return Project(path.parent).text(path)
