@@ -71,10 +71,31 @@ def _from_host(name: str, numbers: tuple[int, int, int, int], password: bytes, s
 
 def connect(database: Any, *arguments: Any, **options: Any) -> sqlite3.Connection:
     connection: sqlite3.Connection = _native_connect(database, *arguments, **options)
-    # A locked or damaged database fails at the app's first statement, as it does elsewhere.
-    with contextlib.suppress(sqlite3.Error):
+    try:
         sqlite3.Cursor(connection).executescript(_SETTINGS)
+    except sqlite3.Error as fault:
+        # A locked or damaged database fails at the app's first statement, as it does elsewhere.
+        if getattr(fault, "sqlite_errorcode", 0) == sqlite3.SQLITE_CANTOPEN:
+            _leave_wal_mode(connection.execute("PRAGMA database_list").fetchone()[2])
+            sqlite3.Cursor(connection).executescript(_SETTINGS)
+    # SQLite's own generator is seeded once, from the clock. It would repeat its numbers in each request.
+    connection.create_function("random", 0, _random_number)
+    connection.create_function("randomblob", 1, _random_blob)
     return connection
+
+
+def _leave_wal_mode(path: str) -> None:
+    """A write-ahead log needs shared memory, unless one connection has the file alone (sqlite.org/wal.html)."""
+    with contextlib.closing(_native_connect(path)) as alone:
+        alone.executescript("PRAGMA locking_mode=EXCLUSIVE; PRAGMA journal_mode=DELETE")
+
+
+def _random_number() -> int:
+    return int.from_bytes(os.urandom(8), signed=True)
+
+
+def _random_blob(size: float | None) -> bytes:
+    return os.urandom(max(1, int(size or 0)))
 
 
 def _fill_cache(finder: Any) -> None:

@@ -57,6 +57,11 @@ class RequestTree(FileTree, ABC):
             raise CallRefused(Errno.NOTSUP)
         return super().add(end, cast(AnyInode, PieceFile(self._reader)) if type(inode) is FileInode else inode)
 
+    def remove(self, end: PathEnd) -> None:
+        """Edition 1 has dropped a removal if the request changed nothing else, and its histories must replay."""
+        super().remove(end)
+        self.changed |= self._release.edition > 1
+
     @abstractmethod
     def _mount(self, state: AppState) -> None:
         """Places `/app` and `/state`."""

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 import re
+import resource
 
 from quorate.execute.wasm.linear_memory import PAGE_BYTES, LinearMemories, file_view, view_at
 from quorate.execute.wasm.wasmtime_engine import HostFault
@@ -28,6 +29,8 @@ class AppImage:
         self._descriptor = descriptor
         self._view: memoryview | None = None
         self._last = 0, b""
+        self._faults = 0
+        """The page faults of this process when `_copies` were last known to be complete, or 0."""
         self._copies: list[tuple[memoryview, memoryview]] = []
         try:
             self._pages = os.open("/proc/self/pagemap", os.O_RDONLY | os.O_CLOEXEC)
@@ -39,26 +42,37 @@ class AppImage:
         return os.lseek(self._descriptor, 0, os.SEEK_END)
 
     def cover(self, memory: LinearMemories) -> None:
+        self._faults = 0
         if not memory.cover(self._descriptor):
             raise HostFault("the image cannot be mapped")
 
     def restore(self, memory: LinearMemories) -> None:
         """For a memory that was covered, and has been used since."""
+        # The first write to a page is a fault. Without a new one, the long table need not be read again.
+        usage = resource.getrusage(resource.RUSAGE_SELF)
+        faults = usage.ru_minflt + usage.ru_majflt
+        if not 0 < faults == self._faults and not self._find_copies(memory):
+            return self.cover(memory)
+        self._faults = faults
+        for pages, clean in self._copies:
+            pages[:] = clean
+        return None
+
+    def _find_copies(self, memory: LinearMemories) -> bool:
+        """False if the written pages are unknown, or too many."""
         assert memory.own is not None
         address, size = memory.own.address, memory.own.size
         written = self._written(address, size)
         image = self._view = self._view or file_view(self._descriptor, size)
         # Each request writes something. A kernel that shows nothing does not keep this table.
         if image is None or not 0 < written.count(1) <= COPIED_PAGES_MAX:
-            return self.cover(memory)
+            return False
         if self._last != (address, written):  # a page that was written once stays so, and the set soon stops growing
             target = view_at(address, size)
             self._last = (address, written)
             spans = (slice(run.start() * PAGE_BYTES, run.end() * PAGE_BYTES) for run in _RUN.finditer(written))
             self._copies = [(target[span], image[span]) for span in spans]
-        for pages, clean in self._copies:
-            pages[:] = clean
-        return None
+        return True
 
     def _written(self, address: int, size: int) -> bytes:
         """One byte for each page, or nothing."""

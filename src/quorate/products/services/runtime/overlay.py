@@ -21,6 +21,7 @@ from quorate.products.services.runtime.file_tree import kept_entries, require_sh
 from quorate.products.services.runtime.state import PieceFile, PieceReader
 
 REMOVED = b".quorate-removed"
+REPLACED = "the shipped {} is not used, because the app has written its own"
 CODE_FOLDERS = frozenset((PACKAGES.rstrip("/").encode(), b"__pycache__"))
 
 Difference: TypeAlias = dict[bytes, "FolderItem | PieceFile | Difference"]
@@ -136,7 +137,7 @@ def conflicts(reader: PieceReader, below: FolderItem | None, above: FolderItem |
         elif own != item and own.is_folder and item.is_folder and path.count("/") < PATH_DEPTH_MAX:
             yield from conflicts(reader, item, own, place + "/")
         elif own != item:
-            yield f"the shipped {place} is not used, because the app has written its own"
+            yield REPLACED.format(place)
 
 
 def _folder(item: FolderItem | None) -> FolderItem | None:

@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import posixpath
-from itertools import islice
+from itertools import chain, islice
 
 from quorate.execute.wasm.wasi.abi import CallRefused, Errno
 from quorate.execute.wasm.wasi.inodes import FolderInode, Inode
@@ -17,9 +17,11 @@ from quorate.products.services.runtime.file_tree import RequestTree
 from quorate.products.services.runtime.overlay import CODE_FOLDERS, REMOVED, OverlayFolder
 from quorate.products.services.runtime.password_hashes import HashDevice
 from quorate.products.services.runtime.runner_interface import AppState
+from quorate.products.services.runtime.state import PieceFile
 
 CONFLICTS_TOLD = 8
 _INSTANCE = b"instance"
+_SQLITE_HEAD = b"SQLite format 3\0"
 _UNLISTED = CODE_FOLDERS | {b".quorate"}
 """The harness keeps its notes in the last one."""
 
@@ -57,7 +59,16 @@ class ProjectTree(RequestTree):
         if end.folder is self._new_instance and _INSTANCE not in self.app.entries:
             self._enter(self.app, _INSTANCE, end.folder, self._meter.civil_ns)
             self._new_instance = FolderInode()
+        if type(inode) is FolderInode and (database := _locked_by(end)) and _can_be_shared(end, database):
+            database.other_readers += 1
+            return inode
         return super().add(end, inode)
+
+    def remove(self, end: PathEnd) -> None:
+        if (database := _locked_by(end)) and database.other_readers:
+            database.other_readers -= 1
+        else:
+            super().remove(end)
 
     def saved(self) -> AppState:
         if not self.changed:
@@ -68,7 +79,9 @@ class ProjectTree(RequestTree):
 
     def conflicts(self) -> list[str]:
         """Sentences for the owner about files of the release that the state hides. Raises GuestStopped."""
-        found = overlay.conflicts(self._reader, self._shipped, self._stored)
+        instance = self._reader.listing(self._reader.listing(self._shipped).get(_INSTANCE))
+        at_top = (overlay.REPLACED.format(f"instance/{name.decode()}") for name in instance if self._is_at_top(name))
+        found = chain(at_top, overlay.conflicts(self._reader, self._shipped, self._stored))
         told = list(islice(found, CONFLICTS_TOLD))
         if more := sum(1 for _ in found):
             told.append(f"state and release differ at {more:,} more paths")
@@ -94,3 +107,19 @@ class ProjectTree(RequestTree):
         elif names[0] == b"dev" and not self._has_devices:
             self._place(b"dev/password-hash", HashDevice(), fixed=False)
         super()._prepare(names)
+
+
+def _locked_by(end: PathEnd) -> PieceFile | None:
+    """The file whose lock exists at `end`."""
+    if type(end.inode) is not FolderInode or not end.name.endswith(b".lock"):
+        return None
+    file = end.folder.entries.get(end.name.removesuffix(b".lock"))
+    return file if isinstance(file, PieceFile) else None
+
+
+def _can_be_shared(lock: PathEnd, file: PieceFile) -> bool:
+    """On WASI, SQLite has one kind of lock, so even two readers would exclude each other. Here they share it, and the
+    file takes no write meanwhile. A journal on disk forbids that: a reader would take it for the remains of a crash."""
+    name = lock.name.removesuffix(b".lock")
+    has_journal = any(name + suffix in lock.folder.entries for suffix in (b"-journal", b"-wal"))
+    return not has_journal and file.read(0, len(_SQLITE_HEAD)) == _SQLITE_HEAD

@@ -27,6 +27,7 @@ from quorate.model.units import DIGEST_BYTES, Digest
 PIECE_FUEL = 200_000
 PIECES_KEPT = 64
 """A piece costs this fuel when it is first changed, and when it is read and is not one of the last so many."""
+_LOCKED = "the database is locked: one connection commits while another has unread rows or a transaction; end these"
 FIRST_NUMBER = 2**32
 """Inodes from pieces are numbered from here, in the order in which the request finds them."""
 
@@ -109,6 +110,9 @@ class PieceFolder(FolderInode):
 class PieceFile(FileInode):
     """A changed block counts as memory. Any other byte comes from the pieces if it lies before `_kept`, or is zero."""
 
+    other_readers = 0
+    """For a database: how many connections hold its lock, beside the first."""
+
     def __init__(self, reader: PieceReader, piece: Digest | None = None, size: int = 0) -> None:
         self._reader, self._piece = reader, piece
         self.size = self._first_size = self._kept = size
@@ -141,6 +145,8 @@ class PieceFile(FileInode):
             offset, rest = offset + size, rest[size:]
 
     def resize(self, meter: FuelMeter, size: int) -> None:
+        if self.other_readers:
+            raise GuestStopped(RunStatus.NONZERO_EXIT, _LOCKED)
         if size > max(self.size, self._reader.file_bytes_max):
             raise GuestStopped(RunStatus.DISK_LIMIT)
         meter.pay(max(0, size - self.size))
