@@ -31,6 +31,7 @@ app = App(
     help="Put up a web app, a site or a game that stays.",
     help_epilogue=epilogue(
         "quorate serve app.py --name book --days 30\nquorate serve site/ --name docs\n"
+        "quorate serve 'blog:create_app()' --name blog --migrate blog.db:init_db\n"
         "quorate serve ring.wasm --name ring --every 50ms\nquorate serve app.py --here",
         errors.UnreadableFile,
         errors.InvalidField,
@@ -49,10 +50,14 @@ app = App(
 @Parameter(name="*", group=OF_VERSION)
 @dataclass(frozen=True, kw_only=True)
 class VersionOptions:
-    """What becomes part of the release."""
+    """What makes the release, and how it takes over."""
 
     label: str = ""
     """Your name for this version, such as v1.2 or a commit. It is shown beside the number of the version."""
+    migrate: str = ""
+    """MODULE:FUNCTION of a Python app. It runs once, as this version takes over. If it fails, nothing changes."""
+    force: bool = False
+    """Let it take over although its trial on a copy of the state has deleted rows or broken a page."""
     every: str = ""
     """Send the app a tick so often, such as 50ms or 5m. It is a POST to /_quorate/tick."""
     env: tuple[str, ...] = ()
@@ -137,8 +142,8 @@ def serve(
 ) -> int:
     """Put up a web app, a site or a game. Four members run it, and an answer leaves when three gave the same.
 
-    The same command again gives the service a new version, and keeps its state. If that does not start, the former one
-    stays. You can interrupt the command and repeat it. The members can read program, messages and state.
+    The same command again gives the service a new version, and keeps its state. If that fails its trial, the former
+    one stays. You can interrupt the command and repeat it. The members can read program, messages and state.
 
     Parameters
     ----------
@@ -161,9 +166,10 @@ def serve(
     wish, options = hosting.wish(), version.packing()
 
     async def served(client: Client) -> tuple[Serving, str]:
-        release = packed(target, options, public=version.public)
+        edition = await client.services.edition()
+        release = packed(target, options, public=version.public, edition=edition, migrate=version.migrate)
         foreground.on_interruption("interrupted; the same command goes on from here, and pays nothing twice")
-        serving = await client.services.serve(release, name, wish, render.note)
+        serving = await client.services.serve(release, name, wish, render.note, force=version.force)
         return serving, await lines.address(client.services, name)
 
     serving, url = foreground.with_client(served)
@@ -185,8 +191,7 @@ def _serve_here(
             raise errors.ContradictoryOptions(said, field=option.replace("_", "-"), fix="give one of them")
     if port is not None and not 0 <= port <= PORT_MAX:
         raise errors.InvalidField(str(port), field="port", limit=f"0 to {PORT_MAX}", fix="0 takes a free one")
-    options = version.packing()
-    return foreground.run(lambda: serve_here(target, name, options, port, output, version.public))
+    return foreground.run(lambda: serve_here(target, name, version, port, output))
 
 
 def _say_served(serving: Serving, url: str) -> None:

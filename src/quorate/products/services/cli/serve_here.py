@@ -10,6 +10,7 @@ import socket
 from collections.abc import Iterator
 from itertools import islice
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from quorate.cli import foreground, render
 from quorate.cli.global_options import OutputOptions
@@ -25,6 +26,9 @@ from quorate.products.services.client.release_builder import PackOptions, packed
 from quorate.products.services.rules.slot_execution import version_name
 from quorate.products.services.runtime.workers import local_runner
 
+if TYPE_CHECKING:
+    from quorate.products.services.cli.serve import VersionOptions
+
 POLL_S = 0.3
 WATCHED_MAX = 20_000
 UNWATCHED = ("__pycache__", "node_modules", "target", "venv")
@@ -32,13 +36,12 @@ USUAL_NAMES = ("", "app", "main", "src", "wsgi")
 OWN_HOSTS = ("localhost", "127.0.0.1")
 
 
-async def serve_here(
-    target: str, name: str, options: PackOptions, port: int | None, output: OutputOptions, public: tuple[str, ...] = ()
-) -> int:
-    """Runs until it is interrupted."""
+async def serve_here(target: str, name: str, version: VersionOptions, port: int | None, output: OutputOptions) -> int:
+    """Runs until it is interrupted. `--migrate` and `--force` hold for the first version, and not for saved changes."""
+    options, public = version.packing(), version.public
     require_service_name(name := name or name_for(target))
     path, seen = home_folder() / "here" / f"{name}.sqlite", _marks(target, options)
-    first = packed(target, options, public=public)
+    first = packed(target, options, public=public, migrate=version.migrate)
 
     async def name_at(host: str) -> str | None:
         return name if host in OWN_HOSTS else None  # not every resolver knows NAME.localhost
@@ -49,7 +52,7 @@ async def serve_here(
             stack.push_async_callback(runner.close)
             service = HereService(name, store, runner, lambda line: lines.say_line(line, output))
             render.note("starting it")
-            await service.release(first.release, first.pieces)
+            await service.release(first.release, first.pieces, render.note, force=version.force)
             url = f"http://{name}.localhost:{listener.getsockname()[1]}/"
             if output.json:
                 render.say_json_line({"url": url, "version": store.head.version, "state": str(path)})
@@ -93,7 +96,7 @@ async def _watch(
         seen = now
         try:
             new = await asyncio.to_thread(packed, target, quiet, public=public)
-            if await service.release(new.release, new.pieces) or said:
+            if await service.release(new.release, new.pieces, render.note) or said:
                 render.note(f"{version_name(service.version, options.label)} runs")
             said = ""
         except UserError as fault:

@@ -92,8 +92,9 @@ class AppWorker:
     ) -> messages.AppCallEnded:
         """Appends to `ends` as the calls end, and returns the last answer."""
         self._channel.send(messages.RunAppCalls(state, tuple(calls)))
-        for _ in calls:
-            end: messages.AppCallEnded = await self._answer(messages.AppCallEnded, pieces, self._release.fuel)
+        for call in calls:
+            fuel = messages.TAKEOVER_FUEL if call.is_start else self._release.fuel
+            end: messages.AppCallEnded = await self._answer(messages.AppCallEnded, pieces, fuel)
             after = AppState(end.folder, end.size_bytes)
             ends.append(AppEnd(end.reply, after, end.fuel, end.log, end.events, end.letters, end.wrote))
         return end

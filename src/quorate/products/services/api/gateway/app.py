@@ -115,7 +115,7 @@ class Gateway:
         served = await address_limits.visit(visitor, name, forward)
         if (size := len(served.reply.body)) <= FREE_BYTES:
             return served
-        with contextlib.suppress(*() if is_read else (TooFast,)):
+        with contextlib.suppress(*() if is_read and served.number is None else (TooFast,)):
             address_limits.bodies.take(visitor, held, size=size)
             self._room.take(name.encode(), size, held)
             return served
