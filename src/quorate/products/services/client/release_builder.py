@@ -66,6 +66,21 @@ class PackedRelease(NamedTuple):
     needs: tuple[str, ...]
 
 
+class RepackableRelease(PackedRelease):
+    """What `packed` gives. Programs call that before they know the network, so `serve` may `repack` for its edition."""
+
+    repack: Callable[[int], PackedRelease]
+
+
+def in_edition(app: PackedRelease, edition: int) -> PackedRelease:
+    """The app for members that know no later edition. Raises a UserError."""
+    if app.release.edition <= edition:
+        return app
+    if (repack := getattr(app, "repack", None)) is None:
+        raise InvalidField("needs protocol 10", field="edition", fix="update the machines: quorate network upgrade")
+    return PackedRelease(*repack(edition))
+
+
 class _Found(NamedTuple):
     """A further file may take the place of a `spare` one."""
 
@@ -128,7 +143,9 @@ def packed(
     _check(release, options)
     put_release(pieces, release)
     without_runtime = ("wasm:command",) if kind == "wasi" else ()
-    return PackedRelease(release, pieces, (known.capability,) if known else without_runtime)
+    app = RepackableRelease(release, pieces, (known.capability,) if known else without_runtime)
+    app.repack = lambda older: packed(path, options, public=public, edition=older, migrate=migrate)
+    return app
 
 
 def _check(release: Release, options: PackOptions) -> None:

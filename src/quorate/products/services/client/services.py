@@ -108,7 +108,10 @@ class Services:
         """Opens the service, or gives it a new version. `packed` makes the `app`. A new service gets the money of one
         day, and the rest when the members have started it. Raises BadScript if it does not start: the former version
         stays, and a new service ends. Without `force`, so does a version that deletes rows or breaks a page."""
+        from quorate.products.services.client.release_builder import in_edition  # slow to import
+
         require_service_name(name)
+        app = in_edition(app, await self.edition())
         nodes = await self._api.ask(admission.members, None) if wish.gateways else []
         wish = wish.with_gateway_ids(nodes)
         try:
