@@ -40,7 +40,7 @@ TICK = WebRequest("POST", OWN_PATHS + "tick", (), b"")
 START = WebRequest("POST", OWN_PATHS + "start", (), b"")
 NO_START = "it does not start: "
 WROTE = "a read has changed /state, and the change was dropped: use POST, PUT, PATCH or DELETE"
-NEEDS_MESSAGE = WebReply(503, (WebHeader("quorate-writes", "1"),), b"this request writes: send it as a message\n")
+NEEDS_MESSAGE = WebReply(409, (WebHeader("quorate-writes", "1"),), b"this request writes: send it as a message\n")
 """In edition 2, the reply to a read that has written. No app can set this header."""
 NO_RELEASE = sentence(503, "this service has no program yet")
 NO_WRITES = sentence(405, "this service is a folder of files; it answers only GET and HEAD")
