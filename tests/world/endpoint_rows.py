@@ -89,6 +89,7 @@ class Scene:
             await ann.services.send("book", b"hello")
             await ann.grants.address()
             self.grant = await ann.grants.add(self.job, friend)
+            await ann.team.comment(self.job, "fine")
         self.asked = {call.args[1].name: call.args[2] for call in heard.call_args_list}
         outcome = await self.ann.door.ask(endpoints.result, endpoints.JobName(self.job))
         self.blob = outcome.delivered[0].result_digest.hex()
@@ -225,7 +226,7 @@ ROWS = {
     "wait": Row("jobs:read", foreign="UnknownJob"),
     **dict.fromkeys(("listing", "changes", "counts", "providers", "held_data"), plain("jobs:read")),
     **dict.fromkeys(("status", "events", "explain", "timeline"), of_job("jobs:read")),
-    **dict.fromkeys(("live", "result", "receipt", "job_secrets"), of_job("results:read")),
+    **dict.fromkeys(("live", "result", "receipt", "job_secrets", "job_thread"), of_job("results:read")),
     "case": of_job("jobs:submit")._replace(own="NotDisputable", owner="NotDisputable"),
     "evm_receipt": of_job("results:read")._replace(own="InvalidField", owner="InvalidField"),
     "evm_refutation": of_job("jobs:read")._replace(own="InvalidField", owner="InvalidField"),
@@ -268,6 +269,7 @@ ROWS = {
     "add_grantee": Row("results:read", foreign="NotAllowed"),
     "grantee": Row("grants:write"),
     "add_grant": Row("grants:write", foreign="NotAllowed"),
+    "add_post": Row("grants:write", foreign="UnknownJob", own="NotAllowed"),
     "granted_data": Row("results:read", lambda scene: {"name": scene.grant.id}, *["UnknownAccess"] * 4),
     "list_grants": plain("jobs:read"),
     "remove_grant": Row("grants:write", lambda scene: {"name": scene.grant.id}, "UnknownAccess"),

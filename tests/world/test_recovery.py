@@ -80,7 +80,7 @@ def test_stolen_keys_end_at_the_door_at_every_node_and_at_the_ledger() -> None:
             await refused(errors.NotSignedIn, *(door.ask(endpoints.network, None) for door in sessions))
             await refused(errors.WrongKey, thief.account())
             await refused(errors.InvitationRefused, join(world, key_of(world, "accomplice"), invitation))
-            await refused(errors.UnknownAccess, holders[0].client.grants._key_of(ann.key.identity.node_id))
+            await refused(errors.UnknownAccess, holders[0].client.grants.key_of(ann.key.identity.node_id))
             assert await holders[0].client.grants.list() == ()
             await restart(world)
         assert not await new.client.channels.list(), "its payee has ended it"
@@ -98,7 +98,7 @@ def test_stolen_keys_end_at_the_door_at_every_node_and_at_the_ledger() -> None:
         for computer in world.computers.values():
             with pytest.raises(errors.WrongKey):
                 computer.node.envelope_codec.directory.account_of(ann.key.identity.bundle)
-        await holders[0].client.grants._key_of(bytes.fromhex((await new.client.grants.address())[-64:]))
+        await holders[0].client.grants.key_of(bytes.fromhex((await new.client.grants.address())[-64:]))
         await new.client.grants.add(job, holders[0].account)
         await new.client.send(5, holders[0].account)
         again = await world.customers[0].access.invite("research", "viewer")

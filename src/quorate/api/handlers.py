@@ -10,6 +10,7 @@ from quorate.api.endpoints.drain import LEAVING
 from quorate.api.endpoints.friends import FRIENDS
 from quorate.api.endpoints.governance import GOVERNANCE
 from quorate.api.endpoints.grants import GRANTS
+from quorate.api.endpoints.job_posts import POSTS
 from quorate.api.endpoints.keys import KEYS
 from quorate.api.endpoints.money import MONEY
 from quorate.api.endpoints.prices import PROVIDER
@@ -19,6 +20,7 @@ from quorate.api.endpoints.upgrades import RELEASES
 from quorate.api.products import PLUGINS
 from quorate.node.access.authentication import Authenticator
 from quorate.node.access.grants import GrantBook
+from quorate.node.access.job_posts import PostBook
 from quorate.node.access.tenant_handler import TenantHandler, follow_replacements
 from quorate.node.access.tenant_registry import Registry
 from quorate.node.channel_handler import ChannelHandler
@@ -52,6 +54,7 @@ def handlers_of(node: Node) -> Handlers:
         handlers[RESERVATIONS] = requester.reservations
         handlers[GRANTS] = grants = GrantBook(node, registry)
         handlers[REQUESTER] = JobHandler(requester, grants.sealed, grants.data_spaces)
+        handlers[POSTS] = PostBook(node, registry, grants, handlers[REQUESTER])
         handlers[TENANTS] = TenantHandler(requester, registry, ledger)
     follow_replacements(node, registry, handlers.get(GRANTS))
     node.telemetry.read["quorate_door_refusals_total"] = lambda: gate.refusals

@@ -13,6 +13,7 @@ from quorate.api.endpoints import (  # noqa: F401  loading them declares the end
     friends,
     governance,
     grants,
+    job_posts,
     jobs,
     keys,
     market,

@@ -13,6 +13,7 @@ from quorate.client.keyring import USER
 from quorate.client.products import BlockingNamespaces, anonymous_client
 from quorate.client.reservations import BlockingReservations
 from quorate.client.sealing import Parties
+from quorate.client.team import BlockingTeam
 from quorate.model.network import Genesis
 
 
@@ -61,6 +62,10 @@ class Quorate(BlockingNamespaces[Client]):
     @property
     def grants(self) -> BlockingGrants:
         return BlockingGrants(self._client.grants, self._loop)
+
+    @property
+    def team(self) -> BlockingTeam:
+        return BlockingTeam(self._client.team, self._loop)
 
     @property
     def channels(self) -> BlockingChannels:

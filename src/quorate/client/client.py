@@ -114,6 +114,7 @@ if TYPE_CHECKING:
     from quorate.client.models.results import ModelResult
     from quorate.client.policies import OwnPolicies
     from quorate.client.reservations import Reservations
+    from quorate.client.team import TeamClient
     from quorate.model.market_views import MarketOrder, MarketView
     from quorate.model.node_departure import DepartureView, ServiceView
     from quorate.model.provider_price_views import PriceView
@@ -196,6 +197,12 @@ class Client(ProductNamespaces):
         return GrantsClient(
             self.parties, self._draw_verifier.identity, self.api, self._job_keys, self._draw, self.contract
         )
+
+    @cached_property
+    def team(self) -> TeamClient:
+        from quorate.client.team import TeamClient
+
+        return TeamClient(self)
 
     @cached_property
     def channels(self) -> Channels:
@@ -310,7 +317,7 @@ class Client(ProductNamespaces):
         return await self.api.ask(monitoring.timeline, _named(job))
 
     def name_of(self, job: str) -> str:
-        """The name of the job's program. Only the client that submitted the job knows it."""
+        """The name of a job's program, or of a contract. Only the client that sent it knows it."""
         return self._keyring.name_of(_id(job))
 
     def origin_of(self, job: str) -> Origin | None:
@@ -654,12 +661,14 @@ class Client(ProductNamespaces):
         quorum."""
         return await self._contracts.usual_proof(contract)
 
-    async def deploy(self, program: bytes, state: bytes = EMPTY_STATE, proof: Proof | None = None) -> str:
+    async def deploy(
+        self, program: bytes, state: bytes = EMPTY_STATE, proof: Proof | None = None, *, name: str = ""
+    ) -> str:
         """Puts a contract on the ledger and returns its id. All calls will be proved by `proof` (default:
         `usual_proof`). Raises BadContract, the errors of `contract_of` for a module, CohortTooLarge, or PolicyRefused
-        with the ledger's reason."""
+        with the ledger's reason. `name` is for your own lists, and stays on this device."""
         contract = await self._contracts.deploy(program, state, proof)
-        self._keyring.note_contract(contract)
+        self._keyring.note_contract(contract, name)
         return contract.hex()
 
     def contracts(self) -> tuple[str, ...]:

@@ -72,7 +72,7 @@ class GrantsClient:
             raise InvalidField(f"{kind!r} cannot be granted", field="kind", limit=", ".join(kinds), fix="choose one")
         recipient = account_of(to)
         function, sealed, data = "", b"", b""
-        public = await self._key_of(recipient)  # for all kinds, so that a mistyped name is noticed
+        public = await self.key_of(recipient)  # for all kinds, so that a mistyped name is noticed
         if kind == "function":
             thing, function = await self._function(what)
         elif kind == "data":
@@ -97,7 +97,7 @@ class GrantsClient:
         signature = self._identity.sign(GRANT_DOMAIN, network, value_digest(grant))
         return await self._ask(grants.add_grant, GrantOrder(grant, self._identity.bundle, signature, data))
 
-    async def _key_of(self, recipient: NodeId) -> bytes:
+    async def key_of(self, recipient: NodeId) -> bytes:
         found = await self._ask(grants.grantee, grants.GranteeName(recipient.hex()))
         await require_keys_of(self._api, self._parties.network, recipient, found.bundle)
         check_grantee(found, self._parties.network, recipient)

@@ -97,7 +97,7 @@ class KeyFinder:
         job, key = decode(secrets.body, Job), grant_key(self._identity)
         for sealed in secrets.granted:
             with contextlib.suppress(BadSeal):
-                both = unwrap(key, sealed, _grant_info(job, self._identity.node_id, key.public))
+                both = unwrap(key, sealed, grant_info(job, self._identity.node_id, key.public))
                 seed, out_key = both[:KEY_BYTES], both[KEY_BYTES:]
                 check_out_key(out_key, Digest(job.out_key_commitment))
                 if len(out_key) == KEY_BYTES and SealKey(seed).public == job.core.result_key:
@@ -112,10 +112,10 @@ def grantee_of(identity: Identity, network: Digest) -> Grantee:
 
 def wrapped_for(keys: JobKeys, recipient: NodeId, public: bytes) -> bytes:
     """What a grant holds. It opens and checks result and log, but not the input."""
-    return wrap(public, keys.result_seed + keys.out_key, _grant_info(keys.job, recipient, public))
+    return wrap(public, keys.result_seed + keys.out_key, grant_info(keys.job, recipient, public))
 
 
-def _grant_info(job: Job, recipient: NodeId, public: bytes) -> bytes:
+def grant_info(job: Job, recipient: NodeId, public: bytes) -> bytes:
     named = remembered_digest(job)
     return wrap_info(
         WrapInfo(

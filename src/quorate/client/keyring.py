@@ -232,10 +232,12 @@ class Keyring:
             raise WrongKey(f"{path} is the key of another job", field="key", fix="restore it from a copy")
         return keys
 
-    def note_contract(self, contract: Digest) -> None:
+    def note_contract(self, contract: Digest, name: str = "") -> None:
         """The contract is on the ledger by now. So a failure must not keep its id from the user."""
         with contextlib.suppress(WorldError, PolicyRefused):
             write_secret(self._folder / "contracts" / contract.hex(), contract)
+            if name:
+                self.save_names({JobId(contract): name})
 
     def contracts(self) -> tuple[str, ...]:
         noted = (self._folder / "contracts").glob("[0-9a-f]" * 64)

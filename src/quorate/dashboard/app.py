@@ -24,7 +24,7 @@ from quorate.client.client import Client
 from quorate.crypto.digests import blob_digest
 from quorate.dashboard.jinja_pages import html_of
 from quorate.dashboard.page import Download, Elsewhere, Headline, Page, PageAnswer, PageMaker, PageRequest
-from quorate.dashboard.pages import access, job, jobs, ledger, market, network, submit, verify
+from quorate.dashboard.pages import access, job, jobs, ledger, market, network, submit, team, verify
 from quorate.dashboard.products import SECTIONS
 from quorate.dashboard.sign_in import BrowserSession
 from quorate.errors import InvalidField, NoNetwork, NotSignedIn, QuorateError, TooLarge, UnknownJob
@@ -39,6 +39,7 @@ PAGES: dict[str, PageMaker] = {
     "/jobs/{job}/log": job.save_log,
     "/jobs/{job}/receipt": job.save_receipt,
     "/jobs/{job}/proof": job.save_proof,
+    "/jobs/{job}/copy/new": team.show_copy,
     "/submit": submit.show,
     "/providers": market.providers,
     "/prices": market.prices,
@@ -50,6 +51,10 @@ BUTTONS: dict[str, PageMaker] = {
     "/jobs/cancel": jobs.cancel,
     "/jobs/{job}/key": job.give_key,
     "/jobs/{job}/dispute": job.dispute,
+    "/jobs/{job}/share": team.share,
+    "/jobs/{job}/comment": team.comment,
+    "/jobs/{job}/copy/quote": team.quote_copy,
+    "/jobs/{job}/copy/send": team.send_copy,
     "/submit/quote": submit.quote,
     "/submit": submit.send,
     "/verify": verify.check_file,
@@ -69,12 +74,12 @@ BUTTONS: dict[str, PageMaker] = {
 }
 DOWNLOADS: list[PageMaker] = [job.save_result, job.save_log, job.save_receipt, job.save_proof]
 """The pages that the cookie alone does not get."""
-OPENING: dict[PageMaker, str] = {job.show: "Opening the job"}
+OPENING: dict[PageMaker, str] = dict.fromkeys((job.show, team.show_copy), "Opening the job")
 """What the cookie alone gets for a page with private results. The script then asks again with the form key."""
 STATIC = {"style.css": "text/css", "live.js": "text/javascript", "icon.svg": "image/svg+xml"}
 HEADERS = {
     "content-security-policy": "default-src 'none'; script-src 'self'; connect-src 'self'; style-src 'self'; "
-    "img-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
+    "img-src 'self' data:; form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
     "x-content-type-options": "nosniff",
     "cross-origin-resource-policy": "same-origin",
     "cross-origin-opener-policy": "same-origin",

@@ -2,23 +2,19 @@
 
 from __future__ import annotations
 
-import re
 from datetime import datetime
 from pathlib import Path
 
 import jinja2
 
-from quorate.client.formatting import units
-from quorate.client.terminal_escapes import CONTROLS
-from quorate.dashboard import charts, job_labels
-from quorate.dashboard.page import Page, sentence
+from quorate.client.formatting import job_posts, units
+from quorate.dashboard import charts, job_labels, provider_labels
+from quorate.dashboard.page import UNSEEN, Page, sentence
 from quorate.dashboard.products import SECTIONS
 
 MENU = ["network", "jobs", "submit", "providers", "prices", "ledger", "verify", "access"]
 for added in SECTIONS:
     MENU.insert(MENU.index(added.before), added.name)
-UNSEEN = re.compile(CONTROLS + r"|[\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
-"""Control characters, those that turn the direction of text, and those that UTF-8 lacks."""
 
 
 def _moment(time_ms: int, form: str = "%d %b %Y, %H:%M:%S") -> str:
@@ -38,7 +34,9 @@ _templates = jinja2.Environment(
 )
 _WORDS = (units.age, units.duration, units.file_size, units.odds, units.plural, units.readable, units.short, sentence)
 _templates.filters.update({word.__name__: word for word in _WORDS}, n="{:,}".format, moment=_moment)
-_templates.globals.update(charts=charts, job_labels=job_labels, menu=MENU)
+_templates.globals.update(
+    charts=charts, job_labels=job_labels, job_posts=job_posts, provider_labels=provider_labels, menu=MENU
+)
 
 
 def html_of(page: Page, section: str = "") -> bytes:

@@ -10,9 +10,11 @@ from quorate.client.client import Client
 from quorate.client.formatting.run_endings import limit_reached, more_time
 from quorate.client.formatting.units import duration, money, short
 from quorate.dashboard.page import Care, Headline, Tone, sentence
+from quorate.errors import StateConflict
 from quorate.model.job import JobLimits
 from quorate.model.monitoring_views import StepView, Timeline
 from quorate.model.mpc_owners import OWNERS_MEDIA
+from quorate.model.program import BYTECODE, CONTAINER, FUNCTION, NATIVE, PINNED_CONTAINER, RUNTIME
 from quorate.model.views import JobView
 from quorate.privacy.tiers import tier_in_view
 from quorate.verify.methods import method_named
@@ -27,6 +29,13 @@ LIMITS = {
     "disk_limit": "Ran out of storage",
     "output_limit": "Wrote too much",
 }
+KINDS = {
+    RUNTIME: "Python script",
+    NATIVE: "Python script",
+    CONTAINER: "container",
+    PINNED_CONTAINER: "container",
+    "wasm": "WebAssembly program",
+}
 SPOT_MARKS = {
     "": "One provider ran it, and nobody checked it",
     "right": "One provider ran it, and a second run has confirmed it",
@@ -36,7 +45,27 @@ SPOT_MARKS = {
 
 
 def name(client: Client, job: JobView) -> str:
-    return job.name or client.name_of(job.job) or f"job {short(job.job)}"
+    """Without a name from its sender, a job is called by what it runs."""
+    if given := job.name or client.name_of(job.job):
+        return given
+    if job.contract:
+        return f"{job.entry}() of {contract_name(client, job.contract)}"
+    if job.kind in (BYTECODE, FUNCTION):
+        return f"{job.entry}()"
+    return KINDS.get(job.kind) or f"job {short(job.job)}"
+
+
+def contract_name(client: Client, contract: str) -> str:
+    return client.name_of(contract) or f"contract {short(contract)}"
+
+
+def is_script(job: JobView) -> bool:
+    return job.kind in (RUNTIME, NATIVE)
+
+
+def is_overtaken(job: JobView) -> bool:
+    """Callers of one contract race as a matter of course. The loser is told, and its call has changed nothing."""
+    return job.error == StateConflict.__name__
 
 
 def waits_for_key(job: JobView) -> bool:
@@ -50,14 +79,21 @@ def tone(job: JobView) -> Tone:
         return "bad"
     if job.check in ("wrong", "doubted"):
         return "warn"
+    if is_overtaken(job):
+        return "plain"
     return "bad" if job.state in WENT_WRONG else "good" if job.state == "completed" else "plain"
 
 
 def state(job: JobView) -> str:
+    if is_overtaken(job):
+        return "overtaken"
     return "refuted" if job.refuted_by else job.doing
 
 
-def headline(job: JobView, caps: JobLimits) -> Headline:
+def headline(job: JobView, caps: JobLimits, error: str = "") -> Headline:
+    """`error` is the program's own last word. It is private, so lists lack it."""
+    if error and job.program_failed and job.outcome not in (*LIMITS, "proof_too_long"):
+        return Headline(tone(job), "The script failed" if is_script(job) else "The program failed", error)
     return Headline(tone(job), *(_ended(job, caps) if job.ended else _open(job)))
 
 
@@ -84,12 +120,14 @@ def _ended(job: JobView, caps: JobLimits) -> tuple[str, str]:
         return "The result is ready", f"{vote}. It took {duration(job.elapsed_ms)} and {cost}."
     if job.state == "cancelled":
         return "The job was cancelled", f"It {cost}."
+    if is_overtaken(job):
+        return "Another call came first", f"This one changed nothing, and {cost}. Its sender may have called again."
     if reached := limit_reached(job, caps, job.outcome):
         return f"{LIMITS[job.outcome]}: raise the limit", f"The program {reached[0]}. Fix: {reached[1]}."
     if job.outcome == "proof_too_long":
         return "The run is too long for a proof", f"Only the run is paid for: it {cost}. Fix: choose the proof quorum."
     if job.program_failed:
-        return "The program failed", f"It ended with {job.outcome.replace('_', ' ')} and {cost}. Its log may say why."
+        return "The program failed", f"It ended with {job.outcome.replace('_', ' ')} and {cost}."
     fix = f" Fix: {more_time(job)}." if job.error == "RunTimeout" else ""
     return WENT_WRONG[job.state], sentence(job.detail or job.error) + fix
 

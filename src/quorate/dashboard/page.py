@@ -12,9 +12,12 @@ from starlette.datastructures import ImmutableMultiDict, UploadFile
 
 from quorate.client.client import Client
 from quorate.client.drafting.forms import Form
+from quorate.client.terminal_escapes import CONTROLS
 from quorate.errors import NotAllowed, PolicyRefused, QuorateError
 
 Tone = Literal["good", "busy", "warn", "bad", "plain"]
+UNSEEN = re.compile(CONTROLS + r"|[\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
+"""Control characters, those that turn the direction of text, and those that UTF-8 lacks."""
 T = TypeVar("T")
 
 

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import codecs
 import contextlib
+import re
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from itertools import islice
 from typing import NamedTuple
@@ -20,7 +23,16 @@ from quorate.client.models.results import ModelResult
 from quorate.client.results import Result
 from quorate.client.run_record_check import RunRecord
 from quorate.dashboard.page import PageRequest
-from quorate.errors import BadCommitment, JobError, MissingExtra, PeerError, UnknownBlob, UserError, WrongResult
+from quorate.errors import (
+    BadCommitment,
+    JobError,
+    MissingExtra,
+    MissingKey,
+    PeerError,
+    UnknownBlob,
+    UserError,
+    WrongResult,
+)
 from quorate.model.claim import Vote
 from quorate.model.codec import decode
 from quorate.model.contract_call import CALL_OUTCOME, CallOutcome
@@ -33,6 +45,9 @@ TEXT_BYTES_MAX = 8_000
 INDENTED_BYTES_MAX = 300
 HEX_BYTES_MAX = 96
 FILES_MAX = 20
+FIGURES_BYTES_MAX = 4_000_000
+FIGURE_TYPES = {"png": "png", "jpg": "jpeg", "jpeg": "jpeg", "gif": "gif", "webp": "webp", "svg": "svg+xml"}
+ERROR_CHARACTERS_MAX = 300
 FAULTS = (UserError, PeerError, JobError, MissingExtra)
 """These spoil one card of the page. A node that is gone spoils the whole page."""
 
@@ -54,6 +69,9 @@ class OpenedJob:
     log: Preview = field(default_factory=Preview)
     files: dict[str, int] = field(default_factory=dict)
     files_left_out: int = 0
+    figures: dict[str, str] = field(default_factory=dict)
+    error: str = ""
+    lacks_key: bool = False
     runs_failed: int = 0
     lacked: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
@@ -78,6 +96,7 @@ async def opened(request: PageRequest, job: JobView) -> OpenedJob:
     except FAULTS as fault:
         found.result_fault = str(fault)
         found.is_wrong = isinstance(fault, WrongResult)
+        found.lacks_key = isinstance(fault, MissingKey)
     try:
         if job.settled and job.rounds_max:
             found.report = await checked(request.client, job.job, found.vote)
@@ -115,7 +134,30 @@ async def _open_result(client: Client, job: JobView, found: OpenedJob) -> None:
         record = RunRecord(client.origin_of(job.job), result.elements())
         found.lacked = await asyncio.to_thread(record.lacked)
         found.notes = record.notes()
-        found.log = end_of(await client.logs(job.job))
+        found.figures = figures_of({path: files[path] for path in found.files})
+        logs = await client.element_logs(job.job)
+        found.log = end_of(b"".join(logs))
+        failed = (log for run, log in zip(result.elements(), logs, strict=False) if not run.ok)
+        found.error = error_in(end_of(next(failed, b"")).text)
+
+
+def figures_of(files: Mapping[str, bytes]) -> dict[str, str]:
+    """The pictures as data URLs, because a request for an image cannot bring the form key. As an image, an SVG runs no
+    script and loads nothing."""
+    found, left = {}, FIGURES_BYTES_MAX
+    for path, content in files.items():
+        if (media := FIGURE_TYPES.get(path.rpartition(".")[2].lower())) and 0 < len(content) <= left:
+            found[path] = f"data:image/{media};base64,{base64.b64encode(content).decode()}"
+            left -= len(content)
+    return found
+
+
+def error_in(log: str) -> str:
+    """The exception of the last traceback, whose message may have several lines. Without one, the last line."""
+    *before, end = re.split(r'(?m)^  File ".*\n(?:  .*\n)*', log)
+    lines = [line.strip(" |") for line in end.splitlines() if any(map(str.isalnum, line))]
+    text = " ".join(lines if before else lines[-1:])
+    return text if len(text) <= ERROR_CHARACTERS_MAX else text[:ERROR_CHARACTERS_MAX] + "…"
 
 
 def output_of(job: JobView, result: Result) -> bytes:

@@ -44,7 +44,8 @@ class JobView(msgspec.Struct, frozen=True):
     whether that one `is_upheld`. A job whose result was wrong names the jury that it was `refuted_by`. Both name the
     `refuted` members, and how many `jurors` there were. `phase` is the name of release 0.1.0 for `doing`.
     `outvoted` names the operators that gave another result than the accepted one. A cancelled job has
-    `due_micro`: what it will cost by the words of its members, until it is settled."""
+    `due_micro`: what it will cost by the words of its members, until it is settled. `kind` and `entry` are those of its
+    program, and `contract` is the one that it calls."""
 
     job: str
     state: str
@@ -92,6 +93,9 @@ class JobView(msgspec.Struct, frozen=True):
     phase: str = ""
     outvoted: tuple[str, ...] = ()
     due_micro: int = 0
+    kind: str = ""
+    entry: str = ""
+    contract: str = ""
 
     def __post_init__(self) -> None:
         """`phase` equals `doing`. A node of release 0.2.0 leaves it out."""

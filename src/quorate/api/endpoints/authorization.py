@@ -30,6 +30,7 @@ from quorate.model.dataset import DataOrder
 from quorate.model.enclave import EvidenceOrder
 from quorate.model.grant import Grantee, GrantOrder
 from quorate.model.job import Job
+from quorate.model.job_posts import SignedPost
 from quorate.model.money import AccountView, MoneyOrder
 from quorate.model.score_feed import ScoreFeed
 from quorate.model.submission import Await, JobIds, QuoteRequest, Submission, Wraps
@@ -275,4 +276,14 @@ async def _grant(call: TenantCall, request: GrantOrder) -> Any:
     elif not reaches(call, "blob", grant.object):
         raise _no_blob()
     with usage_of(call).taking(call.caller.space, len(request.data), {}):
+        return await call.run(request)
+
+
+@guards(SignedPost)
+async def _post(call: TenantCall, request: SignedPost) -> Any:
+    """No grant opens this endpoint either. The caller's own role must count, so nobody brings a viewer's post."""
+    _require_jobs(call, request.post.jobs)
+    if request.post.author != call.caller.account:
+        raise NotAllowed("signed by another account", field="author", fix="sign in with the key that has signed")
+    with usage_of(call).taking(call.caller.space, SignedPost.size_max, {}):
         return await call.run(request)

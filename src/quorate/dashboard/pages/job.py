@@ -6,13 +6,16 @@ import asyncio
 import contextlib
 
 from quorate import errors
+from quorate.client.client import Client
 from quorate.client.drafting.excluded_files import some
 from quorate.client.formatting.units import short
 from quorate.client.proofs.file_detection import PROOF_SUFFIX
 from quorate.dashboard import job_labels, results
-from quorate.dashboard.page import Download, Headline, Page, PageRequest, done, sentence
+from quorate.dashboard.page import Download, Headline, Page, PageRequest, done, if_allowed, sentence
+from quorate.model.grant import DID, did_of
 from quorate.model.model_split import split_lines
 from quorate.model.mpc_owners import OWNERS_MEDIA
+from quorate.model.tensors import TENSORS
 from quorate.model.views import JobView
 from quorate.privacy.tiers import tier_in_view
 from quorate.receipt.verify import STEPS, to_json
@@ -31,7 +34,7 @@ async def show(request: PageRequest) -> Page:
         with contextlib.suppress(*results.FAULTS):  # the job of a colleague is sealed for this user too
             live = await client.live(job.job)
             found.log = results.end_of(b"".join(part.data for part in live.log))
-    name = job_labels.name(client, job)
+    name, is_own = job_labels.name(client, job), job.requester == client.parties.requester.hex()
     facts = {
         "name": name,
         "job": job,
@@ -40,7 +43,9 @@ async def show(request: PageRequest) -> Page:
         "split_lines": split_lines(job.split),
         "found": found,
         "live": live,
-        "sights": job_labels.sights(timeline, own=job.requester == client.parties.requester.hex()),
+        "sights": job_labels.sights(timeline, own=is_own),
+        "is_own": is_own,
+        **await _team(client, job, found),
         "has_owners": job.input_media == OWNERS_MEDIA,
         "owner_lines": 1 + sum(line.startswith("Owner ") for line in found.report.session) if found.report else 0,
         "simulated": sorted(
@@ -52,10 +57,22 @@ async def show(request: PageRequest) -> Page:
         "no_jury": await _why_no_jury(request, job) if timeline.escrow_micro else None,
         "is_here": not method_named(job.proof).is_bought,
     }
-    headline = _doubt(job, found) or job_labels.headline(job, client.genesis.caps.limits)
+    usual = job_labels.headline(job, client.genesis.caps.limits, found.error)
+    headline = _doubt(job, found, is_own=is_own) or usual
     if facts["proving"]:
         headline = headline._replace(sentence="Proving: the provider has run it, and makes the proof")
     return Page("job", headline, facts, subject=name, again_s=5 if job.settled else 1)
+
+
+async def _team(client: Client, job: JobView, found: results.OpenedJob) -> dict[str, object]:
+    """A node of an earlier release names no `kind`, and has no threads."""
+    thread = await if_allowed(client.team.thread(job.job)) if job.kind else None
+    caller = await if_allowed(client.access.caller()) if thread else None
+    is_ours = thread is not None and DID + job.requester in (did_of(client.parties.requester), *thread.colleagues)
+    may_post = is_ours and not found.lacks_key and (caller is None or "grants:write" in caller.scopes)
+    is_plain = not (job.is_call or job.disputes or job.output_media == TENSORS or tier_in_view(job.privacy).privacy)
+    me = did_of(client.parties.requester)
+    return {"thread": thread, "me": me, "may_post": may_post, "may_copy": may_post and is_plain}
 
 
 async def _why_no_jury(request: PageRequest, job: JobView) -> str | None:
@@ -71,7 +88,7 @@ async def _why_no_jury(request: PageRequest, job: JobView) -> str | None:
     return ""
 
 
-def _doubt(job: JobView, found: results.OpenedJob) -> Headline | None:
+def _doubt(job: JobView, found: results.OpenedJob, *, is_own: bool) -> Headline | None:
     """What this device has found out counts more than the word of the node."""
     if found.report and found.report.outcome == "invalid":
         return Headline("bad", "The receipt of this job does not hold", found.report.line)
@@ -83,6 +100,8 @@ def _doubt(job: JobView, found: results.OpenedJob) -> Headline | None:
         return None
     if found.is_wrong:
         return Headline("bad", "The result of this job is wrong", found.result_fault)
+    if found.lacks_key and not is_own:
+        return Headline("plain", "The job is done, and sealed", "Another key has sent it. Ask its owner to share it.")
     if found.result_fault:
         return Headline("warn", "The job is done, but its result does not open here", found.result_fault)
     if found.receipt_fault:
@@ -91,7 +110,7 @@ def _doubt(job: JobView, found: results.OpenedJob) -> Headline | None:
         said = f"It looked for {some(found.lacked)}. If you have such files, its result may be wrong: send them too."
         return Headline("warn", "The script lacked files", said)
     if found.runs_failed:
-        return Headline("warn", f"{found.runs_failed:,} of {job.elements:,} runs failed", "The log may say why.")
+        return Headline("warn", f"{found.runs_failed:,} of {job.elements:,} runs failed", found.error)
     return None
 
 

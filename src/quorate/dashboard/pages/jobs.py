@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from typing import NamedTuple
 from urllib.parse import urlencode
 
 from quorate.client.client import Client
@@ -16,9 +17,16 @@ from quorate.model.units import DAY_MS, HOUR_MS
 
 ROWS = 25
 CARE_MAX = 3
+EXAMINED_MAX = 200
 WENT_WRONG = ",".join(job_labels.WENT_WRONG)
 STATES = {"": "any", "open": "running", "completed": "completed", WENT_WRONG: "went wrong", "cancelled": "cancelled"}
 AGES_MS = {"hour": HOUR_MS, "day": DAY_MS, "week": 7 * DAY_MS}
+
+
+class JobNeeds(NamedTuple):
+    cares: list[Care]
+    without_key: int
+    overtaken: int
 
 
 async def show(request: PageRequest) -> Page:
@@ -35,8 +43,8 @@ async def show(request: PageRequest) -> Page:
         "older": found.next and f"/jobs?{urlencode(wanted | {'cursor': found.next})}",
         "newest": cursor and f"/jobs?{urlencode(wanted)}",
     }
-    cares = await care(client, counts)
-    return Page("jobs", _headline(counts, sum(one.tone == "warn" for one in cares)), facts, cares, again_s=2)
+    found_needs = await needs(client, counts)
+    return Page("jobs", _headline(counts, found_needs), facts, found_needs.cares, again_s=2)
 
 
 def _since_ms(age: str) -> int:
@@ -49,21 +57,26 @@ def _went_wrong(counts: Counts) -> int:
     return counts.total.failed + counts.total.timed_out + counts.total.rejected
 
 
-def _headline(counts: Counts, without_key: int) -> Headline:
-    total, wrong = counts.total, _went_wrong(counts)
+def _headline(counts: Counts, found: JobNeeds) -> Headline:
+    total, wrong = counts.total, _went_wrong(counts) - found.overtaken
     running = f"{counts.open:,} running" if counts.open else "No job is running"
     more = f"In the last hour: {total.completed:,} completed, {wrong:,} went wrong, {total.cancelled:,} cancelled."
-    if needy := wrong + without_key:
+    if found.overtaken:
+        more += f" {plural(found.overtaken, 'call')} came second to another, and changed nothing."
+    if needy := wrong + found.without_key:
         return Headline("warn", f"{running}, {needy:,} {'needs' if needy == 1 else 'need'} you", more)
     return Headline("busy" if counts.open else "good", running, more)
 
 
-async def care(client: Client, counts: Counts) -> list[Care]:
+async def needs(client: Client, counts: Counts) -> JobNeeds:
     """Jobs that wait for their key, and the newest of those that went wrong in the time of `counts`."""
     waiting = (await client.page(limit=ROWS, state="open")).jobs if counts.need_wraps else ()
-    count = min(CARE_MAX, _went_wrong(counts))
+    count = min(EXAMINED_MAX, _went_wrong(counts))
     wrong = (await client.page(limit=count, state=WENT_WRONG)).jobs if count else ()
-    return [job_labels.care(client, job) for job in (*filter(job_labels.waits_for_key, waiting), *wrong)]
+    without_key = list(filter(job_labels.waits_for_key, waiting))
+    failed = [job for job in wrong if not job_labels.is_overtaken(job)]
+    cares = [job_labels.care(client, job) for job in (*without_key, *failed[:CARE_MAX])]
+    return JobNeeds(cares, len(without_key), len(wrong) - len(failed))
 
 
 async def cancel(request: PageRequest) -> Page:

@@ -38,7 +38,7 @@ async def show(request: PageRequest) -> Page:
     network, listed = await client.network(), await client.providers()
     counts = await client.counts(per="minute", last=MINUTES)
     running = (await client.page(limit=RUNNING_MAX, state="open")).jobs if counts.open else ()
-    care = [*_clocks(network), *market.care(listed), *await jobs.care(client, counts)]
+    care = [*_clocks(network), *market.care(listed), *(await jobs.needs(client, counts)).cares]
     facts = {
         "network": network,
         "ledger": ledger,

@@ -35,11 +35,16 @@ async def quote(request: PageRequest) -> Page:
         return _page(NOTHING_YET)
     notes: list[str] = []
     try:
-        draft, found = await _fitted(request, notes)
+        headline, facts = priced(await _fitted(request, notes))
     except UserError as fault:
         return _page(Headline("bad", "This job cannot be sent", str(fault)))
-    headline = price_headline(draft, _most(found))
-    return _page(headline, quote=found, most=_most(found), notes=notes, key=secrets.token_hex(16))
+    return _page(headline, notes=notes, **facts)
+
+
+def priced(fitted: Fitted) -> tuple[Headline, dict[str, object]]:
+    """Each quote has a key of its own, so a second click starts no second job."""
+    draft, found = fitted
+    return price_headline(draft, _most(found)), {"quote": found, "most": _most(found), "key": secrets.token_hex(16)}
 
 
 def price_headline(draft: Draft, most_micro: int) -> Headline:
@@ -50,16 +55,20 @@ def price_headline(draft: Draft, most_micro: int) -> Headline:
 
 
 async def send(request: PageRequest) -> Elsewhere:
-    """Each quote has a key of its own, so a second click starts no second job."""
+    draft = as_agreed(request, await _fitted(request, []))
+    return Elsewhere(f"/jobs/{await request.client.submit(draft, request.text('key'))}")
+
+
+def as_agreed(request: PageRequest, fitted: Fitted) -> Draft:
+    """The draft, with the price that the user has seen as its budget."""
     agreed, key = request.number("agreed"), request.text("key")
     if agreed is None or not key:
         raise InvalidField("you have not seen one", field="quote", fix="wait for the price, then send the job")
-    draft, found = await _fitted(request, [])
+    draft, found = fitted
     if _most(found) > agreed:
         said = f"it has risen to {money(_most(found))}"
         raise UnaffordableJob(said, field="price", limit=money(agreed), fix="ask for the price again")
-    bounded = replace(draft, budget_micro=MicroCredits(max(1, found.escrow_micro - found.bond_micro)))
-    return Elsewhere(f"/jobs/{await request.client.submit(bounded, key)}")
+    return replace(draft, budget_micro=MicroCredits(max(1, found.escrow_micro - found.bond_micro)))
 
 
 def _most(found: Quote) -> int:
@@ -67,7 +76,11 @@ def _most(found: Quote) -> int:
 
 
 async def _fitted(request: PageRequest, notes: list[str]) -> Fitted:
-    fitted = await request.client.fit(await asyncio.to_thread(draft_of, request, notes))
+    return await with_quote(request, await asyncio.to_thread(draft_of, request, notes))
+
+
+async def with_quote(request: PageRequest, draft: Draft) -> Fitted:
+    fitted = await request.client.fit(draft)
     if fitted.quote.error:
         said = "; ".join((fitted.quote.detail, *fitted.quote.removed[:3]))
         raise PolicyRefused(said, field="providers", fix="lower a limit, or choose fewer providers")

@@ -107,6 +107,11 @@ async function send(form, address) {
     if (turn === newest) show(page);
     return;
   }
+  if (answer?.ok && form.id === "comment") {
+    form.reset();
+    byId("outcome").replaceChildren();
+    return refresh();
+  }
   byId("outcome").replaceChildren(page?.querySelector(".card") ?? "No answer came. Check whether it was done.");
   byId("outcome").scrollIntoView({ block: "nearest" });
   if (answer?.ok && form.id === "choice") chosen.clear();
@@ -192,7 +197,6 @@ async function enter() {
 byId(localStorage.theme ?? "auto").checked = true;
 addEventListener("hashchange", enter);
 document.addEventListener("visibilitychange", () => document.hidden || refresh());
-document.querySelector("nav").scrollLeft = (document.querySelector("[aria-current]")?.offsetLeft ?? 0) - innerWidth / 2;
 setInterval(showAge, 1000);
 showChosen();
 if (/^\/(jobs|services)\//.test(location.pathname)) refresh();

@@ -95,6 +95,10 @@ class GrantBook:
 
     # Grants
 
+    def standing(self, grant: bytes) -> AccessGrant | None:
+        one = self._all.get(grant)
+        return one.grant if one and self._holds(one) else None
+
     def views(self, caller: Caller) -> list[GrantView]:
         seen = (one for one in self._all.values() if caller.sees(one.grant.owner) or caller.account == one.grant.to)
         return sorted(map(_view, filter(self._holds, seen)), key=lambda view: (view.expires_ms, view.id))

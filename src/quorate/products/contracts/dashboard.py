@@ -5,27 +5,29 @@ from __future__ import annotations
 from pathlib import Path
 
 from quorate.client.formatting.units import money, plural, short
+from quorate.dashboard.job_labels import contract_name
 from quorate.dashboard.page import Headline, Page, PageRequest, Section
 from quorate.verify.methods import method_of
+
+LISTED_MAX = 50
 
 
 async def show(request: PageRequest) -> Page:
     client = request.client
     await client.node_state()  # so that this page too says when the node is gone
     deployed, chosen = client.contracts(), request.text("contract").lower()
+    listed = {"deployed": deployed, "names": {one: contract_name(client, one) for one in deployed[:LISTED_MAX]}}
     if not chosen:
         said = f"This device has deployed {plural(len(deployed), 'contract') if deployed else 'no contract'}"
         more = "Open one to see its state." if deployed else "quorate contract deploy FILE puts one on the ledger."
-        return Page(
-            "contracts", Headline("good" if deployed else "plain", said, more), {"deployed": deployed, "head": None}
-        )
+        return Page("contracts", Headline("good" if deployed else "plain", said, more), {**listed, "head": None})
     head = (await client.contract(chosen)).head
     assert head is not None
     entries = list((await client.contract_state(chosen)).items())
     needed = method_of(head.deployment.proof).least
-    said = f"Contract {short(chosen)} is at version {head.version:,}"
+    said = f"Contract {client.name_of(chosen) or short(chosen)} is at version {head.version:,}"
     headline = Headline("good", said, f"It holds {money(head.balance_micro)} and {plural(len(entries), 'entry')}.")
-    facts = {"deployed": deployed, "chosen": chosen, "head": head, "entries": entries, "needed": needed}
+    facts = {**listed, "chosen": chosen, "head": head, "entries": entries, "needed": needed}
     return Page("contracts", headline, facts, again_s=5)
 
 

@@ -254,6 +254,9 @@ def view_of(state: JobState, now_ms: Millis, *, notes: bool = True) -> JobView:
         jurors=job.core.proof.replicas if job.core.disputes else 0,
         is_upheld=bool(job.core.disputes and state.accepted and not job.core.disputes.is_refuted_by(state.accepted)),
         operator=state.only_operator,
+        kind=job.core.program.kind,
+        entry=job.core.program.entry,
+        contract=job.core.call.contract.hex() if job.core.call else "",
     )
 
 

@@ -136,7 +136,7 @@ def new(name: str, /, *, terms: TermOptions, fund: int = 0, output: OutputOption
         keyed = terms.keyed(client)
         accounts = [await covers.account_called(client, home, one) for one in terms.witness]
         contract = await covers.deploy_cover(
-            client, CoverTerms(tuple(one[:ID_BYTES] for one in accounts), terms.needed, terms.most), keyed
+            client, CoverTerms(tuple(one[:ID_BYTES] for one in accounts), terms.needed, terms.most), keyed, name
         )
         covers.name_cover(home, name, contract, keyed.once_for if keyed else ())
         if fund:

@@ -117,7 +117,7 @@ async def furnish(home: Path, template: Template) -> list[str]:
         keyed = keyed._replace(period_ms=30 * DAY_MS, period_most_micro=4 * COVER_PAYS_MICRO_MAX)
         keyed = covers.ending(client, keyed, since_ms + 365 * DAY_MS)
         contract = await covers.deploy_cover(
-            client, CoverTerms(tuple(witnesses), COVER_NEEDS, COVER_PAYS_MICRO_MAX), keyed
+            client, CoverTerms(tuple(witnesses), COVER_NEEDS, COVER_PAYS_MICRO_MAX), keyed, COVER
         )
         await covers.fund_cover(client, contract, COVER_HOLDS_MICRO)
         covers.name_cover(home, COVER, contract, COVER_KEY)

@@ -22,9 +22,9 @@ GRACE_MS = 30 * DAY_MS
 _ID, _NAME = re.compile(r"[0-9a-f]{64}"), re.compile(r"[a-z0-9][a-z0-9_-]{0,47}")
 
 
-async def deploy_cover(client: Client, terms: CoverTerms, keyed: KeyedTerms | None = None) -> str:
+async def deploy_cover(client: Client, terms: CoverTerms, keyed: KeyedTerms | None = None, name: str = "") -> str:
     """The id of a new, empty cover. Its calls need the network's usual quorum."""
-    return await client.deploy(program_of(terms, keyed), first_state(terms, keyed).encode())
+    return await client.deploy(program_of(terms, keyed), first_state(terms, keyed).encode(), name=name or "cover")
 
 
 async def fund_cover(client: Client, contract: str, amount_micro: int) -> None:

@@ -111,7 +111,7 @@ def deploy(
 
     async def work(client: Client) -> int:
         rule = method_of(chosen or await client.usual_proof(declared)).agreed(client.genesis)
-        contract = await client.deploy(program, born, rule)
+        contract = await client.deploy(program, born, rule, name=file.stem)
         quoted = await client.deployment_quote(declared, rule)
         risk, price = quoted.calls.risk, quoted.storage_micro
         if output.json:

@@ -1,0 +1,189 @@
+"""`quorate team`: share a job within your tenant, comment on it, and run a changed copy."""
+
+from __future__ import annotations
+
+import asyncio
+import shlex
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from cyclopts import App
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.global_options import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.job_ids import client_of_job
+from quorate.client.formatting.job_posts import SHARED, UNPROVEN, UNREADABLE, deed, person
+from quorate.client.formatting.units import money, plural, printable, short
+from quorate.model.grant import GRANT_DAYS, did_of
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+
+SHARE = "quorate team share JOB --to did:quorate:ID"
+COPY = "quorate team copy JOB --file sales.csv=june.csv --arguments='--top 5'"
+REFUSALS = (errors.InvalidField, errors.UnknownJob, errors.MissingKey, errors.NotAllowed, errors.PolicyRefused, *WORLD)
+
+app = App(
+    name="team",
+    help="Share a job within your tenant, comment on it, and run a changed copy.",
+    help_epilogue=epilogue(f"{SHARE}\n{COPY}", *REFUSALS),
+)
+
+
+@app.command(help_epilogue=epilogue(SHARE, *REFUSALS))
+def share(job: str, /, *, to: str, days: int = GRANT_DAYS, output: OutputOptions = PLAIN) -> int:
+    """Let a person of your tenant read all of a job, comment on it and copy it.
+
+    Parameters
+    ----------
+    job
+        The job id, or its beginning.
+    to
+        What `quorate key show` prints for that person.
+    days
+        How long the share holds, at most 365.
+    """
+    _refuse_anonymous(job)
+    grant = foreground.with_client(lambda client: client.team.share(job, to, days=days))
+    said = f"{person(grant.to)} can read {SHARED}, for {plural(days, 'day')}"
+    return output.answer(grant, f"{said}\nTo end it sooner: quorate grant remove {short(grant.id)}")
+
+
+@app.command(help_epilogue=epilogue('quorate team comment JOB "June is missing"', *REFUSALS))
+def comment(job: str, text: str, /, *, output: OutputOptions = PLAIN) -> int:
+    """Add a signed comment to a job. It is sealed if the job is.
+
+    Parameters
+    ----------
+    job
+        The job id, or its beginning.
+    text
+        At most 2,000 characters.
+    """
+    _refuse_anonymous(job)
+    foreground.with_client(lambda client: client.team.comment(job, text))
+    return output.answer({"text": text}, "the comment is signed and added")
+
+
+@app.command(help_epilogue=epilogue("quorate team show JOB", *REFUSALS))
+def show(job: str, /, *, output: OutputOptions = PLAIN) -> int:
+    """Show the shares, comments and copies of a job, and check their signatures.
+
+    Parameters
+    ----------
+    job
+        The job id, or its beginning.
+    """
+
+    async def work(client: Client) -> int:
+        thread, own = await client.team.thread(job), did_of(client.parties.requester)
+        if thread.unproven:
+            render.note_field("warning", UNPROVEN.format(plural(thread.unproven, "post")))
+        lines = []
+        for post in thread.posts:
+            when = datetime.fromtimestamp(post.time_ms / 1000, UTC).astimezone()
+            lines.append(f"{when:%Y-%m-%d %H:%M}  {deed(post, own)}")
+            text = UNREADABLE if post.text is None else post.text
+            lines += [f"    {printable(line)}" for line in text.splitlines()]
+        return output.answer(thread, "\n".join(lines) or "no shares, comments or copies")
+
+    _refuse_anonymous(job)
+    return foreground.with_client(work)
+
+
+@app.command(help_epilogue=epilogue("quorate team files JOB --out draft", *REFUSALS))
+def files(job: str, /, *, out: Path, output: OutputOptions = PLAIN) -> int:
+    """Save the script and the files that a job was sent with.
+
+    Parameters
+    ----------
+    job
+        The job id, or its beginning.
+    out
+        A new folder.
+    """
+    from quorate.client.drafting.job_copies import write_files
+
+    _refuse_anonymous(job)
+    original = foreground.with_client(lambda client: client.team.original(job))
+    try:
+        out.mkdir(0o700, parents=True)
+        write_files(original.files, out)
+    except OSError as fault:
+        raise errors.InvalidField(f"{out}: {fault.strerror}", field="out", fix="name a new folder") from None
+    facts = {"script": original.script, "files": list(original.files), "arguments": original.arguments}
+    arguments = printable(shlex.join(original.arguments)) or "none"
+    return output.answer(facts, f"{plural(len(original.files), 'file')} in {out}; arguments: {arguments}")
+
+
+@app.command(help_epilogue=epilogue(COPY, *REFUSALS))
+def copy(
+    job: str,
+    /,
+    *,
+    file: tuple[str, ...] = (),
+    arguments: str | None = None,
+    input: Path | None = None,  # noqa: A002  the name of the option
+    budget: int | None = None,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Run a changed copy of a job at your own cost, and wait for it. Its id is the last word printed.
+
+    Parameters
+    ----------
+    job
+        The job id, or its beginning.
+    file
+        PATH, or NAME=PATH: replaces the job's file or script of this name, or is added.
+    arguments
+        All arguments, written as in a shell (default: those of the job).
+    input
+        A file for standard input (default: that of the job).
+    budget
+        The most that the copy may cost, in micro-credits (default: as for `run`).
+    """
+    from quorate.client.drafting.files import gathered
+    from quorate.client.drafting.job_copies import CopyChanges, copy_of, shell_words
+    from quorate.files.saved_text import read_bytes
+    from quorate.model.job import INPUT_BYTES_MAX
+
+    _refuse_anonymous(job)
+    changes = CopyChanges(
+        arguments=None if arguments is None else shell_words(arguments),
+        files={one.path: one.content for one in gathered(file, ())},
+        input=read_bytes(input, "input", INPUT_BYTES_MAX) if input else None,
+        budget_micro=budget,
+    )
+
+    async def work(client: Client) -> int:
+        original = await client.team.original(job)
+        draft = await asyncio.to_thread(copy_of, original, changes, lambda line: render.note_field("note", line))
+        made = await client.team.submit_copy(original.job, draft)
+        foreground.on_interruption(f"the copy goes on, as job {short(made)}")
+        return await _report(client, original.job, made, output)
+
+    return foreground.with_client(work)
+
+
+async def _report(client: Client, original: str, job: str, output: OutputOptions) -> int:
+    from quorate.client.drafting.excluded_files import some
+    from quorate.client.run_record_check import RunRecord
+
+    result = await client.wait(job)
+    if not result.ok:
+        raise errors.JobFailed(f"the copy {short(job)} has failed", field="job", fix=f"quorate logs {short(job)}")
+    if lacked := RunRecord(client.origin_of(job), result.elements()).lacked():
+        render.note_field("warning", f"it looked for {some(lacked)}, which the job did not have; --file adds a file")
+    if not output.json:
+        render.note_field("cost", money(result.paid_micro))
+        render.note_field("next", f"quorate result {short(job)}")
+    return output.answer({"job": job, "original": original, "paid_micro": result.paid_micro, "lacked": lacked}, job)
+
+
+def _refuse_anonymous(job: str) -> None:
+    if client_of_job(job):
+        said = "a ticket or a note has paid this job, and this would link it to you"
+        raise errors.PolicyRefused(said, field="job", fix="send its files yourself")

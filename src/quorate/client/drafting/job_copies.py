@@ -1,0 +1,240 @@
+"""Makes the draft of a changed copy from a job and its opened input.
+
+A copy keeps privacy, proof, limits, regions, labels and demands, so the data goes nowhere that its owner has ruled out.
+"""
+
+from __future__ import annotations
+
+import ast
+import shlex
+import tempfile
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from pathlib import Path
+
+import msgspec
+
+from quorate.client.draft import PROTECTIONS, Draft
+from quorate.client.draft_origin import Origin
+from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
+from quorate.client.drafting.python.starter import STARTER
+from quorate.client.drafting.request_to_job import RunRequest, builder_of
+from quorate.client.job_paths import name_of
+from quorate.errors import InvalidField, PolicyRefused, QuorateError
+from quorate.execute.native.program import MAKERS
+from quorate.execute.native.program import entry as native_entry
+from quorate.model.codec import decode, encode
+from quorate.model.job import JobCore
+from quorate.model.program import RUNTIME
+from quorate.model.tensors import TENSORS
+from quorate.model.units import AMOUNT_MAX, MIB, MicroCredits, Millis
+from quorate.model.workspace import PACKAGES, RUN_INPUT, RunFile, RunInput
+
+SETTINGS_BYTES_MAX = 2 * MIB
+
+
+@dataclass(frozen=True, kw_only=True)
+class CopyChanges:
+    """None keeps what the job has. `files` replace those with the same paths, or are added. The budget is
+    the usual one by default, since another person has chosen that of the job."""
+
+    arguments: Sequence[str] | None = None
+    files: Mapping[str, bytes] = field(default_factory=dict, repr=False)
+    input: bytes | None = field(default=None, repr=False)
+    budget_micro: int | None = None
+
+
+class _StarterSettings(msgspec.Struct):
+    script: str = ""
+    main: tuple[str, ...] = ()
+    parts: dict[str, object] = {}
+
+
+@dataclass(frozen=True)
+class OriginalJob:
+    """`input` is plain. `modules` has the program, and then its dependencies."""
+
+    job: str
+    core: JobCore
+    input: bytes = field(repr=False)
+    modules: tuple[bytes, ...] = field(repr=False)
+
+    @cached_property
+    def run_input(self) -> RunInput | None:
+        return decode(self.input, RunInput) if self.core.input_media == RUN_INPUT else None
+
+    @property
+    def arguments(self) -> tuple[str, ...]:
+        return (*self.core.arguments, *(self.run_input.arguments if self.run_input else ()))
+
+    @property
+    def files(self) -> dict[str, bytes]:
+        """Those of the user, without packages."""
+        return _own_files(self.run_input) if self.run_input else {}
+
+    @property
+    def script(self) -> str:
+        """The path of its script among `files`, or empty."""
+        name = self.settings.script or (self.run_input.workspace.name if self.run_input else "")
+        return name if name in self.files else ""
+
+    @cached_property
+    def settings(self) -> _StarterSettings:
+        """What `starter_file` has written into its last line. A colleague made these bytes, so they are never run."""
+        files = self.run_input.workspace.files if self.run_input else ()
+        starter = next((file.content for file in files if file.path == STARTER), b"")
+        literal = starter.rpartition(b"\n")[2].partition(b".start")[2][:SETTINGS_BYTES_MAX]
+        try:
+            return msgspec.convert(ast.literal_eval(literal.decode()), _StarterSettings)
+        except (SyntaxError, ValueError, TypeError, MemoryError, RecursionError, msgspec.ValidationError):
+            return _StarterSettings()
+
+
+def require_copyable(core: JobCore) -> None:
+    """These need more of their sender's machine than the job holds."""
+    for is_one, what in (
+        (core.call, "a call of a contract"),
+        (core.disputes, "a jury"),
+        (core.cause, "a step of a case"),
+        (core.buy, "a job that was not bought at the standing prices"),
+        (core.output_media == TENSORS, "a run of a model"),
+        (core.privacy, f"a job with the privacy {', '.join(core.privacy)}"),
+    ):
+        if is_one:
+            raise PolicyRefused(f"{what} cannot be copied", field="job", fix="start it with its own command")
+
+
+def copy_of(original: OriginalJob, changes: CopyChanges, note: Callable[[str], None] = lambda line: None) -> Draft:
+    """Raises a UserError."""
+    core, before = original.core, original.files
+    if changes.input is not None and core.elements > 1:
+        raise InvalidField("an array has one for each run", field="input", fix="leave it out")
+    budget_micro = BUDGET_DEFAULT_MICRO if changes.budget_micro is None else changes.budget_micro
+    if not 0 < budget_micro <= AMOUNT_MAX:
+        raise InvalidField(str(budget_micro), field="budget", limit=f"1 to {AMOUNT_MAX}", fix="leave it out")
+    draft = replace(_unchanged(original), budget_micro=MicroCredits(budget_micro))
+    if original.run_input is None:
+        if changes.files or (changes.arguments and draft.private):
+            raise InvalidField("it has no place for files or sealed arguments", field="job", fix="change its input")
+        arguments = draft.arguments if changes.arguments is None else tuple(changes.arguments)
+        return replace(draft, arguments=arguments, input=draft.input if changes.input is None else changes.input)
+    given = _changed(original.run_input, changes)
+    changed = [path for path, content in changes.files.items() if before.get(path) != content]
+    for path in changed:
+        note(f"{path} is replaced" if path in before else f"{path} is added, and replaces no file of the job")
+    if given.workspace.name == STARTER and any(_is_code(path, original) for path in changed):
+        draft = _prepared_anew(original, given, draft, note)
+    else:
+        draft = replace(draft, input=encode(given), arguments=draft.arguments if changes.arguments is None else ())
+    # No file came from this machine's folder, so the result may replace none there unasked.
+    sent = tuple(_own_files(given))
+    return replace(draft, origin=Origin(folder=b"", sent=sent, renamed=sent, read_ns=0), name=original.script)
+
+
+def _own_files(given: RunInput) -> dict[str, bytes]:
+    return {file.path: file.content for file in given.workspace.files if not file.path.startswith(PACKAGES)}
+
+
+def _is_code(path: str, original: OriginalJob) -> bool:
+    return path == original.script or path.lower().endswith((".py", ".ipynb"))
+
+
+def _unchanged(original: OriginalJob) -> Draft:
+    core = original.core
+    is_private = core.privacy_level == "private"
+    return Draft(
+        program=core.program,
+        module=original.modules[0],
+        dependencies=original.modules[1:],
+        input=original.input,
+        elements=core.elements,
+        private=is_private,
+        protections=frozenset(PROTECTIONS if is_private else ()),
+        arguments=core.arguments,
+        input_media=core.input_media,
+        output_media=core.output_media,
+        limits=core.limits,
+        resources=core.resources,
+        proof=core.proof,
+        budget_micro=core.budget_micro,
+        timeouts=core.timeouts,
+        expires_in_ms=Millis(core.expires_ms - core.started_ms),
+        regions=core.regions,
+        demands=core.demands,
+        labels=core.labels,
+        data=core.data,
+    )
+
+
+def _changed(given: RunInput, changes: CopyChanges) -> RunInput:
+    contents = {file.path: file.content for file in given.workspace.files} | dict(changes.files)
+    files = tuple(RunFile(*file) for file in sorted(contents.items()))
+    return RunInput(
+        msgspec.structs.replace(given.workspace, files=files),
+        given.arguments if changes.arguments is None else tuple(changes.arguments),
+        given.inputs if changes.input is None else (changes.input,),
+    )
+
+
+def _prepared_anew(original: OriginalJob, given: RunInput, draft: Draft, note: Callable[[str], None]) -> Draft:
+    """Packages and starter follow from a script's code, so other code cannot simply take its place."""
+    files, script, settings = _own_files(given), original.script, original.settings
+    is_plain = script and "/" not in script and (not settings.main or script.lower().endswith(".ipynb"))
+    if not is_plain or "project" in settings.parts or any(name_of(path) != path or "=" in path for path in files):
+        said = "a copy can change code only if the job is a script in its working folder"
+        raise InvalidField(said, field="file", fix="save its files with quorate team files, and use quorate run")
+    note("its code has changed, so its packages and its time zone are chosen anew, on this machine")
+    seed = settings.parts.get("unseeded_random")
+    with tempfile.TemporaryDirectory(prefix="quorate-") as folder:
+        write_files(files, Path(folder))
+        request = RunRequest(
+            program=Path(folder, script),
+            arguments=given.arguments,
+            files=[f"{path}={folder}/{path}" for path in files if path != script],
+            data=given.workspace.data,
+            environment=dict(entry.split("=", 1) for entry in given.workspace.environment),
+            inputs=given.inputs,
+            runtime=_runtime_name(original.core),
+            same_processor=original.core.program.entry in map(native_entry, MAKERS),
+            public=not draft.private,
+            is_uploaded=True,
+            seed=seed if isinstance(seed, int) else None,
+            note=lambda line: note(line.replace(f"{folder}/", "")),
+        )
+        try:
+            fresh = builder_of(request).build()
+        except QuorateError as fault:
+            fault.message, fault.field = (text.replace(f"{folder}/", "") for text in (fault.message, fault.field))
+            raise
+    for line in fresh.lanes.packing.notes if fresh.lanes else ():
+        request.note(line)
+    fresh = next((one for one in fresh.variants if one.program.capabilities == draft.program.capabilities), fresh)
+    transfer_ms = max(draft.timeouts.transfer_ms, fresh.timeouts.transfer_ms)  # it may have more packages now
+    return replace(
+        draft,
+        program=msgspec.structs.replace(fresh.program, given=draft.program.given),
+        module=fresh.module,
+        dependencies=fresh.dependencies,
+        input=fresh.input,
+        timeouts=msgspec.structs.replace(draft.timeouts, transfer_ms=transfer_ms),
+        expires_in_ms=max(draft.expires_in_ms, fresh.expires_in_ms),
+    )
+
+
+def _runtime_name(core: JobCore) -> str:
+    return core.program.entry.partition(" ")[0] if core.program.kind == RUNTIME else core.program.kind
+
+
+def write_files(files: Mapping[str, bytes], folder: Path) -> None:
+    """Into a new folder. `Workspace` has checked that no path leaves it."""
+    for path, content in files.items():
+        (folder / path).parent.mkdir(parents=True, exist_ok=True)
+        (folder / path).write_bytes(content)
+
+
+def shell_words(arguments: str) -> list[str]:
+    try:
+        return shlex.split(arguments)
+    except ValueError as fault:
+        raise InvalidField(str(fault), field="arguments", fix="write them as in a shell") from None

@@ -1,0 +1,79 @@
+"""Checks and saves the posts on jobs. A post is on disk before it is answered."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from quorate.access.caller import Caller
+from quorate.crypto.digests import value_digest
+from quorate.crypto.signing import verify
+from quorate.errors import AboveCap, InvalidField
+from quorate.model.job_posts import COLLEAGUES_MAX, POST_DOMAIN, POSTS_MAX, JobPost, JobThread, SignedPost
+from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, JobId, NodeId
+from quorate.node.access.grants import GrantBook
+from quorate.node.access.tenant_registry import Registry
+from quorate.node.node import Node
+from quorate.node.roles.requester.job_handler import JobHandler
+from quorate.node.rows import pack, unpack
+
+_POST, _THREAD = "job_post", "job_thread"
+
+
+class PostBook:
+    def __init__(self, node: Node, registry: Registry, grants: GrantBook, jobs: JobHandler) -> None:
+        self._node = node
+        self._registry = registry
+        self._grants = grants
+        self._rows = node.expiry_index.rows
+        self.jobs = jobs
+
+    def thread(self, caller: Caller, job: bytes) -> JobThread:
+        """A share leaves the thread when its grant ends."""
+        posts = (unpack(row, SignedPost) for key in self._keys(job) if (row := self._rows.load(_POST, key)))
+        standing = tuple(one for one in posts if one.post.kind != "share" or self._is_granted(one.post))
+        return JobThread(standing, tuple(sorted(self._people(caller))[:COLLEAGUES_MAX]))
+
+    async def add(self, caller: Caller, signed: SignedPost) -> None:
+        post, key = signed.post, value_digest(signed.post)
+        if (post.network, post.author) != (self._node.network, self._grants.account_of(signed.bundle)):
+            raise InvalidField("it names another network or author", field="post", fix="sign it with your own key")
+        verify(post.author, signed.bundle, POST_DOMAIN, post.network, key, signed.signature)
+        if self._rows.load(_POST, key) is None:
+            self._require_fitting(caller, post)
+            self._rows.put(_POST, key, pack(signed))
+            for job in post.jobs:
+                self._rows.put(_THREAD, job, pack([*self._keys(job), key]))
+            expiry = self._node.expiry_index
+            expiry.use([(_POST, key), *((_THREAD, job) for job in post.jobs)], expiry.usual_days)
+        await self._registry.saved()
+
+    def _require_fitting(self, caller: Caller, post: JobPost) -> None:
+        senders = [self.jobs.state(JobId(Digest(job))).job.signer for job in post.jobs]
+        if post.kind == "share":
+            fits = post.subject in self._people(caller) and self._is_granted(post)
+            limit = "a person of your tenant, to whom you have granted the result"
+        elif post.kind == "copy":
+            fits = post.subject != post.job and senders[-1] == post.author and not post.content
+            limit = "another job, which you have sent"
+        else:
+            fits, limit = post.subject == post.job, "the job"
+        if not fits:
+            raise InvalidField(f"is wrong in this {post.kind}", field="subject", limit=limit, fix="correct it")
+        if abs(post.time_ms - self._registry.now_ms()) > CLOCK_SKEW_MS_MAX:
+            raise InvalidField("is not the time of the node", field="time_ms", fix="set your clock")
+        if any(len(self._keys(job)) >= POSTS_MAX for job in post.jobs):
+            limit = f"{POSTS_MAX} shares, comments and copies"
+            raise AboveCap("this job has too many", field="posts", limit=limit, fix="go on at a newer job")
+
+    def _keys(self, job: bytes) -> list[bytes]:
+        row = self._rows.load(_THREAD, job)
+        return unpack(row, list[bytes]) if row else []
+
+    def _people(self, caller: Caller) -> Collection[NodeId]:
+        tenant = self._registry.gate.tenants.get(caller.space)
+        return tenant.people.keys() if tenant else ()
+
+    def _is_granted(self, post: JobPost) -> bool:
+        grant = self._grants.standing(post.nonce)
+        wanted = ("result", post.job, post.author, post.subject)
+        return grant is not None and (grant.kind, grant.object, grant.owner, grant.to) == wanted

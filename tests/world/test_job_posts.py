@@ -1,0 +1,97 @@
+"""Ann, Ben, Bea and the viewer Vic are of one tenant. Sam is of another."""
+
+from __future__ import annotations
+
+from unittest.mock import patch
+
+from msgspec.structs import replace
+from tests.world.tenants import Person, person, restart
+from tests.world.test_grants import refused
+from tests.world.world import World, play
+
+from quorate import errors
+from quorate.api.endpoints import JobName, job_posts
+from quorate.client.drafting.job_copies import CopyChanges, copy_of
+from quorate.crypto.digests import value_digest
+from quorate.model.job_posts import POST_DOMAIN, JobPost, JobThread, SignedPost
+from quorate.node.access import job_posts as book
+
+
+async def cast(world: World, *, private: bool = True) -> tuple[list[Person], str]:
+    people = [await person(world, name, "research", rate=1_000_000) for name in ("ann", "ben", "bea")]
+    people += [await person(world, "vic", "research", "viewer"), await person(world, "sam", "sales", rate=1_000_000)]
+    for one in people:
+        await one.client.grants.address()
+    return people, (await people[0].client.run(world.draft(b"secret", private=private))).job
+
+
+def signed_by(author: Person, post: JobPost, **changes: object) -> SignedPost:
+    keys = author.key.identity
+    post = replace(post, author=keys.node_id, **changes)
+    return SignedPost(post, keys.bundle, keys.sign(POST_DOMAIN, post.network, value_digest(post)))
+
+
+async def said(reader: Person, job: str) -> list[tuple[str, str | None]]:
+    return [(post.kind, post.text) for post in (await reader.client.team.thread(job)).posts]
+
+
+def test_a_colleague_comments_on_a_shared_job_and_runs_a_changed_copy() -> None:
+    async def story(world: World) -> None:
+        (ann, ben, bea, _, _), job = await cast(world)
+        await refused(errors.MissingKey, ben.client.team.original(job), ben.client.team.comment(job, "why?"))
+        share = await ann.client.team.share(job[:8], ben.account)
+        await ben.client.team.comment(job, "June is missing")
+        original = await ben.client.team.original(job)
+        draft = copy_of(original, CopyChanges(input=original.input + b"s"))
+        (copy,) = {await ben.client.team.submit_copy(job, draft, "one click") for _ in range(2)}
+        assert (await ben.client.wait(copy)).decrypt() == b"sterces"
+        await restart(world)
+        view = await ben.client.status(copy)
+        assert (view.requester, view.privacy) == (ben.account, "sealed")
+        assert await said(ann, job) == [("share", ""), ("comment", "June is missing"), ("copy", "")]
+        assert [(post.job, post.subject) for post in (await ann.client.team.thread(copy)).posts] == [(job, copy)]
+        assert ("comment", None) in await said(bea, job)
+        assert all(
+            b"June" not in one.post.content for one in (await ann.door.ask(job_posts.job_thread, JobName(job))).posts
+        )
+        await refused(errors.NotAllowed, ben.client.team.share(job, bea.account))
+        await ann.client.grants.add(job, bea.account)  # the result alone opens no input
+        await ann.client.grants.remove(share.id)
+        await refused(errors.MissingKey, *(one.client.team.original(job) for one in (ben, bea)))
+        assert await said(ben, job) == [("comment", None), ("copy", "")]
+
+    play(story)
+
+
+def test_a_post_counts_only_from_its_author_within_the_tenant() -> None:
+    async def story(world: World) -> None:
+        (ann, ben, bea, vic, sam), job = await cast(world, private=False)
+        other = (await ann.client.run(world.draft(b"other"))).job
+        await ann.client.grants.add(job, sam.account)
+        await ben.client.team.comment(job, "fine")
+        assert (await said(vic, job), await said(sam, job)) == ([("comment", "fine")], [])
+        await refused(errors.UnknownJob, sam.client.team.comment(job, "hello"))
+        await refused(errors.NotAllowed, vic.client.team.comment(job, "hello"), ann.client.team.share(job, sam.account))
+        await refused(errors.InvalidField, *(ben.client.team.comment(job, text) for text in (" ", "x" * 2001)))
+        (true,) = (await ben.door.ask(job_posts.job_thread, JobName(job))).posts
+        altered = replace(true, post=replace(true.post, content=b"wrong"))
+        for error, post in (
+            (errors.BadSignature, altered),
+            (errors.NotAllowed, signed_by(vic, true.post)),
+            (errors.InvalidField, signed_by(ben, true.post, time_ms=1)),
+            (errors.InvalidField, signed_by(ben, true.post, kind="share", subject=bytes.fromhex(bea.account))),
+            (errors.InvalidField, signed_by(ben, true.post, kind="copy", subject=bytes.fromhex(other), content=b"")),
+        ):
+            await refused(error, ben.door.ask(job_posts.add_post, post))
+        with patch.object(book, "POSTS_MAX", 1):
+            await ben.door.ask(job_posts.add_post, true)
+            await refused(errors.AboveCap, ann.client.team.share(job, bea.account))
+        assert [grant.to[-64:] for grant in await ann.client.grants.list()] == [sam.account]
+        # The client does not believe its node.
+        with patch.object(book.PostBook, "thread", return_value=JobThread((true, altered, true), ())):
+            threads = [await ann.client.team.thread(one) for one in (job, other)]
+        assert [(len(one.posts), one.unproven) for one in threads] == [(1, 1), (0, 3)]
+        with patch.object(ben.door, "get", return_value=b"other bytes"):
+            await refused(errors.BadCommitment, ben.client.team.original(job))
+
+    play(story)
