@@ -50,6 +50,8 @@ class Prober:
             schema.validate()
             for operation in (found.ok() for found in schema.get_all_operations()):
                 raw, cases = operation.definition.raw, []
+                if "servers" in raw:  # of `quorate api`
+                    continue
                 for mode in ("positive", "negative")[: 1 + _can_be_wrong(raw)]:
                     cases += _drawn(fixed, operation.as_strategy(generation_mode=schemathesis.GenerationMode(mode)))
                 for case in cases:

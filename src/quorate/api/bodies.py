@@ -8,7 +8,7 @@ from contextlib import ExitStack
 
 from starlette.requests import Request
 from starlette.responses import Response
-from starlette.types import Send
+from starlette.types import Message, Send
 
 from quorate.errors import TooFast, TooLarge
 from quorate.model.units import KIB
@@ -70,6 +70,15 @@ async def whole_body(request: Request, limit: int, room: SharedBytes, space: byt
             room.take(space, more, held)
             granted += more
     return bytes(body)
+
+
+def with_body(request: Request, body: bytes) -> Request:
+    """The request with a body that has been read, for a handler that reads it again."""
+
+    async def replay() -> Message:
+        return {"type": "http.request", "body": body}
+
+    return Request(request.scope, replay)
 
 
 async def pieces_of(request: Request) -> AsyncGenerator[bytes, None]:

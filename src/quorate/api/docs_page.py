@@ -14,6 +14,7 @@ from typing import Any
 from starlette.responses import HTMLResponse, Response
 
 from quorate.access.caller import Scope
+from quorate.api import runs_description
 from quorate.api.description import api_description
 from quorate.api.openapi import INFO
 from quorate.model.json_form import is_wide
@@ -45,7 +46,8 @@ def page() -> Response:
     subjects = groupby(
         described["verbs"].values(), lambda endpoint: (endpoint["path"].split("/")[2:] or ["monitoring"])[0]
     )
-    parts = {subject: "".join(map(_endpoint, endpoints)) for subject, endpoints in subjects}
+    parts = {"scripts": _scripts()}
+    parts |= {subject: "".join(map(_endpoint, endpoints)) for subject, endpoints in subjects}
     parts["types"] = "".join(_type(*item) for item in sorted((described["views"] | described["types"]).items()))
     parts["errors"] = _terms({title: f"status {row['status']}" for title, row in described["problems"].items()})
     links = " ".join(f'<a href="#{name}">{name}</a>' for name in parts)
@@ -56,6 +58,16 @@ def page() -> Response:
 <p>{_prose(INFO["description"])} An error is a <a href="#Problem">Problem</a>.
 Programs read all this in <a href="/openapi.json">/openapi.json</a>.</p><nav>{links}</nav>{chapters}</main></html>"""
     return HTMLResponse(text, headers={"Content-Security-Policy": POLICY})
+
+
+def _scripts() -> str:
+    sections = [f"<p>{_prose(runs_description.SERVED_BY)} It prints the key.</p>"]
+    for route in runs_description.ROUTES.values():
+        fields = runs_description.FIELDS if route.path == runs_description.RUNS else {}
+        terms = _terms({name: _prose(about) for name, about in fields.items()})
+        head = f"<h3><code>{route.method} {route.path}</code></h3><p>{_prose(route.about)}</p>"
+        sections.append(f"<section>{head}<pre>{escape(route.curl)}</pre>{terms}</section>")
+    return "".join(sections)
 
 
 def _endpoint(endpoint: dict[str, Any]) -> str:

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import re
 from functools import cache
 from http import HTTPStatus
 from typing import Any
 
 from quorate.access.caller import Scope
-from quorate.api import error_codes, idempotency
+from quorate.api import error_codes, idempotency, runs_description
 from quorate.api.description import api_description
 from quorate.api.http_forms import BYTES, CBOR, EVENTS, JSON, TEXT
-from quorate.model.json_form import is_wide
+from quorate.model.json_form import is_wide, to_plain
+from quorate.model.schema import Describer
 
 INFO = {
     "title": "Quorate",
@@ -20,7 +22,11 @@ INFO = {
     "A value travels as canonical CBOR, unless `Content-Type` or `Accept` says `application/json`. "
     "A view is always JSON.",
 }
-BEARER = {"type": "http", "scheme": "bearer", "description": "A token or a session. The Unix socket needs none."}
+BEARER = {
+    "type": "http",
+    "scheme": "bearer",
+    "description": "A token or a session. The Unix socket needs none. `quorate api` takes the key that it prints.",
+}
 LAST_EVENT = {
     "name": "Last-Event-ID",
     "in": "header",
@@ -46,22 +52,29 @@ SIGNED_DECIMAL = DECIMAL | {"pattern": "^(0|-?[1-9][0-9]{0,18})$"}
 def document() -> dict[str, Any]:
     described = api_description()
     refusals = _refusals(described["problems"])
-    paths: dict[str, Any] = {}
+    describer = Describer()
+    paths: dict[str, Any] = {
+        route.path: {route.method.lower(): _run_operation(name, route, describer)}
+        for name, route in runs_description.ROUTES.items()
+    }
     for name, endpoint in described["verbs"].items():
         paths.setdefault(endpoint["path"], {})[endpoint["method"].lower()] = _operation(name, endpoint, list(refusals))
     schemas = {name: _map(entry) | {"additionalProperties": False} for name, entry in described["types"].items()}
-    schemas |= {name: _map(entry) for name, entry in described["views"].items()}
+    schemas |= {name: _map(entry) for name, entry in (described["views"] | describer.description()["views"]).items()}
     components = {"schemas": schemas, "responses": refusals, "securitySchemes": {"bearer": BEARER}}
     return {"openapi": "3.1.0", "info": INFO, "paths": paths, "components": components}
 
 
+def _problem() -> dict[str, Any]:
+    return {error_codes.MEDIA_TYPE: {"schema": _field({"form": "map", "type": "Problem"})}}
+
+
 def _refusals(errors: dict[str, Any]) -> dict[str, Any]:
     """One answer for each status that an error has."""
-    content = {error_codes.MEDIA_TYPE: {"schema": _field({"form": "map", "type": "Problem"})}}
     found: dict[str, Any] = {}
     for status in sorted({row["status"] for row in errors.values()}):
         titles = ", ".join(title for title, row in errors.items() if row["status"] == status)
-        found[str(status)] = {"description": titles, "content": content}
+        found[str(status)] = {"description": titles, "content": _problem()}
         if status == HTTPStatus.TOO_MANY_REQUESTS:
             found[str(status)]["headers"] = {"Retry-After": {"required": True, "schema": {"type": "integer"}}}
     return found
@@ -89,6 +102,46 @@ def _operation(name: str, endpoint: dict[str, Any], refusals: list[str]) -> dict
         **({"requestBody": {"required": True, "content": _content(takes)}} if takes else {}),
         "responses": responses,
     }
+
+
+def _run_operation(name: str, route: runs_description.RunRoute, describer: Describer) -> dict[str, Any]:
+    text = {"type": "string"}
+    content: dict[str, Any] = {"schema": {"type": "object"}}
+    if isinstance(route.example, str):
+        content = {"schema": BINARY, "example": route.example}
+    elif route.example is not None:
+        kind = type(route.example)
+        content = {"schema": _field(describer.form(kind)), "example": to_plain(route.example, kind)}
+    in_path = re.findall(r"{(\w+)}", route.path)
+    operation: dict[str, Any] = {
+        "operationId": name,
+        "summary": route.about,
+        "description": f"{runs_description.SERVED_BY}\n\n    {route.curl}",
+        "servers": [{"url": runs_description.ADDRESS}],
+        "security": [{"bearer": []}],
+        "parameters": [{"name": one, "in": "path", "required": True, "schema": text} for one in in_path],
+        "responses": {
+            str(route.status): {"description": "Done.", "content": {route.media: content}},
+            "default": {"description": "Refused.", "content": _problem()},
+        },
+    }
+    if name == "start_run":
+        operation["parameters"].append({"name": idempotency.HEADER, "in": "header", "schema": text})
+        operation["requestBody"] = {"required": True, "content": {"multipart/form-data": _run_form()}}
+    elif name == "run_result":
+        operation["parameters"].append({"name": "wait", "in": "query", "schema": {"type": "integer", "minimum": 0}})
+        operation["responses"]["202"] = {"description": "It goes on.", "content": {JSON: {"schema": content["schema"]}}}
+    return operation
+
+
+def _run_form() -> dict[str, Any]:
+    properties = {}
+    for name, about in runs_description.FIELDS.items():
+        one: dict[str, Any] = BINARY if name in runs_description.UPLOADS else {"type": "string"}
+        shape = {"type": "array", "items": one} if name in runs_description.REPEATED else one
+        properties[name] = shape | {"description": about}
+    schema = {"type": "object", "properties": properties, "required": ["program"], "additionalProperties": False}
+    return {"schema": schema, "example": runs_description.FORM_EXAMPLE}
 
 
 def _parameter(name: str, form: dict[str, Any]) -> dict[str, Any]:

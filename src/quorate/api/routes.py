@@ -33,6 +33,7 @@ from quorate.api.error_responses import refusal
 from quorate.api.http_forms import BODY, CBOR, JSON, PRIVATE, JobChanges, Parameters, Upload, form_of, is_value
 from quorate.api.parameters import read_parameters
 from quorate.api.products import ENDPOINTS
+from quorate.api.runs_description import ADDRESS, RUNS
 from quorate.api.server_sent_events import EventStream, written_events
 from quorate.crypto.digests import digest
 from quorate.errors import InvalidField, MissingExtra, NotSignedIn, QuorateError, TooFast, UserError
@@ -50,6 +51,7 @@ UPLOADS_BYTES_MAX = 4_096 * MIB
 BLOBS_READ_AT_ONCE = 4
 TENANT_QUESTIONS_MAX = 512
 """In progress at once. A request that waits keeps its connection, and a tenant must not get all of them."""
+FOR_SCRIPTS = f"a node cannot sign for you: start quorate api, and send your script to {ADDRESS}{RUNS}"
 _CREDENTIAL = re.compile(rb"q[ts]1_")
 
 _Handler: TypeAlias = Callable[[Request, Caller, ExitStack], Awaitable[Response]]
@@ -179,6 +181,8 @@ class ApiApp:
         try:
             return read(body)
         except QuorateError as error:
+            if body.startswith(b"--"):  # the boundary of a form
+                error.fix = FOR_SCRIPTS
             raise self._handlers[ACCESS].turn_away(caller, endpoint.name, error) from None
 
     async def _run(self, endpoint: Endpoint[Any, Any], caller: Caller, request: Any, as_json: bool) -> Response:
@@ -261,7 +265,8 @@ def _body_max(endpoint: Endpoint[Any, Any], as_json: bool) -> int:
 def _no_route(method: str, path: str, allowed: str) -> Response:
     status = HTTPStatus.METHOD_NOT_ALLOWED if allowed else HTTPStatus.NOT_FOUND
     said = f"{status.phrase}: {method[:16]} {path[:80]!a}"
-    answer = refusal(UserError(said, field="path", limit=allowed, fix="/docs lists every path"), status.value)
+    fix = FOR_SCRIPTS if path.startswith(RUNS) else "/docs lists every path"
+    answer = refusal(UserError(said, field="path", limit=allowed, fix=fix), status.value)
     if allowed:
         answer.headers["Allow"] = allowed
     return answer

@@ -39,6 +39,7 @@ COMMANDS: dict[str, list[Command]] = {
     "Jobs": [
         *(command for name, command in _OF_JOBS.items() if name != "receipt"),
         Command("data", "cli.data", "Send large files once, for many jobs."),
+        Command("api", "cli.api", "Run scripts from curl, and serve OpenAI's API, on this machine."),
     ],
     "Evidence": [
         _OF_JOBS["receipt"],

@@ -10,14 +10,16 @@ from quorate.cli.hooks import Command, FileKind, JobRunner, JobSender
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from starlette.types import ASGIApp
+
     from quorate.cli.global_options import OutputOptions
     from quorate.cli.job_options import JobOptions
+    from quorate.client.client import Client
     from quorate.client.results import Result
     from quorate.privacy.tier import Tier
 
 PACKAGE = "quorate.products"
 COMMANDS: dict[str, list[Command]] = {
-    "Jobs": [Command("api", "models.cli.api", "Serve OpenAI's API on this machine, with models that providers sell.")],
     "Privacy": [
         Command(
             "shares",
@@ -115,3 +117,10 @@ def file_kinds() -> list[FileKind]:
     from quorate.products.clauses.cli import verify_case
 
     return [verify_case]
+
+
+def http_api(client: Client, key: str) -> ASGIApp:
+    """What `quorate api` serves beside scripts."""
+    from quorate.products.models.client.openai_api.app import OpenAiApi
+
+    return OpenAiApi(client.models, key)

@@ -117,7 +117,7 @@ class RunRecord:
         """Like `unsent`. Of a job from uploads nobody knows what the user has: then it is all that was not found."""
         if self._origin is None or self._origin.folder or self._origin.skips_missing:
             return [each.source for each in self.unsent()]
-        paths = [_inner(path) for path in self._of("missing") if _inner(path)]
+        paths = [_inner(path) for path in self._of("missing") if _inner(path) and "__pycache__/" not in path]
         patterns = [_inner(pattern) for pattern in (*self._of("globbed"), *self._of("listed")) if _inner(pattern)]
         return paths + [pattern for pattern in patterns if not any(Path(path).match(pattern) for path in self._sent)]
 

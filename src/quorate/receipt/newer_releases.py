@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import base64
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Any
 
@@ -35,16 +35,20 @@ def refuse_newer_file(data: bytes) -> None:
     refuse_newer(file.get("receipt"))
 
 
-def refuse_newer(plain: object) -> None:
-    """The same for a value as dicts and lists, with bytes as they are or in base64."""
+def _from_base64(text: str) -> bytes:
+    return base64.b64decode(text, validate=True)
+
+
+def refuse_newer(plain: object, bytes_of: Callable[[str], bytes] = _from_base64) -> None:
+    """The same for a value as dicts and lists, with bytes as they are or as text."""
     genesis = plain.get("genesis") if isinstance(plain, dict) else None
     if isinstance(genesis, dict) and type(version := genesis.get("version")) is int:
         require_spoken(version)
     statements = [item for item in _maps_in(plain) if "noun" in item]
-    in_channel = any(item["noun"] == "agreement" and _entry(item, "channel") for item in statements)
+    in_channel = any(item["noun"] == "agreement" and _entry(item, "channel", bytes_of) for item in statements)
     for item in statements:
         if item["noun"] == "checkpoint" or (in_channel and item["noun"] == "offer"):
-            protocol = _entry(item, "protocol")
+            protocol = _entry(item, "protocol", bytes_of)
             if type(protocol) is int and protocol > NEWEST:
                 require_spoken(protocol)
 
@@ -63,9 +67,9 @@ def _maps_in(plain: object) -> Iterator[dict[str, Any]]:
             left += item
 
 
-def _entry(statement: dict[str, Any], key: str) -> object:
+def _entry(statement: dict[str, Any], key: str, bytes_of: Callable[[str], bytes]) -> object:
     body = statement.get("body")
     with suppress(MalformedBytes, ValueError):
-        body = base64.b64decode(body, validate=True) if isinstance(body, str) else body
+        body = bytes_of(body) if isinstance(body, str) else body
         return entry_in(body, key) if isinstance(body, bytes) else None
     return None

@@ -44,6 +44,7 @@ from quorate.model.sentence_wording import CARRIED, SHOWN
 from quorate.model.text_encodings import as_utf8
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, Millis
 from quorate.privacy.tiers import tier_of
+from quorate.receipt.api_forms import from_api_json, from_cbor, is_api_json, is_cbor
 from quorate.receipt.channel import CHOSE, UNPAID, is_paid
 from quorate.receipt.enclaves import advisories
 from quorate.receipt.job_and_agreement import (
@@ -322,18 +323,25 @@ def _plain_json(receipt: Receipt) -> bytes:
 
 
 def from_json(data: bytes) -> Receipt:
-    """Reads a receipt file. It must have the values of the output of `to_json`. Raises MalformedBytes, or
-    OtherVersion if the receipt uses another version of the protocol."""
+    """Reads a receipt file. It must have the values of the output of `to_json`, or of the HTTP API's answer. Raises
+    MalformedBytes, or OtherVersion if the receipt uses another version of the protocol."""
     if len(data) > JSON_BYTES_MAX:
         raise MalformedBytes(f"{len(data)} bytes", field="size", limit=f"{JSON_BYTES_MAX} bytes", evidence=data[:256])
+    if is_cbor(data):
+        return _spoken(from_cbor(data))
     data = readable_json(data)
     try:
-        receipt = _read(data)
+        return _spoken(_read(data))
     except MalformedBytes:
+        if is_api_json(data):
+            return _spoken(from_api_json(data))
         if is_of_first_release(data):
             return cast(Receipt, _first_release().from_json(data))
         refuse_newer_file(data)
         raise
+
+
+def _spoken(receipt: Receipt) -> Receipt:
     require_spoken(receipt.genesis.version)
     return receipt
 

@@ -21,6 +21,7 @@ from tests.support.handlers import BoxedHandler
 from quorate.api.products import ENDPOINTS
 from quorate.api.rest import serve
 from quorate.api.routes import SMALL_BODY_MAX, ApiApp
+from quorate.api.runs_description import ROUTES
 from quorate.api.server_sent_events import EventStream
 from quorate.client.client import Client
 from quorate.client.draft import Draft
@@ -224,11 +225,17 @@ async def test_what_fails_inside_is_named_by_nothing_but_its_status(
 
 async def test_the_description_names_every_route(http: httpx2.AsyncClient) -> None:
     described = (await http.get("/openapi.json")).json()["paths"]
-    assert {(route.method.lower(), route.path) for route in ENDPOINTS} == {
+    assert {(route.method.lower(), route.path) for route in (*ENDPOINTS, *ROUTES.values())} == {
         (method, path) for path, methods in described.items() for method in methods
     }
     view = described["/v1/jobs/{job}"]["get"]["responses"]["200"]["content"]["application/json"]["schema"]
     assert view == {"$ref": "#/components/schemas/JobView"}
+
+
+async def test_who_sends_a_script_to_a_node_is_told_where_it_goes(http: httpx2.AsyncClient) -> None:
+    for path in ("/v1/runs", "/v1/jobs"):
+        answer = await http.post(path, files={"program": ("a.py", b"print(1)")})
+        assert "start quorate api" in answer.json()["fix"]
 
 
 async def test_the_socket_is_its_owners_alone_and_goes_away(desk: BoxedHandler, tmp_path: Path) -> None:

@@ -24,10 +24,12 @@ from quorate.model.buying import NOW
 from quorate.model.demands import ProofMethod
 from quorate.model.units import MIB
 from quorate.model.workspace import path_fault
+from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import tier_called
 from quorate.verify.methods import chosen, method_named
 
 DIGITS_MAX = 18
+PACKAGE_LISTS = ("requirements.txt", "pyproject.toml", "uv.lock", "Pipfile")
 LIMITS = {
     "fuel": ("fuel", 1),
     "memory_bytes": ("memory-mib", MIB),
@@ -73,10 +75,12 @@ def draft_of(form: Form, notes: list[str]) -> Draft:
         except QuorateError as fault:
             fault.message, fault.field = (text.replace(f"{folder}/", "") for text in (fault.message, fault.field))
             raise
-    if (tier := tier_called(form.text("privacy"))).step_ms:
+    for listing in (file.filename for file in form.files("file") if file.filename in PACKAGE_LISTS):
+        notes.append(f"{listing} chooses no packages for an upload; name versions in a `# /// script` block")
+    if (tier := _tier(form)).step_ms:
         builder.privacy(*tier.privacy)
     _give_proof(builder, form)
-    builder.privacy(*tier_called(form.text("privacy")).privacy)
+    builder.privacy(*_tier(form).privacy)
     if allowed := form.text("allow"):
         builder.allow(allowed)
     builder.buy(form.text("buy") or NOW)
@@ -85,6 +89,10 @@ def draft_of(form: Form, notes: list[str]) -> Draft:
     if name := form.text("name"):
         builder.name(name)
     return replace(builder.build(), name=Path(request.program).name)
+
+
+def _tier(form: Form) -> Tier:
+    return tier_called(form.text("privacy") or "sealed")
 
 
 def _builder(request: RunRequest, *, is_proved: bool) -> Builder:
@@ -104,7 +112,7 @@ def _builder(request: RunRequest, *, is_proved: bool) -> Builder:
 
 
 def _request(form: Form, folder: Path) -> RunRequest:
-    tier = tier_called(form.text("privacy"))
+    tier = _tier(form)
     if tier.is_joint:
         said = "a script for shares runs on this machine with your rights, so no page starts it"
         raise PolicyRefused(said, field="privacy", fix="quorate run SCRIPT --file TABLE --privacy shares")

@@ -34,7 +34,7 @@ from quorate.client.drafting.unsent_files import origin_of, send_unsent
 from quorate.client.job_paths import JobFolders
 from quorate.client.keyring import keyring_of
 from quorate.client.lanes import ScriptLanes
-from quorate.errors import ContradictoryOptions, InvalidField, NotWasm
+from quorate.errors import BadScript, ContradictoryOptions, InvalidField, NotWasm
 from quorate.execute.functions.task import NAME
 from quorate.execute.runtimes.published import published
 from quorate.model.dataset import DataSet
@@ -302,6 +302,11 @@ def _module(request: RunRequest) -> Runnable:
 def python_runnable(request: RunRequest, script: Script | None = None) -> Runnable:
     """A checked script with what it imports. Without `script`, it is the program of the request."""
     script = script or script_of(request.program, request.arguments)
+    if request.is_uploaded and script.module:
+        fix = "import its modules by their names, or use quorate run"
+        raise BadScript(
+            "an uploaded script is in no package for a relative import", field=Path(script.path).name, fix=fix
+        )
     if request.is_uploaded:  # the folder of the uploads may lie below the current one
         script = script._replace(path=Path(script.path).name, project=None, is_alone=True, is_uploaded=True)
     sent = [file.path for file in listed(request.files, request.folders)]

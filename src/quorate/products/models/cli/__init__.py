@@ -1,1 +1,1 @@
-"""`quorate run`, `submit` and `quote` for a model of the catalogue, and `quorate api`."""
+"""`quorate run`, `submit` and `quote` for a model of the catalogue."""

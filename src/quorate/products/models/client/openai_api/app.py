@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hmac
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack, suppress
 from functools import partial
@@ -11,11 +10,12 @@ from http import HTTPStatus
 from starlette.formparsers import MultiPartException
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import JSONResponse, Response
-from starlette.types import Message, Receive, Scope, Send
+from starlette.types import Receive, Scope, Send
 
-from quorate.api.bodies import SharedBytes, whole_body
+from quorate.api.bodies import SharedBytes, whole_body, with_body
+from quorate.api.local_key import require_key
 from quorate.api.server_sent_events import send_until_gone
-from quorate.errors import InvalidField, NotSignedIn, QuorateError
+from quorate.errors import InvalidField, QuorateError
 from quorate.model.units import MIB
 from quorate.products.models.client.models import Models
 from quorate.products.models.client.openai_api import chat, embeddings, speech, transcriptions
@@ -43,11 +43,11 @@ ROUTES: dict[str, tuple[Callable[[Models, Request], Awaitable[Response]], int]] 
 
 
 class OpenAiApi:
-    """An ASGI app. Requests spend the user's credits, so the key keeps web pages and other local users out."""
+    """An ASGI app."""
 
     def __init__(self, models: Models, key: str) -> None:
         self._models = models
-        self._key = key.encode()
+        self._key = key
         self._bodies = SharedBytes(4 * SOUND_BYTES_MAX, "body")
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -61,9 +61,7 @@ class OpenAiApi:
             await response(scope, receive, send)
 
     async def _respond(self, request: Request, held: ExitStack) -> Response:
-        scheme, _, key = request.headers.get("authorization", "").partition(" ")
-        if scheme.lower() != "bearer" or not hmac.compare_digest(key.encode(), self._key):
-            raise NotSignedIn("it is missing or wrong", field="api_key", fix="set the one that quorate api has printed")
+        require_key(request, self._key)
         route = f"{request.method} {request.scope['path']}"
         if route not in ROUTES:
             error = InvalidField(f"{route[:80]} is not served", field="route", limit=", ".join(ROUTES))
@@ -72,11 +70,8 @@ class OpenAiApi:
         body = await whole_body(request, bytes_max, self._bodies, b"", held)
         made: list[Response] = []
 
-        async def replay() -> Message:
-            return {"type": "http.request", "body": body}
-
         async def handle() -> None:
-            made.append(await handler(self._models, Request(request.scope, replay)))
+            made.append(await handler(self._models, with_body(request, body)))
 
         await send_until_gone(handle(), request.receive)  # nothing more is bought for a caller that has left
         if not made:

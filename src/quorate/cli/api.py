@@ -1,4 +1,4 @@
-"""`quorate api`: serves OpenAI's API on this machine until it is interrupted."""
+"""`quorate api`: runs scripts and models for programs on this machine that have only HTTP, until it is interrupted."""
 
 from __future__ import annotations
 
@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 from cyclopts import App
 
 from quorate import errors
-from quorate.cli import foreground, render
+from quorate.api.runs_description import PORT, RUNS
+from quorate.cli import foreground, products, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.files.keys import read_secret, write_secret
@@ -17,7 +18,7 @@ from quorate.node.config import home_folder
 if TYPE_CHECKING:
     from quorate.client.client import Client
 
-PORT, PORT_MAX = 7172, 65_535
+PORT_MAX = 65_535
 KEY_FILE = "api.key"
 
 app = App(
@@ -30,9 +31,10 @@ app = App(
 
 @app.default
 def api(*, port: int = PORT, output: OutputOptions = PLAIN) -> int:
-    """Serve OpenAI's API for chat, embeddings, speech and transcriptions. Each request becomes a sealed job.
+    """Run scripts from curl, and serve OpenAI's API for models. This process seals and signs each job.
 
-    Whoever has the printed key spends your credits. It stays the same until you remove api.key from your home.
+    Whoever has the printed key spends your credits, and reads the results of uploaded scripts. It stays the same until
+    you remove api.key from your home.
 
     Parameters
     ----------
@@ -46,21 +48,24 @@ def api(*, port: int = PORT, output: OutputOptions = PLAIN) -> int:
 
 async def _serve(client: Client, port: int, output: OutputOptions) -> int:
     from quorate.api.uvicorn_server import answer_on
+    from quorate.client.runs_api import RunsApi
     from quorate.node.deployment.tcp_listener import listen_tcp
-    from quorate.products.models.client.openai_api.app import OpenAiApi
 
     sold = [model.name for model in await client.models.sold()]
     with listen_tcp(f"127.0.0.1:{port}", field="port") as listener:
-        url = f"http://127.0.0.1:{listener.getsockname()[1]}/v1"
+        address = f"http://127.0.0.1:{listener.getsockname()[1]}"
+        url = f"{address}/v1"
         key = _key()
         foreground.on_interruption("the API has ended; your jobs go on")
         if output.json:
             render.say_json_line({"base_url": url, "api_key": key, "models": sold})
         else:
             render.say(f"export OPENAI_BASE_URL={url} OPENAI_API_KEY={key}")
+            curl = f'curl -H "Authorization: Bearer $OPENAI_API_KEY" {address}{RUNS}'
+            render.note_field("scripts", f"{curl} -F program=@script.py -F file=@data.csv")
             render.note_field("models", ", ".join(sold) or "none is sold yet; quorate function list shows them")
             render.note_field("names", "OpenAI's models and voices stand for these; Ctrl-C ends the API")
-        await answer_on(listener, OpenAiApi(client.models, key))
+        await answer_on(listener, RunsApi(client, key, products.http_api(client, key)))
     return 0
 
 

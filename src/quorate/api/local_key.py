@@ -1,0 +1,15 @@
+"""The key of `quorate api`. Requests spend the user's credits, so it keeps web pages and other local users out."""
+
+from __future__ import annotations
+
+import hmac
+
+from starlette.requests import Request
+
+from quorate.errors import NotSignedIn
+
+
+def require_key(request: Request, key: str) -> None:
+    scheme, _, given = request.headers.get("authorization", "").partition(" ")
+    if scheme.lower() != "bearer" or not hmac.compare_digest(given.encode(), key.encode()):
+        raise NotSignedIn("it is missing or wrong", field="api_key", fix="set the one that quorate api has printed")

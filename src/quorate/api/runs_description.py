@@ -1,0 +1,146 @@
+"""Describes the routes by which `quorate api` runs scripts. They need the user's keys, so `client/runs_api.py` serves
+them, and a node only tells of them."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+import msgspec
+
+from quorate.api.http_forms import BYTES, JSON
+from quorate.model.units import Small
+
+PORT = 7172
+ADDRESS = f"http://127.0.0.1:{PORT}"
+RUNS = "/v1/runs"
+SERVED_BY = "`quorate api` serves this on your own machine, because it needs your keys."
+UPLOADS = ("program", "file")
+REPEATED = ("file", "env")
+FIELDS = {
+    "program": "The Python script or notebook.",
+    "file": "A file or module beside it. Its file name is its path, such as data/may.csv.",
+    "input": "Standard input, as a text or a file.",
+    "arguments": "As in a shell.",
+    "env": "NAME=value.",
+    "name": "A name for lists. Your node can read it.",
+    "proof": "quorum, rerun or trust. Without it: three of four, where enough providers fit.",
+    "replication": "How many providers run it.",
+    "budget": "The most that it may cost, in micro-credits.",
+    "runtime": "A name of `quorate runtime list`.",
+    "seed": "Another seed gives other random numbers.",
+    "fuel": "The limit of instructions.",
+    "memory-mib": "The limit of memory.",
+    "run-seconds": "The limit of time.",
+    "output-kib": "The limit of output and files together.",
+    "skip-missing": "`yes` runs it without the files that it reads and that were not sent.",
+}
+"""The form that starts a run."""
+
+
+class StartedRun(msgspec.Struct, frozen=True):
+    """`url` gives the result. `warnings` were found before the script ran."""
+
+    job: str
+    url: str
+    proof: str
+    replicas: Small
+    warnings: tuple[str, ...] = ()
+
+
+class ResultFile(msgspec.Struct, frozen=True):
+    """A file that the script has made or changed."""
+
+    path: str
+    size_bytes: Small
+    url: str
+
+
+class RunResult(msgspec.Struct, frozen=True, kw_only=True):
+    """`ok`: the script has ended well. If it has ended otherwise, `error` says why. `output` and `log` are standard
+    output and standard error; `output` is null unless it is UTF-8. `voted`: several providers have agreed on this
+    result. `vote` says how many. Read `warnings`: they name files that the script did not find."""
+
+    job: str
+    state: str
+    ok: bool = False
+    error: str = ""
+    exit_code: Small | None = None
+    output: str | None = None
+    log: str = ""
+    files: tuple[ResultFile, ...] = ()
+    voted: bool = False
+    vote: str = ""
+    warnings: tuple[str, ...] = ()
+    paid_micro: int = 0
+
+
+class RunRoute(NamedTuple):
+    """`options` are those of curl, and `example` is an answer."""
+
+    method: str
+    path: str
+    about: str
+    options: str = ""
+    example: StartedRun | RunResult | str | None = None
+    media: str = JSON
+    status: int = 200
+
+    @property
+    def curl(self) -> str:
+        url = ADDRESS + self.path.format(job="$JOB", path=_FILE.path)
+        return f'curl -H "Authorization: Bearer $KEY" {url} {self.options}'.rstrip()
+
+
+_JOB = "5e" * 32
+_URL = f"{ADDRESS}{RUNS}/{_JOB}"
+_TABLE = "region,sum\nnorth,12.50\n"
+_FILE = ResultFile("by_region.csv", len(_TABLE), f"{_URL}/files/by_region.csv")
+_RESULT = RunResult(
+    job=_JOB,
+    state="completed",
+    ok=True,
+    exit_code=0,
+    output="north 12.50\n",
+    files=(_FILE,),
+    voted=True,
+    vote="4 of 4 agree",
+    paid_micro=4_800,
+)
+FORM_EXAMPLE = {"program": "print(open('sales.csv').read())", "file": [_TABLE], "arguments": "--year 2026"}
+ROUTES = {
+    "start_run": RunRoute(
+        "POST",
+        RUNS,
+        "Seals, signs and sends a script with its files. The same `Idempotency-Key` again names the same job.",
+        "-F program=@sales.py -F file=@sales.csv",
+        StartedRun(_JOB, _URL, "quorum", 4),
+        status=202,
+    ),
+    "run_result": RunRoute(
+        "GET",
+        RUNS + "/{job}",
+        "Waits for the job, and opens its result. After `wait` seconds, a job that goes on gives 202 and its state.",
+        example=_RESULT,
+    ),
+    "run_output": RunRoute(
+        "GET", RUNS + "/{job}/output", "Standard output, once the script has ended well.", "", _RESULT.output, BYTES
+    ),
+    "run_file": RunRoute(
+        "GET",
+        RUNS + "/{job}/files/{path}",
+        "A file of the result, once the script has ended well.",
+        "-O",
+        _TABLE,
+        BYTES,
+    ),
+    "run_receipt": RunRoute(
+        "GET", RUNS + "/{job}/receipt", "The file for `quorate verify`, once the job is settled.", "-o receipt.json"
+    ),
+    "cancel_run": RunRoute(
+        "POST",
+        RUNS + "/{job}/cancel",
+        "Ends the job. It pays for what it has used.",
+        "-X POST",
+        RunResult(job=_JOB, state="cancelled", error="cancelled by the requester"),
+    ),
+}

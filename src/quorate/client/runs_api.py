@@ -1,0 +1,274 @@
+"""The routes of `quorate api` that run a script: they seal, sign and open for a program that has only HTTP."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection
+from contextlib import ExitStack, suppress
+from dataclasses import replace
+from http import HTTPStatus
+from urllib.parse import quote
+
+import msgspec
+from starlette.formparsers import MultiPartException
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import Response
+from starlette.routing import compile_path
+from starlette.types import ASGIApp, Receive, Scope, Send
+
+from quorate import errors
+from quorate.api import idempotency
+from quorate.api.bodies import SharedBytes, whole_body, with_body
+from quorate.api.error_codes import error_named
+from quorate.api.error_responses import refusal
+from quorate.api.http_forms import BYTES, JSON, PRIVATE
+from quorate.api.local_key import require_key
+from quorate.api.runs_description import FIELDS, REPEATED, ROUTES, RUNS, UPLOADS, ResultFile, RunResult, StartedRun
+from quorate.api.server_sent_events import send_until_gone
+from quorate.client.client import Client
+from quorate.client.draft import Draft
+from quorate.client.drafting.excluded_files import some
+from quorate.client.drafting.forms import Form, draft_of
+from quorate.client.formatting.run_endings import program_error
+from quorate.client.response_checks import error_without_result
+from quorate.client.results import Result
+from quorate.client.run_record_check import RunRecord
+from quorate.model import json_form
+from quorate.model.job import INPUT_BYTES_MAX
+from quorate.model.views import JobView
+from quorate.model.workspace import FILES_MAX
+from quorate.receipt.verify import to_json
+from quorate.verify.methods import DEFAULT_FOR_ONE, chosen
+
+SUFFIXES = (".py", ".ipynb")
+"""No source for a compiler: it would run here, and could build a file of this machine into the program."""
+AS_A_FORM = "send a form: curl -F program=@script.py -F file=@data.csv"
+NO_VOTE = "no vote: this is the word of one machine"
+
+
+class RunsApi:
+    """An ASGI app. It leaves all other paths to `others`."""
+
+    def __init__(self, client: Client, key: str, others: ASGIApp) -> None:
+        self._client = client
+        self._key = key
+        self._others = others
+        self._bodies = SharedBytes(4 * INPUT_BYTES_MAX, "body")
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if not scope["path"].startswith(RUNS):
+            await self._others(scope, receive, send)
+            return
+        with ExitStack() as held, suppress(ClientDisconnect):
+            try:
+                await self._serve(Request(scope, receive), held, send)
+            except errors.QuorateError as error:
+                await refusal(error)(scope, receive, send)
+
+    async def _serve(self, request: Request, held: ExitStack, send: Send) -> None:
+        require_key(request, self._key)
+        handler = _handler_of(request)
+        _require_known(request.query_params, ["wait"] if handler is run_result else [])
+        body = await whole_body(request, INPUT_BYTES_MAX if handler is start_run else 0, self._bodies, b"", held)
+
+        async def respond() -> None:
+            response = await handler(self._client, with_body(request, body))
+            await response(request.scope, request.receive, send)
+
+        # A job that is half submitted would hold credits until its clock runs out.
+        await (send_until_gone(respond(), request.receive) if request.method == "GET" else respond())
+
+
+def _handler_of(request: Request) -> Callable[[Client, Request], Awaitable[Response]]:
+    for handler in (start_run, run_result, run_output, run_file, run_receipt, cancel_run):
+        route = ROUTES[handler.__name__]
+        pattern = compile_path(route.path.replace("{path}", "{path:path}"))[0]
+        if route.method == request.method and (found := pattern.fullmatch(request.scope["path"])):
+            request.scope["path_params"] = found.groupdict()
+            return handler
+    return _no_route
+
+
+async def _no_route(client: Client, request: Request) -> Response:
+    said = f"{request.method[:16]} {request.scope['path'][:120]!a} is not served"
+    routes = ", ".join(f"{route.method} {route.path}" for route in ROUTES.values())
+    return refusal(errors.UserError(said, field="path", limit=routes, fix="use one of these"), HTTPStatus.NOT_FOUND)
+
+
+def _require_known(names: Collection[str], known: Collection[str]) -> None:
+    for name in names:
+        if name not in known:
+            raise errors.InvalidField(
+                "is unknown here", field=name[:40], limit=", ".join(known), fix="correct or omit it"
+            )
+
+
+# Sending
+# ----------------------------------------------------------------------------------------------------------------------
+
+
+async def start_run(client: Client, request: Request) -> Response:
+    warnings: list[str] = []
+    draft = await _draft(request, warnings)
+    key = request.headers.get(idempotency.HEADER, "")
+    if not (key and await client.knows(key, draft)):
+        draft = await _fitted(client, draft, warnings)
+    view = await client.status(await client.submit(draft, key))
+    started = StartedRun(view.job, _url(request, view.job), view.proof, view.replicas, tuple(warnings))
+    return Response(json_form.to_json(started), HTTPStatus.ACCEPTED, {**PRIVATE, "Location": started.url}, JSON)
+
+
+async def _draft(request: Request, warnings: list[str]) -> Draft:
+    if not request.headers.get("content-type", "").lower().startswith("multipart/form-data"):
+        raise errors.InvalidField("is not multipart/form-data", field="body", fix=AS_A_FORM)
+    try:
+        fields = await request.form(max_files=FILES_MAX)
+    except (MultiPartException, ValueError) as fault:
+        raise errors.InvalidField(f"cannot be read: {fault}", field="body", fix=AS_A_FORM) from None
+    try:
+        return await asyncio.to_thread(draft_of, _checked(Form(fields)), warnings)
+    except errors.UnsentFiles as error:
+        error.fix = "add -F 'file=@PATH;filename=PATH' for each, or -F skip-missing=yes"
+        raise
+    finally:
+        await fields.close()
+
+
+def _checked(form: Form) -> Form:
+    """A page offers only what it reads. A program can send anything, and none of it may be dropped."""
+    _require_known(form.fields, FIELDS)
+    for name in form.fields:
+        count = len(form.fields.getlist(name))
+        if count > 1 and name not in REPEATED:
+            raise errors.ContradictoryOptions("given twice", field=name, fix="give it once")
+        if name in UPLOADS and len(form.files(name)) < count:
+            raise errors.InvalidField("is no file with a name", field=name, fix=f"-F {name}=@PATH")
+        if name not in UPLOADS and len(form.texts(name)) < count and not (name == "input" and form.files(name)):
+            raise errors.InvalidField("is a file", field=name, fix=f"-F {name}=TEXT")
+    if form.text("skip-missing") not in ("", "yes"):
+        raise errors.InvalidField("has another word", field="skip-missing", limit="yes", fix="say yes, or leave it out")
+    if not form.files("program"):
+        raise errors.InvalidField("is missing", field="program", fix=AS_A_FORM)
+    if not str(form.files("program")[0].filename).lower().endswith(SUFFIXES):
+        fix = "add ;filename=main.py if it is one; quorate run takes other programs"
+        raise errors.InvalidField("has not the name of a script", field="program", limit=", ".join(SUFFIXES), fix=fix)
+    return form
+
+
+async def _fitted(client: Client, draft: Draft, warnings: list[str]) -> Draft:
+    """As in the SDKs, a job that names no proof runs without a vote where too few providers fit."""
+    try:
+        fitted, found = await client.fit(draft)
+    except errors.CohortTooLarge as error:
+        if not draft.usual_proof:
+            raise
+        alone = replace(draft, proof=chosen(DEFAULT_FOR_ONE, None), left_open=draft.left_open - {"proof"})
+        fitted, found = await client.fit(alone)
+        fitted = replace(fitted, left_open=fitted.left_open | {"proof"})  # so that its key still names this draft
+        warnings.append(f"it gets no vote, because {error.message}; proof=quorum demands one")
+    if found.error:
+        said, fix = errors.cause_and_fix(found.detail)
+        if found.needed_micro:
+            fix = fix or f"-F budget={found.needed_micro}, or more"
+        raise error_named(found.error, said, field="job", fix=fix or "quorate quote shows who was left out, and why")
+    return fitted
+
+
+async def cancel_run(client: Client, request: Request) -> Response:
+    view = await client.cancel((await _job(client, request)).job)
+    return await _described(client, request, view)
+
+
+# Reading
+# ----------------------------------------------------------------------------------------------------------------------
+
+
+async def run_result(client: Client, request: Request) -> Response:
+    wait_s = Form(request.query_params).number("wait")
+    view = await _job(client, request)
+    with suppress(TimeoutError):
+        async with asyncio.timeout(wait_s):
+            await client.wait_settled(view.job)
+    return await _described(client, request, await client.status(view.job))
+
+
+async def run_output(client: Client, request: Request) -> Response:
+    return Response((await _good_result(client, request)).decrypt(), headers=PRIVATE, media_type=BYTES)
+
+
+async def run_file(client: Client, request: Request) -> Response:
+    files = (await _good_result(client, request)).files()
+    if (path := request.path_params["path"]) not in files:
+        error = errors.UserError(
+            f"the script has made no {path[:80]!r}", field="path", fix="its result lists the files"
+        )
+        return refusal(error, HTTPStatus.NOT_FOUND)
+    return Response(files[path], headers=PRIVATE, media_type=BYTES)
+
+
+async def run_receipt(client: Client, request: Request) -> Response:
+    view = await client.wait_settled((await _job(client, request)).job)
+    return Response(to_json(await client.receipt(view.job)), headers=PRIVATE, media_type=JSON)
+
+
+async def _job(client: Client, request: Request) -> JobView:
+    """The key does not open what its owner has run by command or from Python."""
+    view = await client.status(request.path_params["job"])
+    origin = client.origin_of(view.job)
+    if origin is None or origin.folder or not origin.script:
+        raise errors.UnknownJob("it is no uploaded script", field="job", fix="quorate result opens other jobs")
+    return view
+
+
+async def _good_result(client: Client, request: Request) -> Result:
+    """Bare bytes could not say that they are only a part."""
+    view = await _job(client, request)
+    result = await client.wait(view.job, final=False)
+    if not result.ok:
+        raise _failure(client, view, result, await client.logs(view.job))
+    return result
+
+
+def _failure(client: Client, view: JobView, result: Result, log: bytes) -> errors.JobFailed:
+    origin = client.origin_of(view.job)
+    is_native = origin is not None and origin.is_native
+    return program_error(view, client.genesis.caps.limits, result.status, result.exit_code, log, is_native=is_native)
+
+
+async def _described(client: Client, request: Request, view: JobView) -> Response:
+    shown = RunResult(job=view.job, state=view.state, paid_micro=view.paid_micro)
+    if view.has_result:
+        shown = await _with_result(client, shown, view, _url(request, view.job))
+    elif view.ended:
+        shown = msgspec.structs.replace(shown, error=str(error_without_result(view)))
+    return Response(json_form.to_json(shown), HTTPStatus.OK if view.ended else HTTPStatus.ACCEPTED, PRIVATE, JSON)
+
+
+async def _with_result(client: Client, shown: RunResult, view: JobView, url: str) -> RunResult:
+    result = await client.result(view.job)
+    log = await client.logs(view.job)
+    record = RunRecord(client.origin_of(view.job), result.elements())
+    warnings = record.notes()
+    if lacked := record.lacked():
+        warnings.insert(0, f"it looked for {some(lacked)} in vain; if you have such files, this result may be wrong")
+    files = result.files() if result.ok else {}
+    is_voted = view.replicas > 1 and view.agreed > 1
+    output = None
+    with suppress(UnicodeDecodeError):
+        output = result.decrypt().decode()
+    return msgspec.structs.replace(
+        shown,
+        ok=result.ok,
+        error="" if result.ok else str(_failure(client, view, result, log)),
+        exit_code=result.exit_code if result.ok or result.exit_code else None,
+        output=output,
+        log=log.decode(errors="replace"),
+        files=tuple(ResultFile(path, len(data), f"{url}/files/{quote(path)}") for path, data in files.items()),
+        voted=is_voted,
+        vote=view.vote_line if is_voted else NO_VOTE,
+        warnings=tuple(warnings),
+    )
+
+
+def _url(request: Request, job: str) -> str:
+    return f"http://{request.url.netloc}{RUNS}/{job}"

@@ -1,0 +1,59 @@
+"""Reads a receipt as a node's HTTP API gives it: in canonical CBOR, or in JSON with hexadecimal bytes."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+import msgspec
+
+from quorate.errors import MalformedBytes, QuorateError
+from quorate.model import json_form
+from quorate.model.codec import decode, encode, entry_in, type_tag
+from quorate.model.outcome import Receipt
+from quorate.receipt.json_files import require_same_values
+from quorate.receipt.newer_releases import refuse_newer
+
+_CBOR_START = b"av"
+"""Behind the head of its map, each value begins with the key `v`."""
+
+
+class _Head(msgspec.Struct):
+    type: str
+
+
+def is_cbor(data: bytes) -> bool:
+    return b"\xa0" <= data[:1] <= b"\xb8" and _CBOR_START in data[1:4]
+
+
+def is_api_json(data: bytes) -> bool:
+    try:
+        return msgspec.json.decode(data, type=_Head).type == type_tag(Receipt)
+    except (msgspec.MsgspecError, RecursionError, ValueError):
+        return False
+
+
+def from_cbor(data: bytes) -> Receipt:
+    """Raises MalformedBytes, or OtherVersion."""
+    try:
+        return decode(data, Receipt)
+    except MalformedBytes:
+        with suppress(MalformedBytes):
+            names = ("genesis", "agreement", "offers", "escrow", "settlement")
+            refuse_newer({name: entry_in(data, name) for name in names})
+        raise
+
+
+def from_api_json(data: bytes) -> Receipt:
+    """Raises MalformedBytes, or OtherVersion."""
+    plain = json_form.parsed(data)
+    try:
+        receipt = decode(encode(json_form.from_plain(plain, Receipt)), Receipt)
+        require_same_values(data, json_form.to_json(receipt))
+    except (QuorateError, RecursionError, ValueError) as fault:
+        genesis = plain.get("genesis")
+        if isinstance(genesis, dict) and json_form.DECIMAL.fullmatch(str(genesis.get("version"))):
+            genesis["version"] = int(genesis["version"])
+        refuse_newer(plain, bytes.fromhex)
+        why = f"{fault.field}: {fault.message}" if isinstance(fault, QuorateError) else fault
+        raise MalformedBytes(f"the file is damaged: {why}", field="receipt", fix="fetch it again") from None
+    return receipt
