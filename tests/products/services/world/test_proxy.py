@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gzip
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import aclosing
@@ -312,6 +313,21 @@ def test_a_site_survives_a_dead_member_and_a_liar_and_changes_whole(monkeypatch:
         await service.release()
         assert await get(world) == (200, b"0")
         await dead.start()
+
+    hosted(story)
+
+
+def test_compressed_files_are_right_from_the_cache_and_after_a_new_version() -> None:
+    async def story(world: World) -> None:
+        service = await opened(world, kind="site", files={"index.html": b""})
+        for text in (LARGE[:140_000], LARGE[1:140_001]):
+            files = {"long.js": text, "short.js": text[:600]}
+            await service.release(kind="site", files=files)
+            await asyncio.sleep(0.1)
+            for name in 2 * list(files):
+                request = WebRequest("GET", f"/{name}", (WebHeader("accept-encoding", "gzip"),), b"")
+                _, body = await whole(await front_of(world).read("book", request, ""))
+                assert gzip.decompress(body) == files[name]
 
     hosted(story)
 
