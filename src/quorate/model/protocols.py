@@ -47,6 +47,7 @@ class Rules(NamedTuple):
     takes_large_results: bool = False
     judges_sealed_jobs: bool = False
     service_edition: int = 1
+    shows_deposits: bool = False
 
     def allows(self, capability: str) -> bool:
         return capability.partition(":")[0] not in self.later_kinds
@@ -70,6 +71,7 @@ RULES: Mapping[int, Rules] = {
         clauses_name_operators=True,
         pays_unfinished_runs=True,
         seals_links=True,
+        shows_deposits=True,
         service_edition=2,
     ),
 }
