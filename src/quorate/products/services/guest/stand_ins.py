@@ -1,0 +1,59 @@
+"""Modules of the standard library that the runtime lacks. Much code imports them, and never uses them in a request.
+
+Such an import gets a stand-in, whose use raises. An import under `try` fails as it is: its code has a way without."""
+
+from __future__ import annotations
+
+import builtins
+import dis
+import sys
+from types import FrameType, ModuleType
+from typing import Any
+
+from .failures import NO_SOCKETS
+
+LACKING = frozenset(
+    {"asynchat", "asyncore", "crypt", "ctypes", "curses", "fcntl", "grp", "multiprocessing", "pty", "pwd"}
+    | {"readline", "resource", "ssl", "syslog", "telnetlib", "termios", "tkinter", "tty", "turtle"}
+)
+_import = builtins.__import__
+
+
+def lenient_import(name: str, globals: Any = None, locals: Any = None, fromlist: Any = (), level: int = 0) -> Any:  # noqa: A002
+    try:
+        return _import(name, globals, locals, fromlist, level)
+    except ImportError:
+        top = name.partition(".")[0]
+        if level or top not in LACKING or _is_under_try(sys._getframe(1)):
+            raise
+    return _Module(name if fromlist else top)
+
+
+def _is_under_try(frame: FrameType) -> bool:
+    handlers = vars(dis.Bytecode(frame.f_code))["exception_entries"]
+    return any(handler.start <= frame.f_lasti < handler.end for handler in handlers)
+
+
+def _member(owner: Any, name: str) -> Any:
+    if name.startswith("__") or name in ("_is_protocol", "_fields"):
+        raise AttributeError(name)
+    if name.isupper() and "_" in name:
+        return 0  # a flag
+    if name in ("flock", "lockf"):
+        return lambda *_: None  # requests run one after the other
+    whole = f"{owner.__name__}.{name}"
+    return type(whole, (OSError,), {}) if name.endswith("Error") else _Class(whole, (), {})
+
+
+class _Module(ModuleType):
+    __getattr__ = _member
+
+
+class _Class(type):
+    """A class, so that annotations and subclasses can name it."""
+
+    __getattr__ = _member
+
+    def __call__(cls, *_: Any, **__: Any) -> Any:
+        lack = f"a service has no {cls.__name__}, so do without it"
+        raise OSError(NO_SOCKETS if cls.__name__.startswith("ssl.") else lack)

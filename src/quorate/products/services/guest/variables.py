@@ -1,0 +1,181 @@
+"""The variables of the project's modules after the import, to tell which of them a request has changed."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import pickle
+import re
+from collections import deque
+from collections.abc import Iterator
+from functools import _lru_cache_wrapper
+from types import CellType, FunctionType, SimpleNamespace
+from typing import Any, NamedTuple
+
+from .loading import is_a, own_modules
+
+ITEMS_MAX = 20_000
+"""So many items are compared after each request, the outermost first. Of a longer container, only its length is."""
+_SCALARS = (int, float, str, bytes, type(None))
+_MUTABLE = (dict, list, set, deque, bytearray)
+_DATA = (*_SCALARS, *_MUTABLE, tuple, frozenset)
+_CACHE_NAME = re.compile(r"(?i)cache|memoi[sz]|(^|[._])memo$")
+_HOLDERS = (("flask", "Flask"), ("quart", "Quart"), ("starlette.applications", "Starlette"))
+
+
+class Change(NamedTuple):
+    """`how` is "filled" for what was None, a flag or missing, "assigned" for other variables, or "in place"."""
+
+    name: str
+    how: str
+
+
+class _Place(NamedTuple):
+    name: str
+    value: Any
+    has_variables: bool = False
+
+
+class Variables:
+    """With `with_contents`, `contents` has all their data, to compare two imports."""
+
+    def __init__(self, roots: dict[str, Any], *, with_contents: bool) -> None:
+        self._modules = own_modules()
+        self._places: list[_Place] = []
+        self._copies: list[Any] = []
+        self._long: list[tuple[_Place, int]] = []
+        self.contents: list[object] = []
+        room = ITEMS_MAX
+        for place in self._walk(roots):
+            value = place.value
+            if with_contents:
+                self.contents.append(_content(value))
+            elif room <= 0:
+                break
+            if room <= 0 or not (place.has_variables or issubclass(type(value), (*_MUTABLE, CellType))):
+                continue
+            size = 1 if type(value) is CellType else len(value)
+            if size > ITEMS_MAX // 10:
+                self._long.append((place, size))
+            else:
+                self._places.append(place)
+                self._copies.append(_copy(value))
+                room -= size + 1
+        self._values = [place.value for place in self._places]
+
+    def changes(self) -> list[Change]:
+        """Without caches, and what QUORATE_FORGET names."""
+        found = [Change(place.name, "in place") for place, size in self._long if len(place.value) != size]
+        if not _equal(self._values, self._copies):
+            for place, copy in zip(self._places, self._copies, strict=True):
+                if not _equal(place.value, copy):
+                    found += _changes(place, copy)
+        return [change for change in found if not _CACHE_NAME.search(change.name) and not may_forget(change.name)]
+
+    def _walk(self, roots: dict[str, Any]) -> Iterator[_Place]:
+        due = deque(_Place(name, vars(module), True) for name, module in sorted(self._modules.items()))
+        due += [_Place(name, value) for name, value in roots.items()]
+        seen: dict[int, object] = {}
+        while due:
+            place = due.popleft()
+            if issubclass(type(place.value), _SCALARS):
+                yield place
+            elif id(place.value) not in seen:
+                seen[id(place.value)] = place.value
+                yield place
+                due += self._inside(place)
+
+    def _inside(self, place: _Place) -> list[_Place]:
+        """Objects of libraries are not looked into. `isinstance` would wake their proxies."""
+        name, value, kind = place.name, place.value, type(place.value)
+        if place.has_variables:
+            return [_Place(f"{name}.{key}", inner) for key, inner in value.items() if not _is_internal(key)]
+        if issubclass(kind, dict):
+            return [_Place(name, inner) for pair in dict.items(value) for inner in pair]
+        if kind in (list, tuple, set, frozenset, deque) or issubclass(kind, tuple):
+            return [_Place(name, inner) for inner in value]
+        if kind is CellType:
+            return [_Place(name, value.cell_contents)]
+        if kind is FunctionType and value.__module__ in self._modules:
+            cells = zip(value.__code__.co_freevars, value.__closure__ or (), strict=True)
+            return [_Place(f"{value.__module__}.{key}", cell) for key, cell in cells if not _equal(cell, CellType())]
+        if any(is_a(value, *holder) for holder in _HOLDERS):
+            return _inside_app(name, value)
+        owner = value if issubclass(kind, type) else kind
+        if kind is SimpleNamespace or (owner.__module__ in self._modules and not self._is_managed(owner, value)):
+            return [_Place(name, getattr(value, "__dict__", {}), True)]
+        return []
+
+    def _is_managed(self, owner: type, value: object) -> bool:
+        """A library keeps its own notes in the classes of forms, models and views, and in its subclasses' objects."""
+        bases = {base.__module__ for base in owner.__mro__} - self._modules.keys() - {"builtins", "abc", "typing"}
+        return bool(bases) and (owner is value or not hasattr(owner, "__fields__"))
+
+
+def may_forget(name: str) -> bool:
+    return name in os.environ.get("QUORATE_FORGET", "").split(",")
+
+
+def _inside_app(name: str, app: Any) -> list[_Place]:
+    """Its settings, its views with their closures, and what the project has hung on it."""
+    if not hasattr(app, "view_functions"):
+        views = tuple(getattr(route, "endpoint", None) for route in app.routes)
+        return [_Place(f"{name}.state", app.state._state, True), _Place(name, views)]
+    kinds = [kind for kind in type(app).__mro__ if kind.__module__.startswith(("flask.", "quart."))]
+    usual = {key for kind in kinds for key in (*vars(kind), *vars(kind)["__static_attributes__"])}
+    added = [_Place(f"{name}.{key}", value) for key, value in vars(app).items() if key not in usual]
+    settings = [_Place(f"{name}.config", app.config, True), _Place(name, tuple(app.jinja_env.globals.values()))]
+    return [*settings, _Place(name, app.view_functions), *added]
+
+
+def _is_internal(key: object) -> bool:
+    return str(key).startswith("__")
+
+
+def _copy(value: Any) -> Any:
+    if type(value) is CellType:
+        return CellType(value.cell_contents)
+    return next((kind for kind in _MUTABLE if isinstance(value, kind)), dict)(value)
+
+
+def _equal(one: object, other: object) -> bool:
+    with contextlib.suppress(Exception):  # an array has no truth value
+        return bool(one == other)
+    return False
+
+
+def _is_table(value: object) -> bool:
+    return is_a(value, "numpy", "ndarray") or is_a(value, "pandas.core.generic", "NDFrame")
+
+
+def _content(value: Any) -> object:
+    """What is not known to be equal in two imports gets an object that equals nothing."""
+    kind = type(value)
+    if kind in (*_SCALARS, bool) or kind.__module__ in ("datetime", "decimal", "uuid"):
+        return value
+    if issubclass(kind, (*_MUTABLE, tuple)):
+        return len(value)
+    if _is_table(value):
+        return pickle.dumps(value)
+    if kind.__name__ in ("Row", "RowMapping"):
+        return repr(dict(value) if hasattr(kind, "keys") else value)
+    is_model = hasattr(kind, "_sa_class_manager") or hasattr(kind, "DoesNotExist") or hasattr(kind, "fit")
+    if is_model or kind.__name__ == "QuerySet" or (kind is _lru_cache_wrapper and value.cache_info().currsize):
+        return object()
+    return kind.__name__
+
+
+def _changes(place: _Place, copy: Any) -> list[Change]:
+    if type(copy) is CellType:
+        pairs = [(place.name, copy.cell_contents, place.value.cell_contents)]
+    elif place.has_variables:
+        pairs = [
+            (f"{place.name}.{key}", copy.get(key), new) for key, new in place.value.items() if not _is_internal(key)
+        ]
+    else:
+        return [Change(place.name, "in place")]
+    return [
+        Change(name, "filled" if old is None or type(old) is bool else "assigned")
+        for name, old, new in pairs
+        if old is not new and (issubclass(type(new), _DATA) or type(new) is type(old)) and not _equal(old, new)
+    ]
