@@ -80,6 +80,7 @@ COMMANDS: dict[str, list[Command]] = {
             "tenant", "cli.access.tenant", "Share your node with groups of people who do not see each other's jobs."
         ),
         Command("token", "cli.access.token", "Let a program without a key use the node."),
+        Command("team", "cli.team", "Share a job within your tenant, comment on it, and run a changed copy."),
         Command("grant", "cli.grants", "Let another person open a result, or use a job, a blob or a function."),
         Command(
             "credential",

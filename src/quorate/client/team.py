@@ -157,7 +157,7 @@ class TeamClient:
 
     async def _post(self, kind: PostKind, job: JobId, subject: bytes, content: bytes, nonce: bytes) -> None:
         network, author, _ = self._client.parties
-        post = JobPost(network, job, author, kind, subject, content, Millis(wall_clock.now_ms()), nonce)
+        post = JobPost(network, Digest(job), author, kind, subject, content, Millis(wall_clock.now_ms()), nonce)
         signature = self._identity.sign(POST_DOMAIN, network, value_digest(post))
         await self._api.ask(job_posts.add_post, SignedPost(post, self._identity.bundle, signature))
 

@@ -9,7 +9,7 @@ from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import verify
 from quorate.errors import AboveCap, InvalidField
 from quorate.model.job_posts import COLLEAGUES_MAX, POST_DOMAIN, POSTS_MAX, JobPost, JobThread, SignedPost
-from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, JobId, NodeId
+from quorate.model.units import CLOCK_SKEW_MS_MAX, DIGEST_BYTES, Digest, JobId, NodeId
 from quorate.node.access.grants import GrantBook
 from quorate.node.access.tenant_registry import Registry
 from quorate.node.node import Node
@@ -42,7 +42,7 @@ class PostBook:
             self._require_fitting(caller, post)
             self._rows.put(_POST, key, pack(signed))
             for job in post.jobs:
-                self._rows.put(_THREAD, job, pack([*self._keys(job), key]))
+                self._rows.put(_THREAD, job, b"".join([*self._keys(job), key]))
             expiry = self._node.expiry_index
             expiry.use([(_POST, key), *((_THREAD, job) for job in post.jobs)], expiry.usual_days)
         await self._registry.saved()
@@ -66,8 +66,8 @@ class PostBook:
             raise AboveCap("this job has too many", field="posts", limit=limit, fix="go on at a newer job")
 
     def _keys(self, job: bytes) -> list[bytes]:
-        row = self._rows.load(_THREAD, job)
-        return unpack(row, list[bytes]) if row else []
+        row = self._rows.load(_THREAD, job) or b""
+        return [row[start : start + DIGEST_BYTES] for start in range(0, len(row), DIGEST_BYTES)]
 
     def _people(self, caller: Caller) -> Collection[NodeId]:
         tenant = self._registry.gate.tenants.get(caller.space)
