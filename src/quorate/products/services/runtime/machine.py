@@ -289,7 +289,8 @@ class AppMachine(WasmtimeEngine):
         output, is_python = bytes(visit.session.streams.output), self._image is not None
         if ended.status is not RunStatus.SUCCESS or (is_python and visit.session.ending):
             status = RunStatus.MEMORY_LIMIT if self.memory.refused and ended.exit_code else ended.status
-            raise GuestStopped(status, exit_code=ended.exit_code)
+            has_reason = self._release.edition > 1 and visit.session.ending and status is not RunStatus.NOT_GIVEN
+            raise GuestStopped(status, visit.session.hint if has_reason else "", ended.exit_code)
         if is_python and output.startswith(b"\0"):
             raise AppFailed(" ".join(output[1:400].decode(errors="replace").splitlines()))
         return output

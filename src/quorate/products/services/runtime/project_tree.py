@@ -6,10 +6,12 @@
 from __future__ import annotations
 
 import posixpath
+import re
 from itertools import chain, islice
 
 from quorate.execute.wasm.wasi.abi import CallRefused, Errno
 from quorate.execute.wasm.wasi.inodes import FolderInode, Inode
+from quorate.execute.wasm.wasi.meter import NAME_FUEL
 from quorate.execute.wasm.wasi.tree import AnyInode, PathEnd
 from quorate.model.service_release import FolderItem
 from quorate.products.services.runtime import overlay
@@ -21,9 +23,10 @@ from quorate.products.services.runtime.state import PieceFile
 
 CONFLICTS_TOLD = 8
 _INSTANCE = b"instance"
+_PLAIN_PATH = re.compile(rb"app/(\.?[^./][^/]{0,200})")
 _SQLITE_HEAD = b"SQLite format 3\0"
-_UNLISTED = CODE_FOLDERS | {b".quorate"}
-"""The harness keeps its notes in the last one."""
+_UNLISTED = (*CODE_FOLDERS, b".quorate-")
+"""The beginnings of names that the project does not have on its author's disk."""
 
 
 class ProjectTree(RequestTree):
@@ -40,6 +43,9 @@ class ProjectTree(RequestTree):
             if start is self._state_view and path != b".":
                 start = self.app
             return super().find(start, path, follow)
+        if plain := _PLAIN_PATH.fullmatch(path):  # SQLite asks for such paths several times in each statement
+            self._meter.pay(2 * NAME_FUEL)
+            return PathEnd(self.app, plain[1], self.app.entries.get(plain[1]), False)
         top, _, inner = posixpath.normpath(path).partition(b"/")
         if top not in (b"app", b"state"):
             self._prepare([top, inner])
@@ -51,7 +57,7 @@ class ProjectTree(RequestTree):
         if folder is self._state_view:
             kept = overlay.difference(self._reader, self.app, self._shipped)
             return [entry for entry in self.listed(self.app) if entry[0] in kept]
-        return [entry for entry in super().listed(folder) if entry[0] not in _UNLISTED or folder.fixed]
+        return [entry for entry in super().listed(folder) if not entry[0].startswith(_UNLISTED) or folder.fixed]
 
     def add(self, end: PathEnd, inode: AnyInode) -> AnyInode:
         if end.inode is None and (end.name == REMOVED or end.name in CODE_FOLDERS):

@@ -1,0 +1,227 @@
+"""What a member gives a Python app of edition 2: one tree of files, SQLite on it, and password hashes."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+import random
+import sqlite3
+from collections.abc import Iterator
+
+import pytest
+from msgspec.structs import replace
+from tests.support.apps import NO_STATE, wasi_release, web_call
+from tests.support.long_mode import seeds
+from tests.support.runtimes import SHELF, needs_runtime
+
+from quorate.execute.engine import Limits, Task
+from quorate.execute.pool.placement import PoolSettings
+from quorate.execute.wasm.linear_memory import LinearMemories
+from quorate.execute.wasm.wasi.abi import CallRefused
+from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode
+from quorate.execute.wasm.wasi.meter import FuelMeter, GuestStopped
+from quorate.execute.wasm.wasi.tree import FileTree
+from quorate.hosting.merkle_dag import HeldPieces, files_under, put_folder
+from quorate.model.units import MIB, Digest
+from quorate.model.workspace import RunFile
+from quorate.products.services.client.harness_files import harness_files
+from quorate.products.services.client.release_builder import packed
+from quorate.products.services.runtime.password_hashes import REQUEST, HashDevice
+from quorate.products.services.runtime.prepared_releases import AppStore
+from quorate.products.services.runtime.project_tree import ProjectTree
+from quorate.products.services.runtime.runner_interface import AppState
+from quorate.products.services.runtime.workers import JailedApps
+
+APP = b"""
+import hashlib, os, sqlite3
+sqlite3.connect("/tmp/seeded").execute("SELECT random()").connection.close()
+os.remove("/tmp/seeded")
+def app(environ, respond):
+    exec(environ["wsgi.input"].read(), dict(globals()))
+    respond("200 OK", [])
+    return []
+"""
+RELEASE, PIECES = wasi_release(edition=2)
+
+
+def meter() -> FuelMeter:
+    memory = LinearMemories()
+    memory.begin(16 * MIB, 0)
+    return FuelMeter(Task(id=b"", module=b"", digest=Digest(b""), limits=Limits(fuel=5 * 10**9)), memory)
+
+
+def tree_of(shipped: dict[str, bytes], state: AppState = NO_STATE) -> ProjectTree:
+    return ProjectTree(meter(), PIECES, replace(RELEASE, files=put_folder(PIECES, shipped)[0]), state, ())
+
+
+def change(tree: FileTree, verb: str, path: str, other: str = "") -> str:
+    """The name of the error, if any."""
+    try:
+        end = tree.find(tree.root, path.encode(), False)
+        if verb == "write":
+            file = end.inode if isinstance(end.inode, FileInode) else tree.add(end, FileInode())
+            file.require_changeable()
+            file.write(meter(), 0, other.encode())
+            tree.changed = True
+        elif verb == "mkdir":
+            tree.add(end, FolderInode())
+        elif verb == "remove":
+            tree.remove(end)
+        else:
+            tree.move(end, tree.find(tree.root, other.encode(), False))
+    except CallRefused as refusal:
+        return refusal.errno.name
+    return ""
+
+
+def seen(tree: FileTree, path: str = "app"):
+    inode = tree.find(tree.root, path.encode(), False).existing()
+    if isinstance(inode, FileInode):
+        return inode.read(0, inode.size)
+    return {name.decode(): seen(tree, f"{path}/{name.decode()}") for name, _ in tree.listed(inode)}
+
+
+@pytest.mark.parametrize("seed", seeds(3))
+def test_requests_see_what_a_plain_folder_would_hold(seed: int) -> None:
+    draw, shipped = random.Random(seed), {"a/a/a": b"1", "a/b": b"2", "b/a": b"3", "b/c/b": b"", "c": b"4"}
+    for _ in range(10):
+        plain, state = FileTree(meter(), [RunFile(f"app/{path}", data) for path, data in shipped.items()], ()), NO_STATE
+        for _ in range(25):
+            tree = tree_of(shipped, state)
+            for verb in draw.choices(("write", "mkdir", "remove", "move", "move"), k=draw.randint(1, 4)):
+                paths = ["/".join(["app", *draw.choices("abc", k=draw.randint(1, 3))]) for _ in range(2)]
+                assert change(tree, verb, *paths) == change(plain, verb, *paths)
+            state = tree.saved()
+            after = tree_of(shipped, state)
+            assert seen(after) == seen(plain)
+            after.changed = True
+            assert after.saved() == state
+
+
+def test_a_new_version_brings_its_code_and_is_told_what_the_state_hides() -> None:
+    tree = tree_of({"app.py": b"1", "static/a.css": b"1", "data": b"1", "gone": b"1"})
+    assert change(tree, "write", "app/app.py") == change(tree, "remove", "state/app.py") == "ROFS"
+    assert change(tree, "mkdir", "app/__pycache__") == change(tree, "mkdir", "app/.quorate-removed") == "PERM"
+    for path in ("app/static/upload", "state/data", "app/new.py"):
+        change(tree, "write", path, "own")
+    change(tree, "remove", "app/gone")
+    tree = tree_of(dict.fromkeys(("app.py", "static/a.css", "data", "gone", "new.py"), b"2"), tree.saved())
+    assert seen(tree) == {"app.py": b"2", "new.py": b"2", "data": b"own", "static": {"a.css": b"2", "upload": b"own"}}
+    assert tree.conflicts() == [
+        "the shipped data is not used, because the app has written its own",
+        "the shipped gone is not used, because the app has removed it",
+        "the shipped new.py hides the one that the app has written",
+    ]
+    change(tree, "write", "app/data", "new")
+    assert seen(tree_of({}, tree.saved()))["new.py"] == b"own"
+
+
+def test_a_state_of_edition_1_keeps_its_paths() -> None:
+    state = AppState(*put_folder(PIECES, {"blog.db": b"old"}))
+    for shipped in ({"app.py": b""}, {"instance/blog.db": b"from the laptop"}):
+        tree = tree_of(shipped, state)
+        assert seen(tree, "state") == {"blog.db": b"old"}
+        assert seen(tree, "app/instance/blog.db") == b"old"
+        assert change(tree, "write", "app/instance/blog.db", "new") == change(tree, "write", "app/instance/key") == ""
+        assert [path for path, _ in files_under(PIECES, tree.saved().folder)] == ["blog.db", "instance/key"]
+    assert "the shipped instance/blog.db is not used" in tree.conflicts()[0]
+
+
+def test_only_the_state_counts_towards_its_limit() -> None:
+    tree = tree_of({"media/large": bytes(2 * MIB)})
+    change(tree, "write", "app/media/small", "x")
+    assert tree.saved().size_bytes < 1_000
+    change(tree, "write", "app/media/large", "x")
+    with pytest.raises(GuestStopped):
+        tree.saved()
+
+
+@pytest.mark.parametrize(
+    ("fields", "why"),
+    [
+        ((b"sha256", 2**31 - 1, 0, 0, 32, 0), "raise --fuel"),
+        ((b"sha1", 10**6, 0, 0, 60_000, 0), "raise --fuel"),
+        ((b"scrypt", 2, 1, 400_000, 60_000, 0), "raise --fuel"),
+        ((b"scrypt", 2**18, 8, 1, 64, 0), "lower its n"),
+        ((b"scrypt", 2**16, 1, 1, 64, 0), "INVAL"),
+        ((b"scrypt", 3, 8, 1, 64, 0), "INVAL"),
+        ((b"scrypt", 4, 8, 0, 64, 0), "INVAL"),
+        ((b"md4", 1, 0, 0, 16, 0), "INVAL"),
+        ((b"sha1", 1, 0, 0, 0, 0), "INVAL"),
+        ((b"sha1", 1, 0, 0, 20, 1), "INVAL"),
+    ],
+)
+def test_a_hash_is_refused_before_any_work(fields: tuple, why: str) -> None:
+    with pytest.raises((GuestStopped, CallRefused)) as refusal:
+        HashDevice().write(meter(), 0, REQUEST.pack(*fields))
+    assert why in repr(refusal.value)
+
+
+@pytest.fixture(scope="module")
+def run(tmp_path_factory: pytest.TempPathFactory) -> Iterator:
+    """Runs each source as one request in a real worker, and gives what they have printed."""
+    needs_runtime("python")
+    folder, pieces = tmp_path_factory.mktemp("project"), HeldPieces()
+    (folder / "app.py").write_bytes(APP)
+    release = packed(folder / "app.py").release
+    for mode in ("delete", "wal"):
+        with contextlib.closing(sqlite3.connect(folder / f"{mode}.db")) as database:
+            database.executescript(f"PRAGMA journal_mode={mode}; CREATE TABLE t(a); INSERT INTO t VALUES (1), (2), (3)")
+            files = {f"data/{path.name}": path.read_bytes() for path in folder.glob("*.db*")}
+    release = replace(release, files=put_folder(pieces, files | harness_files() | {"app.py": APP})[0], edition=2)
+    runner = JailedApps(AppStore(PoolSettings(), SHELF, None), is_alone=True)
+
+    def printed(*sources: str) -> list[str]:
+        calls = [web_call(body=source.encode(), number=number) for number, source in enumerate(sources)]
+        return [end.log.decode().strip() for end in loop.run(runner.run(release, NO_STATE, calls, pieces))]
+
+    with asyncio.Runner() as loop:
+        yield printed
+        loop.run(runner.close())
+
+
+@pytest.mark.parametrize("name", ["delete.db", "wal.db"])
+def test_sqlite_opens_a_shipped_file_by_any_path(run, name: str) -> None:
+    paths = (f"file:/app/data/{name}?mode=ro", f"data/{name}", f"/state/data/../data/{name}", f"file:data/{name}")
+    reads = [f"print(*sqlite3.connect({one!r}, uri=True).execute('SELECT sum(a) FROM t'))" for one in paths]
+    write = f"sqlite3.connect('/app/data/{name}').executescript('PRAGMA journal_mode=WAL; INSERT INTO t VALUES (4)')"
+    assert run(*reads, write, *reads) == ["(6,)"] * 4 + [""] + ["(10,)"] * 4
+
+
+def test_connections_share_a_database_as_on_a_disk(run) -> None:
+    both = "a, b = (sqlite3.connect('data/delete.db') for _ in 'ab')\n"
+    insert, count = "a.execute('INSERT INTO t VALUES (4)')\n", "print(*b.execute('SELECT count(*) FROM t'), end='')\n"
+    beside, second_writer, left_open, after = run(
+        both + insert + count + "a.commit()\n" + count,
+        both + insert + "b.execute('DELETE FROM t'); b.commit()",
+        both + "a.execute('UPDATE t SET a = zeroblob(900000)'); os.kept = a",
+        both + "print(*b.execute('SELECT sum(a) FROM t'), *b.execute('PRAGMA integrity_check'))",
+    )
+    assert (beside, left_open, after) == ("(3,)(4,)", "", "(10,) ('ok',)")
+    assert "the database is locked" in second_writer
+
+
+def test_sqlite_draws_new_numbers_in_each_request(run) -> None:
+    source = "print(*sqlite3.connect('a.db').execute('SELECT random(), hex(randomblob(8))').fetchone())"
+    assert len(set(" ".join(run(source, source)).split())) == 4
+    assert run(source) == run(source)
+
+
+def test_an_upload_is_never_imported(run) -> None:
+    source = "import importlib.util as util, importlib; importlib.invalidate_caches(); print(util.find_spec('upload'))"
+    assert run("open('upload.py', 'w').close()", source) == ["", "None"]
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        "pbkdf2_hmac('sha256', b'secret', b'salt', 1_000_000)",
+        "pbkdf2_hmac('SHA512', bytearray(200), b'', 3, 100)",
+        "pbkdf2_hmac('sha3_256', b'', b'salt', 3, 40)",
+        "scrypt(b'secret', salt=b'salt', n=2**15, r=8, p=1, maxmem=132 * 2**18)",
+        "scrypt(b'', salt=b'', n=2, r=1, p=3, dklen=5)",
+    ],
+)
+def test_password_hashes_equal_those_of_native_python(run, call: str) -> None:
+    assert run(f"print(hashlib.{call}.hex())") == [eval(call, vars(hashlib).copy()).hex()]
