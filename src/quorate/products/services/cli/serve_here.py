@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from quorate.cli import foreground, render
 from quorate.cli.global_options import OutputOptions
+from quorate.client.drafting.python.import_paths import package_root
 from quorate.errors import PortTaken, UserError
 from quorate.node.config import GATEWAY_PORT, home_folder
 from quorate.node.deployment.tcp_listener import listen_tcp
@@ -32,7 +33,7 @@ if TYPE_CHECKING:
 POLL_S = 0.3
 WATCHED_MAX = 20_000
 UNWATCHED = ("__pycache__", "node_modules", "target", "venv")
-USUAL_NAMES = ("", "app", "main", "src", "wsgi")
+USUAL_NAMES = ("", "app", "asgi", "init", "main", "manage", "src", "wsgi")
 OWN_HOSTS = ("localhost", "127.0.0.1")
 
 
@@ -69,7 +70,7 @@ async def serve_here(target: str, name: str, version: VersionOptions, port: int 
 
 def name_for(target: str) -> str:
     """The name chooses the state and the cookies. So `shop/app.py` and `blog/app.py` must not get the same."""
-    path = Path(os.path.abspath(target.partition(".py:")[0]))
+    path = Path(os.path.abspath(target if os.path.exists(target) else target.partition(":")[0]))
     labels = (re.sub("[^a-z0-9]+", "-", one.lower())[:63].strip("-") for one in (path.stem, *path.parent.parts[::-1]))
     return next((label for label in labels if label not in USUAL_NAMES), "app")
 
@@ -106,8 +107,8 @@ async def _watch(
 
 def _marks(target: str, options: PackOptions) -> set[tuple[str, int, int]]:
     """Path, time and size of the files that may belong to the app."""
-    first = Path(target)
-    roots = [str(first if first.is_dir() else first.parent)]
+    first = Path(os.path.abspath(target if os.path.exists(target) else target.partition(":")[0]))
+    roots = [str(package_root(first / "_" if first.is_dir() else first))]
     roots += [os.fspath(one).rpartition("=")[2] for one in options.files]
     marks = set[tuple[str, int, int]]()
     for path in (path for root in roots for path in islice(_files(root), WATCHED_MAX)):

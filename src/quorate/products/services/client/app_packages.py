@@ -11,7 +11,6 @@ import re
 from collections.abc import Callable, Collection
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from itertools import chain
 
 from packaging.requirements import Requirement
 from packaging.specifiers import Specifier
@@ -32,6 +31,7 @@ from quorate.execute.runtimes.published import PublishedRuntime
 WHOLE_LIST_MAX = 40
 """Frameworks import much by name, so a list travels whole. Of a longer one, only what the code mentions does."""
 DOWNLOADS_AT_ONCE = 4
+_FRAMEWORKS = {"django", "flask", "quart", "starlette"}
 _WEB_MODULES = """
     aiofiles aiosqlite alembic bleach bottle crispy_bootstrap4 crispy_bootstrap5 dj_database_url django
     django_extensions falcon fastapi flask flask_admin flask_babel flask_bcrypt flask_caching flask_ckeditor flask_cors
@@ -81,6 +81,8 @@ OLDEST = {
 }
 """An older version gives way to this one, for the sake of the runtime's Python or of another one here. The newest
 would lack names that an old app imports."""
+LAST_PURE = {"jsonschema": "4.17.3"}
+"""Later versions need compiled code. Many libraries for APIs import this one."""
 _NO_PASSWORDS = "hash passwords with scrypt or PBKDF2, as werkzeug.security and Django do"
 _FIXES = {
     "bcrypt|argon2": _NO_PASSWORDS,
@@ -141,7 +143,7 @@ class AppPackages:
         others = [one for one in names if not _TOOLS.fullmatch(one)]
         whole = project.required if len(others) <= WHOLE_LIST_MAX else ()
         used = {one for one in others if one in whole or one.replace("-", "_") in words}
-        families = {module.partition("_")[0] for module in modules} & {"django", "flask", "quart", "starlette"}
+        families = {module.partition("_")[0] for module in modules} & _FRAMEWORKS
         plugins = (_PLUGINS.fullmatch(one) for one in others if families and not whole)
         used |= {one[0] for one in plugins if one and one[1] in (None, *families)}
         return sorted(imported | used, key=lambda one: (one not in families, one not in imported, one))
@@ -150,7 +152,7 @@ class AppPackages:
         self._taken, self.refused = [], {}
         with ThreadPoolExecutor(DOWNLOADS_AT_ONCE) as pool:
             list(pool.map(self._download, listed))
-        for name in listed:
+        for name in (*(name for name in known.values() if name in _FRAMEWORKS), *listed):
             self._take(name)
         for module, name in known.items():
             if not any(module in package.modules for package in self._chosen.values()):
@@ -172,9 +174,7 @@ class AppPackages:
                 self._chosen = resolved(self._wanting([*self._taken, name]), self._runtime, supply)
             except MissingPackage as fault:
                 self.refused.setdefault(name, fault)
-                named = (one for one in re.findall(r"[\w-]+", fault.message) if one not in self._runtime.packages)
-                capped = [one for one in named if any(map(_is_cap, chain(*(n.specifier for n in self._bounds(one)))))]
-                if not capped:
+                if not (capped := self._caps_behind(fault)):
                     self._loosened = before
                     return
                 self._loosened.add(min(capped, key=lambda one: one in OLDEST))
@@ -182,6 +182,12 @@ class AppPackages:
                 self.refused.pop(name, None)
                 self._taken.append(name)
                 return
+
+    def _caps_behind(self, fault: MissingPackage) -> list[str]:
+        """A newer version of a package may have a pure wheel, but it hardly does without a compiled one."""
+        named = re.findall(r"([\w-]+)(?:, which)? is compiled", fault.message) or re.findall(r"[\w-]+", fault.message)
+        named = [one for one in named if one not in self._runtime.packages and one not in self._loosened]
+        return [one for one in named if any(_is_cap(bound) for need in self._bounds(one) for bound in need.specifier)]
 
     def _wanting(self, names: list[str]) -> Package:
         needs = (need for name in names for need in self._bounds(name) or [Requirement(name)])
@@ -209,6 +215,8 @@ class AppPackages:
         if name in self._loosened:
             lowest = (bound.version.removesuffix(".*") for bound in bounds if bound.operator in ("==", "~=", ">=", ">"))
             bounds = [Specifier(f">={Version(version).public}") for version in lowest]
+        if name in LAST_PURE:
+            bounds = [Specifier(f"=={LAST_PURE[name]}")]
         return [Requirement(f"{name}[{extras}]{','.join(map(str, bounds))}")] if needs or bounds else []
 
     def _copy(self, name: str) -> Package | None:

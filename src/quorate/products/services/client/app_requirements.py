@@ -19,7 +19,7 @@ from quorate.client.drafting.python.source_analysis import parsed
 from quorate.errors import BadScript
 
 _LISTS = (
-    *("requirements.txt", "Requirements.txt", "requirement.txt", "requirements.in"),
+    *("requirements.txt", "Requirements.txt", "requirement.txt", "requirements.in", "requirements"),
     *(f"requirements/{name}.txt" for name in ("production", "prod", "base", "common")),
 )
 _FIX = "write one package on each line, as flask>=3"
@@ -64,7 +64,7 @@ def _read_pipfile(project: Project, path: Path) -> None:
             bounds = f" @ {address}" if address else table.get("version", "").removeprefix("*")
             _add(project, f"{name}[{','.join(table.get('extras', ()))}]{bounds}")
         if os.path.isfile(path := path.with_suffix(".lock")):
-            for name, locked in json.loads(project.text(path)).get("default", {}).items():
+            for name, locked in json.loads(project.text(path) or "{}").get("default", {}).items():
                 project.constraints[normalised(name)] = [name + locked.get("version", "")]
     except (ValueError, TypeError, AttributeError, RecursionError) as fault:
         project.faults.append((path, str(fault).partition("\n")[0]))

@@ -64,11 +64,10 @@ def python_app(
     environment = (f"PYTHONPATH={place.base.name}",) if place.base != place.root else ()
     if place.settings is None:
         return PythonApp(entry, sources.files, files, migrate, environment)
+    both = f"{DJANGO}:migrate({migrate!a})" if migrate else f"{DJANGO}:migrate"
     is_chosen = place.expression and b"DJANGO_SETTINGS_MODULE" in python_source(place.file)
     arguments = (entry if place.expression else "", "" if is_chosen else place.settings)
-    return PythonApp(
-        f"{DJANGO}:application{arguments!a}", sources.files, files, migrate or f"{DJANGO}:migrate", environment
-    )
+    return PythonApp(f"{DJANGO}:application{arguments!a}", sources.files, files, both, environment)
 
 
 def code_of(sources: dict[str, bytes]) -> str:

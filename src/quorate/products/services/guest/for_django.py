@@ -12,6 +12,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
+from . import migration
 from .failures import Unsupported
 
 TEMPLATES_MAX = 100
@@ -42,13 +43,16 @@ def application(entry: str, settings: str = "") -> Any:
     return app
 
 
-def migrate() -> None:
+def migrate(then: str = "") -> None:
+    """`then` is what --migrate names."""
     for alias in _django("db").connections:
         if not _django("conf").settings.DATABASES[alias]["ENGINE"].endswith("dummy"):
             _migrate(alias)
     _django("urls").get_resolver().check()
     if _django("apps").apps.is_installed("django.contrib.admin") or _PASSWORD in os.environ:
         _make_superuser()
+    if then:
+        migration.migrate(then, None, [])
     _django("db").connections.close_all()
 
 
