@@ -7,6 +7,7 @@ the Python code. `carried` is the frozen table of `model/frozen_sentences.py`; `
 from __future__ import annotations
 
 import json
+import re
 import textwrap
 from collections.abc import Iterator
 from pathlib import Path
@@ -14,10 +15,12 @@ from typing import Any
 
 from quorate.api.error_codes import TABLE
 from quorate.attestation import simulated, snp
+from quorate.client.drafting.python.starter import Start, mention_of, packed_sources, starter_file
 from quorate.errors import QuorateError
 from quorate.execute.kinds import KINDS
 from quorate.execute.runtimes.published import published
 from quorate.execute.wasm.wasi.abi import CALL_NEEDS
+from quorate.guest.starter import RECORD
 from quorate.model import contract
 from quorate.model.frozen_sentences import SENTENCES
 from quorate.model.program import TIER_LIMITS
@@ -68,6 +71,18 @@ def words() -> Form:
         "plan_cost": _picked(cost, *(name for name in vars(cost) if name.startswith("FUEL_OF_")))
         | _picked(schedule, "ELEMENT_BYTES", "COIN_ELEMENTS", "FOLD", "UNFOLDED_MAX", "BLOCK", "COMPARED_BITS_MIN"),
     }
+
+
+def starter() -> str:
+    """The starter of a script `main.py` that works in the root. The mentioned modules go between its halves."""
+    place = {"folder": "/", "home": "/tmp", "empty": [], "environment": {}}
+    file = starter_file(Start("main.py", ("",)), place, {"time_patterns": None, "processor_count": None}, ())
+    before, after = re.split(r"(?<='mentioned': )\[\]", file.content.decode())
+    mentions = [
+        {"module": module, "words": re.findall(r"(?:^|\|)(\w+)", mention_of(module).decode())}
+        for module in packed_sources(False)[2]
+    ]
+    return in_rows({"path": file.path, "record": RECORD, "mentions": mentions, "before": before, "after": after})
 
 
 def _carried(dial: str, *names: str) -> Form:
@@ -240,10 +255,12 @@ def texts() -> dict[Path, str]:
         TYPESCRIPT / "errors.ts": typescript_errors(),
         TYPESCRIPT / "description.ts": [f"export const DESCRIBED: unknown = {forms};"],
         TYPESCRIPT / "words.ts": [f"export const WORDS = {fixed};"],
+        TYPESCRIPT / "starter.ts": [f"export const STARTER = {starter()};"],
         GO.parent / "fault/kinds.go": go_kinds(),
         GO / "types.go": go_types(description),
     }
     data = {GO / "description.json": forms + "\n", GO / "words.json": go_words() + "\n"}
+    data[GO.parent / "starter.json"] = starter() + "\n"
     return data | {path: "\n".join((HEAD, "", *lines, "")) for path, lines in sources.items()}
 
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"regexp"
 	"slices"
-	"strings"
 
 	"quorate/fault"
 	"quorate/internal/crypto"
@@ -24,7 +23,8 @@ const (
 var trust = values.Proof{Method: "trust", Replicas: 1, OneIn: 1}
 
 // Draft is a job before it is sealed. Each method returns a new one. A mistake is reported by Submit or Quote. Unless
-// you say otherwise, a job is private, one provider runs it, and one job in ten is run again.
+// you say otherwise, a job is private, and three of four providers must agree. Where only three fit, all three must.
+// Where fewer do, one runs it, and one job in ten is run again.
 type Draft struct {
 	core      values.JobCore
 	code      []byte
@@ -59,7 +59,7 @@ func Python(script []byte, runtime string) Draft {
 		var least int64
 		d.core.Program, d.code, least = runtimeProgram(runtime)
 		d.core.Limits = values.JobLimits{MemoryBytes: max(least, 256*mebibyte), Fuel: 1e11, RunMs: 300_000}
-		d.workspace = values.Workspace{Name: scriptName, Files: []values.RunFile{{Path: scriptName, Content: script}}}
+		d.workspace = values.Workspace{Files: []values.RunFile{{Path: scriptName, Content: script}}}
 	})
 }
 
@@ -115,7 +115,7 @@ func (d Draft) Files(files map[string][]byte) Draft {
 	for path, content := range files {
 		d.workspace.Files = append(d.workspace.Files, values.RunFile{Path: path, Content: content})
 	}
-	slices.SortFunc(d.workspace.Files, func(a, b values.RunFile) int { return strings.Compare(a.Path, b.Path) })
+	slices.SortFunc(d.workspace.Files, byPath)
 	return d.with("files")
 }
 
@@ -155,6 +155,14 @@ func (d Draft) Trust() Draft { return d.Proof(trust) }
 func (d Draft) Proof(proof values.Proof) Draft {
 	d.core.Proof = proof
 	return d.with("proof")
+}
+
+// usualVotes has the votes of `quorate run`, the better one first. There are none if the proof is named or fixed.
+func (d Draft) usualVotes() []Draft {
+	if slices.Contains(d.chosen, "proof") || d.core.Call != nil || d.core.Program.Kind == "function" {
+		return nil
+	}
+	return []Draft{d.Proof(Quorum(4, 3)), d.Proof(Quorum(3, 3))}
 }
 
 // Limits hold for each run. A zero keeps the default.
@@ -231,6 +239,9 @@ func (d Draft) build(nowMs int64) (values.JobCore, []byte) {
 	usual := values.JobLimits{MemoryBytes: 64 * mebibyte, Fuel: 1e10, RunMs: 30_000, OutputBytes: mebibyte}
 	if core.Elements > 1 {
 		usual.Fuel, usual.OutputBytes = 1e9, min(mebibyte, values.ArrayOutputBytesMax/core.Elements)
+	}
+	if core.Program.Kind == "runtime" {
+		d.workspace = withStarter(d.workspace)
 	}
 	if len(d.workspace.Files)+len(d.workspace.Environment)+len(d.arguments)+len(core.Data) > 0 {
 		d.workspace.Name, core.InputMedia = cmp.Or(d.workspace.Name, "program"), runInput

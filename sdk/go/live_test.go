@@ -160,10 +160,26 @@ func TestADataSet(t *testing.T) {
 }
 
 func TestAPythonScript(t *testing.T) {
-	script := Python([]byte("open('out', 'w').write(open('in').read().upper())"), "python-small")
+	source := "import os, sys; open('out', 'w').write(open('/in').read().upper()); print(sys.maxsize, os.path.exists('no'))"
+	script := Python([]byte(source), "python-small")
 	result := must.Get(owner().run(script.Files(map[string][]byte{"in": []byte("go")}).Trust()))
-	equal(t, string(result.Runs[0].Files[0].Content), "GO")
+	equal(t, string(result.Files()["out"]), "GO")
+	equal(t, result.Text(), "9223372036854775807 False\n")
+	equal(t, len(result.Files()), 1)
 	owner().verified(t, result)
+}
+
+func TestTheUsualVoteIsTheLargestThatFits(t *testing.T) {
+	c, operators := owner(), []string{}
+	for _, offer := range must.Get(c.Quote(ctx, reverse)).Offers {
+		operators = append(operators, offer.Operator)
+	}
+	slices.Sort(operators)
+	for count, said := range map[int]string{4: " of 4 agree", 3: "3 of 3 agree", 2: "no vote"} {
+		result := must.Get(c.run(reverse.Demands(values.Demands{Operators: operators[:count]})))
+		equal(t, result.Voted, count > 2)
+		equal(t, strings.Contains(result.Vote, said), true)
+	}
 }
 
 func TestCancellingAndFailing(t *testing.T) {

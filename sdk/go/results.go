@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/hmac"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -21,6 +22,10 @@ type Result struct {
 	Outcome values.Outcome
 	// Runs has status, exit code, output and files of each input. An ordinary job has one.
 	Runs []values.ElementOutcome
+	// Voted reports whether several providers had to agree. The signed job says that, and not the node.
+	Voted bool
+	// Vote is "3 of 4 agree", or says that there was no vote.
+	Vote string
 }
 
 // OK reports whether every run succeeded.
@@ -39,6 +44,21 @@ func (r *Result) Bytes() (output []byte) {
 // Text is Bytes as a string. It may hold control characters.
 func (r *Result) Text() string { return string(r.Bytes()) }
 
+// Files are those that the program made or changed. In an array, each run has a folder with its number. The program chose
+// their paths, so check one before you write to it.
+func (r *Result) Files() map[string][]byte {
+	files := map[string][]byte{}
+	for at, run := range r.Runs {
+		for _, file := range run.Files {
+			if len(r.Runs) > 1 {
+				file.Path = fmt.Sprintf("%d/%s", at, file.Path)
+			}
+			files[file.Path] = file.Content
+		}
+	}
+	return files
+}
+
 // Call is the outcome of a call of a contract.
 func (r *Result) Call() (values.CallOutcome, error) {
 	return values.Decode[values.CallOutcome](r.Bytes())
@@ -48,6 +68,7 @@ func (r *Result) Call() (values.CallOutcome, error) {
 type knownJob struct {
 	id       values.Digest
 	elements int64
+	voted    bool
 	keys     *crypto.JobKeys
 }
 
@@ -67,6 +88,7 @@ func (c *Client) known(ctx context.Context, name string) (known knownJob, _ erro
 	if len(job.Core.Privacy) > 0 {
 		return known, fault.PolicyRefused.In("privacy", "this SDK opens no job on %v", job.Core.Privacy).WithFix("use Python")
 	}
+	known.voted = job.Core.Proof.Replicas > 1
 	if known.elements = job.Core.Elements; err == nil && job.Core.Private() {
 		known.keys, err = c.keys.keysOf(job, secrets)
 	}
@@ -94,19 +116,23 @@ func (c *Client) result(ctx context.Context, job knownJob, view values.JobView) 
 	if err != nil {
 		return nil, err
 	}
+	vote := "no vote: this is the word of one machine"
+	if job.voted {
+		vote = fmt.Sprintf("%d of %d agree", view.Agreed, int(view.Agreed)+len(view.Setbacks))
+	}
 	if job.elements > 1 {
 		all, err := values.Decode[values.ArrayOutcome](plain)
 		if err != nil || int64(len(all.Outcomes)) != job.elements {
 			return nil, cmp.Or[error](err, fault.MalformedBytes.In("result", "another number of elements"))
 		}
-		return &Result{outcome, all.Outcomes}, nil
+		return &Result{outcome, withoutRecord(all.Outcomes...), job.voted, vote}, nil
 	}
 	one, err := values.Decode[values.Output](plain)
 	if err != nil {
 		return nil, err
 	}
 	run := values.ElementOutcome{Status: one.Status, ExitCode: one.ExitCode, Output: one.Stdout, Files: one.Files}
-	return &Result{outcome, []values.ElementOutcome{run}}, nil
+	return &Result{outcome, withoutRecord(run), job.voted, vote}, nil
 }
 
 // Logs is what the program wrote to standard error, as the members agreed. It may hold control characters.

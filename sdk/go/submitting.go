@@ -2,6 +2,7 @@ package quorate
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -28,9 +29,24 @@ func (c *Client) built(draft Draft) (values.JobCore, []byte) {
 	return core, input
 }
 
+// withUsualVote lets only a refusal take the vote away, and never a node that is busy or gone.
+func (c *Client) withUsualVote(ctx context.Context, draft Draft) (Draft, error) {
+	for _, voted := range draft.usualVotes() {
+		quote, err := c.Quote(ctx, voted)
+		if quote.Error == "" && !errors.Is(err, fault.AboveCap) && !errors.Is(err, fault.PolicyRefused) {
+			return voted, err
+		}
+	}
+	return draft, nil
+}
+
 // Quote has the price, who can read what, and the odds of a wrong result if a fifth of the operators collude. The input
 // is not sent.
 func (c *Client) Quote(ctx context.Context, draft Draft) (values.Quote, error) {
+	draft, err := c.withUsualVote(ctx, draft)
+	if err != nil {
+		return values.Quote{}, err
+	}
 	request := values.QuoteRequest{ColludersPerMille: colludersPerMille}
 	if err := must.Try(func() { request.Core, _ = c.built(draft) }); err != nil {
 		return values.Quote{}, err
@@ -41,7 +57,7 @@ func (c *Client) Quote(ctx context.Context, draft Draft) (values.Quote, error) {
 // Submit seals, signs and sends a job. It returns the id once the node no longer needs this client. If the job may have
 // reached the node, the id comes with an error too.
 func (c *Client) Submit(ctx context.Context, draft Draft) (string, error) {
-	prepared, err := c.Prepare(draft)
+	prepared, err := c.prepare(ctx, draft)
 	if err == nil && draft.core.Program.Kind == "function" {
 		err = c.requireSold(ctx, draft)
 	}
@@ -51,8 +67,16 @@ func (c *Client) Submit(ctx context.Context, draft Draft) (string, error) {
 	return prepared.ID.String(), c.Send(ctx, prepared)
 }
 
-// Prepare is the first half of Submit, for programs that note the id before anything is paid.
-func (c *Client) Prepare(draft Draft) (made Prepared, err error) {
+// Prepare is the first half of Submit, for programs that note the id before anything is paid. If the draft names no
+// proof, it asks the node how many providers fit.
+func (c *Client) Prepare(draft Draft) (Prepared, error) {
+	return c.prepare(context.Background(), draft)
+}
+
+func (c *Client) prepare(ctx context.Context, draft Draft) (made Prepared, err error) {
+	if draft, err = c.withUsualVote(ctx, draft); err != nil {
+		return made, err
+	}
 	var vault *crypto.Vault
 	if draft.core.Private() {
 		if vault, err = c.keys.vault(); err != nil {

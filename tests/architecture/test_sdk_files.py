@@ -25,6 +25,8 @@ def test_the_lock_of_npm_has_hashes_and_no_addresses() -> None:
 
 def test_the_example_has_the_guest_of_the_repository() -> None:
     assert (SDK / "example/reverse.wasm").read_bytes() == (ROOT / "examples/guests/reverse.wasm").read_bytes()
+    for name in ("sales.py", "sales.csv"):
+        assert (SDK / "example" / name).read_bytes() == (ROOT / "examples/sales" / name).read_bytes()
 
 
 def test_every_package_has_the_licence() -> None:

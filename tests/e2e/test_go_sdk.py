@@ -110,8 +110,8 @@ def test_the_readme_word_for_word(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setenv(name, run(f"go env {name}").strip())
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
     (shown,) = (block.text for block in blocks((SDK / "README.md").read_text()) if block.kind == "go")
-    assert shown in (SDK / "example/main.go").read_text().replace("\t", "")
-    with homes() as home:
+    assert shown in (SDK / "example/main.go").read_text().replace("\n\t", "\n")
+    with runtimes_visible("python-small"), homes() as home:
         monkeypatch.setenv("XDG_CONFIG_HOME", os.environ.get("XDG_CONFIG_HOME") or str(Path.home() / ".config"))
         run_document(
             SDK / "README.md", ROOT, os.environ | {"HOME": str(home), "QUORATE_HOME": str(home / "q")}, frozenset()

@@ -139,6 +139,10 @@ def test_arrays_arguments_the_live_log_and_cancelling(network: Network) -> None:
     assert told == {"sums": ["4;6\n", "5;6\n"], "live": "hello"}
 
 
+def test_a_job_that_names_no_proof_gets_the_largest_vote_that_fits(network: Network) -> None:
+    assert in_node("stories", "usualVote", {"home": network.home, "program": PROGRAM}) == [[4, 3], [3, 3], [1, 1]]
+
+
 def test_a_data_set_is_sent_read_and_removed(network: Network) -> None:
     given = {"program": wat2wasm(PEEK).hex(), "input": (peek("a", 0, 9) + peek("b/long", 4 * 2**20, 9)).hex()}
     assert in_node("stories", "dataSet", {"home": network.home, **given}) == "firstthe end"
@@ -272,8 +276,8 @@ def test_the_readme_word_for_word_with_the_packed_package(monkeypatch: pytest.Mo
     monkeypatch.setenv("npm_config_audit", "false")
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
     scripts = [block.text for block in blocks((SDK / "README.md").read_text()) if block.kind == "js"]
-    assert scripts[0].strip() == (SDK / "example/reverse.mjs").read_text().strip()
-    with homes() as home:
+    assert scripts[0].strip() == (SDK / "example/sales.mjs").read_text().strip()
+    with runtimes_visible("python-small"), homes() as home:
         monkeypatch.setenv("HOME", str(home))
         monkeypatch.setenv("QUORATE_HOME", str(home / "q"))
         checkout, folder, down = home / "checkout", home / "first-job", "quorate localnet down"

@@ -1,4 +1,4 @@
-// Runs a WebAssembly module on a private input, and verifies the receipt: go run . MODULE INPUT
+// Runs sales.py on sales.csv, saves the table that it makes, and verifies the receipt.
 package main
 
 import (
@@ -12,13 +12,18 @@ import (
 )
 
 func main() {
-	if len(os.Args) != 3 {
-		log.Fatal("give a module and an input")
-	}
-	ctx, program, data := context.Background(), must(os.ReadFile(os.Args[1])), must(os.ReadFile(os.Args[2]))
+	ctx := context.Background()
 	q := must(quorate.Connect(ctx, quorate.Options{}))
-	id := must(q.Submit(ctx, quorate.Job(program).PrivateInput(data).Replicas(3)))
-	fmt.Println(must(q.Wait(ctx, id)).Text())
+	script := quorate.Python(must(os.ReadFile("sales.py")), "python-small")
+	id := must(q.Submit(ctx, script.Files(map[string][]byte{"sales.csv": must(os.ReadFile("sales.csv"))})))
+	result := must(q.Wait(ctx, id))
+	if !result.OK() {
+		log.Fatalf("%s: %s", result.Runs[0].Status, must(q.Logs(ctx, id)))
+	}
+	fmt.Println(result.Text() + result.Vote)
+	if err := os.WriteFile("by_region.csv", result.Files()["by_region.csv"], 0o600); err != nil {
+		log.Fatal(err)
+	}
 	fmt.Println(receipt.Verify(must(q.Receipt(ctx, id)), receipt.Pins{Network: q.Network}).Line)
 }
 

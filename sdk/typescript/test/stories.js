@@ -60,6 +60,21 @@ export async function dataSet({ home, program, input }) {
 
 const runner = (q) => async (draft) => q.wait(await q.submit(draft));
 
+export async function usualVote({ home, program }) {
+  const [q, draft, found] = [await connect({ home }), job(bytes(program)).privateInput("etov"), []];
+  const operators = (await q.quote(draft)).offers.map(({ operator }) => operator).sort();
+  for (const count of [4, 3, 2]) {
+    const among = draft.demands({ operators: operators.slice(0, count) });
+    const [quote, result] = [await q.quote(among), await runner(q)(among)];
+    assert.equal(result.voted, count > 2);
+    assert.match(result.vote, count > 2 ? new RegExp(`^[34] of ${count} agree`) : /^no vote/);
+    found.push([quote.replicas, quote.needed]);
+  }
+  const single = await q.quote(draft.rerun(10));
+  assert.equal((await q.quote(draft.budget(single.escrow_micro))).replicas, 1);
+  return found;
+}
+
 export async function functions({ home }) {
   const q = await connect({ home });
   assert.ok((await q.market({ function: "search" })).offers.length);
@@ -120,11 +135,11 @@ export async function dispute({ home, program, other }) {
 export async function script({ home }) {
   const q = await connect({ home });
   const source =
-    "import os, sys; open('b', 'w').write(open('a').read() + os.environ['B'] + input()); print('done', file=sys.stderr)";
-  const id = await q.submit(
-    python(source, "python-small").files({ a: "1" }).environment({ B: "2" }).privateInput("3").trust(),
-  );
+    "import os, sys; open('b', 'w').write(open('a').read() + os.environ['B'] + input()); print('done', file=sys.stderr)\n" +
+    "print(sys.maxsize, os.path.exists('no'))";
+  const id = await q.submit(python(source, "python-small").files({ a: "1" }).environment({ B: "2" }).privateInput("3"));
   const result = await q.wait(id);
+  assert.deepEqual([result.text(), result.files().size, result.voted], ["9223372036854775807 False\n", 1, false]);
   return [text(result.files().get("b")), await q.logs(id), result.isProvedBy(await q.receipt(id))];
 }
 

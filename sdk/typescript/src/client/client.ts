@@ -1,7 +1,15 @@
 /** One person at one node. Keys stay here: the client seals jobs, verifies draws and opens results itself. */
 import { signAlone } from "../crypto/batch.js";
 import { blobDigest, digest, random, valueDigest } from "../crypto/digests.js";
-import { InvalidField, MissingKey, NotFinished, MissingTail, PolicyRefused, TooLarge } from "../generated/errors.js";
+import {
+  AboveCap,
+  InvalidField,
+  MissingKey,
+  NotFinished,
+  MissingTail,
+  PolicyRefused,
+  TooLarge,
+} from "../generated/errors.js";
 import type * as v from "../generated/values.js";
 import { type Bytes, NONE, hex, idOf, joined, same } from "../model/bytes.js";
 import { decode, decodeState } from "../model/codec.js";
@@ -64,6 +72,22 @@ export class Client {
 
   /** The price, who can read what, and the odds of a wrong result. The input is not sent. */
   async quote(draft: Draft, colludersPerMille = 200): Promise<v.Quote> {
+    return this.#quote(await this.#withUsualVote(draft), colludersPerMille);
+  }
+
+  /** Only a refusal takes the vote away, and never a node that is busy or gone. */
+  async #withUsualVote(draft: Draft): Promise<Draft> {
+    for (const voted of draft.usualVotes()) {
+      try {
+        if (!(await this.#quote(voted, 0)).error) return voted;
+      } catch (fault) {
+        if (!(fault instanceof AboveCap || fault instanceof PolicyRefused)) throw fault;
+      }
+    }
+    return draft;
+  }
+
+  async #quote(draft: Draft, colludersPerMille: number): Promise<v.Quote> {
     const { core: open } = this.#built(draft);
     const blank = (size: number) => new Uint8Array(open.privacy_level === "private" ? size : 0);
     const core = { ...open, nonce: new Uint8Array(32), result_key: blank(1216), ownership_key: blank(32) };
@@ -81,7 +105,7 @@ export class Client {
 
   /** The first half of `submit`, for programs that note the id before anything is paid. */
   async prepare(draft: Draft): Promise<Prepared> {
-    const [{ core, input, code, name }, { caps }] = [this.#built(draft), this.genesis];
+    const [{ core, input, code, name }, { caps }] = [this.#built(await this.#withUsualVote(draft)), this.genesis];
     for (const [field, size, most] of [
       ["input", input.length, caps.input_bytes],
       ["program", code.length, caps.program_bytes],
@@ -126,14 +150,14 @@ export class Client {
       [view] = (await this.door.ask("wait", { body }, signal)).jobs;
       need(view?.job === id, "the node answered about another job");
     }
-    return new Result(known.job, ...(await this.#opened(view, known, "result", signal)));
+    return new Result(known.job, ...(await this.#opened(view, known, "result", signal)), view);
   }
 
   /** The result without waiting. Throws NotFinished. */
   async result(job: string): Promise<Result> {
     const view = await this.#view(job);
     const known = await this.#known(view.job);
-    return new Result(known.job, ...(await this.#opened(view, known, "result")));
+    return new Result(known.job, ...(await this.#opened(view, known, "result")), view);
   }
 
   /** What the program wrote to standard error, as the members agreed. It may hold control characters. */

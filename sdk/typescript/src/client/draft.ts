@@ -10,6 +10,7 @@ import { decode, encode } from "../model/codec.js";
 import { ARRAY_OUTPUT_BYTES_MAX, PLAIN, SHORT_ID_BYTES } from "../model/rules.js";
 import { GIVEN, programOf, wasmProgram } from "./programs.js";
 import type { OpenCore } from "./sealing.js";
+import { starterFor } from "./starter.js";
 
 export type Amount = number | bigint;
 export type Data = Bytes | string;
@@ -228,7 +229,7 @@ export class Draft {
     return this.#with("proof", proofOf(count, threshold));
   }
 
-  /** One provider runs the job, and another one repeats one job in `oneIn`. The default is one in ten. */
+  /** One provider runs the job, and another one repeats one job in `oneIn`. */
   rerun(oneIn: number): Draft {
     return this.#with("proof", { ...RERUN, one_in: oneIn });
   }
@@ -269,6 +270,12 @@ export class Draft {
   /** A name for lists of jobs. The node can read it. */
   name(name: string): Draft {
     return this.#with("name", name);
+  }
+
+  /** For the client: the votes of `quorate run`, the better one first. None if the proof is named or fixed. */
+  usualVotes(): Draft[] {
+    const isOpen = !this.#chosen.proof && !this.#work.called && this.#work.program.kind !== "function";
+    return isOpen ? [this.replicas(4, 3), this.replicas(3, 3)] : [];
   }
 
   /** For the client: the job at one node, and the bytes that go with it. */
@@ -318,9 +325,11 @@ export class Draft {
     const items = chosen.input?.items ?? [called?.input ?? NONE];
     if (!script && !chosen.files && !chosen.environment && !chosen.arguments && !chosen.data)
       return { input: items.length > 1 ? encode({ type: "array_input", items }) : items[0], input_media: "" };
-    const files = inOrder(Object.entries(chosen.files ?? {}).concat(script ? [[SCRIPT, script]] : []));
+    const own = Object.entries(chosen.files ?? {}).concat(script ? [[SCRIPT, script]] : []);
+    const starter = script && starterFor(inOrder(own));
+    const files = inOrder(starter ? [...own, starter] : own);
     const environment = Object.entries(chosen.environment ?? {}).map((entry) => entry.join("="));
-    const workspace = { name: script ? SCRIPT : "program", environment, files, data: chosen.data ?? [] };
+    const workspace = { name: starter?.[0] ?? "program", environment, files, data: chosen.data ?? [] };
     const input = encode({ type: "run_input", workspace, arguments: chosen.arguments ?? [], inputs: items });
     return { input, input_media: "application/vnd.quorate.run-input+cbor" };
   }

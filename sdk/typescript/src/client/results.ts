@@ -3,12 +3,13 @@ import { equalBytes } from "@noble/curves/utils.js";
 import { blobDigest, keyed, valueDigest } from "../crypto/digests.js";
 import { openFrom } from "../crypto/sealing.js";
 import { InvalidField, JobFailed, NotFinished, PeerError, UnknownBlob } from "../generated/errors.js";
-import type { CallOutcome, ElementOutcome, Job, Outcome, Receipt } from "../generated/values.js";
+import type { CallOutcome, ElementOutcome, Job, JobView, Outcome, Receipt } from "../generated/values.js";
 import { type Bytes, NONE, hex, same, short } from "../model/bytes.js";
 import { decode, encode } from "../model/codec.js";
 import { verify } from "../receipt/verify.js";
 import { need } from "../rules/need.js";
 import { type KeysOfJob, wrapInfo } from "./keyring.js";
+import { withoutRecord } from "./starter.js";
 
 /** A job whose bytes match its id, with its keys unless it is public. */
 export interface KnownJob {
@@ -68,23 +69,31 @@ export class Result {
   /** `success`, or how the first run that failed has ended: `nonzero_exit`, `out_of_fuel` ... */
   readonly status: string;
   readonly ok: boolean;
+  /** Whether several providers had to agree. The signed job says that, and not the node. */
+  readonly voted: boolean;
+  /** `3 of 4 agree`, or that there was no vote. */
+  readonly vote: string;
   readonly paidMicro: bigint;
   readonly #runs: readonly ElementOutcome[];
   readonly #network: string;
   readonly #tag: Bytes;
 
-  constructor(job: Job, outcome: Outcome, plain: Bytes) {
-    const { elements, network } = job.core;
+  constructor(job: Job, outcome: Outcome, plain: Bytes, { agreed, setbacks }: JobView) {
+    const { elements, network, proof } = job.core;
     if (elements > 1) {
-      this.#runs = decode("array_outcome", plain).outcomes;
+      this.#runs = decode("array_outcome", plain).outcomes.map(withoutRecord);
     } else {
       const { status, exit_code, stdout, files } = decode("output", plain);
-      this.#runs = [{ status, exit_code, output: stdout, files }];
+      this.#runs = [withoutRecord({ status, exit_code, output: stdout, files })];
     }
     need(this.#runs.length === elements, `the members agreed on ${this.#runs.length} of ${elements} elements`);
     this.job = hex(valueDigest(job));
     this.status = this.#runs.find(({ status }) => status !== "success")?.status ?? "success";
     this.ok = this.status === "success";
+    this.voted = proof.replicas > 1;
+    this.vote = this.voted
+      ? `${agreed} of ${agreed + setbacks.length} agree`
+      : "no vote: this is the word of one machine";
     this.paidMicro = outcome.paid_micro;
     this.#network = hex(network);
     this.#tag = outcome.vote!.tag;

@@ -110,5 +110,10 @@ def _is_source(path: str) -> bool:
 
 
 def _is_mentioned(module: str, texts: list[bytes]) -> bool:
+    return any(re.search(mention_of(module), text) for text in texts)
+
+
+def mention_of(module: str) -> bytes:
+    """A pattern for the sources that may use the module."""
     top = module.partition(".")[0]
-    return any(re.search(_MENTIONS.get(top, top.encode()), text) for text in texts)
+    return _MENTIONS.get(top, top.encode())
