@@ -80,4 +80,5 @@ def test_nothing_else_is_in(names: set[str]) -> None:
         "quorate",
         "quorate_functions",
         "quorate_models",
+        "mhr",
     }

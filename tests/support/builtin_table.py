@@ -16,7 +16,7 @@ BEGIN, END = "<!-- builtins: from the code -->", "<!-- end of builtins -->"
 def table() -> str:
     rows = ["| builtin | gives | is |", "| --- | --- | --- |"]
     for name, builtin in BUILTINS.items():
-        taken = ", ".join(builtin.parameters)
+        taken = ", ".join(f"{parameter}: {kind}" for parameter, kind in builtin.parameters.items())
         given = "nat" if builtin.result.natural and builtin.result.kind == "int" else builtin.result.kind
         rows.append(f"| `{name}({taken})` | {given} | {builtin.about} |")
     return "\n".join(rows)

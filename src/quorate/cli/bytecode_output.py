@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 from quorate.cli import render
 from quorate.client.formatting.units import readable
 from quorate.errors import JobFailed
+from quorate.language import abort_texts
 from quorate.model.codec import decode
 from quorate.model.contract_call import CallOutcome
 
@@ -42,6 +43,9 @@ def _trap(outcome: CallOutcome) -> JobFailed | None:
         return JobFailed(f"the function used up its {outcome.cycles:,} cycles", field="job", fix=fix)
     if outcome.status == "unresolved":
         return JobFailed("the function asked for a balance", field="job", fix="quorate contract deploy, then call")
+    if abort_texts.may_have_text(outcome.code):
+        said = f"the function ended with aborted, code {outcome.code}"
+        return JobFailed(said, field="job", fix="quorate contract run shows the text of its `assert` or `raise`")
     where = f"code {outcome.code}" if outcome.trap == "aborted" else f"at code byte {outcome.pc}"
     said = f"the function ended with {outcome.trap.replace('_', ' ')}, {where}"
     return JobFailed(said, field="job", fix="check its arguments; --here without --proof tries them for free")

@@ -17,6 +17,8 @@ LOG_BYTES_MAX: Final = 1 << 16
 LOG_RECORDS_MAX: Final = 256
 EMIT_BYTES_MAX: Final = 1 << 16
 TRANSFERS_MAX: Final = 256
+DEPOSIT_ID: Final = b"quorate:deposit."
+"""The id of no account. Its balance is the deposit of the call, so that no engine needs an instruction for that."""
 
 Argument = int | bytes
 
@@ -66,6 +68,13 @@ class Context(msgspec.Struct, frozen=True):
     def of(cls, self_id: bytes, sender: bytes, epoch: int = 0, balances: Mapping[bytes, int] | None = None) -> Context:
         """The context with `balances` put in order."""
         return cls(self_id, sender, epoch, tuple(sorted((balances or {}).items())))
+
+    def with_deposit(self, amount: int) -> Context:
+        """The context in which `deposit()` gives `amount`. It stays unknown if the sum of balances has no room."""
+        balances = {**dict(self.balances), DEPOSIT_ID: amount}
+        if sum(balances.values()) > CELL_MAX:
+            del balances[DEPOSIT_ID]
+        return Context.of(self.self_id, self.sender, self.epoch, balances)
 
 
 class Transfer(msgspec.Struct, frozen=True):

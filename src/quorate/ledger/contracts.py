@@ -18,6 +18,7 @@ import msgspec
 from quorate.crypto.digests import body_digest
 from quorate.crypto.sealing import public_result_tag
 from quorate.errors import PeerError
+from quorate.language.host import DEPOSIT_ID
 from quorate.ledger.account_history import movement, noted
 from quorate.ledger.ballots import check_signatures, read_statement
 from quorate.ledger.contract_panels import panel_of
@@ -147,7 +148,8 @@ def check_call(state: State, time_ms: int, core: JobCore) -> None:
     refuse_if((call.state, call.version) != (record.state, record.version), Status.STATE_CONFLICT, "head")
     for balance in call.balances:
         paid_in = call.deposit_micro if balance.account == call.self_id else 0
-        found = balance_of(state, balance.account)
+        is_deposit = balance.account == DEPOSIT_ID and state.rules.shows_deposits
+        found = 0 if is_deposit else balance_of(state, balance.account)
         refuse_if(found is None or found + paid_in != balance.amount_micro, Status.STATE_CONFLICT, "balance")
 
 

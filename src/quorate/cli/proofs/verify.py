@@ -13,6 +13,7 @@ from cyclopts import Group, Parameter
 from quorate.cli import render
 from quorate.cli.global_options import OutputOptions
 from quorate.cli.proofs.arguments import named_values
+from quorate.client.proofs.arguments import TRUTH_VALUES
 
 if TYPE_CHECKING:
     from quorate.client.proofs.verify import ProofCheck
@@ -30,7 +31,7 @@ class ProofDemands:
     arg: Annotated[tuple[str, ...], _PROOFS] = ()
     """An argument that the proof must show, as NAME=VALUE or NAME=@FILE. Repeat it for each."""
     expect: Annotated[str | None, _PROOFS, Parameter(allow_leading_hyphen=True)] = None
-    """The result, such as 1 or 3,4 or OVERFLOW. Without it, the proof of a 0 or of a trap is valid too."""
+    """The result, such as 1 or True or 3,4 or OVERFLOW. Without it, the proof of a 0 or of a trap is valid too."""
     challenge: Annotated[str | None, _PROOFS] = None
     """The text that you gave to the maker of the proof."""
     clause: Annotated[str | None, _PROOFS] = None
@@ -68,9 +69,8 @@ def check_proof(data: bytes, file: Path, demands: ProofDemands, nonce: str | Non
 
 
 def _result_of(text: str | None) -> tuple[int, ...] | str | None:
-    if text is not None and re.fullmatch(r"-?[0-9]{1,19}(, ?-?[0-9]{1,19})*", text):
-        return tuple(map(int, text.split(",")))
-    return text
+    parts = [TRUTH_VALUES.get(part.lower(), part) for part in re.split(", ?", text or "")]
+    return tuple(map(int, parts)) if all(re.fullmatch(r"-?[0-9]{1,19}", part) for part in parts) else text
 
 
 def print_proof_check(check: ProofCheck, colour: str, output: OutputOptions) -> None:

@@ -24,7 +24,7 @@ _SMALLER = {
     "samples": "give fewer samples",
 }
 """What to do about a file that is too large, by its field."""
-_IMPORTS_LANGUAGE = re.compile(rb"^from\s+mhr\s+import\b", re.MULTILINE)
+_IMPORTS_LANGUAGE = re.compile(rb"^(?:from\s+mhr\s+import\b|import\s+mhr\s)", re.MULTILINE)
 
 
 def is_contract(path: Path) -> bool:

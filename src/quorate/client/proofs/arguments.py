@@ -15,6 +15,8 @@ NamedValues: TypeAlias = Mapping[str, int | bytes | str]
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,31}")
 _NUMBER = re.compile(r"-?[0-9]{1,19}")
 _HEX = re.compile(r"0x(?:[0-9a-fA-F]{2})*")
+TRUTH_VALUES = {"true": "1", "false": "0"}
+"""The number that a `bool` is, by its name in lower case."""
 
 
 def named_texts(words: Iterable[str], option: str) -> dict[str, str]:
@@ -34,8 +36,8 @@ def value_for(name: str, given: int | bytes | str, *, takes_bytes: bool) -> Argu
     """The value of a parameter of a known kind. Raises WrongArguments."""
     if isinstance(given, str) and takes_bytes:
         given = bytes.fromhex(given[2:]) if _HEX.fullmatch(given) else given.encode(errors="surrogateescape")
-    elif isinstance(given, str) and _NUMBER.fullmatch(given):
-        given = int(given)
+    elif isinstance(given, str) and _NUMBER.fullmatch(digits := TRUTH_VALUES.get(given.lower(), given)):
+        given = int(digits)
     if not takes_bytes and not isinstance(given, int):
         raise WrongArguments("is no integer", field=name, limit="-2^63 to 2^63 - 1", fix="write only digits")
     check_arguments(name, [(name, takes_bytes)], [given])  # type: ignore[list-item]

@@ -71,7 +71,8 @@ def world_of(call: ContractCall, sender: bytes, state: bytes) -> CallWorld:
 def context_of(world: CallWorld) -> host.Context:
     call = world.call
     balances = tuple((balance.account, int(balance.amount_micro)) for balance in call.balances)
-    return host.Context(call.self_id, world.sender, call.epoch, balances)
+    context = host.Context(call.self_id, world.sender, call.epoch, balances)
+    return context if call.balance(host.DEPOSIT_ID) is None else context.with_deposit(call.deposit_micro)
 
 
 def state_of(world: CallWorld) -> ContractState:

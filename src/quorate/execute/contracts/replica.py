@@ -11,9 +11,10 @@ from typing import Final, NamedTuple
 
 from quorate.errors import JobFailed, UnaffordableJob
 from quorate.execute.contracts.engines import CallEngine, CallRequest, reference_engine
+from quorate.language import abort_texts
 from quorate.language.binary import address_of
 from quorate.language.compiler.program import CompiledContract
-from quorate.language.host import Argument, Call, CallEnd, CallStatus, Context, Transfer
+from quorate.language.host import DEPOSIT_ID, Argument, Call, CallEnd, CallStatus, Context, Transfer
 from quorate.language.opcodes import CELL_MAX, ID_BYTES
 from quorate.language.state import ContractState
 
@@ -29,11 +30,12 @@ NOBODY: Final = account("nobody")
 
 class Refused(JobFailed):
     """A call failed and changed nothing. `code` is the contract's error code, or 0 unless `trap` is ABORTED. `line` is
-    the place in its source."""
+    the place in its source, and `reason` the text of its `assert` or `raise`."""
 
     trap: str = ""
     code: int = 0
     line: str = ""
+    reason: str = ""
 
 
 class Cost(NamedTuple):
@@ -90,7 +92,9 @@ class Replica:
         UnaffordableJob if the sender cannot pay the deposit, UnknownFunction, and WrongArguments."""
         balances = self._paid(sender, deposit)
         context = Context.of(self.self_id, sender, self.epoch, balances)
-        call = Call(function, arguments, CELL_MAX)
+        if DEPOSIT_ID in self._compiled.binary:
+            context = context.with_deposit(deposit)
+        call = Call(function, tuple(int(one) if isinstance(one, bool) else one for one in arguments), CELL_MAX)
         outcome = self._engine(CallRequest(self._compiled.binary, None, call, self.state, context))
         self.costs.append(Cost(function, outcome.cycles, outcome.trap.name))
         if outcome.status is not CallStatus.OK:
@@ -103,16 +107,17 @@ class Replica:
         return CallResults(outcome.results, outcome.emitted, outcome.logs, outcome.transfers, outcome.cycles)
 
     def refuses(
-        self, code: int, function: str, *arguments: Argument, sender: bytes = NOBODY, deposit: int = 0
+        self, code: int | str, function: str, *arguments: Argument, sender: bytes = NOBODY, deposit: int = 0
     ) -> Refused:
-        """Checks that a call aborts with `code`. Raises AssertionError if it does not."""
+        """Checks that a call aborts with `code`, or with a text that contains it. Raises AssertionError if not."""
         try:
             answer = self.call(function, *arguments, sender=sender, deposit=deposit)
         except Refused as refused:
-            if (refused.trap, refused.code) != ("ABORTED", code):
-                raise AssertionError(f"expected code {code}: {refused.message}") from None
+            is_expected = code in refused.reason if isinstance(code, str) else code == refused.code
+            if refused.trap != "ABORTED" or not is_expected:
+                raise AssertionError(f"expected code {code!r}: {refused.message}") from None
             return refused
-        raise AssertionError(f"expected code {code}, and {function} returned {answer.results}")
+        raise AssertionError(f"expected code {code!r}, and {function} returned {answer.results}")
 
     def _paid(self, sender: bytes, deposit: int) -> dict[bytes, int]:
         """The balances with the deposit in the contract's account."""
@@ -130,7 +135,10 @@ class Replica:
         line = f"{place.file}:{place.line}" if place else f"instruction {outcome.pc}"
         unresolved = outcome.status is CallStatus.UNRESOLVED
         trap = "UNRESOLVED" if unresolved else outcome.trap.name
-        said = f"{function} ended as {trap}" + (f", code {outcome.code}" if outcome.code else "") + f" at {line}"
+        reason = abort_texts.text_of(self._compiled.binary, outcome.code)
+        why = f', "{reason}"' if reason else f", code {outcome.code}" if outcome.code else ""
+        said = f"{function} ended as {trap}{why} at {line}"
         refused = Refused(said, fix="call fund() for the account that it asks for" if unresolved else "")
         refused.trap, refused.code, refused.line = trap, outcome.code, line
+        refused.reason = reason
         return refused

@@ -7,6 +7,7 @@ from typing import Final
 
 from quorate.language.compiler import conditions, expressions
 from quorate.language.compiler.scope import NameScope
+from quorate.language.compiler.subset import too_large
 from quorate.language.compiler.value_types import Kind, Pushed
 from quorate.language.opcodes import Op
 
@@ -19,11 +20,6 @@ _PLAIN: Final[dict[type[ast.operator], Op]] = {
     ast.BitXor: Op.XOR,
 }
 _SHIFT_BY_PRODUCT_MAX: Final = 62
-_INSTEAD: Final[dict[type[ast.operator], str]] = {
-    ast.Div: "write `//`, which rounds down",
-    ast.Pow: "multiply; only constants may have powers",
-    ast.MatMult: "write loops",
-}
 
 
 def unary(scope: NameScope, node: ast.UnaryOp) -> Pushed:
@@ -41,8 +37,10 @@ def unary(scope: NameScope, node: ast.UnaryOp) -> Pushed:
 def binary(scope: NameScope, node: ast.BinOp) -> Pushed:
     op = type(node.op)
     if op in _PLAIN:
-        kind = _operand(scope, node.left)
-        other = _operand(scope, node.right)
+        kind = expressions.expression(scope, node.left).kind
+        other = expressions.expression(scope, node.right).kind
+        if (kind.cells, other.cells) != (1, 1):
+            return _new_bytes(scope, node, kind, other)
         scope.code.op(_PLAIN[op])
         logical = op in (ast.BitAnd, ast.BitOr, ast.BitXor) and kind is other is Kind.BOOL
         return Pushed(Kind.BOOL if logical else Kind.INT)
@@ -54,17 +52,46 @@ def binary(scope: NameScope, node: ast.BinOp) -> Pushed:
         _shift_left(scope, node)
     elif op is ast.RShift:
         _rounding_down(scope, node, Op.SHR)
+    elif op is ast.Pow:
+        _power(scope, node)
+    elif op is ast.Div:
+        raise scope.error(node, "`/` gives a float, and a contract has none", "write `//`, which rounds down")
     else:
-        raise scope.error(node, f"{op.__name__} is outside the subset", _INSTEAD.get(op, ""))
+        raise scope.error(node, "`@` is outside the subset", "write loops")
     return Pushed(Kind.INT)
 
 
-def _operand(scope: NameScope, node: ast.expr) -> Kind:
-    value = expressions.expression(scope, node)
-    if not Kind.INT.accepts(value.kind):
-        fix = "copy bytes into a buffer: `from mhr import memory`" if value.kind.cells == 2 else ""
-        raise scope.error(node, f"an operand has to be int, and this is {value.kind}", fix)
-    return value.kind
+def _new_bytes(scope: NameScope, node: ast.BinOp, left: Kind, right: Kind) -> Pushed:
+    match left.cells, node.op, right.cells:
+        case 2, ast.Add(), 2:
+            function = "joined"
+        case 2, ast.Mult(), 1:
+            function = "repeated"
+        case 1, ast.Mult(), 2:
+            scope.code.op(Op.ROT)
+            function = "repeated"
+        case _:
+            fix = "convert with `number.to_bytes(8)` or `int.from_bytes(data)`"
+            raise scope.error(node, f"this operator does not take {left} and {right}", fix)
+    scope.code.op(Op.CALL, scope.prelude(function, "heap"))
+    return Pushed(Kind.BYTES)
+
+
+def _power(scope: NameScope, node: ast.BinOp) -> None:
+    if scope.is_too_large(node):
+        raise too_large(scope.module.file, node)
+    exponent = scope.fold(node.right)
+    if isinstance(exponent, int) and exponent < 0:
+        raise scope.error(node, "a negative exponent gives a float", "divide by the power with `//`")
+    if exponent == 2:
+        _operand(scope, node.left)
+        scope.code.ops(Op.DUP, Op.MUL)
+    else:
+        _called(scope, node, "power")
+
+
+def _operand(scope: NameScope, node: ast.expr) -> None:
+    expressions.wanted(scope, node, Kind.INT, "an operand")
 
 
 def _power_of_two(scope: NameScope, node: ast.expr) -> int:

@@ -5,9 +5,10 @@ from __future__ import annotations
 
 import ast
 
-from quorate.language.compiler import expressions
+from quorate.language.compiler import expressions, sequences
 from quorate.language.compiler.emit import Symbol
 from quorate.language.compiler.scope import BYTE_RANGE, INDEX_RANGE, NameScope
+from quorate.language.compiler.syntax import at, library_call
 from quorate.language.compiler.value_types import Kind, Pushed
 from quorate.language.opcodes import Mode, Op
 
@@ -16,7 +17,10 @@ BYTE_MAX = 255
 
 def subscript(scope: NameScope, node: ast.Subscript) -> Pushed:
     if isinstance(node.value, ast.Name) and node.value.id == "state":
-        raise scope.error(node, "an entry of the state needs room", "write `size = state.read(key, BUFFER)`")
+        scope.require_state(node)
+        return expressions.expression(scope, at(node, library_call("heap.entry", node.slice)))
+    if scope.is_of_tuple(node):
+        return expressions.expression(scope, sequences.written_out(scope, node))
     if isinstance(node.slice, ast.Slice):
         return _part(scope, node, node.slice)
     place(scope, node, Kind.BYTES)
@@ -70,9 +74,9 @@ def _is_byte(scope: NameScope, node: ast.expr) -> bool:
     if value is not None:
         return isinstance(value, int) and 0 <= value <= BYTE_MAX
     if isinstance(node, ast.Subscript):
-        return not isinstance(node.slice, ast.Slice)
+        return not isinstance(node.slice, ast.Slice) and not scope.is_of_tuple(node)
     if isinstance(node, ast.Call):
-        return isinstance(node.func, ast.Name) and node.func.id == "u8" and "u8" in scope.module.imports
+        return isinstance(node.func, ast.Name) and scope.module.builtins.get(node.func.id) == "u8"
     if isinstance(node, ast.Compare):
         return True
     if isinstance(node, ast.BinOp):
@@ -86,7 +90,7 @@ def _is_byte(scope: NameScope, node: ast.expr) -> bool:
 
 def _part(scope: NameScope, node: ast.Subscript, bounds: ast.Slice) -> Pushed:
     if bounds.step is not None:
-        raise scope.error(bounds.step, "a step is outside the subset", "write a loop")
+        raise scope.error(bounds.step, "a slice with a step is outside the subset", "write a loop")
     value = expressions.wanted(scope, node.value, Kind.BYTES, "what is cut")
     given = [bound for bound in (bounds.lower, bounds.upper) if bound is not None]
     for bound in given:

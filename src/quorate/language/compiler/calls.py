@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 import ast
+import builtins
 from typing import Final
 
-from quorate.language.compiler import conditions, expressions
-from quorate.language.compiler.builtin_names import BUILTINS, Builtin
+from quorate.language.compiler import conditions, expressions, keywords, python_calls, sequences
+from quorate.language.compiler.builtin_names import BUILTINS, OPTIONAL_OUT
 from quorate.language.compiler.module import SourceFunction
 from quorate.language.compiler.scope import TOO_SHORT, NameScope
+from quorate.language.compiler.subset import outside
+from quorate.language.compiler.syntax import at, is_name, library_call
 from quorate.language.compiler.value_types import Declared, Kind, Pushed
+from quorate.language.host import DEPOSIT_ID
 from quorate.language.opcodes import Mode, Op
 
 _OPS: Final[dict[str, tuple[tuple[Op, int], ...]]] = {
     "balance": ((Op.BALANCE, 0),),
+    "deposit": ((Op.POP, 0), (Op.BALANCE, 0)),
     "transfer": ((Op.TRANSFER, 0),),
     "emit": ((Op.EMIT, 0),),
     "log": ((Op.LOG, 0),),
@@ -47,53 +52,80 @@ def call(scope: NameScope, node: ast.Call) -> Pushed:
     """Compiles a call that returns one value, and pushes it."""
     kinds = results_of(scope, node)
     if len(kinds) > 1:
-        raise scope.error(node, f"gives {len(kinds)} values", "write `a, b = function(...)`")
+        raise scope.error(node, f"{ast.unparse(node.func)} gives {len(kinds)} values", "write `a, b = function(...)`")
     return Pushed(kinds[0]) if kinds else Pushed(Kind.NONE)
 
 
 def results_of(scope: NameScope, node: ast.Call) -> tuple[Kind, ...]:
     """Compiles a call that may give several values; their kinds."""
-    if node.keywords or any(isinstance(argument, ast.Starred) for argument in node.args):
-        raise scope.error(node, "arguments are given by position only")
+    for argument in node.args:
+        if isinstance(argument, ast.Starred):
+            raise outside(scope.module.file, argument)
     function = scope.called(node)
     if function is not None:
         return _function(scope, node, function)
+    simpler = python_calls.simplified(scope, node)
+    if isinstance(simpler, ast.Call):
+        return results_of(scope, at(node, simpler))
+    if simpler is not None:
+        return (expressions.expression(scope, at(node, simpler)).kind,)
     if isinstance(node.func, ast.Attribute):
         return _method(scope, node, node.func)
-    name = node.func.id if isinstance(node.func, ast.Name) else ""
+    name = ast.unparse(node.func)
     if name in _PYTHON:
         return (_PYTHON[name](scope, node).kind,)
-    if name not in BUILTINS or name not in scope.module.imports:
-        fix = f"write `from mhr import {name}`" if name in BUILTINS else "define it, or import its library from mhr"
-        raise scope.error(node, f"{ast.unparse(node.func)} is not a function here", fix)
-    return _builtin(scope, node, name, BUILTINS[name])
+    if name not in scope.module.builtins:
+        raise scope.error(node, f"{name} is not a function here", _instead_of(name))
+    return _builtin(scope, node, scope.module.builtins[name])
+
+
+def _instead_of(name: str) -> str:
+    if name in BUILTINS:
+        return f"write `from mhr import {name}`"
+    if name in sequences.ONLY_IN_LOOPS:
+        return f"loop over it: `for x in {name}(...)`"
+    if name in ("buffer", "bytearray"):
+        return "write `NAME = buffer(size)` at the top of the file"
+    if name == "print":
+        return "write `log(data)`, from mhr"
+    return "compute with ints and bytes" if hasattr(builtins, name) else "define it, or import its library from mhr"
 
 
 def _count(scope: NameScope, node: ast.Call, *expected: int) -> None:
+    called = ast.unparse(node.func)
+    if node.keywords:
+        raise scope.error(node, f"{called} takes no keyword in a contract", "leave it out, or write a loop")
     if len(node.args) not in expected:
-        wanted = " or ".join(map(str, expected))
-        raise scope.error(node, f"{ast.unparse(node.func)} takes {wanted} arguments, not {len(node.args)}")
+        wanted = "1 argument" if expected == (1,) else f"1 to {expected[-1]} arguments"
+        raise scope.error(node, f"{called} does not take {len(node.args)} arguments here", f"give it {wanted}")
 
 
 def _function(scope: NameScope, node: ast.Call, function: SourceFunction) -> tuple[Kind, ...]:
     signature = function.signature
-    _count(scope, node, len(signature.names))
-    for name, want, argument in zip(signature.names, signature.parameters, node.args, strict=True):
+    arguments = keywords.in_order(scope, node, signature.names, function.defaults)
+    for name, want, argument in zip(signature.names, signature.parameters, arguments, strict=True):
         expressions.checked(scope, argument, want, name)
     scope.code.line = node.lineno
     scope.code.op(Op.CALL, scope.key_of(node, function))
     return tuple(one.kind for one in signature.results)
 
 
-def _builtin(scope: NameScope, node: ast.Call, name: str, builtin: Builtin) -> tuple[Kind, ...]:
-    _count(scope, node, len(builtin.parameters))
-    for position, (kind, argument) in enumerate(zip(builtin.parameters, node.args, strict=True)):
+def _builtin(scope: NameScope, node: ast.Call, name: str) -> tuple[Kind, ...]:
+    builtin = BUILTINS[name]
+    names = list(builtin.parameters)
+    if name in OPTIONAL_OUT and len(node.args) + len(node.keywords) < len(names):
+        arguments = keywords.in_order(scope, node, names[:-1], {})
+        return results_of(scope, at(node, library_call(f"heap.{name}_value", *arguments)))
+    arguments = keywords.in_order(scope, node, names, {})
+    for position, (kind, argument) in enumerate(zip(builtin.parameters.values(), arguments, strict=True)):
         value = expressions.wanted(scope, argument, kind, f"argument {position + 1} of {name}")
         least = builtin.sizes[position] if position < len(builtin.sizes) else 0
         if least:
             _only_address(scope, argument, value, least)
-    if name == "view" and not scope.naturals.holds(node.args[1]):
+    if name == "view" and not scope.naturals.holds(arguments[1]):
         _test_view(scope)
+    if name == "deposit":
+        expressions.push_constant(scope, DEPOSIT_ID)
     for op, mode in _OPS[name]:
         scope.code.op(op, mode)
     return () if builtin.result.kind is Kind.NONE else (builtin.result.kind,)
@@ -104,7 +136,7 @@ def _only_address(scope: NameScope, node: ast.expr, value: Pushed, least: int) -
     if value.size >= least:
         scope.code.op(Op.POP)
     elif value.size >= 0:
-        raise scope.error(node, f"{value.size} bytes where {least} are needed")
+        raise scope.error(node, f"{value.size} bytes where {least} are needed", f"give it {least} bytes")
     else:
         scope.code.push(least)
         scope.code.op(Op.GTE)
@@ -171,32 +203,38 @@ _PYTHON: Final = {
 
 
 def _method(scope: NameScope, node: ast.Call, called: ast.Attribute) -> tuple[Kind, ...]:
-    on_state = isinstance(called.value, ast.Name) and called.value.id == "state" and "state" in scope.module.imports
-    if not on_state or called.attr not in _STATE:
-        fix = "a function of an imported library, or state.read, state.number, state.set_number"
-        raise scope.error(node, f"there is no {ast.unparse(called)}", fix)
-    kinds = _STATE[called.attr]
-    _count(scope, node, len(kinds))
+    if not is_name(called.value, "state") or called.attr not in _STATE:
+        raise scope.error(node, f"there is no {ast.unparse(called)}", f"use one of {_methods_of(scope, called)}")
+    scope.require_state(node)
+    defaults = {"default": 0} if called.attr == "number" else {}
+    key, other = keywords.in_order(scope, node, ("key", _STATE[called.attr]), defaults)
     if called.attr == "read":
-        for kind, argument in zip(kinds, node.args, strict=True):
-            expressions.wanted(scope, argument, kind, "the argument")
+        expressions.wanted(scope, key, Kind.BYTES, "a key")
+        expressions.wanted(scope, other, Kind.BUFFER, "the room for the entry")
         expressions.load_state(scope)
         return (Kind.INT,)
-    if called.attr == "number":
-        return _number(scope, node)
-    return _set_number(scope, node)
+    if called.attr == "get":
+        if isinstance(scope.fold(other), int):
+            raise scope.error(other, "state.get gives bytes", "write `state.number(key, default)` for an int")
+        return results_of(scope, at(node, library_call("heap.entry_or", key, other)))
+    return _number(scope, key, other) if called.attr == "number" else _set_number(scope, key, other)
 
 
-_STATE: Final = {
-    "read": (Kind.BYTES, Kind.BUFFER),
-    "number": (Kind.BYTES, Kind.INT),
-    "set_number": (Kind.BYTES, Kind.INT),
-}
+_STATE: Final = {"get": "default", "read": "out", "number": "default", "set_number": "value"}
+"""The methods of the state, each with the parameter that follows the key."""
 
 
-def _number(scope: NameScope, node: ast.Call) -> tuple[Kind, ...]:
+def _methods_of(scope: NameScope, called: ast.Attribute) -> str:
+    if is_name(called.value, "state"):
+        return ", ".join(f"state.{name}" for name in _STATE)
+    if scope.is_of_tuple(called.value):
+        return "bytes, a buffer and the state; a list is constant"
+    library = scope.library_of(called)
+    return ", ".join(library.functions if library else python_calls.METHODS)
+
+
+def _number(scope: NameScope, key: ast.expr, default: ast.expr) -> tuple[Kind, ...]:
     """`state.number(key, default)`: the default waits where the value will come to lie."""
-    key, default = node.args
     expressions.wanted(scope, key, Kind.BYTES, "a key")
     expressions.checked(scope, default, Declared(Kind.INT), "a default")
     expressions.push_scratch(scope)
@@ -206,8 +244,7 @@ def _number(scope: NameScope, node: ast.Call) -> tuple[Kind, ...]:
     return (Kind.INT,)
 
 
-def _set_number(scope: NameScope, node: ast.Call) -> tuple[Kind, ...]:
-    key, value = node.args
+def _set_number(scope: NameScope, key: ast.expr, value: ast.expr) -> tuple[Kind, ...]:
     expressions.wanted(scope, key, Kind.BYTES, "a key")
     expressions.wanted(scope, value, Kind.INT, "a number")
     store_number(scope)

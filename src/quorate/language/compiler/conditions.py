@@ -5,8 +5,9 @@ from __future__ import annotations
 import ast
 from typing import Final
 
-from quorate.language.compiler import expressions
+from quorate.language.compiler import expressions, sequences
 from quorate.language.compiler.scope import NameScope
+from quorate.language.compiler.syntax import at, is_name
 from quorate.language.compiler.value_types import Kind, Pushed, join
 from quorate.language.opcodes import Op
 
@@ -38,15 +39,16 @@ def jump(scope: NameScope, node: ast.expr, label: int, when: bool) -> None:
 
 
 def _jump_either(scope: NameScope, node: ast.BoolOp, label: int, when: bool) -> None:
-    if isinstance(node.op, ast.Or) == when:
-        for value in node.values:
-            jump(scope, value, label, when)
-        return
-    end = scope.code.label()
+    decides = isinstance(node.op, ast.Or)
+    end = label if decides == when else scope.code.label()
+    assigned = []
     for value in node.values[:-1]:
-        jump(scope, value, end, not when)
+        jump(scope, value, end, decides)
+        assigned.append(scope.assigned)
     jump(scope, node.values[-1], label, when)
-    scope.code.mark(end)
+    scope.merge(assigned)  # a `:=` in a later operand may not have run
+    if end != label:
+        scope.code.mark(end)
 
 
 def truth(scope: NameScope, node: ast.expr) -> None:
@@ -55,7 +57,7 @@ def truth(scope: NameScope, node: ast.expr) -> None:
     if kind.cells == 2:
         scope.code.ops(Op.SWAP, Op.POP)
     elif kind is Kind.NONE:
-        raise scope.error(node, "gives no value to test")
+        raise scope.error(node, "this gives no value to test", "return a value from the function")
 
 
 def unchained(scope: NameScope, node: ast.Compare) -> ast.expr:
@@ -80,13 +82,17 @@ def compare(scope: NameScope, node: ast.Compare) -> Pushed:
         return expressions.expression(scope, unchained(scope, node))
     op, right = node.ops[0], node.comparators[0]
     if isinstance(op, (ast.In, ast.NotIn)):
-        return _in_state(scope, node, right)
+        if is_name(right, "state"):
+            return _in_state(scope, node)
+        found = sequences.membership(scope, node.left, right)
+        test = found if isinstance(op, ast.In) else ast.UnaryOp(ast.Not(), found)
+        return expressions.expression(scope, at(node, test))
     if type(op) not in COMPARISONS:
-        raise scope.error(node, f"{type(op).__name__} is outside the subset", "write == or !=")
+        raise scope.error(node, "`is` is outside the subset", "write == or !=")
     one = expressions.expression(scope, node.left).kind
     other = expressions.expression(scope, right).kind
     if one.cells != other.cells or one is Kind.NONE:
-        raise scope.error(node, f"{one} and {other} cannot be compared")
+        raise scope.error(node, f"{one} and {other} cannot be compared", "compare ints with ints, and bytes with bytes")
     if one.cells == 2:
         _compare_bytes(scope, op)
     else:
@@ -106,10 +112,9 @@ def _compare_bytes(scope: NameScope, op: ast.cmpop) -> None:
     scope.code.op(COMPARISONS[type(op)])
 
 
-def _in_state(scope: NameScope, node: ast.Compare, right: ast.expr) -> Pushed:
+def _in_state(scope: NameScope, node: ast.Compare) -> Pushed:
     """`key in state`: the size of the entry, read without room for it, is -1 if there is none."""
-    if not isinstance(right, ast.Name) or right.id != "state" or "state" not in scope.module.imports:
-        raise scope.error(node, "`in` is only for `key in state`", "write the comparisons out")
+    scope.require_state(node)
     expressions.wanted(scope, node.left, Kind.BYTES, "a key")
     scope.code.push(0)
     scope.code.push(0)
@@ -123,6 +128,7 @@ def either(scope: NameScope, node: ast.BoolOp) -> Pushed:
     """`and` and `or` give the operand that decides, as in Python."""
     end = scope.code.label()
     kind = expressions.expression(scope, node.values[0]).kind
+    assigned = scope.assigned
     for value in node.values[1:]:
         scope.code.op(Op.DUP)
         scope.code.jump(Op.JZ if isinstance(node.op, ast.And) else Op.JNZ, end)
@@ -132,6 +138,7 @@ def either(scope: NameScope, node: ast.BoolOp) -> Pushed:
         if joined is None or joined.cells != 1:
             raise scope.error(value, f"`and` and `or` of {kind} and {other}", "ints and bools; test bytes by `len`")
         kind = joined
+    scope.assigned = assigned
     scope.code.mark(end)
     return Pushed(kind)
 
@@ -139,12 +146,15 @@ def either(scope: NameScope, node: ast.BoolOp) -> Pushed:
 def choice(scope: NameScope, node: ast.IfExp) -> Pushed:
     other, end = scope.code.label(), scope.code.label()
     jump(scope, node.test, other, False)
+    assigned = scope.assigned
     one = expressions.expression(scope, node.body)
+    scope.assigned = assigned
     scope.code.jump(Op.JMP, end)
     scope.code.mark(other)
     two = expressions.expression(scope, node.orelse)
+    scope.assigned = assigned
     scope.code.mark(end)
     kind = join(one.kind, two.kind)
     if kind is None or kind is Kind.NONE:
-        raise scope.error(node, f"either {one.kind} or {two.kind}", "both sides of one kind")
+        raise scope.error(node, f"this is either {one.kind} or {two.kind}", "give all choices one type")
     return Pushed(kind, one.size if one.size == two.size else -1)

@@ -1,8 +1,9 @@
-"""Computes constant expressions: ints of 64 bits, bools and bytes."""
+"""Computes constant expressions: ints of 64 bits, bools, bytes, and tuples of them."""
 
 from __future__ import annotations
 
 import ast
+import contextlib
 import operator
 from collections.abc import Callable
 from typing import Final
@@ -11,7 +12,9 @@ from quorate.language.opcodes import CELL_MAX, CELL_MIN
 
 Constant = int | bytes
 """A bool is an int here as in Python."""
-Lookup = Callable[[ast.expr], Constant | None]
+Table = tuple["Constant | Table", ...]
+"""A constant tuple. A list is one too, since no contract can change a list."""
+Lookup = Callable[[ast.expr], Constant | Table | None]
 """Returns the constant with this name or attribute, if there is one."""
 
 _BINARY: Final[dict[type[ast.operator], Callable[[int, int], int]]] = {
@@ -34,62 +37,107 @@ _UNARY: Final[dict[type[ast.unaryop], Callable[[int], int]]] = {
 _SHIFTS: Final = (ast.LShift, ast.RShift)
 COUNT_MAX: Final = 63
 """The greatest count of a shift."""
+_BITS_MAX: Final = 1024
+_LENGTH_MAX: Final = 0xFFFF
 
 
 def in_cell(value: int) -> bool:
     return CELL_MIN <= value <= CELL_MAX
 
 
-def _binary(node: ast.BinOp, lookup: Lookup) -> Constant | None:
-    left, right = constant(node.left, lookup), constant(node.right, lookup)
-    if isinstance(left, bytes) and isinstance(right, bytes) and isinstance(node.op, ast.Add):
-        return left + right
-    if not isinstance(left, int) or not isinstance(right, int):
-        return None
-    if isinstance(node.op, ast.Pow):
-        value = left**right if 0 <= right <= COUNT_MAX else None
-        return value if value is not None and in_cell(value) else None
-    apply = _BINARY.get(type(node.op))
-    divides = isinstance(node.op, (ast.FloorDiv, ast.Mod))
-    if apply is None or (divides and right == 0):
-        return None
-    if isinstance(node.op, _SHIFTS) and not 0 <= right <= COUNT_MAX:
-        return None
-    value = apply(left, right)
-    return value if in_cell(value) else None
-
-
-def _unary(node: ast.UnaryOp, lookup: Lookup) -> Constant | None:
-    if isinstance(node.op, ast.USub) and isinstance(node.operand, ast.Constant) and node.operand.value == -CELL_MIN:
-        return CELL_MIN
-    value = constant(node.operand, lookup)
-    if not isinstance(value, int):
-        return None
-    if isinstance(node.op, ast.Not):
-        return not value
-    result = _UNARY[type(node.op)](int(value))
-    return result if in_cell(result) else None
-
-
 def constant(node: ast.expr, lookup: Lookup) -> Constant | None:
     """The value of `node`. None if it is not constant, or if computing it would trap."""
-    if isinstance(node, ast.Constant):
-        value = node.value
-        if isinstance(value, int) and in_cell(value):
+    value = evaluate(node, lookup)
+    return value if isinstance(value, bytes) or (isinstance(value, int) and in_cell(value)) else None
+
+
+def is_too_large(node: ast.expr, lookup: Lookup) -> bool:
+    """Whether `node` is a constant int that does not fit 64 bits."""
+    value = evaluate(node, lookup, exact=True)
+    return isinstance(value, int) and not in_cell(value)
+
+
+def evaluate(node: ast.expr, lookup: Lookup, exact: bool = False) -> Constant | Table | None:
+    """Literals and powers may leave 64 bits on the way, as in `2**63 - 1`. Other operations may only with `exact`:
+    inside a function they trap."""
+    match node:
+        case ast.Constant(int() | bytes() as value):
             return value
-        return value if isinstance(value, bytes) else None
-    if isinstance(node, ast.BinOp):
-        return _binary(node, lookup)
-    if isinstance(node, ast.UnaryOp):
-        return _unary(node, lookup)
-    if isinstance(node, ast.Call):
-        return _length(node, lookup)
+        case ast.BinOp(left, op, right):
+            return _binary(evaluate(left, lookup, exact), op, evaluate(right, lookup, exact), exact)
+        case ast.UnaryOp(sign, operand):
+            return _unary(sign, evaluate(operand, lookup, exact))
+        case ast.Tuple(items) | ast.List(items):
+            return _table([evaluate(one, lookup, exact) for one in items])
+        case ast.Subscript():
+            return _item(node, lookup)
+        case ast.Call(keywords=[]):
+            return _called(node, lookup)
     return lookup(node) if isinstance(node, (ast.Name, ast.Attribute)) else None
 
 
-def _length(node: ast.Call, lookup: Lookup) -> Constant | None:
-    """`len` of constant bytes."""
-    if not isinstance(node.func, ast.Name) or node.func.id != "len" or len(node.args) != 1 or node.keywords:
+def _binary(left: object, op: ast.operator, right: object, exact: bool) -> Constant | None:
+    match left, op, right:
+        case bytes(first), ast.Add(), bytes(second):
+            return first + second
+        case (bytes(data), ast.Mult(), int(count)) | (int(count), ast.Mult(), bytes(data)):
+            return data * count if max(len(data), 1) * abs(count) <= _LENGTH_MAX else None
+    if not isinstance(left, int) or not isinstance(right, int) or max(abs(left), abs(right)).bit_length() > _BITS_MAX:
         return None
-    value = constant(node.args[0], lookup)
-    return len(value) if isinstance(value, bytes) else None
+    if isinstance(op, ast.Pow):
+        return int(left**right) if 0 <= right <= _BITS_MAX else None
+    apply = _BINARY.get(type(op))
+    if apply is None or (isinstance(op, (ast.FloorDiv, ast.Mod)) and right == 0):
+        return None
+    if isinstance(op, _SHIFTS) and not 0 <= right <= (_BITS_MAX if exact else COUNT_MAX):
+        return None
+    value = apply(left, right)
+    return value if exact or in_cell(value) or not (in_cell(left) and in_cell(right)) else None
+
+
+def _unary(op: ast.unaryop, value: object) -> Constant | None:
+    if not isinstance(value, int):
+        return None
+    if isinstance(op, ast.Not):
+        return not value
+    result = _UNARY[type(op)](int(value))
+    return result if in_cell(result) or not in_cell(value) else None
+
+
+def _table(values: list[Constant | Table | None]) -> Table | None:
+    table = tuple(one for one in values if one is not None and (not isinstance(one, int) or in_cell(one)))
+    return table if len(table) == len(values) and _size(table) <= _LENGTH_MAX else None
+
+
+def _size(value: Constant | Table) -> int:
+    return 1 + sum(map(_size, value)) if isinstance(value, tuple) else 1
+
+
+def _item(node: ast.Subscript, lookup: Lookup) -> Constant | Table | None:
+    table = evaluate(node.value, lookup)
+    if not isinstance(table, tuple):
+        return None
+    if not isinstance(node.slice, ast.Slice):
+        index = constant(node.slice, lookup)
+        return table[index] if isinstance(index, int) and -len(table) <= index < len(table) else None
+    given = (node.slice.lower, node.slice.upper, node.slice.step)
+    if not all(one is None or isinstance(constant(one, lookup), int) for one in given):
+        return None
+    bounds: slice = slice(*(constant(one, lookup) if one else None for one in given))
+    return table[bounds] if bounds.step != 0 else None
+
+
+def _called(node: ast.Call, lookup: Lookup) -> Constant | None:
+    with contextlib.suppress(ValueError):
+        match node.func, node.args:
+            case ast.Name("len"), [argument]:
+                value = evaluate(argument, lookup)
+                return len(value) if isinstance(value, (bytes, tuple)) else None
+            case ast.Name("bytes"), [argument]:
+                count = constant(argument, lookup)
+                return bytes(count) if isinstance(count, int) and count <= _LENGTH_MAX else None
+            case ast.Attribute(ast.Name("bytes"), "fromhex"), [ast.Constant(str(digits))]:
+                return bytes.fromhex(digits)
+            case ast.Attribute(ast.Constant(str(text)), "encode"), [] | [ast.Constant("utf-8")]:
+                return text.encode()
+    return None

@@ -10,8 +10,9 @@ from quorate.language.compiler.constants import Constant
 from quorate.language.compiler.emit import Symbol
 from quorate.language.compiler.module import Field
 from quorate.language.compiler.scope import NOT_NATURAL, NameScope
-from quorate.language.compiler.subset import outside
-from quorate.language.compiler.value_types import Declared, Kind, Pushed
+from quorate.language.compiler.subset import outside, too_large
+from quorate.language.compiler.syntax import assign, at, read
+from quorate.language.compiler.value_types import Declared, Kind, Pushed, kind_of_constant
 from quorate.language.opcodes import Mode, Op
 
 INT_BYTES: Final = 8
@@ -34,9 +35,44 @@ def _no_form(scope: NameScope, node: ast.expr) -> Exception:
     if not isinstance(node, ast.Constant):
         return outside(scope.module.file, node)
     if isinstance(node.value, int):
-        return scope.error(node, "does not fit 64 bits", "-2**63 to 2**63 - 1")
-    fix = "write b'text'" if isinstance(node.value, str) else "ints and bytes"
-    return scope.error(node, f"a {type(node.value).__name__} is outside the subset", fix)
+        return too_large(scope.module.file, node)
+    if isinstance(node.value, str):
+        return _text_as_value(scope, node)
+    if isinstance(node.value, float):
+        return scope.error(node, "a float is outside the subset", "count in smaller units, such as cents")
+    return scope.error(node, f"`{ast.unparse(node)}` is not a value in a contract", "use an int or bytes, such as 0")
+
+
+def _text_as_value(scope: NameScope, node: ast.expr) -> Exception:
+    return scope.error(node, "a str can only stand in `assert` and `raise`", "move it there, or write b'text'")
+
+
+def held(scope: NameScope, node: ast.expr) -> ast.expr:
+    """Computes `node` now. The result gives that value again, as often as it is compiled."""
+    if scope.fold(node) is not None:
+        return node
+    value = hold_top(scope, node, expression(scope, node).kind)
+    if scope.naturals.holds(node):
+        scope.naturals.names.add(value.id)
+    return value
+
+
+def hold_top(scope: NameScope, node: ast.expr, kind: Kind) -> ast.Name:
+    """Moves the value on top of the stack into a variable of the compiler."""
+    if kind is Kind.NONE:
+        raise scope.error(node, "this gives no value", "call it in a line of its own")
+    hidden = scope.hidden(node, kind)
+    scope.code.store(scope.variables[hidden].slot, kind)
+    return at(node, read(hidden))
+
+
+def kind_of(scope: NameScope, node: ast.expr) -> Kind:
+    """The kind of what `held` has returned."""
+    value = scope.fold(node)
+    if value is not None:
+        return kind_of_constant(value)
+    assert isinstance(node, ast.Name)
+    return scope.variables[node.id].kind
 
 
 def push_constant(scope: NameScope, value: Constant) -> Pushed:
@@ -60,8 +96,10 @@ def _conversion(kind: Kind, given: Kind) -> str:
     if (kind, given) == (Kind.BOOL, Kind.INT):
         return "compare it: `x != 0`"
     if (kind, given) == (Kind.BUFFER, Kind.BYTES):
-        return "only a buffer is written to"
-    return ""
+        return "only a buffer is written to; declare a variable that holds both as `name: bytes`"
+    if given is Kind.NONE:
+        return "return a value from the function"
+    return "write `int.from_bytes(data)` or `len(data)`" if kind.cells == 1 else "write `number.to_bytes(8)`"
 
 
 def checked(scope: NameScope, node: ast.expr, want: Declared, what: str) -> None:
@@ -84,14 +122,17 @@ def name(scope: NameScope, node: ast.Name) -> Pushed:
     found = node.id
     variable = scope.variables.get(found)
     if variable is not None:
-        if found not in scope.assigned and scope.code.alive:
-            raise scope.error(node, f"{found} may have no value here", "give it one before")
+        scope.require_assigned(node)
         scope.code.load(variable.slot, variable.kind)
         return Pushed(variable.kind)
     if found in scope.module.buffers:
         return push_buffer(scope, found)
     if found in scope.module.fields:
         return _field(scope, scope.module.fields[found])
+    if scope.is_of_tuple(node):
+        raise scope.error(node, f"{found} is a constant tuple or list", "index it, loop over it, or search it by `in`")
+    if scope.module.text(node) is not None:
+        raise _text_as_value(scope, node)
     known = found in scope.module.functions or found in BUILTINS or found in scope.module.imports
     fix = "call it" if known else "assign to it first, or import it from mhr"
     raise scope.error(node, f"{found} is not a value here", fix)
@@ -140,10 +181,10 @@ def attribute(scope: NameScope, node: ast.Attribute) -> Pushed:
 
 
 def kept(scope: NameScope, node: ast.NamedExpr) -> Pushed:
-    """Pushes a value and also stores it in a local variable. Only the compiler makes such a node, for chained
-    comparisons."""
+    """`name := value`. The compiler also makes such a node, for chained comparisons."""
     if not node.target.id.startswith("$"):
-        raise outside(scope.module.file, node)
+        scope.block(scope, [at(node, assign(node.target.id, node.value))])
+        return name(scope, node.target)
     wanted(scope, node.value, Kind.INT, "what is compared twice")
     scope.code.op(Op.DUP)
     scope.code.store(scope.variables[node.target.id].slot)

@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from quorate.errors import CompileError
+from quorate.language import abort_texts
 from quorate.language.binary import ALIGNMENT
 
 DATA_BYTES_MAX: Final = 0xFFFF
@@ -21,12 +22,19 @@ class Layout:
     def __init__(self) -> None:
         self.constants: dict[str, bytes] = {}
         self.buffers: dict[str, int] = {}
+        self.texts: dict[object, str] = {}
 
     def constant(self, value: bytes) -> str:
         """The symbol of constant bytes."""
         name = f"constant:{value.hex()}"
         self.constants[name] = value
         return name
+
+    def abort_text(self, text: str) -> int:
+        """The code of ABORT for `text`. `texts` leads from it to the symbol of the text."""
+        code = abort_texts.code_of(text)
+        self.texts[code] = self.constant(abort_texts.record_of(text))
+        return code
 
     def buffer(self, name: str, size: int) -> str:
         """The symbol of a static buffer."""

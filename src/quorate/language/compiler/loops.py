@@ -4,23 +4,22 @@ there is one more test."""
 from __future__ import annotations
 
 import ast
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from quorate.language.compiler import conditions, expressions
+from quorate.language.compiler import conditions, expressions, sequences
 from quorate.language.compiler.scope import Loop, NameScope
+from quorate.language.compiler.syntax import at, call, is_name, library_call, read, stored_names
 from quorate.language.compiler.value_types import Declared, Kind
 from quorate.language.opcodes import Op
 
-BlockCompiler = Callable[[NameScope, Sequence[ast.stmt]], None]
 
-
-def statement(scope: NameScope, node: ast.stmt, block: BlockCompiler) -> bool:
+def statement(scope: NameScope, node: ast.stmt) -> bool:
     """Compiles `node` if it belongs to a loop."""
     if isinstance(node, ast.While):
-        _while(scope, node, block)
+        _while(scope, node)
     elif isinstance(node, ast.For):
-        _for(scope, node, block)
+        _for(scope, node)
     elif isinstance(node, ast.Break):
         loop = scope.loops[-1]
         loop.broken.extend([scope.assigned] if scope.code.alive else [])
@@ -32,27 +31,49 @@ def statement(scope: NameScope, node: ast.stmt, block: BlockCompiler) -> bool:
     return True
 
 
-def _turns(scope: NameScope, node: ast.While | ast.For, loop: Loop, block: BlockCompiler) -> None:
-    if node.orelse:
-        raise scope.error(node, "a loop has no `else` here", "set a flag before `break`")
+def _heap_mark(scope: NameScope, node: ast.While | ast.For) -> ast.expr | None:
+    """Notes how much of the heap is used, if each pass can give back what the last has made. A pass can read older
+    bytes only through a variable that has a value before the loop."""
+    if not scope.has_heap or scope.module.name:
+        return None
+    carried = scope.assigned.intersection(stored_names(node), scope.variables)
+    if any(scope.variables[name].kind.cells == 2 for name in carried):
+        return None
+    return expressions.held(scope, at(node, library_call("heap.used")))
+
+
+def _turns(scope: NameScope, node: ast.While | ast.For, loop: Loop, mark: ast.expr | None) -> None:
+    if mark is not None:
+        expressions.expression(scope, at(node, library_call("heap.release", mark)))
     scope.loops.append(loop)
-    block(scope, node.body)
+    scope.block(scope, node.body)
     scope.loops.pop()
     scope.code.mark(loop.again)
 
 
-def _while(scope: NameScope, node: ast.While, block: BlockCompiler) -> None:
+def _else(scope: NameScope, node: ast.While | ast.For, loop: Loop, done: int) -> None:
+    """The end of a loop. `done` is where it goes on without a `break`."""
+    if node.orelse:
+        scope.code.mark(done)
+        scope.block(scope, node.orelse)
+        scope.merge([scope.here, *loop.broken])
+    scope.code.mark(loop.end)
+
+
+def _while(scope: NameScope, node: ast.While) -> None:
     loop = Loop(scope.code.label(), scope.code.label(), [])
     body = scope.code.label()
-    conditions.jump(scope, node.test, loop.end, False)
+    done = scope.code.label() if node.orelse else loop.end
+    conditions.jump(scope, node.test, done, False)
+    mark = _heap_mark(scope, node)
     before = scope.assigned
     scope.code.mark(body)
-    _turns(scope, node, loop, block)
+    _turns(scope, node, loop, mark)
     scope.assigned = before
     conditions.jump(scope, node.test, body, True)
-    endless = bool(scope.fold(node.test))
-    scope.code.mark(loop.end)
-    scope.merge(loop.broken if endless else [before])
+    _else(scope, node, loop, done)
+    if scope.fold(node.test):
+        scope.merge(loop.broken)
 
 
 class _Range(NamedTuple):
@@ -64,26 +85,22 @@ class _Range(NamedTuple):
     sure: bool
 
 
-def _range(scope: NameScope, node: ast.For) -> _Range:
-    call = node.iter
-    if not isinstance(call, ast.Call) or not isinstance(call.func, ast.Name) or call.func.id != "range":
-        raise scope.error(node.iter, "a loop runs over a range", "write `for i in range(len(data))`")
-    if call.keywords or not 1 <= len(call.args) <= 3:
-        raise scope.error(call, "range takes 1 to 3 arguments")
-    zero = ast.copy_location(ast.Constant(0), call)
-    start, stop = (zero, call.args[0]) if len(call.args) == 1 else call.args[:2]
-    step = scope.fold(call.args[2]) if len(call.args) == 3 else 1
-    if not isinstance(step, int) or step == 0:
-        raise scope.error(call, "the step of a range is a constant that is not 0")
+def _range(scope: NameScope, node: ast.For) -> _Range | None:
+    """None unless the loop runs over a range with a constant step."""
+    if not isinstance(node.iter, ast.Call) or not is_name(node.iter.func, "range"):
+        return None
+    start, stop, stride = sequences.range_bounds(scope, node.iter)
+    step = scope.fold(stride)
+    if not isinstance(step, int):
+        return None
     first, last = scope.fold(start), scope.fold(stop)
     known = isinstance(first, int) and isinstance(last, int)
-    return _Range(start, stop, step, known and len(range(int(first or 0), int(last or 0), step)) > 0)
+    return _Range(start, stop, step, known and bool(range(int(first or 0), int(last or 0), step)))
 
 
 def _stored(body: Sequence[ast.stmt]) -> set[str]:
     """The names that a body assigns to."""
-    nodes = (node for one in body for node in ast.walk(one))
-    return {node.id for node in nodes if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store)}
+    return {name for one in body for name in stored_names(one)}
 
 
 def _read_elsewhere(root: ast.AST, loop: ast.For, name: str) -> Iterator[ast.Name]:
@@ -102,20 +119,33 @@ def _is_target(root: ast.AST, child: ast.Name) -> bool:
     return isinstance(child.ctx, ast.Store) and not isinstance(root, ast.AugAssign)
 
 
-def _for(scope: NameScope, node: ast.For, block: BlockCompiler) -> None:
-    if not isinstance(node.target, ast.Name):
-        raise scope.error(node.target, "a loop over a range has one name")
-    over, name = _range(scope, node), node.target.id
+def _by_index(scope: NameScope, node: ast.For) -> ast.For:
+    """The same loop over the indices of its sequence."""
+    over = sequences.indexed(scope, node.iter)
+    index = scope.hidden(node, Kind.INT)
+    scope.naturals.names.add(index)
+    body = [ast.Assign([node.target], over.item(read(index))), *node.body]
+    return at(node, ast.For(ast.Name(index, ast.Store()), call("range", over.length), body, node.orelse))
+
+
+def _for(scope: NameScope, node: ast.For) -> None:
+    over = _range(scope, node)
+    if over is None or not isinstance(node.target, ast.Name):
+        _for(scope, _by_index(scope, node))
+        return
+    name = node.target.id
     expressions.wanted(scope, over.start, Kind.INT, "a bound")
     stop = _kept_stop(scope, node, over.stop)
     if name not in scope.variables:
         scope.declare(node.target, name, Declared(Kind.INT))
     if not Kind.INT.accepts(scope.variables[name].kind):
-        raise scope.error(node.target, f"{name} is {scope.variables[name].kind}")
+        raise scope.error(node.target, f"{name} is {scope.variables[name].kind}", "count with another name")
     counter = scope.hidden(node, Kind.INT) if name in _stored(node.body) or _restricted(scope, name) else name
     loop = Loop(scope.code.label(), scope.code.label(), [])
     body = scope.code.label()
     never = scope.code.label()
+    done = scope.code.label() if node.orelse else loop.end
+    mark = _heap_mark(scope, node)
     if not over.sure:
         scope.code.op(Op.DUP)
         _test(scope, stop, over.step)
@@ -124,16 +154,16 @@ def _for(scope: NameScope, node: ast.For, block: BlockCompiler) -> None:
     scope.code.store(scope.variables[counter].slot)
     scope.code.mark(body)
     _begin_turn(scope, node.target, counter)
-    _turns(scope, node, loop, block)
+    _turns(scope, node, loop, mark)
     _next_turn(scope, counter, stop, over.step)
     scope.code.jump(Op.JNZ, body)
     if counter == name and next(_read_elsewhere(scope.function.node, node, name), None) is not None:
         _step_back(scope, counter, over.step)
-    scope.code.jump(Op.JMP, loop.end)
+    scope.code.jump(Op.JMP, done)
     if scope.code.mark(never):
         scope.code.op(Op.POP)
-    scope.code.mark(loop.end)
     scope.assigned = before
+    _else(scope, node, loop, done)
 
 
 def _restricted(scope: NameScope, name: str) -> bool:

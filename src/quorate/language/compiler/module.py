@@ -4,20 +4,23 @@ functions."""
 from __future__ import annotations
 
 import ast
+import builtins
 from typing import Final, NamedTuple
 
 from quorate.language.binary import CELLS_MAX, MEMORY_MAX, NAME, PARAMETERS_MAX, RESULTS_MAX, STATE_MAX
 from quorate.language.compiler.builtin_names import BUILTINS, PLAIN, RESERVED
-from quorate.language.compiler.constants import Constant, constant
-from quorate.language.compiler.subset import outside, parse, refuse
-from quorate.language.compiler.value_types import Declared, Kind, SourceSignature, declared, results
+from quorate.language.compiler.constants import Constant, Table, constant, evaluate, is_too_large
+from quorate.language.compiler.subset import outside, parse, quoted, refuse, too_large
+from quorate.language.compiler.syntax import QualifiedNames, is_name, separate_comprehensions
+from quorate.language.compiler.value_types import Declared, Kind, SourceSignature, declared, kind_of_constant, results
 from quorate.language.opcodes import CELL_MAX
 from quorate.language.state import KEY_BYTES_MAX
 
-LIMITS: Final = {"arguments": 4096, "cycles": 10_000_000, "state": 65_536, "cells": 1024}
+LIMITS: Final = {"arguments": 4096, "cycles": 10_000_000, "state": 65_536, "cells": 1024, "heap": 16_384}
 """The limits that `limits(...)` can set, with their defaults: bytes for the arguments of a call, cycles, bytes of
-state, and cells of all frames."""
-_MOST: Final = {"arguments": MEMORY_MAX, "cycles": CELL_MAX, "state": STATE_MAX, "cells": CELLS_MAX}
+state, cells of all frames, and bytes that a run makes."""
+_MOST: Final = {"arguments": MEMORY_MAX, "cycles": CELL_MAX, "state": STATE_MAX, "cells": CELLS_MAX, "heap": MEMORY_MAX}
+_COMPILERS_LIBRARIES: Final = frozenset({"prelude", "heap"})
 
 
 class Field(NamedTuple):
@@ -32,6 +35,7 @@ class SourceFunction(NamedTuple):
     node: ast.FunctionDef
     signature: SourceSignature
     exported: bool
+    defaults: dict[str, Constant]
 
 
 class SourceModule:
@@ -40,70 +44,131 @@ class SourceModule:
     def __init__(self, source: str, file: str, name: str, libraries: frozenset[str]) -> None:
         self.file, self.name = file, name
         self.imports: set[str] = set()
-        self.constants: dict[str, Constant] = {}
+        self.builtins: dict[str, str] = {}
+        """The imported builtins, by the names that they have in this file."""
+        self.constants: dict[str, Constant | Table] = {}
+        self._texts: dict[str, str] = {}
+        self._exceptions: set[str] = set()
+        self._packages: list[str] = []
         self.buffers: dict[str, int] = {}
         self.fields: dict[str, Field] = {}
         self.functions: dict[str, SourceFunction] = {}
         self.limits: dict[str, int] = dict(LIMITS)
-        self._libraries = libraries
+        self.libraries = libraries
         for statement in parse(source, file).body:
-            self._statement(statement)
+            if not _is_main_guard(statement):
+                self._statement(self._unqualified(statement))
+
+    def _unqualified(self, node: ast.stmt) -> ast.stmt:
+        for package in self._packages:
+            names = QualifiedNames(package)
+            node = names.visit(node)
+            for alias in names.imports:
+                self._import(alias)
+        return node
 
     def _statement(self, node: ast.stmt) -> None:
-        if isinstance(node, ast.ImportFrom):
-            self._import(node)
-        elif isinstance(node, ast.Assign) and len(node.targets) == 1:
-            self._define(node.targets[0], None, node.value)
-        elif isinstance(node, ast.AnnAssign) and node.value is not None:
-            self._define(node.target, node.annotation, node.value)
-        elif isinstance(node, ast.FunctionDef):
-            self._function(node)
-        elif isinstance(node, ast.Expr) and isinstance(node.value, ast.Call):
-            self._limits(node.value)
-        elif not (isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)):
-            raise outside(self.file, node)
+        match node:
+            case ast.ImportFrom("__future__" | "typing", level=0) | ast.Expr(ast.Constant()) | ast.Pass():
+                pass
+            case ast.ImportFrom("mhr", aliases, 0):
+                for alias in aliases:
+                    self._import(alias)
+            case ast.Import([ast.alias("mhr", other_name)]):
+                self._packages.append(other_name or "mhr")
+            case ast.Import() | ast.ImportFrom():
+                raise refuse(self.file, node, "a contract imports only from mhr", "write `from mhr import name`")
+            case ast.Assign([ast.Tuple(targets)], ast.Tuple(values)) if len(targets) == len(values):
+                for target, value in zip(targets, values, strict=True):
+                    self._define(target, None, value)
+            case ast.Assign([target], value):
+                self._define(target, None, value)
+            case ast.AnnAssign(target, annotation, ast.expr() as value):
+                self._define(target, _without_final(annotation), value)
+            case ast.FunctionDef():
+                self._function(node)
+            case ast.Expr(ast.Call() as call):
+                self._limits(call)
+            case ast.ClassDef(name, [ast.Name(base)], [], [ast.Pass() | ast.Expr(ast.Constant())], []) if (
+                self.is_exception(base)
+            ):
+                self._exceptions.add(self.fresh(node, name))
+            case ast.ClassDef() | ast.AsyncFunctionDef():
+                raise outside(self.file, node)
+            case _:
+                fix = "move it into one; the top of a file has `NAME = value`"
+                raise refuse(self.file, node, f"{quoted(node)} cannot stand outside of functions", fix)
 
-    def _import(self, node: ast.ImportFrom) -> None:
-        if node.module != "mhr" or node.level:
-            raise refuse(self.file, node, f"no module {node.module!r} for contracts", "write `from mhr import name`")
-        for alias in node.names:
-            known = alias.name in BUILTINS or alias.name in RESERVED or alias.name in self._libraries
-            if not known or alias.asname:
-                fix = f"builtins without another name, or a library: {', '.join(sorted(self._libraries))}"
-                raise refuse(self.file, node, f"{alias.name} cannot be imported from mhr", fix)
-            self.imports.add(alias.name)
+    def _import(self, alias: ast.alias) -> None:
+        name = alias.asname or alias.name
+        if alias.name in BUILTINS:
+            if self.builtins.get(name) != alias.name:
+                self.builtins[self.fresh(alias, name)] = alias.name
+        elif alias.name not in RESERVED | self.libraries:
+            fix = f"name a builtin, or a library: {', '.join(sorted(self.libraries - _COMPILERS_LIBRARIES))}"
+            raise refuse(self.file, alias, f"{alias.name} cannot be imported from mhr", fix)
+        elif alias.asname:
+            raise refuse(self.file, alias, f"{alias.name} cannot be renamed", "import it without another name")
+        self.imports.add(name)
+
+    def defines(self, name: str) -> bool:
+        values = (self.constants, self._texts, self.buffers, self.fields)
+        return any(name in names for names in (*values, self.functions, self._exceptions, self.imports, self._packages))
 
     def fresh(self, node: ast.AST, name: str) -> str:
         """`name`, if nothing has it yet."""
-        taken = name in self.constants or name in self.buffers or name in self.fields or name in self.functions
-        if taken or name in self.imports | RESERVED | PLAIN or name in BUILTINS:
-            raise refuse(self.file, node, f"{name} is there already", "choose another name")
+        if self.defines(name) or name in RESERVED | PLAIN:
+            raise refuse(self.file, node, f"the name {name} is taken already", "choose another name")
         return name
 
-    def lookup(self, node: ast.expr) -> Constant | None:
+    def is_exception(self, name: str) -> bool:
+        found = getattr(builtins, name, None)
+        return name in self._exceptions or (isinstance(found, type) and issubclass(found, Exception))
+
+    def text(self, node: ast.expr) -> str | None:
+        """The constant text that `node` is or names. The braces of an f-string stay as they are written."""
+        match node:
+            case ast.Constant(str(text)):
+                return text
+            case ast.JoinedStr(parts):
+                return "".join(self.text(part) or "" for part in parts)
+            case ast.FormattedValue(value):
+                # `ast.unparse` differs between versions of Python, and a binary must not.
+                return f"{{{value.id}}}" if isinstance(value, ast.Name) else "{...}"
+        return self._texts.get(node.id) if isinstance(node, ast.Name) else None
+
+    def lookup(self, node: ast.expr) -> Constant | Table | None:
         return self.constants.get(node.id) if isinstance(node, ast.Name) else None
 
     def _define(self, target: ast.expr, annotation: ast.expr | None, value: ast.expr) -> None:
         if not isinstance(target, ast.Name):
-            raise refuse(self.file, target, "only a name is defined at the top of a file")
+            raise refuse(self.file, target, "only a name is defined at the top of a file", "write `NAME = value`")
         name = self.fresh(target, target.id)
         called = value.func.id if isinstance(value, ast.Call) and isinstance(value.func, ast.Name) else ""
         if isinstance(value, ast.Call) and called == "buffer":
             self.buffers[name] = self._buffer_size(value)
         elif isinstance(value, ast.Call) and called == "stored":
             self.fields[name] = self._field(value, annotation)
+        elif (text := self.text(value)) is not None:
+            self._texts[name] = text
+        elif isinstance(table := evaluate(value, self.lookup, exact=True), tuple):
+            self.constants[name] = table
         else:
             self.constants[name] = self._constant(value, annotation)
 
     def _constant(self, value: ast.expr, annotation: ast.expr | None) -> Constant:
-        found = constant(value, self.lookup)
-        if found is None:
-            fix = "ints of 64 bits, bytes, `buffer(size)` or `stored(key, default)`"
-            raise refuse(self.file, value, "not a constant that is known before a run", fix)
-        if annotation is not None:
-            kind = Kind.BYTES if isinstance(found, bytes) else Kind.BOOL if isinstance(found, bool) else Kind.INT
-            if not declared(self.file, annotation, "the constant").kind.accepts(kind):
-                raise refuse(self.file, value, f"is {kind}, not what its type says")
+        for part in value.elts if isinstance(value, (ast.Tuple, ast.List)) else [value]:
+            if is_too_large(part, self.lookup):
+                raise too_large(self.file, part)
+        if isinstance(value, (ast.Dict, ast.Set)):
+            raise outside(self.file, value)
+        found = evaluate(value, self.lookup, exact=True)
+        if not isinstance(found, (int, bytes)):
+            fix = "ints of 64 bits, bytes, tuples of them, `buffer(size)` or `stored(key, default)`"
+            raise refuse(self.file, value, f"{quoted(value)} is not a constant of the subset", fix)
+        kind = kind_of_constant(found)
+        if annotation is not None and not declared(self.file, annotation, "the constant").kind.accepts(kind):
+            raise refuse(self.file, value, f"{quoted(value)} is {kind}, not what its type says", f"declare it {kind}")
         return found
 
     def _buffer_size(self, call: ast.Call) -> int:
@@ -114,7 +179,7 @@ class SourceModule:
 
     def _field(self, call: ast.Call, annotation: ast.expr | None) -> Field:
         values = [constant(argument, self.lookup) for argument in call.args]
-        is_int = isinstance(annotation, ast.Name) and annotation.id == "int"
+        is_int = annotation is None or is_name(annotation, "int")
         if not is_int or call.keywords or len(values) != 2:
             raise refuse(self.file, call, "not a state field", 'write `name: int = stored(b"key", 0)`')
         key, default = values
@@ -142,8 +207,11 @@ class SourceModule:
         exported = self._is_exported(node)
         arguments = node.args
         extra = arguments.vararg or arguments.kwarg or arguments.kwonlyargs or arguments.posonlyargs
-        if extra or arguments.defaults:
-            raise refuse(self.file, node, "a parameter is `name: type` and nothing else", "no defaults, no stars")
+        if extra:
+            raise refuse(self.file, node, "`*` and `/` among parameters are outside the subset", "write `name: type`")
+        if exported and arguments.defaults:
+            fix = "remove it: a call from outside gives every argument"
+            raise refuse(self.file, arguments.defaults[0], "an exported function has no defaults", fix)
         kinds = tuple(self._parameter(argument) for argument in arguments.args)
         names = tuple(argument.arg for argument in arguments.args)
         signature = SourceSignature(names, kinds, results(self.file, node))
@@ -152,7 +220,10 @@ class SourceModule:
         if exported:
             self._check_export(node, signature)
         key = f"{self.name}.{name}" if self.name else name
-        self.functions[name] = SourceFunction(key, node, signature, exported)
+        optional = zip(arguments.args[len(names) - len(arguments.defaults) :], arguments.defaults, strict=True)
+        defaults = {one.arg: self._constant(value, one.annotation) for one, value in optional}
+        separate_comprehensions(node)
+        self.functions[name] = SourceFunction(key, node, signature, exported, defaults)
 
     def _parameter(self, argument: ast.arg) -> Declared:
         if argument.annotation is None:
@@ -174,7 +245,21 @@ class SourceModule:
         for name in (node.name, *signature.names):
             if not NAME.fullmatch(name.encode()):
                 raise refuse(self.file, node, f"{name} is too long, or not plain letters", "32 letters, digits and _")
-        if any(one.kind in (Kind.BOOL, Kind.BUFFER) for one in signature.parameters):
-            raise refuse(self.file, node, "an exported function takes int, nat and bytes", "write `flag != 0` inside")
+        if any(one.kind is Kind.BUFFER for one in signature.parameters):
+            raise refuse(self.file, node, "an exported function takes no buffer", "declare it `bytes`")
         if any(one.kind in (Kind.BYTES, Kind.BUFFER) for one in signature.results):
             raise refuse(self.file, node, "an exported function returns ints", "write `emit(data)` for bytes")
+
+
+def _is_main_guard(node: ast.stmt) -> bool:
+    """A contract is never the main program, so Python would skip this block too."""
+    match node:
+        case ast.If(ast.Compare(ast.Name("__name__"), [ast.Eq()], [ast.Constant("__main__")]), orelse=[]):
+            return True
+    return False
+
+
+def _without_final(annotation: ast.expr) -> ast.expr | None:
+    if isinstance(annotation, ast.Subscript) and is_name(annotation.value, "Final"):
+        return annotation.slice
+    return None if is_name(annotation, "Final") else annotation

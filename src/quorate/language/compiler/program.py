@@ -17,7 +17,7 @@ from quorate.language.compiler.layout import Layout
 from quorate.language.compiler.module import SourceFunction, SourceModule
 from quorate.language.compiler.peephole import optimise
 from quorate.language.compiler.scope import NameScope, SharedParts
-from quorate.language.compiler.statements import function_body
+from quorate.language.compiler.statements import block, function_body
 from quorate.language.compiler.value_types import Kind, Pushed, SourceSignature
 from quorate.language.decoding import encode
 from quorate.language.opcodes import Op
@@ -71,18 +71,20 @@ class _Body(NamedTuple):
 class _Compiler:
     """Functions that are compiled, and those that are still wanted."""
 
-    def __init__(self, source: str, file: str) -> None:
+    def __init__(self, source: str, file: str, has_heap: bool) -> None:
         self.layout = Layout()
         self.bodies: dict[str, _Body] = {}
         self._modules: dict[str, SourceModule] = {}
         self._waiting: list[tuple[SourceModule, SourceFunction]] = []
         self.main = SourceModule(source, file, "", LIBRARIES)
-        self.shared = SharedParts(self.layout, self.library, self.call, FORMS)
+        self.shared = SharedParts(self.layout, self.library, self.call, FORMS, block, has_heap)
 
     def library(self, name: str) -> SourceModule:
         if name not in self._modules:
             text = (LIBRARY / f"{name}.py").read_text(encoding="utf-8")
             self._modules[name] = SourceModule(text, f"mhr/{name}.py", name, LIBRARIES)
+            if name == "heap":
+                self._modules[name].buffers["ROOM"] = self.main.limits["heap"]
         return self._modules[name]
 
     def call(self, module: SourceModule, function: SourceFunction) -> str:
@@ -167,6 +169,8 @@ def _export(index: int, function: SourceFunction) -> Export:
 def _link(compiler: _Compiler) -> tuple[Binary, dict[int, Line]]:
     bodies = compiler.linked()
     used = {item.operand.name for body in bodies for item in body.items if isinstance(item.operand, Symbol)}
+    texts = compiler.layout.texts
+    used |= {texts[item.operand] for body in bodies for item in body.items if item.operand in texts}
     data, places, reserved = compiler.layout.place(used)
     indices = {body.function.key: index for index, body in enumerate(bodies)}
     code, lines, functions = b"", dict[int, Line](), []
@@ -196,8 +200,11 @@ def _link(compiler: _Compiler) -> tuple[Binary, dict[int, Line]]:
 def compile_contract(source: str, name: str) -> CompiledContract:
     """The contract that `source`, a file called `name`, describes. Raises CompileError with file, line and column."""
     try:
-        compiler = _Compiler(source, name)
+        compiler = _Compiler(source, name, has_heap=False)
         compiler.run()
+        if "heap.allocate" in compiler.bodies:  # only now is it known that loops have to give memory back
+            compiler = _Compiler(source, name, has_heap=True)
+            compiler.run()
         binary, lines = _link(compiler)
         data = binaries.encode(binary)
         load(data)

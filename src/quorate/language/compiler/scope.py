@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import ast
-from collections.abc import Callable, Iterable, Mapping
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from quorate.errors import CompileError
 from quorate.language.compiler.builtin_names import BUILTINS
-from quorate.language.compiler.constants import Constant, constant
+from quorate.language.compiler.constants import Constant, Table, constant, evaluate, is_too_large
 from quorate.language.compiler.emit import EmittedCode
 from quorate.language.compiler.layout import Layout
 from quorate.language.compiler.module import SourceFunction, SourceModule
 from quorate.language.compiler.sign_analysis import Naturals
 from quorate.language.compiler.subset import refuse
+from quorate.language.compiler.syntax import stored_names
 from quorate.language.compiler.value_types import Declared, Kind, Pushed, declared
 from quorate.language.opcodes import LOCALS_MAX, Op
 
@@ -43,12 +45,15 @@ class Loop(NamedTuple):
 
 class SharedParts(NamedTuple):
     """What all functions share. `library` returns the module of a library. `call` notes that a function is needed, and
-    returns its key. `forms` has the function that compiles each form of expression."""
+    returns its key. `forms` has the function that compiles each form of expression, and `block` compiles
+    statements. `has_heap` says that the contract makes new bytes."""
 
     layout: Layout
     library: Callable[[str], SourceModule]
     call: Callable[[SourceModule, SourceFunction], str]
     forms: Mapping[type[ast.expr], Callable[[Any, Any], Pushed]]
+    block: Callable[[Any, Sequence[ast.stmt]], None]
+    has_heap: bool
 
 
 class NameScope:
@@ -59,6 +64,8 @@ class NameScope:
         self.function = function
         self.layout = shared.layout
         self.forms = shared.forms
+        self.block = shared.block
+        self.has_heap = shared.has_heap
         self._call, self._library = shared.call, shared.library
         self.code = EmittedCode()
         self.variables: dict[str, Variable] = {}
@@ -71,7 +78,54 @@ class NameScope:
         for name, kind in zip(function.signature.names, function.signature.parameters, strict=True):
             self.declare(function.node, name, kind)
         self.assigned = frozenset(self.variables)
+        self._stores = Counter([*function.signature.names, *stored_names(function.node)])
+        self.tables: dict[str, Table] = {}
+        self._find_tables()
         self._learn()
+
+    def _find_tables(self) -> None:
+        """Finds the local names whose only value is a constant tuple."""
+        for node in ast.walk(self.function.node):
+            match node:
+                case ast.Assign([ast.Name(name)], value) | ast.AnnAssign(ast.Name(name), _, ast.expr() as value):
+                    if self._stores[name] == 1 and (table := self.table(value)) is not None:
+                        self.tables[self.module.fresh(node, name)] = table
+
+    def table(self, node: ast.expr) -> Table | None:
+        """The value of `node` if it is a constant tuple."""
+
+        def lookup(name: ast.expr) -> Constant | Table | None:
+            return self.tables[name.id] if isinstance(name, ast.Name) and name.id in self.tables else self._lookup(name)
+
+        value = evaluate(node, lookup)
+        return value if isinstance(value, tuple) else None
+
+    def is_of_tuple(self, node: ast.expr) -> bool:
+        """Whether `node` is a tuple, or is taken out of one."""
+        if isinstance(node, ast.Subscript):
+            return self.is_of_tuple(node.value)
+        return isinstance(node, (ast.Tuple, ast.List)) or (isinstance(node, ast.Name) and self.table(node) is not None)
+
+    def require_tuple_assigned(self, node: ast.expr) -> None:
+        for one in ast.walk(node):
+            if isinstance(one, ast.Name) and one.id in self.tables:
+                self.require_assigned(one)
+
+    def require_assigned(self, node: ast.Name) -> None:
+        if node.id not in self.assigned and self.code.alive:
+            raise self.error(node, f"{node.id} may have no value here", "give it one before")
+
+    def require_state(self, node: ast.AST) -> None:
+        if "state" not in self.module.imports:
+            raise self.error(node, "state is not known here", "write `from mhr import state`")
+
+    def python_function(self, node: ast.expr) -> str:
+        """The name that `node` calls, unless the contract has given it a meaning of its own."""
+        name = node.func.id if isinstance(node, ast.Call) and isinstance(node.func, ast.Name) else ""
+        return "" if self.module.defines(name) or name in self._stores else name
+
+    def is_too_large(self, node: ast.expr) -> bool:
+        return is_too_large(node, self._lookup)
 
     def _learn(self) -> None:
         signature = self.function.signature
@@ -94,7 +148,7 @@ class NameScope:
             self._folded[id(node)] = known
         return known[1]
 
-    def _lookup(self, node: ast.expr) -> Constant | None:
+    def _lookup(self, node: ast.expr) -> Constant | Table | None:
         if isinstance(node, ast.Name):
             return None if node.id in self.variables else self.module.constants.get(node.id)
         library = self.library_of(node)
@@ -105,12 +159,14 @@ class NameScope:
         if not isinstance(node, ast.Attribute) or not isinstance(node.value, ast.Name):
             return None
         name = node.value.id
-        imported = name in self.module.imports and name not in BUILTINS and name != "state"
+        if name.startswith("$") and name[1:] in self.module.libraries:
+            return self._library(name[1:])
+        imported = name in self.module.imports and name in self.module.libraries
         return self._library(name) if imported and name not in self.variables else None
 
-    def prelude(self, name: str) -> str:
-        """The key of a function of the library `prelude`, which only the compiler calls."""
-        library = self._library("prelude")
+    def prelude(self, name: str, of: str = "prelude") -> str:
+        """The key of a function of a library that only the compiler calls."""
+        library = self._library(of)
         return self._call(library, library.functions[name])
 
     def called(self, node: ast.Call) -> SourceFunction | None:
@@ -126,11 +182,11 @@ class NameScope:
 
     def _gives_natural(self, node: ast.expr) -> bool:
         if isinstance(node, ast.Subscript):
-            return not isinstance(node.slice, ast.Slice)
+            return not isinstance(node.slice, ast.Slice) and not self.is_of_tuple(node)
         if not isinstance(node, ast.Call):
             return False
-        if isinstance(node.func, ast.Name) and node.func.id in BUILTINS:
-            return BUILTINS[node.func.id].result.natural
+        if isinstance(node.func, ast.Name) and node.func.id in self.module.builtins:
+            return BUILTINS[self.module.builtins[node.func.id]].result.natural
         if isinstance(node.func, ast.Name) and node.func.id in ("len", "bool"):
             return True
         if isinstance(node.func, ast.Name) and node.func.id == "int":
@@ -166,9 +222,9 @@ class NameScope:
             raise self.error(node, f"{name} has another type already", "choose another name")
         return known
 
-    def hidden(self, node: ast.AST, kind: Kind) -> str:
-        """Adds a local variable for the compiler itself. No program can use its name."""
-        name = f"${len(self.variables)}"
+    def hidden(self, node: ast.AST, kind: Kind, about: str = "a value") -> str:
+        """Adds a local variable for the compiler itself. No program can use its name. Errors call it `about`."""
+        name = f"${len(self.variables)}${about}"
         self.declare(node, name, Declared(kind))
         self.assigned |= {name}
         return name

@@ -10,13 +10,14 @@ from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
 from quorate.language.compiler.constants import Constant
+from quorate.language.compiler.syntax import is_name, stored_names
 
 Oracle = Callable[[ast.expr], bool]
 """Whether a call or an index gives such an int."""
 Folded = Callable[[ast.expr], Constant | None]
 
 _BOTH: Final = (ast.Add, ast.Mult, ast.FloorDiv, ast.BitOr, ast.BitXor)
-_LEFT: Final = (ast.RShift, ast.LShift)
+_LEFT: Final = (ast.RShift, ast.LShift, ast.Pow)
 
 
 class ReturnedValue(NamedTuple):
@@ -90,6 +91,8 @@ class Naturals:
         """Whether a loop over a range only ever gives such ints."""
         if not isinstance(loop.iter, ast.Call) or not 1 <= len(loop.iter.args) <= 3:
             return False
+        if not is_name(loop.iter.func, "range"):
+            return False
         arguments = loop.iter.args
         step = self._folded(arguments[2]) if len(arguments) == 3 else 1
         if isinstance(step, int) and step > 0:
@@ -110,6 +113,10 @@ def _assignments(node: ast.AST) -> Iterator[tuple[str, Assigned]]:
         yield node.target.id, ast.BinOp(left, node.op, node.value)
     elif isinstance(node, ast.For) and isinstance(node.target, ast.Name):
         yield node.target.id, node
+    elif isinstance(node, ast.For):
+        yield from ((name, None) for name in stored_names(node.target))
+    elif isinstance(node, ast.NamedExpr):
+        yield node.target.id, node.value
 
 
 def _pairs(target: ast.expr, value: ast.expr) -> Iterator[tuple[str, Assigned]]:
@@ -122,3 +129,5 @@ def _pairs(target: ast.expr, value: ast.expr) -> Iterator[tuple[str, Assigned]]:
         for position, one in enumerate(target.elts):
             if isinstance(one, ast.Name):
                 yield one.id, ReturnedValue(value, position) if isinstance(value, ast.Call) else None
+            else:
+                yield from ((name, None) for name in stored_names(one))

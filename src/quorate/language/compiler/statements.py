@@ -1,15 +1,17 @@
-"""Statements: assignment, tests, returns, asserts. Loops are in `loops`."""
+"""Statements: assignment, tests, returns. Loops are in `loops`, `assert` and `raise` in `failures`."""
 
 from __future__ import annotations
 
 import ast
 from collections.abc import Callable, Sequence
+from types import EllipsisType
 from typing import Any, Final
 
-from quorate.language.compiler import byte_slices, calls, conditions, expressions, loops
-from quorate.language.compiler.scope import ASSERTION, NameScope
-from quorate.language.compiler.subset import outside
-from quorate.language.compiler.value_types import Declared, Kind
+from quorate.language.compiler import byte_slices, calls, conditions, expressions, failures, loops, sequences
+from quorate.language.compiler.scope import NameScope
+from quorate.language.compiler.subset import outside, quoted
+from quorate.language.compiler.syntax import at, is_name, read
+from quorate.language.compiler.value_types import Declared, Kind, returned
 from quorate.language.opcodes import Mode, Op
 
 DISCARDED: Final = "_"
@@ -33,6 +35,9 @@ def _test_parameter(scope: NameScope, name: str, kind: Declared) -> None:
         scope.code.load(scope.variables[name].slot)
         expressions.test_natural(scope)
         scope.code.op(Op.POP)
+    elif kind.kind is Kind.BOOL:
+        test = ast.Compare(ast.Constant(0), [ast.LtE(), ast.LtE()], [read(name), ast.Constant(1)])
+        block(scope, [at(scope.function.node, ast.Assert(test, ast.Constant(f"{name} is neither True nor False")))])
 
 
 def block(scope: NameScope, body: Sequence[ast.stmt]) -> None:
@@ -41,22 +46,25 @@ def block(scope: NameScope, body: Sequence[ast.stmt]) -> None:
         form = _FORMS.get(type(node))
         if form is not None:
             form(scope, node)
-        elif not loops.statement(scope, node, block):
+        elif not loops.statement(scope, node):
             raise outside(scope.module.file, node)
 
 
 def _assign(scope: NameScope, node: ast.Assign) -> None:
-    if len(node.targets) > 1:
-        raise scope.error(node, "two targets in one assignment", "assign one after the other")
-    target = node.targets[0]
+    value = sequences.held(scope, node.value) if len(node.targets) > 1 else node.value
+    for target in node.targets:
+        _assign_to(scope, target, value)
+
+
+def _assign_to(scope: NameScope, target: ast.expr, value: ast.expr) -> None:
     if isinstance(target, ast.Tuple):
-        _assign_several(scope, node, target)
+        _assign_several(scope, target, sequences.written_out(scope, value))
     elif isinstance(target, ast.Subscript):
-        _assign_item(scope, target, node.value)
+        _assign_item(scope, target, value)
     elif isinstance(target, ast.Name):
-        _assign_name(scope, target, node.value)
+        _assign_name(scope, target, value)
     else:
-        raise scope.error(target, "cannot be assigned to")
+        raise scope.error(target, f"{quoted(target)} cannot be assigned to", "assign to a name, or to `state[key]`")
 
 
 def _is_field(scope: NameScope, target: ast.Name) -> bool:
@@ -68,6 +76,10 @@ def _is_field(scope: NameScope, target: ast.Name) -> bool:
 
 
 def _assign_name(scope: NameScope, target: ast.Name, value: ast.expr) -> None:
+    if target.id in scope.tables:
+        scope.require_tuple_assigned(value)
+        scope.assigned |= {target.id}
+        return
     if _is_field(scope, target):
         expressions.push_constant(scope, scope.module.fields[target.id].key)
         expressions.wanted(scope, value, Kind.INT, target.id)
@@ -76,6 +88,9 @@ def _assign_name(scope: NameScope, target: ast.Name, value: ast.expr) -> None:
     variable = scope.variables.get(target.id)
     if variable is None:
         kind = expressions.expression(scope, value).kind
+        if target.id in scope.variables:  # a `:=` in the value has declared it
+            _receive(scope, target, kind)
+            return
         _declare(scope, target, kind)
     else:
         expressions.checked(scope, value, Declared(variable.kind, variable.natural), target.id)
@@ -84,7 +99,7 @@ def _assign_name(scope: NameScope, target: ast.Name, value: ast.expr) -> None:
 
 def _declare(scope: NameScope, target: ast.Name, kind: Kind) -> None:
     if kind is Kind.NONE:
-        raise scope.error(target, f"there is no value for {target.id}")
+        raise scope.error(target, f"there is no value for {target.id}", "return one from the function")
     scope.declare(target, target.id, Declared(kind))
 
 
@@ -94,21 +109,32 @@ def _store(scope: NameScope, target: ast.Name) -> None:
     scope.assigned |= {target.id}
 
 
-def _assign_several(scope: NameScope, node: ast.Assign, target: ast.Tuple) -> None:
+def _assign_several(scope: NameScope, target: ast.Tuple, value: ast.expr) -> None:
     """All values are computed before the first is assigned."""
-    names = [one for one in target.elts if isinstance(one, ast.Name)]
-    if len(names) != len(target.elts) or any(name.id in scope.module.fields for name in names):
-        raise scope.error(target, "only local names stand on the left of several values")
-    if isinstance(node.value, ast.Tuple) and len(node.value.elts) == len(names):
-        kinds = tuple(_given(scope, name, value) for name, value in zip(names, node.value.elts, strict=True))
-    elif isinstance(node.value, ast.Call):
-        kinds = calls.results_of(scope, node.value)
-    else:
-        raise scope.error(node.value, f"not {len(names)} values", "as many values, or a call that gives them")
-    if len(kinds) != len(names):
-        raise scope.error(node.value, f"{len(kinds)} values for {len(names)} names")
+    names = [one for one in target.elts if isinstance(one, ast.Name) and one.id not in scope.module.fields]
+    kept = [name.id for name in names if name.id != DISCARDED]
+    any_order = len(names) == len(target.elts) and len(set(kept)) == len(kept)
+    kinds: tuple[Kind, ...] = ()
+    if isinstance(value, (ast.Tuple, ast.List)) and len(value.elts) == len(target.elts):
+        if not any_order:
+            _assign_in_order(scope, target, [sequences.held(scope, one) for one in value.elts])
+            return
+        kinds = tuple(_given(scope, name, one) for name, one in zip(names, value.elts, strict=True))
+    elif isinstance(value, ast.Call):
+        kinds = calls.results_of(scope, value)
+    if len(kinds) != len(target.elts) or not isinstance(value, (ast.Tuple, ast.List, ast.Call)):
+        raise scope.error(value, f"these are not {len(target.elts)} values", "give as many values as names")
+    if not any_order:
+        _assign_in_order(scope, target, [expressions.hold_top(scope, value, kind) for kind in reversed(kinds)][::-1])
+        return
     for name, kind in reversed(list(zip(names, kinds, strict=True))):
         _receive(scope, name, kind)
+
+
+def _assign_in_order(scope: NameScope, target: ast.Tuple, values: Sequence[ast.expr]) -> None:
+    for one, value in zip(target.elts, values, strict=True):
+        if not is_name(one, DISCARDED):
+            _assign_to(scope, one, value)
 
 
 def _given(scope: NameScope, name: ast.Name, value: ast.expr) -> Kind:
@@ -128,27 +154,31 @@ def _receive(scope: NameScope, name: ast.Name, kind: Kind) -> None:
     if variable is None:
         _declare(scope, name, kind)
     elif not variable.kind.accepts(kind):
-        raise scope.error(name, f"{name.id} has to be {variable.kind}, and this is {kind}")
+        raise scope.error(name, f"{name.id} has to be {variable.kind}, and this is {kind}", "choose another name")
     elif variable.natural:
         expressions.test_natural(scope)
     _store(scope, name)
 
 
 def _assign_item(scope: NameScope, target: ast.Subscript, value: ast.expr) -> None:
-    if not isinstance(target.value, ast.Name) or target.value.id != "state":
+    _require_changeable(scope, target)
+    if not is_name(target.value, "state"):
         if isinstance(target.slice, ast.Slice):
-            raise scope.error(target, "a part is not assigned to", "write `memory.copy(target[a:b], source)`")
+            raise scope.error(target, "a slice cannot be assigned to", "write `memory.copy(target[a:b], source)`")
         byte_slices.write(scope, target, value)
         return
-    _need_state(scope, target)
+    scope.require_state(target)
+    if any(isinstance(one, ast.NamedExpr) for part in (target, value) for one in ast.walk(part)):
+        value = expressions.held(scope, value)  # Python computes the value first
     expressions.wanted(scope, target.slice, Kind.BYTES, "a key")
-    expressions.wanted(scope, value, Kind.BYTES, "an entry")
+    if not Kind.BYTES.accepts(expressions.expression(scope, value).kind):
+        raise scope.error(value, "an entry has to be bytes", "write `state.set_number(key, value)` for an int")
     scope.code.op(Op.STORE, Mode.STATE)
 
 
-def _need_state(scope: NameScope, node: ast.AST) -> None:
-    if "state" not in scope.module.imports:
-        raise scope.error(node, "state is not known here", "write `from mhr import state`")
+def _require_changeable(scope: NameScope, target: ast.Subscript) -> None:
+    if scope.is_of_tuple(target):
+        raise scope.error(target, "a tuple or list cannot be changed in a contract", "use a buffer, or the state")
 
 
 def _delete(scope: NameScope, node: ast.Delete) -> None:
@@ -156,7 +186,7 @@ def _delete(scope: NameScope, node: ast.Delete) -> None:
         known = isinstance(target, ast.Subscript) and isinstance(target.value, ast.Name) and target.value.id == "state"
         if not isinstance(target, ast.Subscript) or not known:
             raise outside(scope.module.file, node)
-        _need_state(scope, node)
+        scope.require_state(node)
         expressions.wanted(scope, target.slice, Kind.BYTES, "a key")
         scope.code.push(0)
         scope.code.push(-1)
@@ -165,7 +195,10 @@ def _delete(scope: NameScope, node: ast.Delete) -> None:
 
 def _annotated(scope: NameScope, node: ast.AnnAssign) -> None:
     if not isinstance(node.target, ast.Name):
-        raise scope.error(node, "only a name has a type")
+        raise scope.error(node, "only a name has a type", "leave the type out")
+    if node.target.id in scope.tables and node.value is not None:
+        _assign_name(scope, node.target, node.value)
+        return
     variable = scope.annotated(node, node.target.id)
     if node.value is not None:
         expressions.checked(scope, node.value, Declared(variable.kind, variable.natural), node.target.id)
@@ -173,11 +206,33 @@ def _annotated(scope: NameScope, node: ast.AnnAssign) -> None:
 
 
 def _augmented(scope: NameScope, node: ast.AugAssign) -> None:
-    if not isinstance(node.target, ast.Name):
-        raise scope.error(node, "only a name is changed in place", "write `BUFFER[i] = BUFFER[i] + 1`")
-    left = ast.copy_location(ast.Name(node.target.id, ast.Load()), node.target)
-    value = ast.copy_location(ast.BinOp(left, node.op, node.value), node)
-    _assign_name(scope, node.target, value)
+    target = node.target
+    if isinstance(target, ast.Subscript) and not isinstance(target.slice, ast.Slice):
+        _require_changeable(scope, target)
+        whole = target.value if is_name(target.value, "state") else expressions.held(scope, target.value)
+        target = at(target, ast.Subscript(whole, expressions.held(scope, target.slice), ast.Store()))
+    _assign_to(scope, target, at(node, ast.BinOp(target, node.op, node.value)))
+
+
+def _match(scope: NameScope, node: ast.Match) -> None:
+    subject = expressions.held(scope, node.subject)
+    chain: list[ast.stmt] = []
+    for case in reversed(node.cases):
+        test = _matches(scope, subject, case.pattern)
+        test = ast.BoolOp(ast.And(), [test, case.guard]) if case.guard else test
+        chain = [at(case.pattern, ast.If(test, case.body, chain))]
+    block(scope, chain)
+
+
+def _matches(scope: NameScope, subject: ast.expr, pattern: ast.pattern) -> ast.expr:
+    match pattern:
+        case ast.MatchValue(value):
+            return ast.Compare(subject, [ast.Eq()], [value])
+        case ast.MatchOr(patterns):
+            return ast.BoolOp(ast.Or(), [_matches(scope, subject, one) for one in patterns])
+        case ast.MatchAs(None, None):
+            return ast.Constant(True)
+    raise scope.error(pattern, "a `case` takes numbers, bytes, `|` and `_`", "write `if` and `elif`")
 
 
 def _if(scope: NameScope, node: ast.If) -> None:
@@ -198,11 +253,11 @@ def _if(scope: NameScope, node: ast.If) -> None:
 
 def _return(scope: NameScope, node: ast.Return) -> None:
     wanted = scope.function.signature.results
-    values = node.value.elts if isinstance(node.value, ast.Tuple) else [node.value] if node.value else []
+    values = returned(node)
     if len(wanted) > 1 and len(values) == 1 and isinstance(values[0], ast.Call):
         _return_call(scope, values[0], wanted)
     elif len(values) != len(wanted):
-        raise scope.error(node, f"{len(values)} values, and {len(wanted)} are declared")
+        raise scope.error(node, f"{len(values)} values, and {len(wanted)} are declared", "change the type behind `->`")
     else:
         for value, want in zip(values, wanted, strict=True):
             expressions.checked(scope, value, want, "the result")
@@ -215,22 +270,12 @@ def _return_call(scope: NameScope, value: ast.Call, wanted: tuple[Declared, ...]
         raise scope.error(value, "gives other values than are declared", "assign them to names and return these")
 
 
-def _assert(scope: NameScope, node: ast.Assert) -> None:
-    code = ASSERTION if node.msg is None else scope.fold(node.msg)
-    if not isinstance(code, int) or (node.msg is not None and isinstance(code, bool)):
-        raise scope.error(node.msg or node, "what an assert ends with is a number", "a constant int")
-    good = scope.code.label()
-    conditions.jump(scope, node.test, good, True)
-    scope.code.push(code)
-    scope.code.op(Op.ABORT)
-    scope.code.mark(good)
-
-
 def _expression(scope: NameScope, node: ast.Expr) -> None:
     if isinstance(node.value, ast.Call):
         kinds = calls.results_of(scope, node.value)
         scope.code.pop(sum(kind.cells for kind in kinds))
-    elif not (isinstance(node.value, ast.Constant) and isinstance(node.value.value, str)):
+    elif not (isinstance(node.value, ast.Constant) and isinstance(node.value.value, (str, EllipsisType))):
+        expressions.expression(scope, node.value)  # a form outside the subset has a better error
         raise scope.error(node, "a value that nothing is done with", "assign it, or call a function")
 
 
@@ -249,7 +294,9 @@ _FORMS: Final[dict[type[ast.stmt], Callable[[NameScope, Any], None]]] = {
     ast.Assign: _assign,
     ast.AnnAssign: _annotated,
     ast.AugAssign: _augmented,
-    ast.Assert: _assert,
+    ast.Assert: failures.assertion,
+    ast.Raise: failures.raising,
+    ast.Match: _match,
     ast.Delete: _delete,
     ast.Expr: _expression,
     ast.Global: _global,

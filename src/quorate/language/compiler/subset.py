@@ -7,6 +7,7 @@ know is refused. The error has file, line and column, and says what to write ins
 from __future__ import annotations
 
 import ast
+import re
 import warnings
 from typing import Final
 
@@ -14,45 +15,57 @@ from quorate.errors import CompileError
 
 SOURCE_CHARACTERS_MAX: Final = 1 << 20
 
-INSTEAD: Final[dict[type[ast.AST], str]] = {
-    ast.ClassDef: "write functions; keep what lasts in the state",
-    ast.AsyncFunctionDef: "write `def`",
-    ast.Lambda: "write a function with `def`",
-    ast.Try: "test beforehand and `assert`; a failed run leaves nothing behind",
-    ast.Raise: "write `assert condition` or `abort(code)`",
-    ast.With: "there is nothing to open in a contract",
-    ast.Import: "write `from mhr import name`",
-    ast.List: "use a static buffer: `NAME = buffer(64)` at the top of the file",
-    ast.Dict: "use `state[key]`",
-    ast.Set: "use `state[key]`",
-    ast.ListComp: "write a loop",
-    ast.GeneratorExp: "write a loop",
-    ast.DictComp: "write a loop",
-    ast.SetComp: "write a loop",
-    ast.JoinedStr: "use bytes: b'text'",
-    ast.Match: "write `if` and `elif`",
-    ast.Nonlocal: "pass the value as an argument",
-    ast.Delete: "only `del state[key]`",
-    ast.Global: "only for state fields, at the top of a function",
-    ast.Await: "a contract waits for nothing",
-    ast.Yield: "emit bytes, or call a function",
-    ast.Starred: "write each value out",
-    ast.NamedExpr: "assign in a line of its own",
-    ast.Tuple: "tuples are for `a, b = x, y`, for `return x, y` and for their types",
-    ast.Attribute: "only functions and constants of a library: `cbor.read_head`",
-    ast.Slice: "a step cannot be given",
+_REDUCED: Final = "write a loop, or put it into sum, any, all, min or max"
+_INSTEAD: Final[dict[type[ast.AST], tuple[str, str]]] = {
+    ast.ClassDef: ("a class", "write functions; keep what lasts in the state"),
+    ast.FunctionDef: ("a function inside a function", "define it at the top of the file"),
+    ast.AsyncFunctionDef: ("`async def`", "write `def`"),
+    ast.Lambda: ("`lambda`", "write a function with `def`"),
+    ast.Try: ("`try`", "test beforehand and `assert`; a failed run leaves nothing behind"),
+    ast.With: ("`with`", "there is nothing to open in a contract"),
+    ast.Import: ("an import inside a function", "write `from mhr import name` at the top of the file"),
+    ast.ImportFrom: ("an import inside a function", "write `from mhr import name` at the top of the file"),
+    ast.List: ("a list as a value", "use bytes, or a static buffer: `NAME = buffer(64)` at the top of the file"),
+    ast.Dict: ("a dict", "use `state[key]`, or a constant tuple of pairs"),
+    ast.Set: ("a set as a value", "use `state[key]`, or a constant tuple"),
+    ast.ListComp: ("a list comprehension as a value", _REDUCED),
+    ast.GeneratorExp: ("a generator as a value", _REDUCED),
+    ast.DictComp: ("a dict comprehension", "write a loop"),
+    ast.SetComp: ("a set comprehension", "write a loop"),
+    ast.JoinedStr: ("an f-string as a value", "join bytes: b'text' + data"),
+    ast.Delete: ("this `del`", "only `del state[key]`"),
+    ast.Yield: ("`yield`", "emit bytes, or call a function"),
+    ast.YieldFrom: ("`yield from`", "emit bytes, or call a function"),
+    ast.Starred: ("`*` before a value", "write each value out"),
+    ast.Tuple: ("a tuple as a value", "give each item a name: `a, b = x, y`"),
 }
+"""What a programmer calls each form that is refused, and what to write instead."""
+_HIDDEN_PREFIX: Final = re.compile(r"\$[0-9]+\$")
 
 
 def refuse(file: str, node: ast.AST, message: str, fix: str = "") -> CompileError:
     """The error to raise at `node`."""
     line, column = getattr(node, "lineno", 1), getattr(node, "col_offset", 0) + 1
+    message, fix = (_HIDDEN_PREFIX.sub("", text) for text in (message, fix))
     return CompileError(message, field=f"{file}:{line}:{column}", fix=fix)
 
 
 def outside(file: str, node: ast.AST) -> CompileError:
     """The error for a form of Python that the subset lacks."""
-    return refuse(file, node, f"{type(node).__name__} is outside the subset", INSTEAD.get(type(node), ""))
+    what, fix = _INSTEAD.get(type(node)) or (quoted(node), "see docs/spec/contract-python.md")
+    return refuse(file, node, f"{what} is outside the subset", fix)
+
+
+def too_large(file: str, node: ast.AST) -> CompileError:
+    return refuse(file, node, f"{quoted(node)} does not fit 64 bits", "stay within -2**63 to 2**63 - 1")
+
+
+def quoted(node: ast.AST) -> str:
+    """The beginning of the source of `node`."""
+    try:
+        return f"`{ast.unparse(node).splitlines()[0][:60]}`"
+    except ValueError:  # Python prints no int of thousands of digits
+        return "this number"
 
 
 def parse(source: str, file: str) -> ast.Module:

@@ -84,10 +84,23 @@ def declared(file: str, node: ast.expr | None, what: str) -> Declared:
     return Declared(Kind(node.id), node.id == "bool")
 
 
+def returned(node: ast.Return) -> list[ast.expr]:
+    """The values behind `return`."""
+    if node.value is None or (isinstance(node.value, ast.Constant) and node.value.value is None):
+        return []
+    return node.value.elts if isinstance(node.value, ast.Tuple) else [node.value]
+
+
+def kind_of_constant(value: int | bytes) -> Kind:
+    return Kind.BYTES if isinstance(value, bytes) else Kind.BOOL if isinstance(value, bool) else Kind.INT
+
+
 def results(file: str, function: ast.FunctionDef) -> tuple[Declared, ...]:
     """What the annotation behind the arrow says: nothing, one kind, or a tuple of them."""
     node = function.returns
     if node is None:
+        if not any(isinstance(one, ast.Return) and returned(one) for one in ast.walk(function)):
+            return ()
         raise refuse(file, function, f"{function.name} does not say what it returns", "write `-> int` or `-> None`")
     if isinstance(node, ast.Constant) and node.value is None:
         return ()

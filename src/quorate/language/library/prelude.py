@@ -84,3 +84,88 @@ def compare(a: bytes, b: bytes) -> int:
             return difference
         at += 1
     return len(a) - len(b)
+
+
+def power(base: int, exponent: int) -> int:
+    """Squares only while a square is needed, so that it overflows only if the result does."""
+    assert exponent >= 0, "a negative exponent gives no whole number"
+    result = 1
+    while True:
+        if exponent & 1:
+            result *= base
+        exponent >>= 1
+        if not exponent:
+            return result
+        base *= base
+
+
+def modular_power(base: int, exponent: int, modulus: int) -> int:
+    assert exponent >= 0, "pow takes no negative exponent here"
+    result = 1 % modulus
+    base %= modulus
+    while exponent:
+        if exponent & 1:
+            result = result * base % modulus
+        exponent >>= 1
+        base = base * base % modulus
+    return result
+
+
+def divide(dividend: int, divisor: int) -> tuple[int, int]:
+    return dividend // divisor, dividend % divisor
+
+
+def bit_length(number: int) -> nat:
+    bits = 0
+    while number:
+        number = quotient(number, 2)
+        bits += 1
+    return bits
+
+
+def range_length(start: int, stop: int, step: int) -> nat:
+    if step == 0:
+        raise ValueError("the step of a range is 0")
+    return max(-((start - stop) // step), 0)
+
+
+def in_range(number: int, start: int, stop: int, step: int) -> bool:
+    if step == 0:
+        raise ValueError("the step of a range is 0")
+    inside = start <= number < stop if step > 0 else stop < number <= start
+    return inside and number % step == start % step
+
+
+def position(index: int, size: int) -> nat:
+    """An index of a tuple, counted from its start."""
+    assert -size <= index < size, -2
+    return index if index >= 0 else index + size
+
+
+def table_item(table: bytes, index: int) -> int:
+    return i64(address(table) + 8 * index)
+
+
+def startswith(data: bytes, prefix: bytes) -> bool:
+    return data[: len(prefix)] == prefix
+
+
+def endswith(data: bytes, suffix: bytes) -> bool:
+    return data[max(len(data) - len(suffix), 0) :] == suffix
+
+
+def has_byte(byte: int, data: bytes) -> bool:
+    assert 0 <= byte <= 255, -5
+    return any(one == byte for one in data)
+
+
+def has_part(wanted: bytes, data: bytes) -> bool:
+    return any(startswith(data[at:], wanted) for at in range(len(data) - len(wanted) + 1))
+
+
+def from_bytes(data: bytes, little: bool, signed: bool) -> int:
+    result = 0
+    for i in range(len(data)):
+        byte = data[len(data) - 1 - i if little else i]
+        result = byte - 256 if signed and i == 0 and byte > 127 else result * 256 + byte
+    return result

@@ -85,9 +85,6 @@ def test_a_changed_byte_and_other_files_are_no_contract(run: Cli, counter: str, 
     altered = tmp_path / "altered.mhb"
     altered.write_bytes(data)
     assert run("contract", "run", str(altered), "read").code == 45
-    source = run("contract", "disasm", str(EXAMPLE))
-    assert source.code == 45
-    assert f"fix: quorate contract assemble {EXAMPLE}" in source.err
     assert run("contract", "disasm", str(tmp_path / "missing")).code == 21
     assert run("contract", "assemble", counter).code == 29
     wrong = tmp_path / "wrong.mha"
@@ -95,6 +92,17 @@ def test_a_changed_byte_and_other_files_are_no_contract(run: Cli, counter: str, 
     done = run("contract", "assemble", str(wrong))
     assert done.code == 29
     assert "line 3" in done.err
+
+
+def test_a_source_runs_without_a_build(run: Cli, counter: str, tmp_path: Path) -> None:
+    assert run("contract", "disasm", str(EXAMPLE)).out == run("contract", "disasm", counter).out != ""
+    source = tmp_path / "door.py"
+    source.write_text("import mhr\n@mhr.export\ndef f(ok: bool) -> int:\n assert ok, 'shut'\n return mhr.deposit()\n")
+    call = ("contract", "run", str(source), "f", "--arg")
+    assert "results   7" in run(*call, "ok=True", "--deposit", "7").out
+    assert run(*call, "ok=True", "--deposit", "7", "--balance", "6").code == 29
+    assert 'aborted, "shut" at door.py:4' in run(*call, "ok=False").out
+    assert json.loads(run(*call, "ok=0", "--json").out)["reason"] == "shut"
 
 
 def test_a_contract_in_python_is_built_and_called(run: Cli, tmp_path: Path) -> None:

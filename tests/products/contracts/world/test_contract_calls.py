@@ -12,8 +12,11 @@ from tests.world.genesis import WINDOW_MS
 from tests.world.world import World, play
 
 from quorate import Job
-from quorate.errors import JobRejected
+from quorate.errors import JobRejected, PolicyRefused, StateConflict
 from quorate.language.assembler import assemble
+from quorate.language.compiler.program import compile_contract
+from quorate.language.host import DEPOSIT_ID
+from quorate.model.contract_call import Balance
 from quorate.model.offer import Prices
 from quorate.model.transaction import Panel
 from quorate.model.units import NodeId
@@ -164,3 +167,32 @@ def test_a_call_covers_the_prices_of_its_members_whatever_the_node_knew(
         assert (await client.wait(job)).ok
 
     play(story, providers=4)
+
+
+TILL = compile_contract("import mhr\n@mhr.export\ndef pay() -> int:\n return mhr.deposit()", "till.py").binary
+
+
+def test_a_contract_sees_the_deposit_of_each_call() -> None:
+    async def story(world: World) -> None:
+        client = world.customers[0]
+        contract = await client.deploy(TILL)
+        for amount in (100, 7, 0):
+            draft = Job.builder().call(await client.contract(contract), "pay", deposit_micro=amount).build()
+            job = await client.submit(draft)
+            assert (await client.wait(job)).call().results == (amount,)
+        assert check(await client.receipt(job), network=world.town.network).outcome == "valid"
+
+    play(story, providers=4)
+
+
+def test_under_protocol_9_no_member_is_asked_for_the_deposit() -> None:
+    async def story(world: World) -> None:
+        client = world.customers[0]
+        with pytest.raises(PolicyRefused, match="network upgrade"):
+            await client.deploy(TILL)
+        head = await client.contract(await client.deploy(KEEPER))
+        asking = msgspec.structs.replace(head, balances=(Balance(account=DEPOSIT_ID, amount_micro=0),))
+        with pytest.raises(StateConflict):
+            await client.wait(await client.submit(Job.builder().call(asking, "keep").build()))
+
+    play(story, protocol=9, providers=4)

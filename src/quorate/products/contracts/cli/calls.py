@@ -11,7 +11,6 @@ from cyclopts import Group, Parameter
 from quorate import errors
 from quorate.api import error_codes
 from quorate.cli import foreground, render
-from quorate.cli.bytecode_output import outcome_as_data
 from quorate.cli.foreground import with_client
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import ASKED, ENDED, PAID, WORLD, epilogue
@@ -20,10 +19,11 @@ from quorate.client.drafting.contract_calls import check_born_with, function_nam
 from quorate.client.formatting.units import PARTS, odds, readable
 from quorate.errors import InvalidField
 from quorate.execute.contract_declaration import contract_of
+from quorate.language import abort_texts
 from quorate.language.state import EMPTY_STATE
 from quorate.model.demands import Proof, ProofMethod
-from quorate.products.contracts.cli.inputs import arguments_of, read_file
-from quorate.products.contracts.cli.outcomes import exit_code, show
+from quorate.products.contracts.cli.inputs import arguments_of, read_file, read_program
+from quorate.products.contracts.cli.outcomes import as_data, exit_code, show
 from quorate.verify.methods import method_of
 
 if TYPE_CHECKING:
@@ -90,7 +90,7 @@ def deploy(
     Parameters
     ----------
     file
-        The binary, as `quorate contract build` writes it.
+        The binary, as `quorate contract build` writes it, or its source.
     state
         A file with the contract's first state, as `quorate contract run --state` writes it. It must be the state that
         the contract declares (default: empty).
@@ -103,7 +103,7 @@ def deploy(
     """
     from quorate.products.contracts.client.deployment import chosen_proof
 
-    program = read_file(file)
+    program, _ = read_program(file)
     born = read_file(state, "state") if state else EMPTY_STATE
     declared = contract_of(program)
     check_born_with(declared, born)
@@ -185,16 +185,23 @@ def call(
             render.note(f"job {job}")
         result = await client.wait(job)
         outcome = result.call()
+        reason = await _reason(client, head, outcome.code)
         if output.json:
             render.say_json(
-                {"job": job, "contract": contract, "paid_micro": result.paid_micro, **outcome_as_data(outcome)}
+                {"job": job, "contract": contract, "paid_micro": result.paid_micro, **as_data(outcome, reason)}
             )
         else:
-            show(outcome, "name it with --account")
+            show(outcome, "name it with --account", reason)
             render.say(f"{'paid':<9} {render.money(result.paid_micro)}")
         return exit_code(outcome)
 
     return with_client(work)
+
+
+async def _reason(client: Client, head: ContractHead, code: int) -> str:
+    if head.head is None or not abort_texts.may_have_text(code):
+        return ""
+    return abort_texts.text_of(await client.api.get(head.head.deployment.contract.program), code)
 
 
 def _draft(head: ContractHead, function: str, options: CallOptions) -> Draft:

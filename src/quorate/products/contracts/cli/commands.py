@@ -14,19 +14,18 @@ from cyclopts import App, Parameter
 from quorate import errors
 from quorate.api import error_codes
 from quorate.cli import render
-from quorate.cli.bytecode_output import outcome_as_data
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.errors import InvalidField
 from quorate.execute.contract_declaration import contract_of
 from quorate.execute.contracts.outcomes import outcome_value
-from quorate.language import reference
+from quorate.language import abort_texts, reference
 from quorate.language.assembler import assemble as assembled
 from quorate.language.compiler.program import compile_contract
 from quorate.language.disassembler import disassemble
 from quorate.language.host import Call
 from quorate.products.contracts.cli import calls, inputs
-from quorate.products.contracts.cli.outcomes import exit_code, show
+from quorate.products.contracts.cli.outcomes import as_data, exit_code, show
 
 app = App(
     name="contract",
@@ -152,7 +151,7 @@ def disasm(file: Annotated[Path, Parameter(show_default=False)], *, output: Outp
     Parameters
     ----------
     file
-        The binary.
+        The binary, or its source.
     """
     contract = inputs.load_contract(file)
     text = disassemble(contract)
@@ -185,6 +184,7 @@ def run(
     sender: str = inputs.NO_ONE,
     self_id: Annotated[str, Parameter(name="--self", show_default=False)] = "",
     balance: Annotated[int | None, Parameter(show_default=False)] = None,
+    deposit: int = 0,
     epoch: int = 0,
     cycles: int = 1_000_000_000,
     output: OutputOptions = PLAIN,
@@ -194,7 +194,7 @@ def run(
     Parameters
     ----------
     file
-        The binary.
+        The binary, or its source.
     function
         An exported function.
     arg
@@ -209,21 +209,28 @@ def run(
     balance
         The contract's balance, including the deposit of this call. Without it, a contract that asks for its balance
         stops.
+    deposit
+        What the caller pays in, in micro-credits. It is also the balance, unless you give one.
     epoch
         The epoch to show the contract.
     cycles
         The most cycles to pay for. The contract's own limit holds too.
     """
-    contract = inputs.load_contract(file)
+    if deposit and not 0 < deposit <= (deposit if balance is None else balance):
+        raise InvalidField(str(deposit), field="deposit", limit="0 up to --balance, which includes it")
+    program, lines = inputs.read_program(file)
+    contract = inputs.verified(program, file)
     before = inputs.read_state(state)
-    context = inputs.context_of(contract, self_id, sender, epoch, balance)
+    context = inputs.context_of(contract, self_id, sender, epoch, (deposit or None) if balance is None else balance)
     call = Call(function, inputs.local_arguments(contract, function, arg), cycles)
-    outcome = reference.run(contract, call, before, context)
+    outcome = reference.run(contract, call, before, context.with_deposit(deposit))
     if outcome.status == "ok" and state is not None and outcome.changes:
         inputs.write_file(state, before.updated(outcome.changes).encode())
     value = outcome_value(outcome, before)
+    reason = abort_texts.text_of(program, outcome.code)
     if output.json:
-        render.say_json(outcome_as_data(value))
+        render.say_json(as_data(value, reason))
     else:
-        show(value, "give it with --balance")
+        place = lines.get(outcome.pc)
+        show(value, "give it with --balance", reason, f"{place.file}:{place.line}" if place else "")
     return exit_code(value)

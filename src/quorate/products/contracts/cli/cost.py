@@ -20,7 +20,7 @@ from quorate.language.binary import encode
 from quorate.language.declaration import contract_of
 from quorate.language.host import Call, CallEnd
 from quorate.language.least_cycles import least_cycles
-from quorate.products.contracts.cli.inputs import NO_ONE, context_of, load_or_compile, local_arguments, read_state
+from quorate.products.contracts.cli.inputs import NO_ONE, context_of, load_contract, local_arguments, read_state
 from quorate.products.contracts.cli.prices import Tariff, prices_of, tariff, tariffs_of_network
 
 if TYPE_CHECKING:
@@ -90,7 +90,7 @@ def cost(
     providers
         Show the prices of the providers on the running network that could run the contract now.
     """
-    contract = load_or_compile(file)
+    contract = load_contract(file)
     tariffs = _tariffs(price_base, price_per_mega_cycle) + (_tariffs_of_network(contract) if providers else [])
     if not function:
         if arg:

@@ -7,10 +7,13 @@ from pathlib import Path
 
 from quorate.cli.output_files import write_whole
 from quorate.client.drafting.contract_calls import function_named, require_parameters, usage
+from quorate.client.proofs.arguments import TRUTH_VALUES
 from quorate.errors import BadContract, InvalidField, MalformedBytes, WrongArguments
 from quorate.execute.contract_declaration import WASM_MAGIC
 from quorate.files import saved_text
+from quorate.language.assembler import assemble
 from quorate.language.binary import MAGIC
+from quorate.language.compiler.program import Line, compile_contract
 from quorate.language.declaration import signatures_of
 from quorate.language.host import Argument, Context
 from quorate.language.state import ContractState
@@ -18,9 +21,6 @@ from quorate.language.verify import VerifiedContract, load
 from quorate.model.contract import FunctionSignature, Parameter
 
 FILE_BYTES_MAX = 32 << 20
-SOURCE_SUFFIX = ".py"
-BUILT_BY = {SOURCE_SUFFIX: "build", ".mha": "assemble"}
-"""The command that builds a contract from a source file, by the end of its name."""
 NO_ONE = "0x" + bytes(16).hex()
 _NUMBER = re.compile(r"-?[0-9]{1,19}")
 _HEX = re.compile(r"0x(?:[0-9a-fA-F]{2})*")
@@ -41,17 +41,22 @@ def write_file(file: Path, data: bytes) -> None:
     write_whole(file, data, secret=False)
 
 
-def load_contract(file: Path) -> VerifiedContract:
-    """Loads the contract in a binary. Raises BadContract, also for a WebAssembly contract: those run only in the jailed
-    workers of a network's nodes."""
+def read_program(file: Path) -> tuple[bytes, dict[int, Line]]:
+    """The binary in a file, or the one that its source gives. For Python, also the line of each instruction."""
     program = read_file(file)
-    if file.suffix.lower() in BUILT_BY and not program.startswith(MAGIC):
-        raise BadContract(
-            f"{file} is the source of a contract",
-            field="file",
-            limit="a binary",
-            fix=f"quorate contract {BUILT_BY[file.suffix.lower()]} {file}",
-        )
+    suffix = "" if program.startswith((MAGIC, WASM_MAGIC)) else file.suffix.lower()
+    if suffix == ".py":
+        compiled = compile_contract(read_text(file), file.name)
+        return compiled.binary, compiled.lines
+    return assemble(read_text(file)) if suffix == ".mha" else program, {}
+
+
+def load_contract(file: Path) -> VerifiedContract:
+    return verified(read_program(file)[0], file)
+
+
+def verified(program: bytes, file: Path) -> VerifiedContract:
+    """Raises BadContract, also for a WebAssembly contract: those run only in the jailed workers of nodes."""
     if program.startswith(WASM_MAGIC):
         raise BadContract(
             f"{file} is a WebAssembly contract; those run on the nodes of a network",
@@ -60,15 +65,6 @@ def load_contract(file: Path) -> VerifiedContract:
             fix=f"quorate contract deploy {file}, then quorate contract call; or build it without --wasm",
         )
     return load(program)
-
-
-def load_or_compile(file: Path) -> VerifiedContract:
-    """Loads a binary, or compiles a source file, whose name ends in .py. Raises BadContract or CompileError."""
-    if file.suffix.lower() != SOURCE_SUFFIX:
-        return load_contract(file)
-    from quorate.language.compiler.program import compile_contract
-
-    return load(compile_contract(read_text(file), file.name).binary)
 
 
 def read_state(file: Path | None) -> ContractState:
@@ -92,7 +88,7 @@ def context_of(contract: VerifiedContract, self_id: str, sender: str, epoch: int
     """Everything that the call may know. If `self_id` is empty, the contract's id is the beginning of its address. If
     `balance` is None, a contract that asks for its balance stops."""
     own = bytes_of(self_id) if self_id else contract.address[:16]
-    return Context.of(own, bytes_of(sender), epoch, {} if balance is None else {own: balance})
+    return Context.of(own, bytes_of(sender), epoch, {} if balance is None else {own: balance}).with_deposit(0)
 
 
 def arguments_of(function: FunctionSignature, given: tuple[str, ...]) -> tuple[Argument, ...]:
@@ -111,6 +107,7 @@ def arguments_of(function: FunctionSignature, given: tuple[str, ...]) -> tuple[A
 def _argument(parameter: Parameter, text: str) -> Argument:
     if parameter.kind == "bytes":
         return bytes_of(text)
+    text = TRUTH_VALUES.get(text.lower(), text)
     if _NUMBER.fullmatch(text) is None or not -(1 << 63) <= int(text) < 1 << 63:
         raise WrongArguments(f"{text[:80]!r} is no integer", field=parameter.name, limit="-2^63 to 2^63 - 1")
     return int(text)

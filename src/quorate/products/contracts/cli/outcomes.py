@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from quorate import errors
 from quorate.api import error_codes
 from quorate.cli import render
+from quorate.cli.bytecode_output import outcome_as_data
 from quorate.client.formatting.units import readable
 
 if TYPE_CHECKING:
@@ -18,11 +19,18 @@ def exit_code(outcome: CallOutcome) -> int:
     return error_codes.OK if outcome.status == "ok" else error_codes.TABLE[errors.JobFailed].exit_code
 
 
-def show(outcome: CallOutcome, unresolved: str) -> None:
+def as_data(outcome: CallOutcome, reason: str) -> dict[str, object]:
+    return outcome_as_data(outcome) | ({"reason": reason} if reason else {})
+
+
+def show(outcome: CallOutcome, unresolved: str, reason: str = "", line: str = "") -> None:
     """Prints the outcome. `unresolved` tells the user how to give a balance that the contract asked for and did not
-    get."""
+    get. `reason` is the text of a failed `assert` or `raise`, and `line` its place in the source."""
     if outcome.status == "trap":
-        where = f"code {outcome.code}" if outcome.trap == "aborted" else f"at {outcome.pc}"
+        where = f"at {line or outcome.pc}"
+        if outcome.trap == "aborted":
+            why = f'"{reason}"' if reason else f"code {outcome.code}"
+            where = f"{why} {where}" if line else why
         render.say(f"{outcome.trap.replace('_', ' ')}, {where}: nothing was changed")
     elif outcome.status == "unresolved":
         render.say(f"unresolved: the contract asked for a balance that was not given; {unresolved}")

@@ -18,6 +18,7 @@ from quorate.errors import InvalidField, PolicyRefused, QuorateError, StateUnres
 from quorate.execute.contracts.outcomes import next_state
 from quorate.jobs.ledger_refusals import refusal_error
 from quorate.jobs.requester.state import JobState
+from quorate.language.host import DEPOSIT_ID
 from quorate.language.state import EMPTY_STATE, ContractState
 from quorate.ledger.contracts import succeeded
 from quorate.ledger.status_codes import Status
@@ -25,14 +26,16 @@ from quorate.market.pricing import storage_price
 from quorate.messaging.envelopes import Message, Outgoing
 from quorate.model.codec import Value, decode
 from quorate.model.contract import Deployment
+from quorate.model.contract_call import BALANCES_MAX, Balance
 from quorate.model.effects import Post
 from quorate.model.job import Job
 from quorate.model.offer import Prices
+from quorate.model.protocols import RULES
 from quorate.model.settlement import Settlement
 from quorate.model.signed_statements import Signed
 from quorate.model.submission import DeployOrder
 from quorate.model.transaction import Answer, AskContract, ContractHead, Deploy, DrawPanel, Panel, Settle
-from quorate.model.units import Digest
+from quorate.model.units import Digest, MicroCredits
 from quorate.node.ledger_client import LedgerClient, ledger_silent
 from quorate.node.loop_turn import Asker, Turn
 from quorate.node.node import Node
@@ -49,6 +52,16 @@ DEPLOYING = b"deploying "
 DEPLOYED = ("ok", "already_deployed")
 HOLDER_ABSENCE_S = 5.0
 """A user waits at the API for a contract, and its last holders may be gone for ever."""
+
+
+def _with_deposit(head: ContractHead) -> ContractHead:
+    """Clients copy the balances of a head into the call, where this one asks the members to show the deposit."""
+    others = [one for one in head.balances if not head.contract.startswith(one.account)]
+    if len(others) > BALANCES_MAX - 2:
+        limit = f"{BALANCES_MAX - 2} for a contract that calls deposit()"
+        raise InvalidField("too many", field="accounts", limit=limit, fix="name fewer")
+    balances = (*head.balances, Balance(account=DEPOSIT_ID, amount_micro=MicroCredits(0)))
+    return msgspec.structs.replace(head, balances=tuple(sorted(balances, key=lambda one: one.account)))
 
 
 class ContractHandler(ContractPlugin, Asker):
@@ -86,7 +99,11 @@ class ContractHandler(ContractPlugin, Asker):
                     field=field,
                     fix="try again later, when the nodes that have it are back",
                 )
-        return answer
+        program = await self._node.ports.blobs.get(contract.program) or b""
+        return _with_deposit(answer) if DEPOSIT_ID in program and self._shows_deposits() else answer
+
+    def _shows_deposits(self) -> bool:
+        return RULES[self._node.members.protocol].shows_deposits
 
     async def _with_panel(self, ask: AskContract, before: Panel) -> ContractHead:
         """The head, after the ledger has drawn a panel for the contract. If the ledger cannot draw one, the contract
@@ -132,6 +149,8 @@ class ContractHandler(ContractPlugin, Asker):
         ):
             if blob_digest(data) != digest:
                 raise InvalidField("has another digest than the contract names", field=field)
+        if DEPOSIT_ID in order.program and not self._shows_deposits():
+            raise PolicyRefused("deposit() needs protocol 10", field="contract", fix="quorate network upgrade")
         await node.ports.blobs.put_many((order.program, order.state))
         key = body_digest("deployment", order.deployment.body)
         # If this node never hears the answer, the contract may still exist, and nobody else has its bytes.

@@ -1,0 +1,40 @@
+"""The texts of `assert` and `raise`.
+
+A run can only end with a number. So the number is a checksum of the text, and the text lies among the constants of the
+program, where anybody who has the program finds it.
+"""
+
+from __future__ import annotations
+
+import re
+import zlib
+from typing import Final
+
+TEXT_BYTES_MAX: Final = 200
+_FIRST_CODE: Final = -(1 << 32)
+# UTF-8 has neither of the two bytes around a text.
+_RECORD: Final = re.compile(rb"\xfe([^\xfe\xff]{1,%d})\xff" % TEXT_BYTES_MAX)
+
+
+def _encoded(text: str) -> bytes:
+    return text.encode(errors="replace")[:TEXT_BYTES_MAX]
+
+
+def code_of(text: str) -> int:
+    return _FIRST_CODE - zlib.crc32(_encoded(text))
+
+
+def record_of(text: str) -> bytes:
+    return b"\xfe" + _encoded(text) + b"\xff"
+
+
+def may_have_text(code: int) -> bool:
+    return 2 * _FIRST_CODE < code <= _FIRST_CODE
+
+
+def text_of(program: bytes, code: int) -> str:
+    """The text for `code` in bytecode or WebAssembly, as one printable line. Empty if there is none."""
+    for found in _RECORD.finditer(program) if may_have_text(code) else ():
+        if _FIRST_CODE - zlib.crc32(found[1]) == code:
+            return "".join(letter if letter.isprintable() else " " for letter in found[1].decode(errors="ignore"))
+    return ""

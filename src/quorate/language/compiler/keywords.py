@@ -1,0 +1,42 @@
+"""Matches the arguments of a call with parameters: by position, by keyword and by default."""
+
+from __future__ import annotations
+
+import ast
+from collections.abc import Mapping, Sequence
+
+from quorate.language.compiler import expressions
+from quorate.language.compiler.constants import Constant
+from quorate.language.compiler.scope import NameScope
+from quorate.language.compiler.syntax import at
+
+Defaults = Mapping[str, Constant | str]
+
+
+def matched(scope: NameScope, node: ast.Call, names: Sequence[str], defaults: Defaults) -> dict[str, ast.expr]:
+    """The argument for each parameter, in the order in which Python computes them."""
+    called = ast.unparse(node.func)
+    fix = f"write `{called}({', '.join(names)})`"
+    given = dict(zip(names, node.args, strict=False))
+    for keyword in node.keywords:
+        if keyword.arg is None:
+            raise scope.error(keyword, "`**` before an argument is outside the subset", fix)
+        if keyword.arg not in names:
+            raise scope.error(keyword, f"{called} has no parameter {keyword.arg}", fix)
+        if keyword.arg in given:
+            raise scope.error(keyword, f"{called} gets {keyword.arg} twice", fix)
+        given[keyword.arg] = keyword.value
+    for name, value in defaults.items():
+        given.setdefault(name, at(node, ast.Constant(value)))
+    if len(node.args) > len(names) or len(given) < len(names):
+        wanted = "1 argument" if len(names) == 1 else f"{len(names)} arguments"
+        raise scope.error(node, f"{called} takes {wanted}, not {len(node.args) + len(node.keywords)}", fix)
+    return given
+
+
+def in_order(scope: NameScope, node: ast.Call, names: Sequence[str], defaults: Defaults) -> list[ast.expr]:
+    """The arguments in the order of the parameters. If they are written in another, they are computed now."""
+    given = matched(scope, node, names, defaults)
+    if list(given) != list(names):
+        given = {name: expressions.held(scope, value) for name, value in given.items()}
+    return [given[name] for name in names]

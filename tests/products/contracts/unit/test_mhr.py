@@ -1,0 +1,78 @@
+"""Python imports a contract, and its exported functions run as compiled."""
+
+from __future__ import annotations
+
+import inspect
+import runpy
+from pathlib import Path
+
+import mhr
+import pytest
+from mhr.testing import replica_of
+from tests.support.repository import ROOT
+
+from quorate.execute.contracts.replica import account
+from quorate.language.compiler.builtin_names import BUILTINS, RESERVED
+from quorate.language.compiler.module import LIMITS
+
+JAR = """
+from mhr import deposit, export, sender, state, stored
+total = stored(b"total", 1)
+@export
+def add(amount: int, twice: bool) -> bool:
+    global total
+    total += amount * (1 + twice)
+    if total < 0:
+        raise ValueError("overdrawn")
+    return total > 9
+@export
+def pledge() -> int:
+    assert deposit() > 0, "send some money"
+    key = b"p:" + sender()
+    state.set_number(key, state.number(key) + deposit())
+    return state.number(key)
+"""
+
+
+@pytest.fixture
+def jar(tmp_path: Path) -> Path:
+    path = tmp_path / "jar.py"
+    path.write_text(JAR)
+    return path
+
+
+def test_editors_see_what_the_compiler_takes() -> None:
+    for name, builtin in BUILTINS.items():
+        parameters = inspect.signature(getattr(mhr, name)).parameters.values()
+        assert [(one.name, one.annotation.split()[0]) for one in parameters] == list(builtin.parameters.items())
+    assert set(dir(mhr)) >= RESERVED
+    assert mhr.limits.__kwdefaults__ == LIMITS
+    with pytest.raises(RuntimeError, match="only in a compiled contract"):
+        mhr.sender()
+
+
+def test_python_loads_a_contract_with_libraries() -> None:
+    assert callable(runpy.run_path(str(ROOT / "contracts" / "wiki" / "wiki.py"))["crdt"].merge)
+
+
+def test_a_direct_call_has_the_limits_and_the_rollback_of_a_contract(jar: Path) -> None:
+    names = {}
+    exec(compile(JAR, jar, "exec"), names)
+    assert names["add"](twice=True, amount=2) is False
+    with pytest.raises(ValueError, match=r"^overdrawn$"):
+        names["add"](-6, False)
+    with pytest.raises(OverflowError):
+        names["add"](2**62, True)
+    assert names["total"] == 5
+    names["total"] = 9
+    assert names["add"](1, False) is True
+
+
+def test_a_replica_knows_deposits_and_texts(jar: Path) -> None:
+    replica, donor = replica_of(jar), account("donor")
+    replica.fund(donor, 50)
+    replica.fund(replica.self_id, 1000)
+    assert [replica.call("pledge", sender=donor, deposit=amount).value for amount in (20, 5)] == [20, 25]
+    assert replica.refuses("some money", "pledge").line == "jar.py:13"
+    with pytest.raises(AssertionError, match="send some money"):
+        replica.refuses("overdrawn", "pledge")
