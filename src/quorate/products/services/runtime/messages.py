@@ -26,6 +26,7 @@ TAKEOVER_FUEL = REQUEST_FUEL_MAX
 """For the import on the real state and the migration together."""
 ANSWER_BYTES_MAX = 8 * MIB
 _ENTRY = re.compile(r"[\w.-]+:[\w.]+(\(\))?", re.ASCII)
+_ENTRY_WITH_ARGUMENTS = re.compile(r"[\w.-]+:[\w.]+(\([^\0\n]*\))?", re.ASCII)
 
 _Sent: TypeAlias = Annotated[tuple[tuple[Word, SentBytes], ...], msgspec.Meta(max_length=SENT_MAX)]
 
@@ -107,7 +108,8 @@ def release_fault(release: Release) -> str:
         )
     if known is None or not known.runtime.prelude:
         return "it names no runtime that can keep an image of an app"
-    return "" if _ENTRY.fullmatch(release.entry) else "its entry must be module:name or module:name()"
+    form = _ENTRY if release.edition == 1 else _ENTRY_WITH_ARGUMENTS
+    return "" if form.fullmatch(release.entry) else "its entry must be module:name or module:name()"
 
 
 def module_branch(release: Release, pieces: Pieces) -> Branch:
