@@ -89,6 +89,13 @@ def test_of_a_project_only_the_build_is_served(tmp_path: Path) -> None:
     assert "changed since" in served(tmp_path, {})[1]
 
 
+def test_a_build_for_a_base_path_is_served_there_too(tmp_path: Path) -> None:
+    paths, notes = served(tmp_path, {"index.html": '<script defer src="/shop/b.js?1">', "b.js": ""})
+    assert paths == ["b.js", "index.html", "shop/b.js", "shop/index.html"]
+    assert notes == "it was built for the path /shop/, so it is served there too"
+    assert served(tmp_path, {"index.html": '<script src="/../b.js">'})[0] == ["b.js", "index.html"]
+
+
 def test_of_an_app_only_the_static_folders_are_public() -> None:
     files = {"shop/web.py": b"Flask(__name__, static_folder='../www')", "secrets.json": b"{}", "static/a.js": b"1"}
     assert publishable(files, (), print, is_site=False) == files

@@ -25,7 +25,7 @@ from quorate.model.units import MIB, Fuel, Millis
 from quorate.model.workspace import FILES_MAX, PACKAGES, path_fault
 from quorate.products.services.client import app_files
 from quorate.products.services.client.app_search import AppPlace, find_app
-from quorate.products.services.client.site_files import publishable, site_folder, site_warnings
+from quorate.products.services.client.site_files import publishable, site_folder, site_warnings, with_base_path
 from quorate.products.services.runtime.messages import release_fault
 
 RUNTIME = "python"
@@ -118,8 +118,10 @@ def packed(
         )
     files |= _further(options.files, {name: files[name] for name in files.keys() - found.spare}, left_out)
     files = publishable(files, public, options.note, is_site=kind == "site")
-    for warning in site_warnings(files) if kind == "site" else ():
-        options.note(warning)
+    if kind == "site":
+        files = with_base_path(files, options.note)
+        for warning in site_warnings(files):
+            options.note(warning)
     if left_out := sorted(set(left_out) - set(files)):
         more = f" and {len(left_out) - 3} more" if left_out[3:] else ""
         options.note(f"left out, as hidden, a key or a database: {', '.join(left_out[:3])}{more}")

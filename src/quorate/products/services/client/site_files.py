@@ -15,7 +15,7 @@ from quorate.client.drafting.input_sources import content_of
 from quorate.client.file_formatting import printable
 from quorate.errors import InvalidField
 from quorate.model.units import MIB
-from quorate.model.workspace import PACKAGES
+from quorate.model.workspace import PACKAGES, path_fault
 from quorate.products.services.rules.site_file_names import has_content_hash
 
 INDEX = "index.html"
@@ -78,13 +78,28 @@ def _needs_bundler(folder: Path) -> bool:
     return bool(re.search(rb"\b(vite|parcel) build", package) or _UNBUILT.search(page))
 
 
+def with_base_path(files: dict[str, bytes], note: Callable[[str], None]) -> dict[str, bytes]:
+    """A build for GitHub Pages looks for its files under /REPOSITORY/, so they are there too. That adds no data."""
+    taken = {path.partition("/")[0] for path in files}
+    for script in _missing_scripts(files):
+        base, _, inner = script.partition("/")
+        if inner in files and base not in taken and not any(path_fault(f"{base}/{path}") for path in files):
+            note(f"it was built for the path /{printable(base)}/, so it is served there too")
+            return files | {f"{base}/{path}": content for path, content in files.items()}
+    return files
+
+
+def _missing_scripts(files: Mapping[str, bytes]) -> list[str]:
+    scripts = _SCRIPT_AT_ROOT.findall(files.get(INDEX, b"").decode(errors="replace"))
+    return [path for path in map(unquote, scripts) if path not in files]
+
+
 def site_warnings(files: Mapping[str, bytes]) -> Iterator[str]:
     """Why the site may not look as it does elsewhere."""
     if INDEX not in files:
         yield f"it has no {INDEX} at its top, so / is not found"
-    scripts = _SCRIPT_AT_ROOT.findall(files.get(INDEX, b"").decode(errors="replace"))
-    if missing := [f"/{path}" for path in scripts if unquote(path) not in files]:
-        yield f"{INDEX} loads {some(missing, 3)}, which the site does not have; build it for the base path /"
+    if missing := [f"/{path}" for path in _missing_scripts(files)]:
+        yield f"{INDEX} loads {some(missing, 3)}, which the site does not have"
     if rules := [name for name in OF_OTHER_HOSTS if name in files]:
         yield f"the rules in {some(rules)} are not followed; deep links get 200.html, or {INDEX} without a 404.html"
 

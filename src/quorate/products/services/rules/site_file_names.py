@@ -44,7 +44,7 @@ _HASHED = re.compile(
     rf"|.*{_HEX}\.(m?js|css|wasm)|(assets|static)/.*{_HEX}{_ASSET}"  # webpack, Parcel
     r"|(main|chunk|polyfills|styles)-[A-Z2-7]{8}\.(js|css)"  # Angular
 )
-_OF_VITE = re.compile(rf"assets/[^/]+-([A-Za-z0-9_-]{{8}}){_ASSET}")
+_OF_VITE = re.compile(rf"(?:[^/]+/)?assets/[^/]+-([A-Za-z0-9_-]{{8}}){_ASSET}")
 _WORDS = re.compile(r"([A-Z]?[a-z]{2,}|[Vvx]?[0-9]|[_-])+[A-Z]{0,2}[0-9]*|[A-Z]{2,4}[a-z]{4,}|[^a-z]+|[^A-Z]+")
 """Eight characters that a person may have chosen, such as SemiBold or IMG_2041."""
 
