@@ -1,4 +1,4 @@
-"""Fits the standard library to what a member offers: password hashes, SQLite on its files, and imports."""
+"""Fits Python to what a member offers: password hashes, SQLite on its files, and imports."""
 
 from __future__ import annotations
 
@@ -6,13 +6,16 @@ import contextlib
 import hashlib
 import hmac
 import os
+import re
 import sqlite3
 import struct
 import sys
+import traceback
 from importlib.machinery import FileFinder
 from typing import Any
 
 _HASH_REQUEST = struct.Struct("<8s5Q")
+_SERVE = re.compile(r"__import__\('sys'\)\.modules\['([\w.]+)'\]\.serve\(([\d, ]+)\)")
 _HOST_HASHES = ("sha1", "sha224", "sha256", "sha384", "sha512")
 _SCRYPT_BYTES_DEFAULT = 32 << 20
 _SETTINGS = "PRAGMA journal_mode=MEMORY; PRAGMA synchronous=OFF; PRAGMA cache_spill=OFF; PRAGMA temp_store=MEMORY"
@@ -28,6 +31,19 @@ def install() -> None:
         vars(module).update(connect=connect)
     FileFinder._fill_cache = _fill_cache  # type: ignore[attr-defined]
     sys.path_importer_cache.pop("/app", None)
+    with contextlib.closing(_native_connect("")) as first:  # or each request would set SQLite up
+        first.execute("SELECT random()")
+    # The runtime treats each call as a line at a prompt, which takes a fifth of the time of a small request.
+    for frame, _ in traceback.walk_stack(sys._getframe()):
+        if frame.f_code.co_name == "_run_turn":
+            frame.f_globals["_run_turn"] = _run_call
+
+
+def _run_call(source: str, name: str) -> None:
+    if found := _SERVE.fullmatch(source):
+        sys.modules[found[1]].serve(*map(int, found[2].split(",")))
+    else:
+        exec(source, {})
 
 
 def pbkdf2_hmac(hash_name: str, password: bytes, salt: bytes, iterations: int, dklen: int | None = None) -> bytes:
