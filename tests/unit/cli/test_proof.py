@@ -167,8 +167,8 @@ def test_what_differs_is_named(run: Cli, demand: tuple[str, ...], field: str) ->
 
 def test_a_no_is_valid_unless_a_yes_is_demanded(run: Cli) -> None:
     assert run("verify", "low.proof", "--program", "score.py").out.endswith(f"bar=700) = 0\n{BETA}\n")
-    assert run("verify", "low.proof", "--program", "score.py", "--expect", "1").code == 12
-    done = run("verify", "low.proof", "--program", "score.py", "--expect", "0", "--arg", "income=1")
+    assert run("verify", "low.proof", "--program", "score.py", "--expect", "True").code == 12
+    done = run("verify", "low.proof", "--program", "score.py", "--expect", "False", "--arg", "income=1")
     assert (done.code, "the maker of the proof chose debts, years, bar; demand" in done.out) == (0, True)
 
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import ast
+from collections.abc import Sequence
 
 from quorate.language.compiler import conditions
 from quorate.language.compiler.scope import ASSERTION, NameScope
+from quorate.language.compiler.syntax import at
 from quorate.language.opcodes import Op
 
 
@@ -25,6 +27,15 @@ def raising(scope: NameScope, node: ast.Raise) -> None:
             _abort(scope, _code(scope, reason, f"{name}: "))
         case _:
             raise scope.error(node, "`raise` takes an exception with one reason", 'write `raise ValueError("why")`')
+
+
+def with_inline_reason(scope: NameScope, body: Sequence[ast.stmt]) -> Sequence[ast.stmt]:
+    """Linters ask for `message = "why"` before `raise Error(message)`. No variable can hold a text, so it moves."""
+    match body:
+        case [*first, ast.Assign([ast.Name(name)], text), ast.Raise(ast.Call(error, [ast.Name(given)], []))]:
+            if name == given and scope.module.text(text) is not None:
+                return [*first, at(body[-1], ast.Raise(ast.Call(error, [text], [])))]
+    return body
 
 
 def _code(scope: NameScope, reason: ast.expr, prefix: str) -> int:

@@ -41,7 +41,7 @@ def _test_parameter(scope: NameScope, name: str, kind: Declared) -> None:
 
 
 def block(scope: NameScope, body: Sequence[ast.stmt]) -> None:
-    for node in body:
+    for node in failures.with_inline_reason(scope, body):
         scope.code.line = node.lineno
         form = _FORMS.get(type(node))
         if form is not None:

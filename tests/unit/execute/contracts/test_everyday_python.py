@@ -84,6 +84,7 @@ BLOCKS = (
     "a, b = divmod(a, b)",
     "assert a > 0, WHY\nif b < 0: raise Closed\nif not b: raise ValueError(f'{a} is bad')",
     "for x in d:\n a += x\n d = b''",
+    "if a < 0:\n message = f'{a} is negative'\n raise ValueError(message)",
     "for x in FEES: a += x // 2",
     "for x in (a, b, a):\n a += x // 2\n b = 0",
     "for i, x in enumerate(reversed(d), start=b): a += i // 2 * x",
