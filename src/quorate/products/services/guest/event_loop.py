@@ -83,7 +83,7 @@ LOOP = Loop()
 def install() -> None:
     vars(asyncio)["new_event_loop"] = vars(asyncio.events)["new_event_loop"] = Loop
     asyncio.set_event_loop(LOOP)
-    ThreadPoolExecutor.submit = _submit  # type: ignore[method-assign, assignment]
+    ThreadPoolExecutor.submit = _submit  # type: ignore[method-assign]
 
 
 def wait_for(awaitable: Awaitable[Any], context: contextvars.Context | None = None) -> Any:

@@ -24,7 +24,8 @@ def for_owner(fault: BaseException) -> str:
     own = [(file, line) for file, line in _places(fault) if is_own(file)]
     place = f"{own[-1][0].removeprefix(PROJECT)}, line {own[-1][1]}: " if own else ""
     text = str(fault).strip().partition("\n")[0][:200]
-    return "; ".join(filter(None, [f"{place}{type(fault).__name__}: {text}".removesuffix(": "), _advice(fault)]))
+    line = f"{place}{type(fault).__name__}: {text}".removesuffix(": ")
+    return line if _advice(fault) in line else f"{line}; {_advice(fault)}"
 
 
 def for_visitor(fault: BaseException) -> str:
@@ -54,7 +55,11 @@ def _advice(fault: BaseException) -> str:
         return "its calls go too deep"
     if "start new thread" in text or "support processes" in text:
         return "a service has no threads or processes, so do the work in the request or in a tick"
-    if NO_SOCKETS in text or any(file.removesuffix("c").endswith(_SOCKET_FILES) for file, _ in _places(fault)):
+    if (
+        NO_SOCKETS in text
+        or "'_ssl'" in text
+        or any(file.removesuffix("c").endswith(_SOCKET_FILES) for file, _ in _places(fault))
+    ):
         return NO_SOCKETS
     if "read-only file" in text or "readonly database" in text or "unable to open database" in text:
         return "only the project's folder can be written, so use a path in it, and make its folders first"

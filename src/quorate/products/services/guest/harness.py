@@ -12,7 +12,7 @@ import gc
 import os
 import sys
 
-from . import event_loop, failures, file_use, host_calls, loading, randomness, tables
+from . import event_loop, failures, file_use, host_calls, loading, randomness, stand_ins, tables
 from .imported_app import ImportedApp
 from .migration import migrate
 from .paths import PROJECT, is_own
@@ -32,10 +32,10 @@ _imports: list[ImportedApp] = []
 def prepare(entry: str, environment: tuple[str, ...]) -> None:
     global _entry
     _entry = entry
-    os.environ.update(line.split("=", 1) for line in environment)
+    os.environ.update(dict(line.split("=", 1) for line in environment))
     sys.stdout = sys.stderr
     gc.freeze()
-    for part in (host_calls, event_loop, file_use, randomness):
+    for part in (host_calls, event_loop, file_use, randomness, stand_ins):
         part.install()
     loading.install(entry)
     try:
@@ -93,6 +93,8 @@ def _start(migration: str) -> bytes:
         os.remove(OUTDATED)
     if image.fault or _may_hold_other_rows(image, imported, migration) or image.present_inputs() != image.inputs:
         _mark_outdated()
+    if imported.has_websockets():
+        print("quorate: the app's WebSockets will fail; take messages by POST, and write events to /out/stream/NAME")
     return _OK
 
 

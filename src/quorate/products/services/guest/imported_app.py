@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 from functools import partial
 from typing import Any
 
@@ -51,6 +52,13 @@ class ImportedApp:
     def has_effects(self) -> bool:
         """Whether it may have done more to the state than to make folders and open logs."""
         return any(map(is_own, self.use.databases | (self.use.written - self.files.logs)))
+
+    def has_websockets(self) -> bool:
+        if loading.is_a(self.app, "starlette.applications", "Starlette"):
+            return any(loading.is_a(route, "starlette.routing", "WebSocketRoute") for route in self.app.routes)
+        if loading.is_a(self.app, "quart", "Quart"):
+            return any(rule.websocket for rule in self.app.url_map.iter_rules())
+        return any(name in sys.modules for name in ("channels", "flask_sock", "socketio"))
 
     def check_databases(self, use: file_use.FileUse) -> None:
         """Raises Unsupported if rows were written that will not be kept."""

@@ -27,7 +27,7 @@ _forgotten: list[object] = []
 
 
 def install(entry: str) -> None:
-    os.chdir(PROJECT)
+    os.chdir(PROJECT.rstrip("/"))  # `getcwd` would keep the slash
     folders = [os.path.abspath(folder) for folder in (*os.environ.get("PYTHONPATH", "").split(":"), ".")]
     runtime = [path for path in sys.path if path.startswith("/usr")]
     sys.path[:] = dict.fromkeys([*folders, PACKAGES.rstrip("/"), *runtime])

@@ -61,6 +61,7 @@ class OpenFiles:
                 os.makedirs(path, exist_ok=True)
             else:
                 Path(path).write_bytes(content)
+                os.utime(path, (0, 0))  # the request has not changed it
         gaps = []
         for number in range(FIRST, max(self._descriptors, default=0) + 1):
             path, flags, offset = self._descriptors.get(number, _UNUSED)

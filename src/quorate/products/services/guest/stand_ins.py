@@ -6,9 +6,11 @@ from __future__ import annotations
 
 import builtins
 import dis
+import os
+import socket
 import sys
 from types import FrameType, ModuleType
-from typing import Any
+from typing import Any, NoReturn
 
 from .failures import NO_SOCKETS
 
@@ -17,6 +19,22 @@ LACKING = frozenset(
     | {"readline", "resource", "ssl", "syslog", "telnetlib", "termios", "tkinter", "tty", "turtle"}
 )
 _import = builtins.__import__
+
+
+def install() -> None:
+    """Libraries ask for the names of machine and user, as for the id of a mail."""
+    vars(socket).update(getfqdn=lambda name="": name or "localhost", gethostbyname=_address, getaddrinfo=_no_network)
+    vars(os).update(dict.fromkeys(("getuid", "geteuid", "getgid", "getegid"), lambda: 1000), umask=lambda mask: 0o22)
+    os.environ.setdefault("LOGNAME", "app")
+
+
+def _address(host: str) -> str:
+    return "127.0.0.1" if host in ("localhost", socket.gethostname()) else _no_network(host)
+
+
+def _no_network(host: str, *_: Any, **__: Any) -> NoReturn:
+    print(f"quorate: the app tried to reach {host}, but {NO_SOCKETS}")  # it may swallow the error
+    raise OSError(NO_SOCKETS)
 
 
 def lenient_import(name: str, globals: Any = None, locals: Any = None, fromlist: Any = (), level: int = 0) -> Any:  # noqa: A002

@@ -165,6 +165,12 @@ def _content(value: Any) -> object:
     return kind.__name__
 
 
+def _how(old: object, new: object) -> str:
+    if type(old) is int and type(new) is int and new in (old + 1, old - 1):
+        return "in place"  # a counter
+    return "filled" if old is None or type(old) is bool else "assigned"
+
+
 def _changes(place: _Place, copy: Any) -> list[Change]:
     if type(copy) is CellType:
         pairs = [(place.name, copy.cell_contents, place.value.cell_contents)]
@@ -175,7 +181,7 @@ def _changes(place: _Place, copy: Any) -> list[Change]:
     else:
         return [Change(place.name, "in place")]
     return [
-        Change(name, "filled" if old is None or type(old) is bool else "assigned")
+        Change(name, _how(old, new))
         for name, old, new in pairs
         if old is not new and (issubclass(type(new), _DATA) or type(new) is type(old)) and not _equal(old, new)
     ]
