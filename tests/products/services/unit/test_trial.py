@@ -15,6 +15,7 @@ from tests.support.apps import UnjailedApps
 from tests.support.values import made
 from tests.world.releases import world_app
 
+from quorate.errors import InvalidField
 from quorate.hosting.head_chain import first_head
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.merkle_dag import HeldPieces, Pieces, files_under, put_folder, put_release
@@ -23,6 +24,7 @@ from quorate.model.service_release import Release
 from quorate.model.units import Digest
 from quorate.model.web import WebHeader, WebReply, sentence
 from quorate.products.services.client.import_salt import SALT_PATH, salted
+from quorate.products.services.client.release_builder import packed
 from quorate.products.services.client.replay import write_folder
 from quorate.products.services.guest.tables import survey
 from quorate.products.services.rules.slot_execution import ServiceProgram
@@ -104,6 +106,13 @@ def test_a_forgotten_migration_shows_on_a_page_behind_a_redirect_and_a_link() ->
     first = asyncio.run(tried("", "", "select note from item", is_first=True))
     assert first.verdict == "good"
     assert "no such table: item; --migrate" in first.lines[0]
+
+
+@pytest.mark.parametrize("migrate", ["init_db", "../db:init", "db.py:init", "flask db upgrade", "db:" + "x" * 254])
+def test_a_migration_is_a_function_of_a_module(tmp_path: Path, migrate: str) -> None:
+    (tmp_path / "app.py").write_text("def app(environ, respond): ...")
+    with pytest.raises(InvalidField, match="write MODULE:FUNCTION"):
+        packed(tmp_path / "app.py", migrate=migrate)
 
 
 def test_each_service_has_a_salt_of_its_own_beside_the_files_of_its_app() -> None:

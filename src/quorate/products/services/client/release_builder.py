@@ -34,6 +34,7 @@ MEMORY_BYTES = {"python": 128 * MIB, "wasi": 64 * MIB, "site": 0}
 FUEL, STATE_BYTES = 5 * 10**9, 64 * MIB
 RELEASE_BYTES_MAX = 256 * MIB
 LABEL_CHARACTERS_MAX = 64
+_MIGRATION = re.compile(r"(?=.{1,256}\Z)[\w-]+(\.[\w-]+)*(?<!\.py):\w.*")
 ASSETS = ("static", "templates")
 """Folders beside a source that travel with it."""
 _UNASKED = re.compile(
@@ -107,6 +108,9 @@ def packed(
     place = find_app(os.fspath(path))
     if migrate and not place:
         raise ContradictoryOptions("is for a Python app", field="migrate", fix="leave it out")
+    if migrate and not _MIGRATION.fullmatch(migrate):
+        fix = "write MODULE:FUNCTION, such as blog.db:init_db for a function in blog/db.py"
+        raise InvalidField(ascii(migrate[:70]), field="migrate", limit="256 characters", fix=fix)
     if migrate and edition == 1:
         raise InvalidField("needs protocol 10", field="migrate", fix="update the machines: quorate network upgrade")
     found = _python(place, options, left_out, edition, migrate) if place else _found(Path(path), options.note, left_out)

@@ -28,8 +28,9 @@ PAGE_BYTES, LINKS_MAX = 256 * KIB, 200
 """So much of a page is searched for links."""
 SAID_CHARACTERS = 600
 FAILURES = (500, 507)
+_NO_DATA = (".log", "-wal", "-shm", "-journal")
 _LINK = re.compile(r"""<a\s[^<>]{0,200}?href=["']([^"'#\s]{1,200})""")
-_ERROR = re.compile(r"[\w.]{0,100}(Error|Exception|NotFound|DoesNotExist)\b|quorate: ")
+_ERROR = re.compile(r"[\w.]{0,100}(Error|Exception|NotFound|DoesNotExist)\b")
 
 
 class _Table(NamedTuple):
@@ -111,7 +112,7 @@ class Trial:
         head, pieces = self._head, self._program.pieces
         sizes = {path: file.size_bytes for path, file in files_under(pieces, state.folder)}
         shrunk = {path for path, file in files_under(pieces, head.state) if sizes.get(path, 0) < file.size_bytes}
-        if shrunk := shrunk - {one.file + ending for one in tables for ending in ("", "-wal", "-shm", "-journal")}:
+        if shrunk := {path for path in shrunk if not path.endswith(_NO_DATA)} - {one.file for one in tables}:
             self._harms.append(f"{migration} has run before, and now cuts {', '.join(sorted(shrunk))}")
         migrated = replace(head, state=state.folder, state_bytes=state.size_bytes)
         again = await self._program.start(migrated, self._release, self._time_ms)
@@ -141,7 +142,7 @@ class Trial:
     async def _note_failure(self, path: str, end: AppEnd) -> None:
         old = (await self._get(self._head.release, state_of(self._head), path)).reply.status
         errors = list(filter(_ERROR.match, end.log.decode(errors="replace").splitlines()))
-        why = errors[-1].removeprefix("quorate: ") if errors else _text(end.reply)[:200]
+        why = errors[-1] if errors else _text(end.reply)[:200]
         if old < 500:
             self._harms.append(f"GET {path} gives {end.reply.status}, and gave {old} before: {why}")
         else:
