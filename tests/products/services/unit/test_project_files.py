@@ -202,6 +202,13 @@ def test_connections_share_a_database_as_on_a_disk(run) -> None:
     assert "the database is locked" in second_writer
 
 
+def test_an_open_transaction_of_any_kind_stays_out_of_the_file(run) -> None:
+    opened = "os.kept = a = sqlite3.connect('data/delete.db', autocommit=False)\n"
+    write = "a.execute('DELETE FROM t WHERE a = 1'); a.commit(); a.execute('UPDATE t SET a = zeroblob(2000000)')"
+    read = "print(*a.execute('SELECT sum(a) FROM t'), os.path.getsize('data/delete.db'))"
+    assert run(opened + write, opened + read) == ["", "(5,) 8192"]
+
+
 def test_sqlite_draws_new_numbers_in_each_request(run) -> None:
     source = "print(*sqlite3.connect('a.db').execute('SELECT random(), hex(randomblob(8))').fetchone())"
     assert len(set(" ".join(run(source, source)).split())) == 4

@@ -87,6 +87,8 @@ def _from_host(name: str, numbers: tuple[int, int, int, int], password: bytes, s
 
 def connect(database: Any, *arguments: Any, **options: Any) -> sqlite3.Connection:
     connection: sqlite3.Connection = _native_connect(database, *arguments, **options)
+    if has_begun := connection.in_transaction:  # with `autocommit=False`; the settings hold only outside a transaction
+        connection.execute("ROLLBACK")
     try:
         sqlite3.Cursor(connection).executescript(_SETTINGS)
     except sqlite3.Error as fault:
@@ -94,6 +96,8 @@ def connect(database: Any, *arguments: Any, **options: Any) -> sqlite3.Connectio
         if getattr(fault, "sqlite_errorcode", 0) == sqlite3.SQLITE_CANTOPEN:
             _leave_wal_mode(connection.execute("PRAGMA database_list").fetchone()[2])
             sqlite3.Cursor(connection).executescript(_SETTINGS)
+    if has_begun:
+        connection.execute("BEGIN")
     # SQLite's own generator is seeded once, from the clock. It would repeat its numbers in each request.
     connection.create_function("random", 0, _random_number)
     connection.create_function("randomblob", 1, _random_blob)
