@@ -78,7 +78,7 @@ def on_shares(client: Quorate) -> str:
 @pytest.fixture(scope="module")
 def counter(client: Quorate) -> tuple[str, str]:
     """A contract, and the job of a call."""
-    contract = client.deploy(assemble((ROOT / "examples/contracts/counter.mha").read_text()))
+    contract = client.deploy(assemble((ROOT / "examples/contracts/counter.mha").read_text()), name="counter")
     return contract, client.run(Job.builder().call(client.contract(contract), "add", 171).build()).job
 
 
@@ -146,7 +146,7 @@ def test_the_numbers_are_those_of_the_api(board: Dashboard, client: Quorate, job
     assert "15 of 15 checks hold" in board.read(path, "receipt")
     assert board.read(path, "places").count("agrees") == line.job.agreed
     assert "asked to run it reads it reads it reads it" in board.read(path, "sees")
-    assert "script and its arguments count as input" in board.read(path, "sees")
+    assert "Your node reads it sealed sealed" in board.read(path, "sees")
     total = client.counts(per="minute", last=60).total
     assert f"Jobs in the last hour {total.jobs} " in board.read("/")
     assert f"Paid for them {total.paid_micro:,} micro-credits" in board.read("/")
@@ -219,10 +219,21 @@ def test_a_job_on_shares_says_what_two_operators_can_do(board: Dashboard, client
 
 def test_a_contract_shows_its_state(board: Dashboard, counter: tuple[str, str]) -> None:
     contract, call = counter
-    assert contract in board.read("/contracts", "deployed")
+    assert f"counter {contract[:12]}" in board.read("/contracts", "deployed")
+    assert "add() of counter" in board.read(f"/jobs/{call}")
     assert "n 0xab00000000000000" in board.read(f"/contracts?contract={contract}", "state")
     assert "cycles 171" in board.read(f"/jobs/{call}", "result")
     assert board.http.get(f"/contracts?contract={'0' * 64}").status_code == 404
+
+
+def test_a_job_gets_a_comment_and_a_changed_copy(board: Dashboard, client: Quorate, jobs: dict[str, str]) -> None:
+    path, files = f"/jobs/{jobs['hostile']}", {"input": ("in", guests.talk(b"changed", 1))}
+    board.press(f"{path}/comment", text=SCRIPT)
+    assert SCRIPT in board.read(path, "team")
+    quoted = hidden_fields(board.http.post(f"{path}/copy/quote", files=files).text)
+    (copy,) = {board.http.post(f"{path}/copy/send", data=quoted, files=files).headers["location"] for _ in range(2)}
+    assert client.wait(copy.removeprefix("/jobs/"), PATIENCE_S).decrypt().startswith(b"changed")
+    assert board.read(path, "team").count("as a copy of") == 1
 
 
 def test_a_job_is_sent_once_and_only_at_its_price(board: Dashboard, client: Quorate) -> None:
@@ -481,7 +492,10 @@ async def examine(tab: Any, name: str) -> None:
         if folder := os.environ.get("QUORATE_SHOTS"):
             await tab.screenshot(path=Path(folder, f"{name}-{width}-{colours}.png"), full_page=True, caret="initial")
         assert await tab.evaluate("document.documentElement.scrollWidth") <= width, name
-        assert await tab.evaluate("document.querySelector('nav').offsetHeight") < 60, "the menu has one line"
+        edges = await tab.eval_on_selector_all("nav a", "all => all.map(one => one.getBoundingClientRect().right)")
+        assert 0 < min(edges) < max(edges) <= width, "each tab is on the screen"
+        if width == 1280:
+            assert await tab.evaluate("document.querySelector('nav').offsetHeight") < 60, "the menu has one line"
         if not LARGE and width != Random(f"{FRESH} {name}").choice((1280, 390)):
             continue
         options = {"resultTypes": ["violations"], "preload": False} | ({"runOnly": ["cat.color"]} if only else {})

@@ -6,13 +6,14 @@ from unittest.mock import patch
 
 from msgspec.structs import replace
 from tests.world.tenants import Person, person, restart
-from tests.world.test_grants import refused
+from tests.world.test_grants import CONTRACT, refused
 from tests.world.world import World, play
 
-from quorate import errors
+from quorate import Job, errors
 from quorate.api.endpoints import JobName, job_posts
 from quorate.client.drafting.job_copies import CopyChanges, copy_of
 from quorate.crypto.digests import value_digest
+from quorate.dashboard.pages import jobs
 from quorate.model.job_posts import POST_DOMAIN, JobPost, JobThread, SignedPost
 from quorate.node.access import job_posts as book
 
@@ -95,3 +96,14 @@ def test_a_post_counts_only_from_its_author_within_the_tenant() -> None:
             await refused(errors.BadCommitment, ben.client.team.original(job))
 
     play(story)
+
+
+def test_a_call_that_came_second_needs_nobody() -> None:
+    async def story(world: World) -> None:
+        client = world.customers[0]
+        head = await client.contract(await client.deploy(CONTRACT))
+        call = Job.builder().call(head, "one", deposit_micro=1).build()
+        await client.wait_all(await client.submit_many([call, call]))
+        assert await jobs.needs(client, await client.counts()) == jobs.JobNeeds([], without_key=0, overtaken=1)
+
+    play(story, providers=4)

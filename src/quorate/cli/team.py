@@ -11,13 +11,16 @@ from typing import TYPE_CHECKING
 from cyclopts import App
 
 from quorate import errors
+from quorate.api.error_codes import error_named
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.job_ids import client_of_job
 from quorate.client.formatting.job_posts import SHARED, UNPROVEN, UNREADABLE, deed, person
+from quorate.client.formatting.run_endings import program_error
 from quorate.client.formatting.units import money, plural, printable, short
 from quorate.model.grant import GRANT_DAYS, did_of
+from quorate.model.program import NATIVE
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -161,6 +164,10 @@ def copy(
     async def work(client: Client) -> int:
         original = await client.team.original(job)
         draft = await asyncio.to_thread(copy_of, original, changes, lambda line: render.note_field("note", line))
+        if (quoted := await client.quote(draft)).error:
+            refusal = error_named(quoted.error, quoted.detail)
+            refusal.fix = "raise --budget, or choose other terms: quorate team files, and then quorate run"
+            raise refusal
         made = await client.team.submit_copy(original.job, draft)
         foreground.on_interruption(f"the copy goes on, as job {short(made)}")
         return await _report(client, original.job, made, output)
@@ -174,7 +181,10 @@ async def _report(client: Client, original: str, job: str, output: OutputOptions
 
     result = await client.wait(job)
     if not result.ok:
-        raise errors.JobFailed(f"the copy {short(job)} has failed", field="job", fix=f"quorate logs {short(job)}")
+        view, log = await client.status(job), await client.logs(job)
+        error = program_error(view, client.genesis.caps.limits, view.outcome, log=log, is_native=view.kind == NATIVE)
+        error.fix = f"quorate logs {short(job)}"  # the usual fixes name options of `run`
+        raise error
     if lacked := RunRecord(client.origin_of(job), result.elements()).lacked():
         render.note_field("warning", f"it looked for {some(lacked)}, which the job did not have; --file adds a file")
     if not output.json:

@@ -114,8 +114,7 @@ class TeamClient:
         require_job(body_digest("job", body).hex(), job_id.hex())
         value = decode(body, Job)
         require_copyable(value.core)
-        thread = await self._posts(job_id)  # also for a public job: a node without posts must refuse before a copy runs
-        keys = await self._input_keys(job_id, thread) if value.private else None
+        keys = await self._input_keys(job_id, await self._posts(job_id)) if value.private else None
         plain = tier_of(value.core).owner.input_in(value, keys, await self._blob(value.input_digest))
         program = value.core.program
         modules = [await self._blob(one) for one in (program.digest, *program.dependencies)]
@@ -170,7 +169,11 @@ class TeamClient:
         return await self._api.ask(job_posts.job_thread, endpoints.JobName(job.hex()))
 
     async def _id(self, job: str) -> JobId:
-        return _job_id((await self._client.status(job)).job)
+        view = await self._client.status(job)
+        if not view.kind:
+            said, fix = "it or its node is of an earlier release", "upgrade the node, or run the job again"
+            raise errors.PolicyRefused(said, field="job", fix=fix)
+        return _job_id(view.job)
 
 
 def _job_id(job: str) -> JobId:

@@ -35,6 +35,8 @@ KINDS = {
     CONTAINER: "container",
     PINNED_CONTAINER: "container",
     "wasm": "WebAssembly program",
+    "model": "model",
+    "plan": "script on shares",
 }
 SPOT_MARKS = {
     "": "One provider ran it, and nobody checked it",
@@ -92,7 +94,7 @@ def state(job: JobView) -> str:
 
 def headline(job: JobView, caps: JobLimits, error: str = "") -> Headline:
     """`error` is the program's own last word. It is private, so lists lack it."""
-    if error and job.program_failed and job.outcome not in (*LIMITS, "proof_too_long"):
+    if error and job.program_failed and job.outcome == "nonzero_exit":
         return Headline(tone(job), "The script failed" if is_script(job) else "The program failed", error)
     return Headline(tone(job), *(_ended(job, caps) if job.ended else _open(job)))
 

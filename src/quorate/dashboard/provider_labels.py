@@ -11,6 +11,8 @@ from quorate.model.program import BYTECODE, CONTAINER, FUNCTION, NATIVE, PINNED_
 KINDS = {
     "wasm": "WebAssembly",
     "tier": "WebAssembly",
+    "model": "models",
+    "plan": "scripts on shares",
     BYTECODE: "contracts",
     NATIVE: "native Python",
     RUNTIME: "a runtime of another release",

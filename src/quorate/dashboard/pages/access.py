@@ -31,6 +31,7 @@ async def show(request: PageRequest) -> Page:
         "tenants": tenants,
         "tokens": tokens,
         "grants": await request.client.grants.list(),
+        "name_of": request.client.name_of,
         "me": did_of(request.client.parties.requester),
         "log": [line for line in lines if (line.caller, line.via) != (caller.name, caller.via)][:LOG_SHOWN],
         "roles": get_args(RoleName),

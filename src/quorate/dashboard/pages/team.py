@@ -8,6 +8,7 @@ import shlex
 from dataclasses import replace
 
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted
+from quorate.client.drafting.forms import Form
 from quorate.client.drafting.job_copies import CopyChanges, OriginalJob, copy_of, shell_words
 from quorate.client.formatting.job_posts import SHARED, person
 from quorate.client.formatting.units import plural
@@ -78,11 +79,11 @@ def _arguments(original: OriginalJob) -> str | None:
 
 
 async def _fitted(request: PageRequest, original: OriginalJob, notes: list[str]) -> Fitted:
-    draft = await asyncio.to_thread(copy_of, original, _changes(request, original), notes.append)
+    draft = await asyncio.to_thread(copy_of, original, changes_in(request, original), notes.append)
     return await submit.with_quote(request, replace(draft, listed_name=request.text("name")))
 
 
-def _changes(request: PageRequest, original: OriginalJob) -> CopyChanges:
+def changes_in(request: Form, original: OriginalJob) -> CopyChanges:
     files = {_path_of(file.filename or "", original): file.file.read() for file in request.files("file")}
     for source in map(_lines, request.texts("source")[-1:]):
         if source != _source(original):
