@@ -61,7 +61,7 @@ def test_a_python_app_brings_its_modules_its_pages_and_flask() -> None:
     beside = ("helper.py", "schema.sql", "shop/templates/a.html", "shop/views.py", "static/a.css", "templates/b.html")
     write({**SECRETS, "app.py": source, "unused.py": "", "static/.env": "", **dict.fromkeys(beside, "")})
     found = paths("app.py")
-    assert [path for path in found if not path.startswith(".packages/")] == ["app.py", *beside]
+    assert [path for path in found if not path.startswith(".packages/")] == ["app.py", *beside, "unused.py"]
     assert {".packages/flask/app.py", ".packages/werkzeug/__init__.py"} < set(found)
     release, _, needs = packed(".")
     assert (release.entry, needs) == ("app:site", (runtime_named("python").capability,))
@@ -84,7 +84,7 @@ def test_a_go_server_hears_of_cgi_before_it_is_built(imported: str, monkeypatch:
         ("none.py", PackOptions(), "No such file"),
         ("plain.py", PackOptions(), "plain.py:NAME"),
         ("plain.py:a b", PackOptions(), "module:name"),
-        ("fast.py", PackOptions(), "WSGI"),
+        ("fast.py", PackOptions(), "pydantic-core, which is machine code"),
         ("unknown.py", PackOptions(), "no module unheard_of"),
         ("site/index.html", PackOptions(), "name its folder"),
         ("site", PackOptions(every_ms=50), "runs no program"),
@@ -101,7 +101,7 @@ def test_a_go_server_hears_of_cgi_before_it_is_built(imported: str, monkeypatch:
     ],
 )
 def test_what_cannot_be_served_is_refused_by_name(path: str, options: PackOptions, why: str) -> None:
-    write({"plain.py": "", "fast.py": "import fastapi", "unknown.py": "import unheard_of as app\napp = 1"})
+    write({"plain.py": "", "fast.py": "from fastapi import app", "unknown.py": "import unheard_of as app\napp = 1"})
     write({"site/index.html": "", "linked/a": "", "hidden/.a": "", "pure.wat": "(module)", "app.wat": COUNTER})
     Path("linked/out").symlink_to("../plain.py")
     with pytest.raises(UserError) as refusal:

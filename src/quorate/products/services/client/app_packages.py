@@ -111,6 +111,9 @@ class AppPackages:
         """`modules` are those that the app imports and lacks. Raises a UserError."""
         implied = [then for module, words, then in _ON_DEMAND if module in modules and re.search(words, self._code)]
         modules = sorted({*modules, *implied})
+        if "fastapi" in modules and not self._is_older("pydantic", "2") and not self._is_older("fastapi", "0.100"):
+            said = "FastAPI needs pydantic-core, which is machine code"
+            raise MissingPackage(said, field="dependencies", fix=_FIXES["pydantic"])
         listed = self._listed(modules)
         known = {one: KNOWN[one] for one in modules if one in KNOWN and KNOWN[one] not in listed}
         names = [*listed, *known.values()]
@@ -204,20 +207,21 @@ class AppPackages:
         extras = ",".join(sorted({extra for need in needs for extra in need.extras} - {"standard"}))
         if any(need.url for need in needs):
             return needs
-        if name in OLDEST and any(_is_below(bound, OLDEST[name]) for bound in bounds):
+        if name in OLDEST and self._is_older(name, OLDEST[name]):
             bounds = [Specifier(f"=={OLDEST[name]}")]
-        if (
-            name == "werkzeug"
-            and not bounds
-            and any(_is_below(b, "2.3") for n in self._stated("flask") for b in n.specifier)
-        ):
+        if name == "werkzeug" and not bounds and self._is_older("flask", "2.3"):
             bounds = [Specifier(f"=={OLDEST[name]}")]
         if name in self._loosened:
             lowest = (bound.version.removesuffix(".*") for bound in bounds if bound.operator in ("==", "~=", ">=", ">"))
             bounds = [Specifier(f">={Version(version).public}") for version in lowest]
+        if name == "fastapi" and not self._is_older(name, "0.119"):  # later ones need pydantic 2 on this Python
+            bounds = [Specifier("<0.119")]
         if name in LAST_PURE:
             bounds = [Specifier(f"=={LAST_PURE[name]}")]
         return [Requirement(f"{name}[{extras}]{','.join(map(str, bounds))}")] if needs or bounds else []
+
+    def _is_older(self, name: str, version: str) -> bool:
+        return any(_is_below(bound, version) for need in self._stated(name) for bound in need.specifier)
 
     def _copy(self, name: str) -> Package | None:
         with suppress(MissingPackage):

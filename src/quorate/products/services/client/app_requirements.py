@@ -6,6 +6,7 @@ import ast
 import json
 import os
 import tomllib
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
@@ -46,14 +47,18 @@ def _read(project: Project) -> None:
     others = {"pyproject.toml": Project.read_pyproject, "Pipfile": _read_pipfile, "setup.py": _read_setup}
     for name, read in (*readers.items(), *others.items()):
         if not project.required and os.path.isfile(path := project.folder / name):
-            try:
-                read(project, path)
-                for line in (line for lines in project.lines.values() for line in lines):
-                    Requirement(line)
-            except InvalidRequirement as fault:
-                raise BadScript(str(fault).partition("\n")[0], field=str(path), fix=_FIX) from None
+            _read_checked(project, path, read)
     for file, reason in project.faults:
         raise BadScript(reason, field=str(file), fix=_FIX if file.suffix == ".txt" else "correct it")
+
+
+def _read_checked(project: Project, path: Path, read: Callable[[Project, Path], None]) -> None:
+    try:
+        read(project, path)
+        for line in (line for lines in project.lines.values() for line in lines):
+            Requirement(line)
+    except InvalidRequirement as fault:
+        raise BadScript(str(fault).partition("\n")[0], field=str(path), fix=_FIX) from None
 
 
 def _read_pipfile(project: Project, path: Path) -> None:

@@ -17,7 +17,7 @@ from quorate.client.drafting.python.packages.project import Project
 from quorate.client.drafting.python.source_analysis import parsed
 from quorate.errors import BadScript, InvalidField, MissingEntry, UnreadableFile
 
-USUAL_FILES = ("wsgi.py", "asgi.py", "app.py", "application.py", "main.py", "run.py", "server.py")
+USUAL_FILES = ("wsgi.py", "asgi.py", "application.py", "main.py", "run.py", "server.py")
 DEPTH_MAX = 2
 """An app may lie so many folders below the one that the user names."""
 _NO_APP_INSIDE = ("tests", "test", "docs", "examples", "migrations", "static", "templates", "build", "__pycache__")
@@ -97,15 +97,17 @@ def _may_hold_app(folder: Path) -> bool:
 
 
 def _apps_at_top(folder: Path) -> list[AppPlace]:
-    """What the project says of itself counts before the names of its files."""
+    """Earlier releases took app.py, so it comes first. Then counts what the project says of itself."""
+    with suppress(MissingEntry, UnreadableFile):
+        return [_in_file(folder / "app.py", "")]
     for target in _declared_targets(folder):
         with suppress(UnreadableFile, MissingEntry):  # it may be left over from another layout
             if app := find_app(target, folder):
                 return [app]
     if _SETTINGS.search(_text(folder / "manage.py")):
         return [_in_file(folder / "manage.py", "")]
-    for name in ("app.py", *USUAL_FILES, "__init__.py"):
-        if name == "app.py" or _OF_THE_WEB.search(_text(folder / name)):
+    for name in (*USUAL_FILES, "__init__.py"):
+        if _OF_THE_WEB.search(_text(folder / name)):
             with suppress(MissingEntry, UnreadableFile):
                 return [_in_file(folder / name, "")]
     found = []
@@ -189,18 +191,22 @@ def _app_in(file: Path, tree: ast.Module) -> str:
             bound.update(alias.asname or alias.name for alias in node.names)
     found = [name for name in ("application", "app") if name in bound] + made[: len(made) == 1]
     for name in (*found, *(_call_of(factory, tree) for factory in _FACTORIES if factory in bound)):
-        return name
+        if name:
+            return name
     shown = os.path.relpath(file)
-    raise MissingEntry("it has no `app`, `application` or `create_app`", field=shown, fix=f"name it: {shown}:NAME")
+    raise MissingEntry(
+        "it has no `app`, `application` or `create_app()` without arguments", field=shown, fix=f"name it: {shown}:NAME"
+    )
 
 
 def _call_of(factory: str, tree: ast.Module) -> str:
-    """With the arguments that the file itself gives it when it runs as a script."""
+    """With the arguments that the file itself gives it when it runs as a script. Empty if it needs others."""
     for node in ast.walk(tree):
         if isinstance(node, ast.Call) and ast.unparse(node.func) == factory:
             with suppress(InvalidField):
                 return _checked(ast.unparse(node), tree)
-    return f"{factory}()"
+    own = (one.args for one in tree.body if isinstance(one, ast.FunctionDef) and one.name == factory)
+    return "" if any(len(one.args) > len(one.defaults) for one in own) else f"{factory}()"
 
 
 def _run_on_import(statements: list[ast.stmt]) -> Iterator[ast.stmt]:

@@ -51,6 +51,8 @@ def migrate(then: str = "") -> None:
     _django("urls").get_resolver().check()
     if _django("apps").apps.is_installed("django.contrib.admin") or _PASSWORD in os.environ:
         _make_superuser()
+    if (zone := _django("conf").settings.TIME_ZONE) != "UTC":
+        sys.stderr.write(f"datetime.now() and date.today() give UTC here; for {zone}, use timezone.localtime()\n")
     if then:
         migration.migrate(then, None, [])
     _django("db").connections.close_all()
@@ -102,7 +104,9 @@ def _adapt_library() -> None:
     # With DEBUG, the page of an error would show source and settings to every visitor.
     _django("views.debug").technical_500_response = _plain_error_page
     _django("template.context").BaseContext.__copy__ = _copy_of_context
-    if not _django("conf").settings.DEBUG:  # Django would only mail the traceback
+    # Without it, Django would only mail the traceback, and no mail can leave.
+    _django("utils.log").AdminEmailHandler.emit = lambda self, record: None
+    if not _django("conf").settings.DEBUG:
         _django("core.signals").got_request_exception.connect(_log_error)
 
 
@@ -150,7 +154,13 @@ def _warm() -> None:
     _django("utils.timezone").get_default_timezone()
     _django("utils.formats").get_format("DATE_FORMAT")
     _django("db.models.sql.compiler")
-    for name in (settings.MESSAGE_STORAGE, settings.SESSION_SERIALIZER, *settings.AUTHENTICATION_BACKENDS):
+    for name in (
+        settings.MESSAGE_STORAGE,
+        settings.CSRF_FAILURE_VIEW,
+        getattr(settings, "EMAIL_BACKEND", ""),
+        settings.SESSION_SERIALIZER,
+        *settings.AUTHENTICATION_BACKENDS,
+    ):
         with contextlib.suppress(ImportError, RuntimeError):  # its app is not installed
             _django("utils.module_loading").import_string(name)
     _django("contrib.auth.hashers").get_hashers_by_algorithm()

@@ -1,0 +1,183 @@
+"""How the app, the files and the packages of a web project are found. No app runs, and no index is asked."""
+
+from __future__ import annotations
+
+import os
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from packaging.specifiers import SpecifierSet
+from tests.support.wheels import wheel
+
+from quorate.client.drafting.python.packages import wheels
+from quorate.client.drafting.python.packages.importing_script import Importer
+from quorate.errors import UserError
+from quorate.hosting.merkle_dag import files_under, listing_of, read_file
+from quorate.products.services.cli.serve_here import name_for
+from quorate.products.services.client.app_search import find_app
+from quorate.products.services.client.release_builder import PackOptions, packed
+
+APP = "def app(environ, start_response): ...\n"
+FACTORY = "def create_app(mode=None): ...\n"
+CHOOSES = "import os\nos.environ.setdefault('DJANGO_SETTINGS_MODULE', 'inn.settings')\n"
+DJANGO = {"manage.py": CHOOSES, "inn/wsgi.py": CHOOSES + "import django\napplication = 1", "inn/settings.py": ""}
+
+
+@pytest.fixture(autouse=True)
+def _in_a_project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The folder wheels/ is the index. What it lacks counts as compiled."""
+
+    def newest(_: object, name: str, bounds: str, python: str) -> object:
+        found = [wheels.package_in(file) for file in sorted(tmp_path.glob("wheels/*.whl"), reverse=True)]
+        fitting = (one for one in found if one.name == name and one.version in SpecifierSet(bounds))
+        return next(fitting, wheels.NoWheel("compiled"))
+
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(wheels.Index, "newest", newest)
+    monkeypatch.setattr(Importer, "environments", lambda _: [])
+
+
+def write(files: dict[str, str]) -> None:
+    for path, text in files.items():
+        Path(path).parent.mkdir(parents=True, exist_ok=True)
+        Path(path).write_text(text)
+
+
+def sent(target: str = ".", *further: str) -> tuple[dict[str, bytes], str]:
+    """The files without the harness, and the notes."""
+    notes: list[str] = []
+    release, pieces, _ = packed(target, PackOptions(files=further, note=notes.append))
+    items = [(path, item) for path, item in files_under(pieces, release.files) if "_quorate_app" not in path]
+    return {path: b"".join(read_file(pieces, item)) for path, item in items}, "\n".join(notes)
+
+
+@pytest.mark.parametrize(
+    ("files", "targets", "found"),
+    [
+        ({"inn/__init__.py": FACTORY}, ". inn inn/ inn:create_app inn/__init__.py", ". inn:create_app()"),
+        ({"inn/__init__.py": FACTORY}, "inn:create_app('a:b')", ". inn:create_app('a:b')"),
+        ({"src/inn/__init__.py": FACTORY}, ". inn src/inn", ". inn:create_app()"),
+        ({"inn/__init__.py": "", "inn/main.py": "from . import a\n" + APP}, ". inn.main:app", ". inn.main:app"),
+        ({"web/__init__.py": "", "web/app.py": APP}, ". web web/app.py", "web app:app"),
+        ({"rooms.py": "site = Flask('a')", "main.py": "print(1)"}, ". rooms", ". rooms:site"),
+        ({"a.py": "def build(): ..."}, "a:build a.py:build()", ". a:build()"),
+        ({"run.py": FACTORY + "if __name__ == '__main__': app = create_app(2)"}, ".", ". run:create_app(2)"),
+        ({"main.py": APP, "b.py": APP, "Procfile": "web: gunicorn -b localhost:80 'b:app'"}, ".", ". b:app"),
+        ({"app.py": "def create_app(a): ...", "b.py": APP, ".flaskenv": 'export FLASK_APP="b.py"\r\n'}, ".", ". b:app"),
+        ({"run.py": "app = Flask()", ".flaskenv": "FLASK_APP=.", "Procfile": "web: a gone:app"}, ".", ". run:app"),
+        (DJANGO, ". manage.py inn/wsgi.py inn.wsgi", ". inn.wsgi:application"),
+        ({f"back/{path}": text for path, text in DJANGO.items()}, ".", "back inn.wsgi:application"),
+    ],
+)
+def test_each_way_to_name_an_app_gives_the_same_folder(files: dict[str, str], targets: str, found: str) -> None:
+    write(files)
+    for place in map(find_app, targets.split()):
+        assert f"{os.path.relpath(place.root)} {place.module}:{place.expression}" == found
+
+
+def test_a_site_with_an_example_is_no_app() -> None:
+    write({"index.html": "", "demo/app.py": APP})
+    assert find_app(".") is None
+
+
+def test_two_projects_with_the_same_module_do_not_share_a_local_state() -> None:
+    assert {name_for(one) for one in ("main:app", "manage.py", "app:create_app('a/b')")} == {name_for(".")}
+
+
+@pytest.mark.parametrize(
+    ("files", "target", "why"),
+    [
+        ({"a/app.py": APP, "b/app.py": APP}, ".", "several apps: a/app.py, b/app.py"),
+        ({}, "gone:app", "has no module 'gone'"),
+        ({"a.py": FACTORY}, "a:create_app(open('x'))", "literal arguments"),
+        ({"app.py": "import bcrypt\n" + APP}, ".", "app.py, line 1: bcrypt is compiled.*scrypt or PBKDF2"),
+        ({"app.py": "import psycopg2\n" + APP, "requirements.txt": "psycopg2-binary==2.9"}, ".", "in SQLite"),
+        ({"app.py": APP, "Pipfile": "[packages]\na = 1"}, ".", "Pipfile"),
+        ({"app.py": APP, "requirements.txt": "flask=3"}, ".", "one package on each line"),
+    ],
+)
+def test_a_refusal_names_cause_and_fix(files: dict[str, str], target: str, why: str) -> None:
+    write(files)
+    with pytest.raises(UserError, match=why):
+        packed(target)
+
+
+def test_members_of_edition_1_get_only_what_they_can_run() -> None:
+    write({**DJANGO, "a.py": FACTORY, "b.py": "import quart\n" + APP, "src/c/__init__.py": APP})
+    for target, migrate in (("manage.py", ""), ("a:create_app(1)", ""), ("b.py", ""), ("c", ""), ("a.py", "a:f")):
+        with pytest.raises(UserError, match="network upgrade"):
+            packed(target, edition=1, migrate=migrate)
+    release, pieces, _ = packed("a.py", edition=1)
+    assert (release.edition, [item.name for item in listing_of(pieces, release.files)]) == (1, ["a.py"])
+
+
+def test_a_project_travels_whole_but_a_lone_file_leaves_its_neighbours() -> None:
+    junk = ("env/pyvenv.cfg", "tests/a.py", ".env", "uploads/.gitkeep", "credentials.json")
+    write({"app.py": APP + "load_dotenv(), 'pages'", **dict.fromkeys((*junk, "pages/a.j2", "rates.yaml"), "")})
+    assert sent()[0].keys() == {"app.py", "pages/a.j2"}
+    write({"requirements.txt": ""})
+    Path("outside").symlink_to("..")
+    files, notes = sent()
+    assert files.keys() == {"app.py", "pages/a.j2", "rates.yaml", "requirements.txt"}
+    assert "credentials.json, outside" in notes
+    assert "--file .env" in notes
+    assert sent(".", "rates.yaml=app.py")[0]["rates.yaml"] == files["app.py"]
+    release, pieces, _ = packed(".")
+    assert ("uploads", True) in [(item.name, item.is_folder) for item in listing_of(pieces, release.files)]
+
+
+def test_a_database_travels_with_its_log_if_the_app_cannot_make_it_or_the_user_asks() -> None:
+    with closing(sqlite3.connect("rooms.db")) as home:
+        home.executescript("PRAGMA journal_mode=WAL; CREATE TABLE t(a); INSERT INTO t VALUES ('attic')")
+        write({"app.py": APP + "'rooms.db'\n# db.create_all()"})
+        files, notes = sent()
+        assert (b"attic" in files["rooms.db"], "providers can read it" in notes) == (True, True)
+        write({"app.py": APP + "'rooms.db'\ndb.create_all()"})
+        files, notes = sent()
+        assert ("rooms.db" in files, "add --file rooms.db" in notes) == (False, True)
+        assert b"attic" in sent(".", "rooms.db")[0]["rooms.db"]
+
+
+@pytest.mark.parametrize(
+    "lists",
+    [
+        {"requirements.txt": "keys==1.0\ngunicorn\nfast-thing==2"},
+        {"requirements/prod.txt": "-r base.txt", "requirements/base.txt": "keys<2"},
+        {"pyproject.toml": "project.dependencies = ['keys']", "uv.lock": '[[package]]\nname = "keys"\nversion = "1.0"'},
+        {"Pipfile": "[packages]\nkeys = '*'", "Pipfile.lock": '{"default": {"keys": {"version": "==1.0"}}}'},
+        {"setup.py": "setup(install_requires=['keys~=1.0'])"},
+    ],
+)
+def test_each_kind_of_list_chooses_the_version(lists: dict[str, str]) -> None:
+    for version in ("1.0", "2.0"):
+        wheel("keys", {"locks.py": version}, version=version)
+    write({"app.py": "import locks\n" + APP, **lists})
+    assert sent()[0][".packages/locks.py"] == b"1.0"
+
+
+def test_versions_that_cannot_run_give_way_and_are_named() -> None:
+    for version in ("1.1", "2.2.5", "3.0"):
+        wheel("flask", {"flask.py": version}, ["click>=3", "jinja2"], version=version)
+        wheel("click", {"click.py": version}, version=version)
+    write({"app.py": "import flask\n" + APP})
+    frozen = ["Flask==1.1", "click==1.1", "Jinja2==2.10", *(f"junk{number}" for number in range(50))]
+    wheel("junk0", {"junk.py": ""})
+    Path("requirements.txt").write_text("\r\n".join(frozen), "utf-16")
+    files, notes = sent()
+    assert (files[".packages/flask.py"], ".packages/junk.py" in files) == (b"2.2.5", False)
+    assert "click 3.0, flask 2.2.5, jinja2 3." in notes
+    assert "junk0" in notes
+
+
+def test_django_gets_its_version_its_apps_and_its_language_from_the_settings() -> None:
+    catalogs = [f"django/conf/locale/{language}/LC_MESSAGES/django.mo" for language in ("pt_BR", "de")]
+    for version in ("4.2.9", "5.2"):
+        wheel("django", dict.fromkeys(catalogs, version), version=version)
+    wheel("django_filter", {"django_filters.py": ""})
+    settings = "\"'startproject' using Django 4.2.1\"\nLANGUAGE_CODE = 'pt-br'\nINSTALLED_APPS = ['django_filters']"
+    write({**DJANGO, "inn/settings.py": settings})
+    files, _ = sent()
+    assert [files.get(f".packages/{path}") for path in (*catalogs, "django_filters.py")] == [b"4.2.9", None, b""]
+    assert packed(".", migrate="inn.seed:fill").release.migrate.endswith(":migrate('inn.seed:fill')")
