@@ -29,6 +29,8 @@ for one in (db, memory, scratch):
     one.executescript("CREATE TABLE IF NOT EXISTS t (a); INSERT INTO t VALUES ('start')")
 notes = json.loads(Path("notes").read_text()) if Path("notes").exists() else []
 Path("on_import").exists() and exec(Path("on_import").read_text())
+closed, unfinished = db.cursor(), db.execute("SELECT * FROM sqlite_master, (VALUES (1), (2))")
+closed.close()
 
 class Store:
     def __init__(self):
@@ -185,6 +187,7 @@ async def test_a_request_stops_if_its_data_would_be_lost(flask: Service) -> None
         "add(1, memory)": "the database :memory:",
         "add(1, scratch)": "/tmp/a.db",
         "add(1, sqlite3.connect('/tmp/a.db'))": "/tmp/a.db",
+        "sqlite3.connect('/tmp/new.db').execute('CREATE TABLE t (a)')": "/tmp/new.db",
         "db.execute('DELETE FROM t')": "without a commit",
         "ssl.create_default_context()": "no sockets",
         "socket.create_connection(('localhost', 9))": "no sockets",
@@ -218,6 +221,18 @@ async def test_a_start_that_fails_says_why_and_changes_nothing(flask: Service) -
         end = await flask.call(START)
         assert why in end.reply.body.decode()
         assert (end.reply.status, end.state) == (500, state)
+
+
+@pytest.mark.slow
+async def test_a_migration_comes_first_if_the_import_needs_it(runner: JailedApps, tmp_path: Path) -> None:
+    (tmp_path / "prepare.py").write_text("def run(): open('text', 'a').write('migrated')")
+    (tmp_path / "app.py").write_text(
+        "open('starts', 'a').write('once ')\ntext = open('text', 'rb').read()\n"
+        "def app(environ, respond): return respond('200 OK', []) and [open('starts', 'rb').read(), text]"
+    )
+    service = Service(runner, packed(tmp_path / "app.py", edition=2, migrate="prepare:run"))
+    await service.call(START)
+    assert await service.value("") == "once migrated"
 
 
 async def test_an_asgi_app_needs_no_thread_and_no_socket(runner: JailedApps, tmp_path: Path) -> None:

@@ -69,9 +69,7 @@ def serve(head_bytes: int, body_bytes: int, reply_bytes_max: int) -> None:
 def _start(migration: str) -> bytes:
     image = imported = _imports[0]
     if is_second_try := len(_imports) > 1:
-        _forget_import()
-        randomness.seed()
-        migrate(migration, None, [])
+        _migrate_without_app(migration)
         imported = ImportedApp(_entry)
     elif image.fault or image.has_effects() or image.present_inputs() != image.inputs:
         _forget_import()
@@ -96,6 +94,17 @@ def _start(migration: str) -> bytes:
     if imported.has_websockets():
         print("quorate: the app's WebSockets will fail; take messages by POST, and write events to /out/stream/NAME")
     return _OK
+
+
+def _migrate_without_app(migration: str) -> None:
+    """If it fails too, it may only lack the app. So the line names the import, and the log has both."""
+    _forget_import()
+    randomness.seed()
+    try:
+        migrate(migration, None, [])
+    except Exception as fault:
+        print(f"quorate: tried before the import, the migration fails too: {type(fault).__name__}: {fault}")
+        raise _imports[-1].fault or fault from None
 
 
 def _may_hold_other_rows(image: ImportedApp, real: ImportedApp, migration: str) -> bool:

@@ -69,7 +69,9 @@ class ImportedApp:
                 _refuse(path or ":memory:", "the database")
             elif is_uncommitted(connection):
                 raise Unsupported("the app wrote to its database without a commit; call commit() before the reply")
-        for path in sorted((use.databases | use.written) & self.files.temporary.keys()):
+        # A name from `tempfile` is meant to go.
+        named = {path for path in use.databases if path.startswith("/tmp/") and not path.startswith("/tmp/tmp")}
+        for path in sorted(named | ((use.databases | use.written) & self.files.temporary.keys())):
             if file_use.is_changed(path) and path not in self.files.logs:
                 _refuse(path, "the file")
 

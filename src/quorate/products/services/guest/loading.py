@@ -67,9 +67,17 @@ def import_app(entry: str) -> Any:
     app = eval(expression, vars(module))
     if not callable(app):
         raise Unsupported(f"{entry} is no WSGI or ASGI app, but of type {type(app).__name__}; name the app")
-    if is_a(app, "flask", "Flask") and 500 not in app.error_handler_spec.get(None, ()):
-        app.config["PROPAGATE_EXCEPTIONS"] = True
+    if is_a(app, "flask", "Flask"):
+        _start_flask(app)
     return app
+
+
+def _start_flask(app: Any) -> None:
+    if 500 not in app.error_handler_spec.get(None, ()):
+        app.config["PROPAGATE_EXCEPTIONS"] = True
+    while getattr(app, "before_first_request_funcs", None):  # each request would count as the first
+        with app.test_request_context():
+            app.ensure_sync(app.before_first_request_funcs.pop(0))()
 
 
 def is_a(value: object, module: str, name: str) -> bool:

@@ -121,7 +121,8 @@ def _detached(connection: sqlite3.Connection) -> Database:
     """Makes it forget pages and schema: SQLite checks them by counters, which can be equal in another state."""
     for cursor in gc.get_referrers(connection):
         if isinstance(cursor, sqlite3.Cursor):
-            sqlite3.Cursor.execute(cursor, "")  # one with rows left would hold its pages
+            with contextlib.suppress(sqlite3.ProgrammingError):  # it is closed
+                sqlite3.Cursor.execute(cursor, "")  # one with rows left would hold its pages
     connection.set_trace_callback(None)
     connection.commit()  # under a server, the first request's commit would
     cursor = sqlite3.Cursor(connection)
