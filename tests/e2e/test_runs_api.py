@@ -18,6 +18,7 @@ from quorate.client.runs_api import RunsApi
 pytestmark = pytest.mark.slow
 RIVERS = b"""
 import os, sys, lib.units
+os.path.exists("matplotlibrc")
 print(sys.argv, os.environ["UNIT"], input(), lib.units.KM, os.path.exists("extra.ini"))
 open("maps/r\\xe9sum\\xe9 #1", "wb").write(open("maps/rivers.bin", "rb").read()[::-1])
 """

@@ -137,7 +137,9 @@ export async function script({ home }) {
   const source =
     "import os, sys; open('b', 'w').write(open('a').read() + os.environ['B'] + input()); print('done', file=sys.stderr)\n" +
     "print(sys.maxsize, os.path.exists('no'))";
-  const id = await q.submit(python(source, "python-small").files({ a: "1" }).environment({ B: "2" }).privateInput("3"));
+  const id = await q.submit(
+    python(source, "python-small").files({ a: "1" }).environment({ B: "2" }).privateInput("3").trust(),
+  );
   const result = await q.wait(id);
   assert.deepEqual([result.text(), result.files().size, result.voted], ["9223372036854775807 False\n", 1, false]);
   return [text(result.files().get("b")), await q.logs(id), result.isProvedBy(await q.receipt(id))];

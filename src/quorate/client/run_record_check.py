@@ -27,6 +27,8 @@ from quorate.model.workspace import FILES_MAX
 TEXTS_MAX = 40_000
 """More than the starter records: 5,000 of each kind."""
 _DATABASE = b"SQLite format 3\0"
+_ALWAYS_SOUGHT = re.compile(r"(^|/)(__pycache__/|matplotlibrc$)")
+"""Python and matplotlib look for these by themselves."""
 NOTES = {
     "random": "it drew random numbers, and the same command draws the same ones; --seed N draws others",
     "start_method": "a worker may see other values of your globals than here; multiprocessing.set_start_method decides",
@@ -117,7 +119,7 @@ class RunRecord:
         """Like `unsent`. Of a job from uploads nobody knows what the user has: then it is all that was not found."""
         if self._origin is None or self._origin.folder or self._origin.skips_missing:
             return [each.source for each in self.unsent()]
-        paths = [_inner(path) for path in self._of("missing") if _inner(path) and "__pycache__/" not in path]
+        paths = [_inner(path) for path in self._of("missing") if _inner(path) and not _ALWAYS_SOUGHT.search(path)]
         patterns = [_inner(pattern) for pattern in (*self._of("globbed"), *self._of("listed")) if _inner(pattern)]
         return paths + [pattern for pattern in patterns if not any(Path(path).match(pattern) for path in self._sent)]
 

@@ -18,7 +18,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from quorate import errors
 from quorate.api import idempotency
-from quorate.api.bodies import SharedBytes, whole_body, with_body
+from quorate.api.bodies import SharedBytes, declared_size, refuse_above, whole_body, with_body
 from quorate.api.error_codes import error_named
 from quorate.api.error_responses import refusal
 from quorate.api.http_forms import BYTES, JSON, PRIVATE
@@ -69,6 +69,7 @@ class RunsApi:
         require_key(request, self._key)
         handler = _handler_of(request)
         _require_known(request.query_params, ["wait"] if handler is run_result else [])
+        refuse_above(INPUT_BYTES_MAX, declared_size(request) or 0, "use quorate data add, and quorate run --data")
         body = await whole_body(request, INPUT_BYTES_MAX if handler is start_run else 0, self._bodies, b"", held)
 
         async def respond() -> None:
@@ -164,6 +165,8 @@ async def _fitted(client: Client, draft: Draft, warnings: list[str]) -> Draft:
             raise
         alone = replace(draft, proof=chosen(DEFAULT_FOR_ONE, None), left_open=draft.left_open - {"proof"})
         fitted, found = await client.fit(alone)
+        if found.error == type(error).__name__:  # only the user may decide to trust a single provider
+            raise
         fitted = replace(fitted, left_open=fitted.left_open | {"proof"})  # so that its key still names this draft
         warnings.append(f"it gets no vote, because {error.message}; proof=quorum demands one")
     if found.error:
