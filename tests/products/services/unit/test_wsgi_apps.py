@@ -1,4 +1,4 @@
-"""Python apps in real workers. Each app costs an import of some seconds, so one of them does many things."""
+"""Python apps in real workers, most of the frozen edition 1. An import costs seconds, so one app does many things."""
 
 from __future__ import annotations
 
@@ -129,7 +129,7 @@ async def test_each_failure_has_its_sentence_and_leaves_no_trace(runner: JailedA
         "abort(500)": "Internal Server Error",
         "os.abort()": "crashed",
     }
-    release, pieces, _ = packed(many, OPTIONS)
+    release, pieces, _ = packed(many, OPTIONS, edition=1)
     probe = web_call(body=b"seen, os.stat('note'), id(object()), random.random()")
     (clean,) = await runner.run(release, NO_STATE, [probe], pieces)
     assert (clean.reply.body[:5], clean.log) == (b"([1],", b"said\n")
@@ -145,7 +145,7 @@ async def test_each_failure_has_its_sentence_and_leaves_no_trace(runner: JailedA
 
 
 async def test_a_message_has_its_own_randomness_time_and_number(runner: JailedApps, many: Path) -> None:
-    release, pieces, _ = packed(many, OPTIONS)
+    release, pieces, _ = packed(many, OPTIONS, edition=1)
     draws = b"f'{random.random()} {secrets.token_hex()} {uuid.uuid4()}'"
     ends = await runner.run(release, NO_STATE, [web_call(body=draws, number=number) for number in (1, 2, 1)], pieces)
     first, second, again = (end.reply.body.split() for end in ends)
@@ -159,7 +159,7 @@ async def test_a_message_has_its_own_randomness_time_and_number(runner: JailedAp
 
 
 async def test_an_app_hashes_a_password_as_native_python_does(runner: JailedApps, many: Path) -> None:
-    release, pieces, _ = packed(many, OPTIONS)
+    release, pieces, _ = packed(many, OPTIONS, edition=1)
     cases = [("sha256", b"pw", b"salt", 100, None), ("sha1", b"p" * 99, b"", 1, 45), ("sha512", b"", b"s", 2, 9)]
     body = f"[__import__('hashlib').pbkdf2_hmac(*case) for case in {cases}]".encode()
     (end,) = await runner.run(release, NO_STATE, [web_call(body=body)], pieces)
@@ -169,7 +169,7 @@ async def test_an_app_hashes_a_password_as_native_python_does(runner: JailedApps
 async def test_an_app_that_uses_its_files_on_import_sees_the_present_state(runner: JailedApps, tmp_path: Path) -> None:
     (tmp_path / "app.py").write_text(ORDINARY)
     (tmp_path / "schema.sql").write_text("CREATE TABLE IF NOT EXISTS rows (a);")
-    release, pieces, _ = packed(tmp_path)
+    release, pieces, _ = packed(tmp_path, edition=1)
     calls = [web_call(f"POST /{path}") for path in ("commit", "forget", "commit")]
     ends = await runner.run(release, NO_STATE, calls, pieces)
     assert [end.reply.body for end in ends] == [b"[0] 1", b"[0, 1] 2", b"[0, 1, 2] 2"]
@@ -178,16 +178,16 @@ async def test_an_app_that_uses_its_files_on_import_sees_the_present_state(runne
 
 async def test_an_app_that_does_not_import_names_its_line(runner: JailedApps, tmp_path: Path) -> None:
     (tmp_path / "app.py").write_text("import os\napp = os.environ['SECRET']\n")
-    release, pieces, _ = packed(tmp_path)
+    release, pieces, _ = packed(tmp_path, edition=1)
     assert await runner.trial(release, pieces) == "app.py, line 2: KeyError: 'SECRET'"
-    release, pieces, _ = packed(tmp_path, PackOptions(memory_bytes=1 << 20))
+    release, pieces, _ = packed(tmp_path, PackOptions(memory_bytes=1 << 20), edition=1)
     assert "bytes of memory" in await runner.trial(release, pieces)
 
 
 @pytest.mark.slow
 async def test_an_error_page_replaces_a_page_only_before_its_first_byte(runner: JailedApps, tmp_path: Path) -> None:
     (tmp_path / "app.py").write_text(LATE_ERROR)
-    release, pieces, _ = packed(tmp_path)
+    release, pieces, _ = packed(tmp_path, edition=1)
     calls = [web_call(f"POST /{path}") for path in ("written", "yielded", "early")]
     *late, early = await runner.run(release, NO_STATE, calls, pieces)
     assert (early.reply.status, early.reply.body) == (502, b"sorry")
