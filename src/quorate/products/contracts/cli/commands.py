@@ -216,12 +216,10 @@ def run(
     cycles
         The most cycles to pay for. The contract's own limit holds too.
     """
-    if deposit and not 0 < deposit <= (deposit if balance is None else balance):
-        raise InvalidField(str(deposit), field="deposit", limit="0 up to --balance, which includes it")
     program, lines = inputs.read_program(file)
     contract = inputs.verified(program, file)
     before = inputs.read_state(state)
-    context = inputs.context_of(contract, self_id, sender, epoch, (deposit or None) if balance is None else balance)
+    context = inputs.context_of(contract, self_id, sender, epoch, inputs.balance_with(deposit, balance))
     call = Call(function, inputs.local_arguments(contract, function, arg), cycles)
     outcome = reference.run(contract, call, before, context.with_deposit(deposit))
     if outcome.status == "ok" and state is not None and outcome.changes:

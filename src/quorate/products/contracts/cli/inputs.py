@@ -84,6 +84,16 @@ def bytes_of(text: str) -> bytes:
     return bytes.fromhex(text[2:]) if _HEX.fullmatch(text) else text.encode()
 
 
+def balance_with(deposit: int, balance: int | None) -> int | None:
+    """The contract's balance, which includes the deposit. None if neither is given."""
+    if not deposit:
+        return balance
+    total = deposit if balance is None else balance
+    if not 0 < deposit <= total:
+        raise InvalidField(str(deposit), field="deposit", limit="0 up to --balance, which includes it")
+    return total
+
+
 def context_of(contract: VerifiedContract, self_id: str, sender: str, epoch: int, balance: int | None) -> Context:
     """Everything that the call may know. If `self_id` is empty, the contract's id is the beginning of its address. If
     `balance` is None, a contract that asks for its balance stops."""
