@@ -13,7 +13,6 @@ from cyclopts import Group, Parameter
 from quorate.cli import render
 from quorate.cli.global_options import OutputOptions
 from quorate.cli.proofs.arguments import named_values
-from quorate.client.proofs.arguments import TRUTH_VALUES
 
 if TYPE_CHECKING:
     from quorate.client.proofs.verify import ProofCheck
@@ -69,6 +68,8 @@ def check_proof(data: bytes, file: Path, demands: ProofDemands, nonce: str | Non
 
 
 def _result_of(text: str | None) -> tuple[int, ...] | str | None:
+    from quorate.client.proofs.arguments import TRUTH_VALUES
+
     parts = [TRUTH_VALUES.get(part.lower(), part) for part in re.split(", ?", text or "")]
     return tuple(map(int, parts)) if all(re.fullmatch(r"-?[0-9]{1,19}", part) for part in parts) else text
 
