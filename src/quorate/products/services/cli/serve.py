@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -12,19 +11,17 @@ from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
-from quorate.client.typed_numbers import span_ms, whole_number
+from quorate.client.typed_numbers import whole_number
 from quorate.model.addresses import PORT_MAX
-from quorate.model.units import DAY_MS, MIB
 from quorate.products.services.cli import output as lines
 from quorate.products.services.cli.output import SpendDay
+from quorate.products.services.cli.version_options import VersionOptions
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
     from quorate.products.services.client.hosting_options import HostingWish, Serving
-    from quorate.products.services.client.release_builder import PackOptions
 
-OF_VERSION, OF_SERVICE = Group("Of this version", sort_key=1), Group("Of the service; they stay", sort_key=2)
-EVERY_DAYS_MAX = 999_999
+OF_SERVICE = Group("Of the service; they stay", sort_key=2)
 
 app = App(
     name="serve",
@@ -45,44 +42,6 @@ app = App(
         done="this version answers",
     ),
 )
-
-
-@Parameter(name="*", group=OF_VERSION)
-@dataclass(frozen=True, kw_only=True)
-class VersionOptions:
-    """What makes the release, and how it takes over."""
-
-    label: str = ""
-    """Your name for this version, such as v1.2 or a commit. It is shown beside the number of the version."""
-    migrate: str = ""
-    """MODULE:FUNCTION of a Python app. It runs once, as this version takes over. If it fails, nothing changes."""
-    force: bool = False
-    """Let it take over although its trial on a copy of the state has deleted rows or broken a page."""
-    every: str = ""
-    """Send the app a tick so often, such as 50ms or 5m. It is a POST to /_quorate/tick."""
-    env: tuple[str, ...] = ()
-    """NAME=value, or NAME for the value that it has here, which keeps a secret off the command line. Repeat it."""
-    file: tuple[str, ...] = ()
-    """A further file or folder for the app, also a hidden one. Repeat it."""
-    public: tuple[str, ...] = ()
-    """A path or pattern, such as 'examples/*.py', that visitors may read although it looks like source code or a
-    secret. Repeat it."""
-    memory_mib: int = 0
-    """The most memory of one request (default: 128 for Python, else 64)."""
-    state_mib: int = 0
-    """The most that /state may hold (default: 64)."""
-    fuel: int = 0
-    """The most fuel of one request (default: 5e9)."""
-
-    def packing(self) -> PackOptions:
-        from quorate.products.services.client.release_builder import PackOptions
-
-        for name in ("memory_mib", "state_mib", "fuel"):
-            if getattr(self, name) < 0:
-                raise errors.InvalidField("negative", field=name.replace("_", "-"), fix="leave it out")
-        sizes = self.memory_mib * MIB, self.fuel, self.state_mib * MIB
-        environment = tuple(map(_variable, self.env))
-        return PackOptions(environment, *sizes, _every_ms(self.every), self.label, self.file, render.note)
 
 
 @Parameter(name="*", group=OF_SERVICE)
@@ -210,26 +169,8 @@ def _say_served(serving: Serving, url: str) -> None:
         render.note(f"it refuses visitors: {serving.halted}")
 
 
-def _every_ms(text: str) -> int:
-    if not text:
-        return 0
-    every_ms = span_ms(text, "every")
-    if not every_ms or every_ms.denominator != 1:
-        fix = "write a span of whole milliseconds with its unit, such as 50ms, 1.5s or 5m"
-        raise errors.InvalidField(ascii(text[:40]), field="every", fix=fix)
-    if every_ms > EVERY_DAYS_MAX * DAY_MS:
-        raise errors.InvalidField(ascii(text[:40]), field="every", limit=f"{EVERY_DAYS_MAX:,} days", fix="leave it out")
-    return int(every_ms)
-
-
 def _copies(text: str) -> tuple[int, int]:
     counts = [whole_number(part, "copies") for part in text.split("..", 1)]
     if min(counts) < 0:
         raise errors.InvalidField(ascii(text[:40]), field="copies", fix="such as 2, or 0..8")
     return counts[0], counts[-1]
-
-
-def _variable(text: str) -> str:
-    if "=" not in text and text not in os.environ:
-        raise errors.InvalidField(f"{text[:40]!a} is not set here", field="env", fix="export it, or write NAME=value")
-    return text if "=" in text else f"{text}={os.environ[text]}"

@@ -10,7 +10,6 @@ import socket
 from collections.abc import Iterator
 from itertools import islice
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from quorate.cli import foreground, render
 from quorate.cli.global_options import OutputOptions
@@ -20,15 +19,13 @@ from quorate.node.config import GATEWAY_PORT, home_folder
 from quorate.node.deployment.tcp_listener import listen_tcp
 from quorate.products.services.api.gateway.app import serve_gateway
 from quorate.products.services.cli import output as lines
+from quorate.products.services.cli.version_options import VersionOptions
 from quorate.products.services.client.hosting_options import require_service_name
 from quorate.products.services.client.local_service import HereService
 from quorate.products.services.client.local_store import HereStore
 from quorate.products.services.client.release_builder import PackOptions, packed
 from quorate.products.services.rules.slot_execution import version_name
 from quorate.products.services.runtime.workers import local_runner
-
-if TYPE_CHECKING:
-    from quorate.products.services.cli.serve import VersionOptions
 
 POLL_S = 0.3
 WATCHED_MAX = 20_000
