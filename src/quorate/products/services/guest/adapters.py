@@ -8,6 +8,7 @@ from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
 
+from . import for_flask_sqlalchemy
 from .event_loop import as_in_thread, wait_for
 
 
@@ -74,6 +75,7 @@ ADAPTERS: dict[str, Callable[[Any], None]] = {
     "asgiref.sync": _asgiref,
     "bottle": lambda module: setattr(module, "run", _nothing),
     "flask.app": lambda module: setattr(module.Flask, "run", _nothing),
+    "flask_sqlalchemy": for_flask_sqlalchemy.adapt,
     "quart.app": lambda module: setattr(module.Quart, "run", _nothing),
     "uvicorn": lambda module: setattr(module, "run", _nothing),
     "waitress": lambda module: setattr(module, "serve", _nothing),

@@ -18,6 +18,8 @@ from .failures import Unsupported
 TEMPLATES_MAX = 100
 """So many are compiled before the first request."""
 _PLAIN_STATIC = "django.contrib.staticfiles.storage.StaticFilesStorage"
+_LATE_MODULES = ("db.models.sql.compiler", "shortcuts", "contrib.sites.requests", "contrib.staticfiles.storage")
+_LATE_IN_ADMIN = ("contrib.admin.forms", "contrib.admin.views.main", "contrib.auth.views")
 _PASSWORD = "DJANGO_SUPERUSER_PASSWORD"
 
 
@@ -153,7 +155,9 @@ def _warm() -> None:
             _django("urls").reverse(f"{namespace}:index")
     _django("utils.timezone").get_default_timezone()
     _django("utils.formats").get_format("DATE_FORMAT")
-    _django("db.models.sql.compiler")
+    has_admin = _django("apps").apps.is_installed("django.contrib.admin")
+    for name in (*_LATE_MODULES, *(_LATE_IN_ADMIN if has_admin else ())):
+        _django(name)
     for name in (
         settings.MESSAGE_STORAGE,
         settings.CSRF_FAILURE_VIEW,
