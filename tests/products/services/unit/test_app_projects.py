@@ -115,7 +115,12 @@ def test_members_of_edition_1_get_only_what_they_can_run() -> None:
 
 def test_a_project_travels_whole_but_a_lone_file_leaves_its_neighbours() -> None:
     junk = ("env/pyvenv.cfg", "tests/a.py", ".env", "uploads/.gitkeep", "credentials.json")
-    write({"app.py": APP + "load_dotenv(), 'pages'", **dict.fromkeys((*junk, "pages/a.j2", "rates.yaml"), "")})
+    write(
+        {
+            "app.py": APP + "load_dotenv(), 'pages', '/rates.yaml'",
+            **dict.fromkeys((*junk, "pages/a.j2", "rates.yaml"), ""),
+        }
+    )
     assert sent()[0].keys() == {"app.py", "pages/a.j2"}
     write({"requirements.txt": ""})
     Path("outside").symlink_to("..")

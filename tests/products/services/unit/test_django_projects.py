@@ -34,6 +34,7 @@ OWNER = {"DJANGO_SUPERUSER_USERNAME": "keeper", "DJANGO_SUPERUSER_PASSWORD": "at
 
 
 def visited(folder: Path, settings: str) -> subprocess.CompletedProcess[str]:
+    pytest.importorskip("django")
     subprocess.run([sys.executable, "-m", "django", "startproject", "inn", folder], check=True)
     (folder / "inn/migrations").mkdir()
     added = {

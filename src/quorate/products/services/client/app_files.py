@@ -38,12 +38,10 @@ def other_names(root: Path, names: list[str], code: str) -> list[str]:
     a project only what its code names does."""
     is_project = not Path.home().is_relative_to(root) and any(os.path.lexists(root / mark) for mark in _MARKS)
     usual = [name for name in names if is_project and name not in _FOR_DEVELOPERS and not name.startswith(".")]
-    found = [
-        name
-        for name in names
-        if name in (*usual, ".env", ".flaskenv", "instance", "migrations") or is_named(name, code)
-    ]
-    return [name for name in found if not is_of_tool(root / name)]
+    # A text that begins with a slash is a route.
+    named = re.findall(r"""["'](?:\./|file:|sqlite[+\w]*:///(?:\./)?)?([^"'/?\n]+)(?=["'/?])""", code)
+    wanted = {*usual, *named, ".env", ".flaskenv", "instance", "migrations"}
+    return [name for name in names if name in wanted and not is_of_tool(root / name)]
 
 
 def spare_files(names: list[str], code: str, walk: _Walk, note: Callable[[str], None]) -> dict[str, bytes]:
@@ -88,6 +86,8 @@ def needed_databases(root: Path, left_out: set[str], code: str, note: Callable[[
     """A database holds what the user has tried at home, so it travels only if the app cannot make its tables. Of the
     other files that are left out, those that the app will miss are named."""
     files = {}
+    if ".env" not in left_out and os.path.isfile(root.parent / ".env") and re.search("dotenv|decouple|read_env", code):
+        note(f"{root.parent / '.env'} is outside the app's folder; give its values with --env")
     for path in sorted(left_out):
         local = os.path.relpath(root / path)
         option = f"--file {path}" if local == path else f"--file {path}={local}"
