@@ -315,7 +315,7 @@ func TestWrongDraftsAndCallersAreRefused(t *testing.T) {
 	must.Get(Connect(ctx, Options{Door: door, Identity: key, Network: c.Network}))
 	for kind, all := range map[fault.Kind][]Options{
 		fault.NotSignedIn:  {{Door: door}, {Door: door, Token: "qt1_0_0"}},
-		fault.InvalidField: {{Door: Address{URL: "http://192.0.2.1"}}, {As: "../x"}, {Door: door, Identity: key}},
+		fault.InvalidField: {{Door: Address{URL: "http://0.0.0.0:1"}}, {As: "../x"}, {Door: door, Identity: key}},
 		fault.WrongNetwork: {{Network: values.Digest{1}}, {Door: Address{URL: door.URL, Node: "0"}, Identity: key, Network: c.Network}},
 		fault.NoNetwork:    {{Home: t.TempDir()}, {Door: Address{URL: "unix:" + t.TempDir()}}},
 	} {
