@@ -77,6 +77,7 @@ async def test_a_long_job_is_polled_and_cancelled(http: httpx2.AsyncClient) -> N
 
 
 async def test_nothing_that_is_sent_is_dropped(http: httpx2.AsyncClient) -> None:
+    whole = http.build_request("POST", RUNS, **form(b"1", ("rivers.csv", b"Elbe")))
     for field, sent in (
         ("proof", form(b"1", proof="quorum")),
         ("replicas", form(b"1", replicas="3")),
@@ -89,6 +90,10 @@ async def test_nothing_that_is_sent_is_dropped(http: httpx2.AsyncClient) -> None
         ("main.py", form(b"from . import units", ("units.py", b""))),
         ("program", {"files": {"program": ("main.rs", b"fn main() {}")}}),
         ("fuel", form(b"1") | {"params": {"fuel": "5"}}),
+        ("budget", form(b"1", budget="")),
+        ("body", form(b"1", input=b"Sa\xf4ne")),
+        ("body", {"content": whole.read()[:-20], "headers": {"Content-Type": whole.headers["Content-Type"]}}),
+        ("program", form(b"from mhr import export\n@export\ndef one() -> int:\n    return 1", arguments="one")),
         ("body", {"json": {"program": "1"}}),
     ):
         answer = await http.post(RUNS, **sent)

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+from types import SimpleNamespace
 from unittest.mock import patch
 
-from msgspec.structs import replace
+import pytest
+from msgspec.structs import asdict, replace
 from tests.world.tenants import Person, person, restart
 from tests.world.test_grants import CONTRACT, refused
 from tests.world.world import World, play
 
 from quorate import Job, errors
 from quorate.api.endpoints import JobName, job_posts
+from quorate.cli import team as commands
 from quorate.client.drafting.job_copies import CopyChanges, copy_of
 from quorate.crypto.digests import value_digest
 from quorate.dashboard.pages import jobs
@@ -94,6 +98,62 @@ def test_a_post_counts_only_from_its_author_within_the_tenant() -> None:
         assert [(len(one.posts), one.unproven) for one in threads] == [(1, 1), (0, 3)]
         with patch.object(ben.door, "get", return_value=b"other bytes"):
             await refused(errors.BadCommitment, ben.client.team.original(job))
+
+    play(story)
+
+
+def test_false_keys_jobs_and_recipients_are_refused() -> None:
+    async def story(world: World) -> None:
+        (ann, ben, _, _, sam), job = await cast(world, private=False)
+        await ann.client.team.comment(job, "fine")
+        (true,) = (await ann.door.ask(job_posts.job_thread, JobName(job))).posts
+        keys, grant = ben.key.identity, await ann.client.grants.add(job, sam.account)
+        forged = SignedPost(true.post, keys.bundle, keys.sign(POST_DOMAIN, true.post.network, value_digest(true.post)))
+        share = {"kind": "share", "subject": bytes.fromhex(sam.account), "nonce": bytes.fromhex(grant.id)}
+        for post in (forged, signed_by(ann, true.post, network=bytes(32)), signed_by(ann, true.post, **share)):
+            await refused(errors.InvalidField, ann.door.ask(job_posts.add_post, post))
+        with patch.object(book.PostBook, "thread", return_value=JobThread((forged,), ())):
+            assert (await ann.client.team.thread(job)).unproven == 1
+        with patch("quorate.client.team.body_digest", return_value=bytes(32)):
+            await refused(errors.PeerError, ben.client.team.original(job))
+        core = asdict((await ben.client.team.original(job)).core)
+        for name in ("call", "disputes", "cause", "buy", "privacy"):
+            other = SimpleNamespace(core=SimpleNamespace(**core | {name: ("enclave",)}))
+            with patch("quorate.client.team.decode", return_value=other):
+                await refused(errors.PolicyRefused, ben.client.team.original(job))
+
+    play(story)
+
+
+def test_colleagues_and_ended_shares_leave_room_for_a_share() -> None:
+    async def story(world: World) -> None:
+        (ann, ben, *_), job = await cast(world, private=False)
+        await ben.client.team.comment(job, "first")
+        await refused(errors.AboveCap, ben.client.team.comment(job, "second"))
+        await ann.client.grants.remove((await ann.client.team.share(job, ben.account)).id)
+        await ann.client.team.share(job, ben.account, days=2)
+        assert await said(ann, job) == [("comment", "first"), ("share", "")]
+
+    with patch.object(book, "POSTS_MAX", 2):
+        play(story)
+
+
+def test_the_command_publishes_a_change_only_if_told_to(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    async def story(world: World) -> None:
+        (_, ben, *_), job = await cast(world, private=False)
+        sealed = (await ben.client.run(world.draft(b"own", private=True))).job
+        (wages := tmp_path / "wages").write_text("1200")
+        with patch.object(commands.foreground, "with_client", lambda work: work(ben.client)):
+            await refused(errors.PolicyRefused, commands.copy(job, input=wages), commands.copy(sealed, public=True))
+            assert await commands.copy(job, input=wages, public=True) == 0
+        out, notes = capsys.readouterr()
+        assert (await ben.client.wait(out.split()[-1])).decrypt() == b"0021"
+        assert "like the original" in notes
+        with patch.object(commands.foreground, "with_client", return_value=await ben.client.team.original(job)):
+            commands.files(job, out=tmp_path / "draft")
+        assert "also has standard input" in capsys.readouterr().err
+        with patch.object(commands, "client_of_job"), pytest.raises(errors.PolicyRefused, match="link it to you"):
+            commands.show(job)
 
     play(story)
 

@@ -117,6 +117,16 @@ def files(job: str, /, *, out: Path, output: OutputOptions = PLAIN) -> int:
         write_files(original.files, out)
     except OSError as fault:
         raise errors.InvalidField(f"{out}: {fault.strerror}", field="out", fix="name a new folder") from None
+    given = original.run_input
+    for has_some, what in (
+        (any(given.inputs) if given else original.input, "standard input"),
+        (given and given.workspace.environment, "variables"),
+        (original.core.data, "data sets"),
+        (original.settings.empty, "empty folders"),
+        (original.settings.file_times_ns, "times of change"),
+    ):
+        if has_some:
+            render.note_field("warning", f"the job also has {what}, which this folder lacks")
     facts = {"script": original.script, "files": list(original.files), "arguments": original.arguments}
     arguments = printable(shlex.join(original.arguments)) or "none"
     return output.answer(facts, f"{plural(len(original.files), 'file')} in {out}; arguments: {arguments}")
@@ -131,6 +141,7 @@ def copy(
     arguments: str | None = None,
     input: Path | None = None,  # noqa: A002  the name of the option
     budget: int | None = None,
+    public: bool = False,
     output: OutputOptions = PLAIN,
 ) -> int:
     """Run a changed copy of a job at your own cost, and wait for it. Its id is the last word printed.
@@ -147,9 +158,12 @@ def copy(
         A file for standard input (default: that of the job).
     budget
         The most that the copy may cost, in micro-credits (default: as for `run`).
+    public
+        Agree that anybody can read what you put into the copy of a public job.
     """
     from quorate.client.drafting.files import gathered
-    from quorate.client.drafting.job_copies import CopyChanges, copy_of, shell_words
+    from quorate.client.drafting.forms import shell_words
+    from quorate.client.drafting.job_copies import CopyChanges, copy_of
     from quorate.files.saved_text import read_bytes
     from quorate.model.job import INPUT_BYTES_MAX
 
@@ -163,11 +177,22 @@ def copy(
 
     async def work(client: Client) -> int:
         original = await client.team.original(job)
+        is_public = original.core.privacy_level == "public"
+        if public and not is_public:
+            raise errors.PolicyRefused("the copy of a sealed job stays sealed", field="public", fix="leave it out")
+        if is_public and not public and (file or input or arguments):
+            said = "it is public, so anybody could read what you put into a copy"
+            raise errors.PolicyRefused(said, field="job", fix="add --public, or use quorate team files and quorate run")
         draft = await asyncio.to_thread(copy_of, original, changes, lambda line: render.note_field("note", line))
         if (quoted := await client.quote(draft)).error:
             refusal = error_named(quoted.error, quoted.detail)
             refusal.fix = "raise --budget, or choose other terms: quorate team files, and then quorate run"
             raise refusal
+        for line in quoted.who_sees:
+            render.note_field("privacy", line)
+        vote = f"{quoted.needed} of {quoted.replicas} must agree" if quoted.replicas > 1 else "no vote"
+        among = f"; only among {', '.join(draft.demands.operators)}" if draft.demands.operators else ""
+        render.note_field("proof", printable(f"{draft.proof.method}, like the original: {vote}{among}"))
         made = await client.team.submit_copy(original.job, draft)
         foreground.on_interruption(f"the copy goes on, as job {short(made)}")
         return await _report(client, original.job, made, output)

@@ -10,7 +10,8 @@ from http import HTTPStatus
 from urllib.parse import quote
 
 import msgspec
-from starlette.formparsers import MultiPartException
+from starlette.datastructures import FormData
+from starlette.formparsers import MultiPartException, MultiPartParser
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.routing import compile_path
@@ -119,20 +120,55 @@ async def start_run(client: Client, request: Request) -> Response:
     return Response(json_form.to_json(started), HTTPStatus.ACCEPTED, {**PRIVATE, "Location": started.url}, JSON)
 
 
+class _StrictParser(MultiPartParser):
+    """Starlette reads a text that is no UTF-8 as Latin-1, and drops the last part of a form that is cut off."""
+
+    _is_whole = False
+
+    def on_part_end(self) -> None:
+        part = self._current_part
+        try:
+            (part.content_disposition or b"").decode()
+            part.data.decode()
+        except UnicodeDecodeError:
+            raise MultiPartException(
+                f"{part.field_name[:40]!a} is no UTF-8; only a file may hold other bytes"
+            ) from None
+        super().on_part_end()
+
+    def on_part_begin(self) -> None:
+        self._charset = "utf-8"
+        super().on_part_begin()
+
+    def on_end(self) -> None:
+        self._is_whole = True
+
+    async def parse(self) -> FormData:
+        fields = await super().parse()
+        if not self._is_whole:
+            for file in self._files_to_close_on_error:
+                file.close()
+            raise MultiPartException("it ends before its closing boundary")
+        return fields
+
+
 async def _draft(request: Request, warnings: list[str]) -> Draft:
     if not request.headers.get("content-type", "").lower().startswith("multipart/form-data"):
         raise errors.InvalidField("is not multipart/form-data", field="body", fix=AS_A_FORM)
     try:
-        fields = await request.form(max_files=FILES_MAX)
+        fields = await _StrictParser(request.headers, request.stream(), max_files=FILES_MAX).parse()
     except (MultiPartException, ValueError) as fault:
         raise errors.InvalidField(f"cannot be read: {fault}", field="body", fix=AS_A_FORM) from None
     try:
-        return await asyncio.to_thread(draft_of, _checked(Form(fields)), warnings)
+        draft = await asyncio.to_thread(draft_of, _checked(Form(fields)), warnings)
     except errors.UnsentFiles as error:
         error.fix = "add -F 'file=@PATH;filename=PATH' for each, or -F skip-missing=yes"
         raise
     finally:
         await fields.close()
+    if not (draft.origin and draft.origin.script):
+        raise errors.InvalidField("is a contract or a proved function", field="program", fix="use quorate run")
+    return draft
 
 
 def _checked(form: Form) -> Form:
@@ -146,6 +182,8 @@ def _checked(form: Form) -> Form:
             raise errors.InvalidField("is no file with a name", field=name, fix=f"-F {name}=@PATH")
         if name not in UPLOADS and len(form.texts(name)) < count and not (name == "input" and form.files(name)):
             raise errors.InvalidField("is a file", field=name, fix=f"-F {name}=TEXT")
+        if name not in (*UPLOADS, "input", "arguments") and not form.text(name):
+            raise errors.InvalidField("is empty", field=name, fix="give a value, or leave it out")
     if form.text("skip-missing") not in ("", "yes"):
         raise errors.InvalidField("has another word", field="skip-missing", limit="yes", fix="say yes, or leave it out")
     if not form.files("program"):

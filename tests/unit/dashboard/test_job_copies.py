@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
+import os
+from dataclasses import replace
+from io import BytesIO
 from pathlib import Path
+from types import SimpleNamespace
 
+import msgspec
 import pytest
-from starlette.datastructures import ImmutableMultiDict
+from starlette.datastructures import ImmutableMultiDict, UploadFile
 
 from quorate.client.draft import Draft
-from quorate.client.drafting.forms import Form
+from quorate.client.drafting.forms import Form, draft_of
 from quorate.client.drafting.job_copies import CopyChanges, OriginalJob, copy_of
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.sealing import Parties, quoted_core
 from quorate.dashboard import provider_labels, results
 from quorate.dashboard.pages.team import changes_in
-from quorate.errors import BadScript, InvalidField
+from quorate.errors import BadScript, InvalidField, MissingPackage
 from quorate.execute.runtimes.published import runtime_named
 
 
@@ -49,6 +54,45 @@ def test_other_code_is_checked_and_gets_the_starter_that_it_needs(original: Orig
         copy_of(original, CopyChanges(files={"sum.py": b"print("}))
     with pytest.raises(InvalidField):
         copy_of(original, CopyChanges(files={"../other.py": b""}))
+
+
+def test_a_copy_keeps_labels_and_data_sets(original: OriginalJob) -> None:
+    labels = msgspec.structs.replace(original.core.labels, data_class="health")
+    core = SimpleNamespace(**msgspec.structs.asdict(original.core) | {"labels": labels, "data": ("a use",)})
+    copy = copy_of(replace(original, core=core), CopyChanges())
+    assert (copy.labels, copy.data) == (labels, ("a use",))
+
+
+def test_other_code_is_refused_with_a_path_that_would_change(original: OriginalJob) -> None:
+    with pytest.raises(InvalidField, match="can change code only"):
+        copy_of(original, CopyChanges(files={"sum.py": b"1", "year=2020.csv": b""}))
+
+
+@pytest.mark.usefixtures("original")
+def test_other_code_keeps_times_and_empty_folders_and_may_lack_files() -> None:
+    Path("age.py").write_bytes(source := b"import os\nprint(os.path.getmtime('in.csv'), open('gone.csv'))\n")
+    Path("plots").mkdir()
+    os.utime("in.csv", (5, 5))
+    request = RunRequest(program="age.py", files=["in.csv"], folders=["plots"], needed="skip", runtime="python-small")
+    first, notes = as_sent(builder_of(request).build()), []
+    settings = as_sent(copy_of(first, CopyChanges(files={"age.py": source + b"#"}))).settings
+    assert (settings.empty, settings.file_times_ns) == (("plots",), {"in.csv": 5 * 10**9})
+    copy_of(first, CopyChanges(files={"in.csv": b"2"}), notes.append)
+    assert "in.csv keeps that of the file" in notes[-1]
+
+
+@pytest.mark.usefixtures("original")
+def test_an_upload_gets_no_times_and_no_paths_of_this_machine() -> None:
+    def uploaded(source: bytes) -> Draft:
+        program = UploadFile(BytesIO(source), filename="age.py")
+        return draft_of(Form(ImmutableMultiDict(program=program, runtime="python-small")), notes)
+
+    notes: list[str] = []
+    assert not as_sent(uploaded(b"import os\nos.path.getmtime(__file__)")).settings.file_times_ns
+    assert "no times of change" in str(notes)
+    with pytest.raises(MissingPackage) as refusal:
+        uploaded(b"import sum")
+    assert "sum.py" not in str(refusal.value)
 
 
 def test_the_line_breaks_of_a_browser_change_no_script(original: OriginalJob) -> None:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import shlex
 import shutil
 import tempfile
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import cast
@@ -19,7 +21,7 @@ from quorate.client.drafting.input_sources import is_contract
 from quorate.client.drafting.request_to_job import RunRequest, builder_of, refuse_script_options
 from quorate.client.proofs.arguments import named_texts
 from quorate.client.typed_numbers import whole_number
-from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, QuorateError
+from quorate.errors import ContradictoryOptions, InvalidField, MissingPackage, PolicyRefused, QuorateError
 from quorate.model.buying import NOW
 from quorate.model.demands import ProofMethod
 from quorate.model.units import MIB
@@ -64,17 +66,31 @@ class Form:
         return [value for value in self.fields.getlist(name) if isinstance(value, UploadFile) and value.filename]
 
 
-def draft_of(form: Form, notes: list[str]) -> Draft:
-    """Compilers and the reader of scripts need files. They get them in a folder that only this user can open."""
+@contextmanager
+def upload_folder(note: Callable[[str], None]) -> Iterator[tuple[Path, Callable[[str], None]]]:
+    """Compilers and the reader of scripts need files. They get them in a folder that only this user can open. Errors
+    do not name it, and neither does the `note` that comes with it."""
     with tempfile.TemporaryDirectory(prefix="quorate-") as folder:
         try:
-            request = replace(
-                _request(form, Path(folder)), note=lambda line: notes.append(line.replace(f"{folder}/", ""))
-            )
-            builder = _builder(request, is_proved=method_named(form.text("proof")).is_proved)
+            yield Path(folder), lambda line: note(line.replace(f"{folder}/", ""))
         except QuorateError as fault:
             fault.message, fault.field = (text.replace(f"{folder}/", "") for text in (fault.message, fault.field))
+            if isinstance(fault, MissingPackage):  # the usual fix may name a file of the current folder
+                fault.fix = "send the module as a file, name its package in a `# /// script` block, or use quorate run"
             raise
+
+
+def shell_words(arguments: str) -> list[str]:
+    try:
+        return shlex.split(arguments)
+    except ValueError as fault:
+        raise InvalidField(str(fault), field="arguments", fix="write them as in a shell") from None
+
+
+def draft_of(form: Form, notes: list[str]) -> Draft:
+    with upload_folder(notes.append) as (folder, note):
+        request = replace(_request(form, folder), note=note)
+        builder = _builder(request, is_proved=method_named(form.text("proof")).is_proved)
     for listing in (file.filename for file in form.files("file") if file.filename in PACKAGE_LISTS):
         notes.append(f"{listing} chooses no packages for an upload; name versions in a `# /// script` block")
     if (tier := _tier(form)).step_ms:
@@ -100,7 +116,7 @@ def _builder(request: RunRequest, *, is_proved: bool) -> Builder:
     path, (function, *words) = Path(request.program), request.arguments or ("",)
     if not (is_proved or is_contract(path)):
         return builder_of(request)
-    refuse_script_options(request.needed, None)
+    refuse_script_options(request.needed, request.seed)
     if is_proved:
         bytecode.require_kind_with_proofs(path, function)
         if not request.public:
@@ -123,14 +139,10 @@ def _request(form: Form, folder: Path) -> RunRequest:
         raise InvalidField(f"{len(programs)} are chosen", field="program", limit="1", fix="choose one file")
     if "/" in (programs[0].filename or ""):
         raise InvalidField("its name has a folder", field="program", fix="name it without one")
-    try:
-        arguments = shlex.split(form.text("arguments"))
-    except ValueError as fault:
-        raise InvalidField(str(fault), field="arguments", fix="write them as in a shell") from None
     limits = {limit: count * unit for limit, (name, unit) in LIMITS.items() if (count := form.number(name)) is not None}
     return RunRequest(
         program=_saved(programs[0], folder),
-        arguments=arguments,
+        arguments=shell_words(form.text("arguments")),
         files=[f"{file.filename}={_saved(file, folder)}" for file in form.files("file")],
         inputs=[b"".join([*map(str.encode, form.texts("input")), *(file.file.read() for file in form.files("input"))])],
         environment=dict(map(_variable, form.texts("env"))),

@@ -6,8 +6,6 @@ A copy keeps privacy, proof, limits, regions, labels and demands, so the data go
 from __future__ import annotations
 
 import ast
-import shlex
-import tempfile
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
@@ -18,10 +16,11 @@ import msgspec
 from quorate.client.draft import PROTECTIONS, Draft
 from quorate.client.draft_origin import Origin
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
+from quorate.client.drafting.forms import upload_folder
 from quorate.client.drafting.python.starter import STARTER
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.job_paths import name_of
-from quorate.errors import InvalidField, PolicyRefused, QuorateError
+from quorate.errors import InvalidField, PolicyRefused
 from quorate.execute.native.program import MAKERS
 from quorate.execute.native.program import entry as native_entry
 from quorate.model.codec import decode, encode
@@ -48,7 +47,15 @@ class CopyChanges:
 class _StarterSettings(msgspec.Struct):
     script: str = ""
     main: tuple[str, ...] = ()
+    empty: tuple[str, ...] = ()
     parts: dict[str, object] = {}
+
+    @property
+    def file_times_ns(self) -> dict[str, int]:
+        try:
+            return msgspec.convert(self.parts.get("file_times"), dict[str, int])
+        except msgspec.ValidationError:
+            return {}
 
 
 @dataclass(frozen=True)
@@ -126,6 +133,8 @@ def copy_of(original: OriginalJob, changes: CopyChanges, note: Callable[[str], N
     if given.workspace.name == STARTER and any(_is_code(path, original) for path in changed):
         draft = _prepared_anew(original, given, draft, note)
     else:
+        for path in sorted(original.settings.file_times_ns.keys() & changed):
+            note(f"the script may read times of change, and {path} keeps that of the file that it replaces")
         draft = replace(draft, input=encode(given), arguments=draft.arguments if changes.arguments is None else ())
     # No file came from this machine's folder, so the result may replace none there unasked.
     sent = tuple(_own_files(given))
@@ -186,8 +195,9 @@ def _prepared_anew(original: OriginalJob, given: RunInput, draft: Draft, note: C
         raise InvalidField(said, field="file", fix="save its files with quorate team files, and use quorate run")
     note("its code has changed, so its packages and its time zone are chosen anew, on this machine")
     seed = settings.parts.get("unseeded_random")
-    with tempfile.TemporaryDirectory(prefix="quorate-") as folder:
-        write_files(files, Path(folder))
+    replaced = {path for path, content in original.files.items() if files[path] != content}
+    with upload_folder(note) as (folder, plain_note):
+        write_files(files, folder)
         request = RunRequest(
             program=Path(folder, script),
             arguments=given.arguments,
@@ -200,13 +210,12 @@ def _prepared_anew(original: OriginalJob, given: RunInput, draft: Draft, note: C
             public=not draft.private,
             is_uploaded=True,
             seed=seed if isinstance(seed, int) else None,
-            note=lambda line: note(line.replace(f"{folder}/", "")),
+            file_times_ns={path: ns for path, ns in settings.file_times_ns.items() if path not in replaced},
+            empty_folders=settings.empty,
+            needed="skip",  # the original may have lacked them too, and the result names those that it has missed
+            note=plain_note,
         )
-        try:
-            fresh = builder_of(request).build()
-        except QuorateError as fault:
-            fault.message, fault.field = (text.replace(f"{folder}/", "") for text in (fault.message, fault.field))
-            raise
+        fresh = builder_of(request).build()
     for line in fresh.lanes.packing.notes if fresh.lanes else ():
         request.note(line)
     fresh = next((one for one in fresh.variants if one.program.capabilities == draft.program.capabilities), fresh)
@@ -231,10 +240,3 @@ def write_files(files: Mapping[str, bytes], folder: Path) -> None:
     for path, content in files.items():
         (folder / path).parent.mkdir(parents=True, exist_ok=True)
         (folder / path).write_bytes(content)
-
-
-def shell_words(arguments: str) -> list[str]:
-    try:
-        return shlex.split(arguments)
-    except ValueError as fault:
-        raise InvalidField(str(fault), field="arguments", fix="write them as in a shell") from None

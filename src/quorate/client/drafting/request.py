@@ -51,6 +51,10 @@ class RunRequest:
     """The user's command with more options, for an error to quote. Without it, errors speak of Python's options."""
     is_uploaded: bool = False
     """Whether its files come from a form. The current folder is then not the user's, and is never looked into."""
+    file_times_ns: Mapping[str, int] = field(default_factory=dict)
+    """Of uploaded files: the times of change that are known, by their paths in the job."""
+    empty_folders: Sequence[str] = ()
+    """Further folders that a script finds, by their paths in the job."""
     seed: int | None = None
     """Of a script: another seed gives other random numbers."""
     note: Callable[[str], None] = lambda line: None

@@ -207,7 +207,7 @@ def _starting(
     assert start is not None
     paths, code = [*(file.path for file in files), *_paths_in(data)], own_code(start.script, files)
     job = folders_for(request, code, paths, is_native=is_native)
-    empty = {*sieve.folders} - {"", *map(os.path.dirname, paths)}
+    empty = {*sieve.folders, *request.empty_folders} - {"", *map(os.path.dirname, paths)}
     defaults = {"HOME": job.home, "MPLCONFIGDIR": "/tmp/.matplotlib"}  # a cache must not come back
     variables = {name: value for name, value in defaults.items() if name not in request.environment}
     place = {"folder": job.folder, "home": job.home, "empty": sorted(empty), "environment": variables}

@@ -28,9 +28,7 @@ class PostBook:
         self.jobs = jobs
 
     def thread(self, caller: Caller, job: bytes) -> JobThread:
-        """A share leaves the thread when its grant ends."""
-        posts = (unpack(row, SignedPost) for key in self._keys(job) if (row := self._rows.load(_POST, key)))
-        standing = tuple(one for one in posts if one.post.kind != "share" or self._is_granted(one.post))
+        standing = tuple(self._standing(job).values())
         return JobThread(standing, tuple(sorted(self._people(caller))[:COLLEAGUES_MAX]))
 
     async def add(self, caller: Caller, signed: SignedPost) -> None:
@@ -42,7 +40,7 @@ class PostBook:
             self._require_fitting(caller, post)
             self._rows.put(_POST, key, pack(signed))
             for job in post.jobs:
-                self._rows.put(_THREAD, job, b"".join([*self._keys(job), key]))
+                self._rows.put(_THREAD, job, b"".join([*self._standing(job), key]))
             expiry = self._node.expiry_index
             expiry.use([(_POST, key), *((_THREAD, job) for job in post.jobs)], expiry.usual_days)
         await self._registry.saved()
@@ -61,13 +59,19 @@ class PostBook:
             raise InvalidField(f"is wrong in this {post.kind}", field="subject", limit=limit, fix="correct it")
         if abs(post.time_ms - self._registry.now_ms()) > CLOCK_SKEW_MS_MAX:
             raise InvalidField("is not the time of the node", field="time_ms", fix="set your clock")
-        if any(len(self._keys(job)) >= POSTS_MAX for job in post.jobs):
-            limit = f"{POSTS_MAX} shares, comments and copies"
-            raise AboveCap("this job has too many", field="posts", limit=limit, fix="go on at a newer job")
+        for job, sender in zip(post.jobs, senders, strict=True):
+            # Colleagues must not take the room that the sender needs for a share.
+            most = POSTS_MAX if post.author == sender else POSTS_MAX * 3 // 4
+            if len(self._standing(job)) >= most:
+                limit = f"{most} shares, comments and copies"
+                raise AboveCap("this job has too many", field="posts", limit=limit, fix="go on at a newer job")
 
-    def _keys(self, job: bytes) -> list[bytes]:
-        row = self._rows.load(_THREAD, job) or b""
-        return [row[start : start + DIGEST_BYTES] for start in range(0, len(row), DIGEST_BYTES)]
+    def _standing(self, job: bytes) -> dict[bytes, SignedPost]:
+        """A share leaves the thread when its grant ends."""
+        index = self._rows.load(_THREAD, job) or b""
+        keys = (index[start : start + DIGEST_BYTES] for start in range(0, len(index), DIGEST_BYTES))
+        posts = {key: unpack(row, SignedPost) for key in keys if (row := self._rows.load(_POST, key))}
+        return {key: one for key, one in posts.items() if one.post.kind != "share" or self._is_granted(one.post)}
 
     def _people(self, caller: Caller) -> Collection[NodeId]:
         tenant = self._registry.gate.tenants.get(caller.space)

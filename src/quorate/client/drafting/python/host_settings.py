@@ -78,6 +78,9 @@ def world_parts(
     if re.search(_READS_TIMES, code):
         if is_secret:
             request.note("a public or anonymous job gets no times of change: each file has the time of the job there")
+        elif request.is_uploaded:
+            parts["file_times"] = dict(request.file_times_ns)
+            request.note("an upload brings no times of change: each new or replaced file has the time of the job there")
         else:
             parts["file_times"] = dict(sorted(_times_of_change(request, contents)))
     # The random bytes of a job follow from its whole input, so a seed only has to be in it.

@@ -39,11 +39,15 @@ class ImportedModule(NamedTuple):
         return ScriptFault(self.reach, MissingPackage(what, field=self.place, fix=fix))
 
 
-def problems_in(file: PythonFile, reach: Reach, sent: Iterable[str], is_alone: bool = False) -> Iterator[ScriptFault]:
+def problems_in(
+    file: PythonFile, reach: Reach, sent: Iterable[str], lacks_starter: bool = False
+) -> Iterator[ScriptFault]:
     """`reach` says how surely the file is imported. `sent` has the paths of the job's files. A script that
-    `is_alone` runs without the starter."""
+    `lacks_starter` runs without the starter."""
     obstacles = (
-        (*unsupported_calls.OBSTACLES, *unsupported_calls.WITHOUT_STARTER) if is_alone else unsupported_calls.OBSTACLES
+        (*unsupported_calls.OBSTACLES, *unsupported_calls.WITHOUT_STARTER)
+        if lacks_starter
+        else unsupported_calls.OBSTACLES
     )
     yield from _for_shares(file)
     has_jpeg = any(map(_JPEG_NAME.fullmatch, sent))
