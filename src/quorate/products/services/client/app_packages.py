@@ -32,6 +32,7 @@ from quorate.execute.runtimes.published import PublishedRuntime
 WHOLE_LIST_MAX = 40
 """Frameworks import much by name, so a list travels whole. Of a longer one, only what the code mentions does."""
 DOWNLOADS_AT_ONCE = 4
+MINOR_STEPS = 7
 _FRAMEWORKS = {"django", "flask", "quart", "starlette"}
 _WEB_MODULES = """
     aiofiles aiosqlite alembic bleach bottle crispy_bootstrap4 crispy_bootstrap5 dj_database_url django
@@ -93,13 +94,22 @@ _FIXES = {
 }
 
 
-class _PinningIndex(Index):
-    """Asks for a pinned version in one way, whatever other packages demand of it. So it is downloaded once."""
+class _ThriftyIndex(Index):
+    """Saves downloads. It asks for a pinned version in one way, whatever other packages demand of it. An old framework
+    may need an extension from years ago, so it goes back by minor versions, and then by major ones."""
 
     def newest(self, name: str, bounds: str, python: str) -> Package | NoWheel:
         for pin in re.findall(r"(?:^|,)==([\w.]+)(?=,|$)", bounds):
             is_possible = allows(Requirement(name + bounds), pin)
             return super().newest(name, f"=={pin}", python) if is_possible else NoWheel("absent")
+        seen = (one for one in list(self._answers.values()) if isinstance(one, Package) and one.name == name)
+        tried = sorted({Version(one.version) for one in seen if f"!={one.version}" in bounds.split(",")})
+        if tried[1:]:
+            major, minor = tried[0].major, tried[0].minor
+            longer = [f"<{major}"] if major and tried[MINOR_STEPS:] else []
+            for step in (*longer, f"<{major}.{minor}"):
+                if not isinstance(found := super().newest(name, f"{bounds},{step}", python), NoWheel):
+                    return found
         return super().newest(name, bounds, python)
 
 
@@ -112,7 +122,7 @@ class AppPackages:
         self._project = project
         self._runtime = runtime
         self._code = code
-        self._index = _PinningIndex()
+        self._index = _ThriftyIndex()
         self._loosened: set[str] = set()
         self._chosen: dict[str, Package] = {}
         self._taken: list[str] = []
@@ -135,7 +145,7 @@ class AppPackages:
         note(f"fetching {some(names)}")
         self._take_all(listed, known)
         if self._index.has_old_no and any(map(self.fault_of, modules)):
-            self._index = _PinningIndex(asks_again=True)
+            self._index = _ThriftyIndex(asks_again=True)
             self._take_all(listed, known)
         require_room(self._chosen)
         self._report(note)
