@@ -2,6 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
+import re
+import runpy
+import subprocess
+import sys
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
@@ -11,13 +16,13 @@ from tests.support.apps import NO_STATE, web_call
 from tests.support.runtimes import SHELF, needs_runtime
 
 from quorate.execute.pool.placement import PoolSettings
-from quorate.products.services.client.release_builder import PackedRelease, packed
+from quorate.products.services.client.release_builder import PackedRelease, PackOptions, packed
 from quorate.products.services.runtime.prepared_releases import AppStore
 from quorate.products.services.runtime.runner_interface import AppCall, AppEnd
 from quorate.products.services.runtime.workers import JailedApps
 
 FLASK = """
-import json, logging, os, secrets, socket, sqlite3, ssl, sys
+import asyncio, json, logging, os, random, secrets, socket, sqlite3, ssl, sys
 from pathlib import Path
 from flask import Flask, current_app, request
 app, key = Flask(__name__), secrets.token_hex()
@@ -31,6 +36,12 @@ notes = json.loads(Path("notes").read_text()) if Path("notes").exists() else []
 Path("on_import").exists() and exec(Path("on_import").read_text())
 closed, unfinished = db.cursor(), db.execute("SELECT * FROM sqlite_master, (VALUES (1), (2))")
 closed.close()
+dice, loaded_dice, status = random.Random(), random.Random(4), open("status", "w")
+columns = [row[1] for row in db.execute("PRAGMA table_info(t)")]
+theme = Path("live/theme").read_text() if Path("live/theme").exists() else "plain"
+joined, manual = sqlite3.connect("j.db"), sqlite3.connect("m.db", autocommit=False)
+joined.executescript("ATTACH 'k.db' AS k; CREATE TABLE IF NOT EXISTS k.t (a)")
+manual.execute("CREATE TABLE IF NOT EXISTS t (a)")
 
 class Store:
     def __init__(self):
@@ -67,6 +78,20 @@ def late(environ, respond):
     respond("502 Bad", [], (KeyError, KeyError(), None))
 
 migration = eval(Path("migration").read_text()) if Path("migration").exists() else lambda: None
+
+def start_asgi(answer, then=lambda loop: None):
+    asgi = sys.modules["_quorate_app.asgi"]
+    async def inner(scope, receive, send):
+        then(asgi.LOOP)
+        await send({"type": "lifespan.startup." + answer})
+    asgi.Server(inner)
+
+if __name__ == "__main__":
+    prepared = "for a script"
+    asyncio.run(seed(app))
+if __name__ == "__main__":
+    prepared = "for a server"
+    app.run()
 """
 STARLETTE = """
 import asyncio, contextlib, itertools, sqlite3
@@ -158,6 +183,38 @@ async def test_what_the_import_opens_works_on_the_present_state(flask: Service) 
     assert await flask.value("rows()") == "['start', 1, 2, 'start']"
 
 
+@pytest.mark.parametrize(
+    ("steps", "expected"),
+    [
+        (["status.write('old')", "status.seek(0), status.write('n')", "Path('status').read_text()"], "nld"),
+        (["(diary := open('diary', 'a')).write('kept')", "Path('diary').read_text()"], "kept"),
+        (["os.mkdir('next'), Path('next/theme').write_text('dark')", "os.rename('next', 'live')", "theme"], "dark"),
+        (["add(5, joined)", "add(6, joined)", "joined.execute('SELECT sum(a) FROM t').fetchall()"], "[(11,)]"),
+        (["add(5, manual), list(manual.execute('SELECT a FROM t'))"], "(None, [(5,)])"),
+        (["db.execute('ALTER TABLE t RENAME a TO z')", START, "columns"], "['z']"),
+        (["prepared, os.environ['PWD']"], "('for a server', '/app')"),
+    ],
+)
+async def test_a_request_sees_what_came_before(flask: Service, steps: list, expected: str) -> None:
+    for step in steps:
+        end = await flask.call(step if step is START else web_call(body=step.encode()))
+        assert end.reply.status == 200, end.log
+    assert end.reply.body.decode() == expected
+
+
+async def test_only_a_generator_with_a_seed_repeats(flask: Service) -> None:
+    for name, count in {"random": 2, "dice": 2, "loaded_dice": 1}.items():
+        assert len({float(await flask.value(f"{name}.random()", number)) for number in (1, 2, 1)}) == count
+
+
+async def test_a_visitor_sees_neither_tables_nor_the_text_of_an_error(flask: Service) -> None:
+    survey = web_call("GET /_quorate/tables")
+    assert (await flask.call(survey)).reply.status == 404
+    assert b"a.db" in (await flask.call(replace(survey, origin="owner"))).reply.body
+    end = await flask.call(web_call(body=b"{}['private']"))
+    assert (b"private" in end.reply.body, b"private" in end.log) == (False, True)
+
+
 async def test_a_connection_of_the_import_does_not_trust_equal_counters(flask: Service) -> None:
     script = "CREATE TABLE t (b, a); INSERT INTO t VALUES (0, 'other')"
     await flask.value(f"sqlite3.connect('b.db').executescript({script!r}), os.rename('b.db', 'a.db')")
@@ -189,6 +246,10 @@ async def test_a_request_stops_if_its_data_would_be_lost(flask: Service) -> None
         "add(1, sqlite3.connect('/tmp/a.db'))": "/tmp/a.db",
         "sqlite3.connect('/tmp/new.db').execute('CREATE TABLE t (a)')": "/tmp/new.db",
         "db.execute('DELETE FROM t')": "without a commit",
+        "manual.execute('INSERT INTO t VALUES (1)')": "without a commit",
+        "start_asgi('failed')": "RuntimeError",
+        "start_asgi('complete', lambda loop: loop.call_later(9, print))": "--every",
+        "sys.modules['_quorate_app.wsgi'].cgi_reply(['A: b' + chr(10) + 'C: d'], b'')": "ValueError",
         "ssl.create_default_context()": "no sockets",
         "socket.create_connection(('localhost', 9))": "no sockets",
         "sys.modules['_quorate_app.wsgi'].call(late, request.environ, b'', 99)": "KeyError",
@@ -213,6 +274,7 @@ async def test_a_start_that_fails_says_why_and_changes_nothing(flask: Service) -
     for file, source, why in (
         ("migration", "lambda: add(1) or sys.exit(3)", "SystemExit: 3"),
         ("migration", "lambda: sqlite3.connect('a.db').execute('DELETE FROM t') and 0", "without a commit"),
+        ("migration", "lambda: manual.execute('INSERT INTO t VALUES (1)') and 0", "without a commit"),
         ("migration", "7", "no plain function"),
         ("on_import", "db.execute('ALTER TABLE t ADD b NOT NULL')", "app.py, line 13: OperationalError"),
     ):
@@ -244,7 +306,7 @@ async def test_an_asgi_app_needs_no_thread_and_no_socket(runner: JailedApps, tmp
     for line, body, status, text in (
         ("POST /add/%C3%A4?q=a+b", b"7", 201, '["ä","a b"]'),
         ("POST /add/a?q=", b"no number", 500, "ValueError"),
-        ("GET /", b"", 200, "[[[7]],[]]"),
+        ("GET /", b"", 200, "[[[7]],[[7]]]"),
         ("GET /static/a.css", b"", 200, "p {}"),
         ("GET /static/b.css", b"", 404, "Not Found"),
         ("GET /wait", b"", 500, "waits for something outside"),
@@ -254,3 +316,24 @@ async def test_an_asgi_app_needs_no_thread_and_no_socket(runner: JailedApps, tmp
         assert (end.reply.status, text in end.reply.body.decode()) == (status, True), end.log
     await service.call(START)
     assert (await service.call(web_call("GET /"))).reply.body == b"[[[7]],[[7]]]"
+
+
+def test_the_seed_of_an_import_is_drawn() -> None:
+    first, second = (runpy.run_module("quorate.products.services.guest.randomness") for _ in range(2))
+    assert first["_RELEASE_SEED"] != second["_RELEASE_SEED"]
+
+
+@pytest.mark.slow
+async def test_a_fresh_django_project_has_tables_static_files_and_a_login(runner: JailedApps, tmp_path: Path) -> None:
+    await asyncio.to_thread(subprocess.check_call, [sys.executable, "-m", "django", "startproject", "inn", tmp_path])
+    options = PackOptions(("DJANGO_SUPERUSER_USERNAME=keeper", "DJANGO_SUPERUSER_PASSWORD=attic"))
+    service = Service(runner, packed(tmp_path, options))
+    log = (await service.call(START)).log
+    assert (b"migrations applied" in log, b"imports it anew" in log) == (True, False), log
+    assert b"body {" in (await service.call(web_call("GET /static/admin/css/base.css"))).reply.body
+    (token,) = re.findall(r"csrftoken=(\w+)", str((await service.call(web_call("GET /admin/login/"))).reply.headers))
+    for password, status in (("cellar", 302), ("attic", 200)):
+        form = f"username=keeper&password={password}&csrfmiddlewaretoken={token}".encode()
+        login = await service.call(web_call("POST /admin/login/", form, cookie=f"csrftoken={token}"))
+        session = "".join(re.findall(r"sessionid=\w+", str(login.reply.headers)))
+        assert (await service.call(web_call("GET /admin/auth/user/", cookie=session))).reply.status == status, login.log

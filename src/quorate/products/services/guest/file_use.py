@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import os
+import re
 import sqlite3
 import sys
 from collections.abc import Iterator
@@ -15,6 +16,7 @@ from .loading import replaced
 from .paths import PROJECT, is_own
 
 _EVENTS = frozenset(("open", "os.listdir", "os.scandir", "os.mkdir", "os.remove", "os.rename", "sqlite3.connect"))
+_OWN_TABLE = re.compile(r"\b(from|join)\b(?!\s*\(\s*select|\W*(\w+\W?\.)?sqlite_(temp_)?(master|schema))")
 
 
 class FileUse:
@@ -113,8 +115,8 @@ def _audit(event: str, arguments: tuple[Any, ...]) -> None:
 
 def _note_statement(statement: str) -> None:
     text = statement.lstrip().lower()
-    if "select" in text and not text.startswith(("create", "insert", "update", "delete")) and "from" in text:
-        current.has_read_rows |= "sqlite_" not in text
+    is_query = "select" in text and not text.startswith(("create", "insert", "update", "delete"))
+    current.has_read_rows |= "returning" in text or (is_query and bool(_OWN_TABLE.search(text)))
 
 
 def _data_path(given: Any) -> str:

@@ -86,10 +86,10 @@ def _start(migration: str) -> bytes:
         use = file_use.begin()
         migrate(migration, imported.app, [database.connection for database in imported.files.databases])
         imported.check_databases(use)
-        imported.files.flush()
+        imported.files.flush(with_new=bool(use.written))
     with contextlib.suppress(FileNotFoundError):
         os.remove(OUTDATED)
-    if image.fault or _may_hold_other_rows(image, imported, migration) or image.present_inputs() != image.inputs:
+    if image.fault or _may_hold_other_rows(image, imported) or image.present_inputs() != image.inputs:
         _mark_outdated()
     if imported.has_websockets():
         print("quorate: the app's WebSockets will fail; take messages by POST, and write events to /out/stream/NAME")
@@ -107,10 +107,10 @@ def _migrate_without_app(migration: str) -> None:
         raise _imports[-1].fault or fault from None
 
 
-def _may_hold_other_rows(image: ImportedApp, real: ImportedApp, migration: str) -> bool:
+def _may_hold_other_rows(image: ImportedApp, real: ImportedApp) -> bool:
     if "django" in sys.modules and not image.use.has_read_rows and image.modules < real.modules:
         return False  # its views did not import on the empty state, so Django imports them in each request
-    return real.variables.contents != image.variables.contents or (bool(migration) and real.use.has_read_rows)
+    return image.use.has_read_rows or real.use.has_read_rows or real.contents != image.contents
 
 
 def _serve(head_bytes: int, body_bytes: int, reply_bytes_max: int) -> bytes:
@@ -130,7 +130,7 @@ def _serve(head_bytes: int, body_bytes: int, reply_bytes_max: int) -> bytes:
     randomness.seed()
     use = file_use.begin()
     reply = imported.call(variables, data[head_bytes:], reply_bytes_max)
-    imported.files.flush()
+    imported.files.flush(with_new=bool(use.written))
     if not reply.startswith(b"Status: 500") and imported.check_request(use, variables["REQUEST_METHOD"]) and is_image:
         _mark_outdated()
     return reply

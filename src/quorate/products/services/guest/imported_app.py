@@ -28,13 +28,16 @@ class ImportedApp:
         except BaseException as fault:
             self.fault = fault
         use, warming = self.use, file_use.begin()
+        # These may hold what it has learnt of a database without reading rows: that it exists, or its columns.
+        self.contents = Variables(self._roots).plain_values() if is_compared and use.databases else []
         if is_for_image:
             with loading.with_stand_ins():
                 warm_up(self.app)
             use.read |= {path for path in warming.read if os.path.isfile(path)}  # templates
         self.modules = set(loading.own_modules())
         self.files = OpenFiles(use.read | use.written | use.databases | warming.written)
-        self.variables = Variables(self._roots, with_contents=is_compared and use.has_read_rows)
+        use.databases |= self.files.database_paths
+        self.variables = Variables(self._roots)
         self.inputs = self.present_inputs() if is_for_image else {}
 
     def _import(self, entry: str) -> None:
@@ -79,26 +82,20 @@ class ImportedApp:
         """Says whether an import would now give other memory. Raises Unsupported if the request's data is lost."""
         self.check_databases(use)
         written = use.written | use.folders | set(filter(file_use.is_changed, self.files.updated))
-        is_outdated = any(map(self._is_input, written))
+        file_use.begin()  # what is read from here on is not the request's
+        may_differ = any(map(is_own, written)) or not use.databases.isdisjoint(self.inputs)
+        is_outdated = bool(self.inputs) and may_differ and self.present_inputs() != self.inputs
         if not (changes := self.variables.changes()):
             return is_outdated
-        databases = use.databases | {database.path for database in self.files.databases}
+        databases = use.databases | self.files.database_paths
         has_written_rows = any(map(file_use.is_changed, databases))
-        is_data = any(change.how != "filled" for change in changes)
-        if is_outdated or written & self.use.read or (has_written_rows and self.use.has_read_rows and is_data):
+        if is_outdated or written & self.use.read or (has_written_rows and self.use.has_read_rows):
             return True
         has_saved = has_written_rows or any(not path.startswith("/tmp/") for path in written - self.files.logs)
         is_only_copy = method not in ("GET", "HEAD", "OPTIONS") and not has_saved
         for change in changes:
             _report(change, is_only_copy=is_only_copy, may_be_loaded=bool(databases or use.read))
         return False
-
-    def _is_input(self, path: str) -> bool:
-        if path in self.inputs and not (self.inputs[path] is True and os.path.exists(path)):
-            return not os.path.isdir(path)
-        folder, name = os.path.split(path)
-        listed = self.inputs.get(folder, self.inputs.get(folder + "/"))
-        return isinstance(listed, list) and (name in listed) != os.path.exists(path)
 
 
 def _report(change: Change, *, is_only_copy: bool, may_be_loaded: bool) -> None:

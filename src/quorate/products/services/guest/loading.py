@@ -8,6 +8,7 @@ import contextlib
 import importlib
 import logging
 import os
+import re
 import sys
 from collections.abc import Iterator
 from functools import cache
@@ -21,6 +22,7 @@ from .paths import PACKAGES, PROJECT, is_own
 from .stand_ins import lenient_import
 
 _SERVER_CALLS = ("run", "serve", "run_simple", "run_server")
+_SERVER_WORDS = ("app", "application", "bottle", "uvicorn", "host", "port", "debug")
 _lasting: set[str] = set()
 _forgotten: list[object] = []
 """They stay alive: their finalizers would close or write files."""
@@ -28,6 +30,7 @@ _forgotten: list[object] = []
 
 def install(entry: str) -> None:
     os.chdir(PROJECT.rstrip("/"))  # `getcwd` would keep the slash
+    os.environ["PWD"] = os.getcwd()
     folders = [os.path.abspath(folder) for folder in (*os.environ.get("PYTHONPATH", "").split(":"), ".")]
     runtime = [path for path in sys.path if path.startswith("/usr")]
     sys.path[:] = dict.fromkeys([*folders, PACKAGES.rstrip("/"), *runtime])
@@ -63,7 +66,7 @@ def import_app(entry: str) -> Any:
     name, _, expression = entry.partition(":")
     module = importlib.import_module(name)
     if is_own(path := _path_of(module)) and path.endswith(".py"):
-        exec(_before_server(path), vars(module))
+        exec(_before_server(path, expression.partition("(")[0]), vars(module))
     app = eval(expression, vars(module))
     if not callable(app):
         raise Unsupported(f"{entry} is no WSGI or ASGI app, but of type {type(app).__name__}; name the app")
@@ -107,27 +110,37 @@ def _path_of(module: object) -> str:
 
 
 @cache
-def _before_server(path: str) -> CodeType:
+def _before_server(path: str, app_name: str) -> CodeType:
     """What `python app.py` does before it starts its server, such as making the tables."""
     with open(path, "rb") as file:
         statements = ast.parse(file.read()).body
     for node in statements:
-        if isinstance(node, ast.If) and ast.unparse(node.test) == "__name__ == '__main__'" and _cut_server(node.body):
+        is_main = isinstance(node, ast.If) and ast.unparse(node.test) == "__name__ == '__main__'"
+        if isinstance(node, ast.If) and is_main and _cut_server(node.body, app_name):
             return compile(ast.Module(node.body, []), path, "exec", dont_inherit=True)
     return compile("", path, "exec")
 
 
-def _cut_server(block: list[ast.stmt]) -> bool:
+def _cut_server(block: list[ast.stmt], app_name: str) -> bool:
     """Takes the start of a server off the end of the block, and says whether there was one."""
     last = block[-1]
     if isinstance(last, ast.With | ast.Try):
         if isinstance(last, ast.Try):
             last.orelse, last.finalbody = [], [ast.copy_location(ast.Pass(), last)]  # they follow the server's end
-        return _cut_server(last.body)
+        return _cut_server(last.body, app_name)
     if isinstance(last, ast.If):
-        return any([_cut_server(branch) for branch in (last.body, last.orelse) if branch])  # noqa: C419 - cuts both
-    call = last.value if isinstance(last, ast.Expr) else None
-    if not isinstance(call, ast.Call) or ast.unparse(call.func).rpartition(".")[2] not in _SERVER_CALLS:
+        return any([_cut_server(branch, app_name) for branch in (last.body, last.orelse) if branch])  # noqa: C419 - cuts both
+    if not isinstance(last, ast.Expr) or not _starts_server(last.value, app_name):
         return False
     block[-1] = ast.copy_location(ast.Pass(), last)
     return True
+
+
+def _starts_server(call: ast.expr, app_name: str) -> bool:
+    if not isinstance(call, ast.Call):
+        return False
+    function = ast.unparse(call.func)
+    if function in ("asyncio.run", "anyio.run", "trio.run", "subprocess.run"):
+        return any(_starts_server(inner, app_name) for inner in call.args)
+    words = set(re.findall(r"\w+", ast.unparse(call)))
+    return function.rpartition(".")[2] in _SERVER_CALLS and not words.isdisjoint((app_name, *_SERVER_WORDS))

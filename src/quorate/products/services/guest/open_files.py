@@ -21,6 +21,7 @@ class _Descriptor(NamedTuple):
     path: str
     flags: int
     offset: int = 0
+    whence: int = os.SEEK_SET
 
 
 _UNUSED = _Descriptor(__file__, os.O_RDONLY)
@@ -39,12 +40,14 @@ class OpenFiles:
     """Closes all descriptors. `paths` are those that may be open."""
 
     def __init__(self, paths: Iterable[str]) -> None:
+        gc.collect()
         objects = _live_objects()
         self.databases = [_detached(one) for one in open_connections(objects)]
         self._streams = _open_streams(objects)
         self.flush()
         raw = {one.fileno(): one for one in self._streams if isinstance(one, io.FileIO)}
-        paths = [*(database.path for database in self.databases), *sorted(paths)]
+        self.database_paths = {path for one in self.databases for path in _files_of(one.connection).values() if path}
+        paths = [*sorted(self.database_paths), *sorted(paths)]
         by_inode = {os.stat(path).st_ino: path for path in paths if os.path.isfile(path)}
         self._descriptors: dict[int, _Descriptor] = {}
         for number in range(FIRST, LAST):
@@ -64,10 +67,10 @@ class OpenFiles:
                 os.utime(path, (0, 0))  # the request has not changed it
         gaps = []
         for number in range(FIRST, max(self._descriptors, default=0) + 1):
-            path, flags, offset = self._descriptors.get(number, _UNUSED)
+            path, flags, offset, whence = self._descriptors.get(number, _UNUSED)
             os.open(path, flags)  # takes the lowest free number
-            if offset:
-                os.lseek(number, offset, os.SEEK_SET)
+            if offset or whence:
+                os.lseek(number, offset, whence)
             if number not in self._descriptors:
                 gaps.append(number)
         for number in gaps:
@@ -78,8 +81,9 @@ class OpenFiles:
         for _ in range(FIRST, max(self._descriptors, default=0) + 1):
             os.open(_UNUSED.path, _UNUSED.flags)
 
-    def flush(self) -> None:
-        for stream in self._streams:
+    def flush(self, *, with_new: bool = False) -> None:
+        """`with_new` also finds the files that were opened after the import."""
+        for stream in self._streams + (_open_streams(_live_objects()) if with_new else []):
             if not stream.closed:
                 stream.flush()
 
@@ -90,7 +94,24 @@ def open_connections(objects: Iterable[Any]) -> list[sqlite3.Connection]:
 
 def is_uncommitted(connection: sqlite3.Connection) -> bool:
     """With `autocommit=False`, a connection is always in a transaction, so that says nothing."""
-    return connection.in_transaction and getattr(connection, "autocommit", None) is not False
+    if getattr(connection, "autocommit", None) is not False:
+        return connection.in_transaction
+    return any(_has_changed_pages(connection, name) for name in _files_of(connection))
+
+
+def _has_changed_pages(connection: sqlite3.Connection, name: str) -> bool:
+    """Python lacks `sqlite3_txn_state`. But SQLite keeps its journal mode once a transaction has changed a page."""
+    cursor, pragma = sqlite3.Cursor(connection), 'PRAGMA "{}".journal_mode'.format(name.replace('"', '""'))
+    before = os.fsdecode(cursor.execute(pragma).fetchall()[0][0])
+    after = os.fsdecode(cursor.execute(f"{pragma}={'memory' if before == 'off' else 'off'}").fetchall()[0][0])
+    cursor.execute(f"{pragma}={before}").fetchall()
+    return after == before
+
+
+def _files_of(connection: sqlite3.Connection) -> dict[str, str]:
+    """The paths of "main" and of what is attached."""
+    rows = sqlite3.Cursor(connection).execute("PRAGMA database_list")
+    return {os.fsdecode(name): os.fsdecode(path) for _, name, path in rows}
 
 
 def changes_of(connection: sqlite3.Connection) -> int | None:
@@ -103,7 +124,6 @@ def changes_of(connection: sqlite3.Connection) -> int | None:
 
 def _live_objects() -> list[Any]:
     """Without those of an earlier import, which are frozen."""
-    gc.collect()
     kinds = (sqlite3.Connection, io.FileIO, io.BufferedWriter, io.BufferedRandom, io.TextIOWrapper)
     return [one for one in gc.get_objects() if issubclass(type(one), kinds)]
 
@@ -126,13 +146,13 @@ def _detached(connection: sqlite3.Connection) -> Database:
     connection.set_trace_callback(None)
     connection.commit()  # under a server, the first request's commit would
     cursor = sqlite3.Cursor(connection)
-    path = os.fsdecode(cursor.execute("PRAGMA database_list").fetchall()[0][2])
-    if path:
+    files = _files_of(connection)
+    if any(files.values()):
         cursor.execute("PRAGMA locking_mode=NORMAL").fetchall()
         cursor.execute("PRAGMA schema_version").fetchall()  # gives up an exclusive lock
         cursor.execute("PRAGMA writable_schema=RESET")
         cursor.execute("PRAGMA shrink_memory")
-    return Database(connection, path, connection.total_changes)
+    return Database(connection, files["main"], connection.total_changes)
 
 
 def _described(number: int, by_inode: dict[int, str], file: io.FileIO | None) -> _Descriptor:
@@ -142,7 +162,8 @@ def _described(number: int, by_inode: dict[int, str], file: io.FileIO | None) ->
     if not path and not (isinstance(file.name, str | os.PathLike) and os.path.exists(file.name)):
         return _UNUSED
     path = path or os.path.abspath(str(file.name))
+    append = os.O_APPEND if "a" in file.mode else 0
     if not file.readable():
-        return _Descriptor(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
+        return _Descriptor(path, os.O_WRONLY | os.O_CREAT | append, 0, os.SEEK_END if file.seekable() else os.SEEK_SET)
     flags = os.O_RDWR | os.O_CREAT if file.writable() else os.O_RDONLY
-    return _Descriptor(path, flags | (os.O_APPEND if "a" in file.mode else 0), file.tell() if file.seekable() else 0)
+    return _Descriptor(path, flags | append, file.tell() if file.seekable() else 0)

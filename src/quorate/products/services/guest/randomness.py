@@ -10,10 +10,14 @@ import sys
 import traceback
 from collections import Counter
 from collections.abc import Iterator
+from typing import Any
 
 from .paths import is_own
 
 _urandom = os.urandom
+_native_seed = random.Random.seed
+_unseeded: dict[int, random.Random] = {}
+"""The generators that an import has made without a seed."""
 _RELEASE_SEED = _urandom(32)
 _draws: Counter[str] | None = None
 """During an import: by line of the project. So a line that runs only on an empty state does not shift the others."""
@@ -21,10 +25,13 @@ _draws: Counter[str] | None = None
 
 def install() -> None:
     vars(os)["urandom"] = vars(random)["_urandom"] = _draw
+    random.Random.seed = _seed_generator  # type: ignore[method-assign]
 
 
 def seed() -> None:
     random.seed(int.from_bytes(_draw(32)))
+    for generator in _unseeded.values():
+        _native_seed(generator, random.getrandbits(256))
     if "numpy.random" in sys.modules:
         sys.modules["numpy.random"].seed(random.getrandbits(32))
 
@@ -38,6 +45,13 @@ def of_import() -> Iterator[None]:
         yield
     finally:
         _draws = None
+
+
+def _seed_generator(self: random.Random, a: Any = None, version: int = 2) -> None:
+    _unseeded.pop(id(self), None)
+    if a is None and _draws is not None:
+        _unseeded[id(self)], a = self, int.from_bytes(_draw(32))
+    _native_seed(self, a, version)
 
 
 def _draw(size: int, /) -> bytes:

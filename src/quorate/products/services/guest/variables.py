@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import os
-import pickle
 import re
 from collections import deque
 from collections.abc import Iterator
-from functools import _lru_cache_wrapper
 from types import CellType, FunctionType, SimpleNamespace
 from typing import Any, NamedTuple
 
@@ -37,22 +35,18 @@ class _Place(NamedTuple):
 
 
 class Variables:
-    """With `with_contents`, `contents` has all their data, to compare two imports."""
-
-    def __init__(self, roots: dict[str, Any], *, with_contents: bool) -> None:
+    def __init__(self, roots: dict[str, Any]) -> None:
+        self._roots = roots
         self._modules = own_modules()
         self._places: list[_Place] = []
         self._copies: list[Any] = []
         self._long: list[tuple[_Place, int]] = []
-        self.contents: list[object] = []
         room = ITEMS_MAX
-        for place in self._walk(roots):
+        for place in self._walk():
             value = place.value
-            if with_contents:
-                self.contents.append(_content(value))
-            elif room <= 0:
+            if room <= 0:
                 break
-            if room <= 0 or not (place.has_variables or issubclass(type(value), (*_MUTABLE, CellType))):
+            if not (place.has_variables or issubclass(type(value), (*_MUTABLE, CellType))):
                 continue
             size = 1 if type(value) is CellType else len(value)
             if size > ITEMS_MAX // 10:
@@ -63,6 +57,10 @@ class Variables:
                 room -= size + 1
         self._values = [place.value for place in self._places]
 
+    def plain_values(self) -> list[object]:
+        """All numbers, texts and flags in them, to compare two imports."""
+        return [place.value for place in self._walk() if type(place.value) in (*_SCALARS, bool)]
+
     def changes(self) -> list[Change]:
         """Without caches, and what QUORATE_FORGET names."""
         found = [Change(place.name, "in place") for place, size in self._long if len(place.value) != size]
@@ -72,9 +70,9 @@ class Variables:
                     found += _changes(place, copy)
         return [change for change in found if not _CACHE_NAME.search(change.name) and not may_forget(change.name)]
 
-    def _walk(self, roots: dict[str, Any]) -> Iterator[_Place]:
+    def _walk(self) -> Iterator[_Place]:
         due = deque(_Place(name, vars(module), True) for name, module in sorted(self._modules.items()))
-        due += [_Place(name, value) for name, value in roots.items()]
+        due += [_Place(name, value) for name, value in self._roots.items()]
         seen: dict[int, object] = {}
         while due:
             place = due.popleft()
@@ -142,27 +140,6 @@ def _equal(one: object, other: object) -> bool:
     with contextlib.suppress(Exception):  # an array has no truth value
         return bool(one == other)
     return False
-
-
-def _is_table(value: object) -> bool:
-    return is_a(value, "numpy", "ndarray") or is_a(value, "pandas.core.generic", "NDFrame")
-
-
-def _content(value: Any) -> object:
-    """What is not known to be equal in two imports gets an object that equals nothing."""
-    kind = type(value)
-    if kind in (*_SCALARS, bool) or kind.__module__ in ("datetime", "decimal", "uuid"):
-        return value
-    if issubclass(kind, (*_MUTABLE, tuple)):
-        return len(value)
-    if _is_table(value):
-        return pickle.dumps(value)
-    if kind.__name__ in ("Row", "RowMapping"):
-        return repr(dict(value) if hasattr(kind, "keys") else value)
-    is_model = hasattr(kind, "_sa_class_manager") or hasattr(kind, "DoesNotExist") or hasattr(kind, "fit")
-    if is_model or kind.__name__ == "QuerySet" or (kind is _lru_cache_wrapper and value.cache_info().currsize):
-        return object()
-    return kind.__name__
 
 
 def _how(old: object, new: object) -> str:
