@@ -39,7 +39,12 @@ if TYPE_CHECKING:
         def __getitem__(self, index: Any) -> Any: ...
 
 else:
-    buffer = bytearray
+
+    class buffer(bytearray):  # noqa: N801
+        def __getitem__(self, index: int | slice) -> int:
+            if isinstance(index, slice):  # a contract gets a view, and Python would make a copy
+                raise _outside("buffer[a:b]")
+            return super().__getitem__(index)
 
 
 def export(function: Callable[_Parameters, _Result]) -> Callable[_Parameters, _Result]:

@@ -10,6 +10,7 @@ from tests.support.ledger_world import World
 from tests.unit.ledger.test_cancel import close
 
 from quorate.crypto.digests import value_digest
+from quorate.language.host import DEPOSIT_ID
 from quorate.ledger.contracts import head_of
 from quorate.ledger.invariants import check
 from quorate.model.codec import decode
@@ -126,9 +127,10 @@ def test_money_alone_moves_a_head(calls: Calls, contract: Digest) -> None:
     assert (settled.call.result, settled.call.version) == ("applied", 1)
 
 
-def test_a_contract_pays_nobody_unknown(calls: Calls, contract: Digest) -> None:
+@pytest.mark.parametrize("unknown", [bytes(16), DEPOSIT_ID])
+def test_a_contract_pays_nobody_unknown(calls: Calls, contract: Digest, unknown: bytes) -> None:
     deal = calls.open(calls.call(contract, deposit=1_000))
-    settled = deal.settled(deal.output(NEXT, (bytes(16), 10)))
+    settled = deal.settled(deal.output(NEXT, (unknown, 10)))
     assert settled.call is not None
     assert settled.call.result == "unpayable"
     assert (record_of(calls, contract).state, record_of(calls, contract).balance_micro) == (BORN, 0)

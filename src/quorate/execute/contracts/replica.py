@@ -14,7 +14,8 @@ from quorate.execute.contracts.engines import CallEngine, CallRequest, reference
 from quorate.language import abort_texts
 from quorate.language.binary import address_of
 from quorate.language.compiler.program import CompiledContract
-from quorate.language.host import DEPOSIT_ID, Argument, Call, CallEnd, CallStatus, Context, Transfer
+from quorate.language.compiler.scope import CODE_MEANINGS
+from quorate.language.host import Argument, Call, CallEnd, CallStatus, Context, Transfer
 from quorate.language.opcodes import CELL_MAX, ID_BYTES
 from quorate.language.state import ContractState
 
@@ -91,9 +92,7 @@ class Replica:
         """Calls an exported function. Raises Refused if the contract traps; the call then changes nothing. Raises
         UnaffordableJob if the sender cannot pay the deposit, UnknownFunction, and WrongArguments."""
         balances = self._paid(sender, deposit)
-        context = Context.of(self.self_id, sender, self.epoch, balances)
-        if DEPOSIT_ID in self._compiled.binary:
-            context = context.with_deposit(deposit)
+        context = Context.of(self.self_id, sender, self.epoch, balances).with_deposit(deposit)
         call = Call(function, tuple(int(one) if isinstance(one, bool) else one for one in arguments), CELL_MAX)
         outcome = self._engine(CallRequest(self._compiled.binary, None, call, self.state, context))
         self.costs.append(Cost(function, outcome.cycles, outcome.trap.name))
@@ -138,6 +137,9 @@ class Replica:
         reason = abort_texts.text_of(self._compiled.binary, outcome.code)
         why = f', "{reason}"' if reason else f", code {outcome.code}" if outcome.code else ""
         said = f"{function} ended as {trap}{why} at {line}"
+        if outcome.code in CODE_MEANINGS:
+            reason = CODE_MEANINGS[outcome.code]
+            said += f" ({reason})"
         refused = Refused(said, fix="call fund() for the account that it asks for" if unresolved else "")
         refused.trap, refused.code, refused.line = trap, outcome.code, line
         refused.reason = reason

@@ -71,7 +71,7 @@ def _new_bytes(scope: NameScope, node: ast.BinOp, left: Kind, right: Kind) -> Pu
             scope.code.op(Op.ROT)
             function = "repeated"
         case _:
-            fix = "convert with `number.to_bytes(8)` or `int.from_bytes(data)`"
+            fix = expressions.conversion(scope, left, right)
             raise scope.error(node, f"this operator does not take {left} and {right}", fix)
     scope.code.op(Op.CALL, scope.prelude(function, "heap"))
     return Pushed(Kind.BYTES)

@@ -8,7 +8,6 @@ import ast
 from quorate.language.compiler import expressions, sequences
 from quorate.language.compiler.emit import Symbol
 from quorate.language.compiler.scope import BYTE_RANGE, INDEX_RANGE, NameScope
-from quorate.language.compiler.syntax import at, library_call
 from quorate.language.compiler.value_types import Kind, Pushed
 from quorate.language.opcodes import Mode, Op
 
@@ -17,8 +16,7 @@ BYTE_MAX = 255
 
 def subscript(scope: NameScope, node: ast.Subscript) -> Pushed:
     if isinstance(node.value, ast.Name) and node.value.id == "state":
-        scope.require_state(node)
-        return expressions.expression(scope, at(node, library_call("heap.entry", node.slice)))
+        return _entry(scope, node)
     if scope.is_of_tuple(node):
         return expressions.expression(scope, sequences.written_out(scope, node))
     if isinstance(node.slice, ast.Slice):
@@ -26,6 +24,18 @@ def subscript(scope: NameScope, node: ast.Subscript) -> Pushed:
     place(scope, node, Kind.BYTES)
     scope.code.op(Op.LOAD, Mode.U8)
     return Pushed(Kind.INT)
+
+
+def _entry(scope: NameScope, node: ast.Subscript) -> Pushed:
+    """`state[key]`. The key is tested here, so that a failure names the contract's own line."""
+    scope.require_state(node)
+    expressions.wanted(scope, node.slice, Kind.BYTES, "a key")
+    scope.code.ops(Op.OVER, Op.OVER)
+    expressions.test_key(scope, Op.GTE)
+    scope.abort_unless(scope.layout.abort_text("KeyError: the state has no such key"))
+    expressions.push_constant(scope, b"")
+    scope.code.op(Op.CALL, scope.prelude("entry_or", "heap"))
+    return Pushed(Kind.BYTES)
 
 
 def _constant_place(scope: NameScope, node: ast.Subscript) -> int | None:

@@ -113,14 +113,9 @@ def _compare_bytes(scope: NameScope, op: ast.cmpop) -> None:
 
 
 def _in_state(scope: NameScope, node: ast.Compare) -> Pushed:
-    """`key in state`: the size of the entry, read without room for it, is -1 if there is none."""
     scope.require_state(node)
     expressions.wanted(scope, node.left, Kind.BYTES, "a key")
-    scope.code.push(0)
-    scope.code.push(0)
-    expressions.load_state(scope)
-    scope.code.push(0)
-    scope.code.op(Op.GTE if isinstance(node.ops[0], ast.In) else Op.LT)
+    expressions.test_key(scope, Op.GTE if isinstance(node.ops[0], ast.In) else Op.LT)
     return Pushed(Kind.BOOL)
 
 

@@ -8,6 +8,7 @@ import operator
 from collections.abc import Callable
 from typing import Final
 
+from quorate.language.binary import BINARY_BYTES_MAX
 from quorate.language.opcodes import CELL_MAX, CELL_MIN
 
 Constant = int | bytes
@@ -79,7 +80,7 @@ def evaluate(node: ast.expr, lookup: Lookup, exact: bool = False) -> Constant | 
 def _binary(left: object, op: ast.operator, right: object, exact: bool) -> Constant | None:
     match left, op, right:
         case bytes(first), ast.Add(), bytes(second):
-            return first + second
+            return first + second if len(first) + len(second) <= BINARY_BYTES_MAX else None
         case (bytes(data), ast.Mult(), int(count)) | (int(count), ast.Mult(), bytes(data)):
             return data * count if max(len(data), 1) * abs(count) <= _LENGTH_MAX else None
     if not isinstance(left, int) or not isinstance(right, int) or max(abs(left), abs(right)).bit_length() > _BITS_MAX:
@@ -134,8 +135,11 @@ def _called(node: ast.Call, lookup: Lookup) -> Constant | None:
                 value = evaluate(argument, lookup)
                 return len(value) if isinstance(value, (bytes, tuple)) else None
             case ast.Name("bytes"), [argument]:
-                count = constant(argument, lookup)
-                return bytes(count) if isinstance(count, int) and count <= _LENGTH_MAX else None
+                value = evaluate(argument, lookup)
+                if isinstance(value, tuple):
+                    numbers = [one for one in value if isinstance(one, int)]
+                    return bytes(numbers) if len(numbers) == len(value) else None
+                return bytes(value) if isinstance(value, int) and 0 <= value <= _LENGTH_MAX else None
             case ast.Attribute(ast.Name("bytes"), "fromhex"), [ast.Constant(str(digits))]:
                 return bytes.fromhex(digits)
             case ast.Attribute(ast.Constant(str(text)), "encode"), [] | [ast.Constant("utf-8")]:

@@ -88,18 +88,23 @@ def wanted(scope: NameScope, node: ast.expr, kind: Kind, what: str) -> Pushed:
     """Pushes the value of `node`. Raises CompileError if it is not of `kind`."""
     value = expression(scope, node)
     if not kind.accepts(value.kind):
-        raise scope.error(node, f"{what} has to be {kind}, and this is {value.kind}", _conversion(kind, value.kind))
+        fix = conversion(scope, kind, value.kind)
+        raise scope.error(node, f"{what} has to be {kind}, and this is {value.kind}", fix)
     return value
 
 
-def _conversion(kind: Kind, given: Kind) -> str:
+def conversion(scope: NameScope, kind: Kind, given: Kind) -> str:
+    """Advice on how to get `kind`. It names the byte order of the state, which is not Python's default."""
     if (kind, given) == (Kind.BOOL, Kind.INT):
         return "compare it: `x != 0`"
     if (kind, given) == (Kind.BUFFER, Kind.BYTES):
         return "only a buffer is written to; declare a variable that holds both as `name: bytes`"
     if given is Kind.NONE:
         return "return a value from the function"
-    return "write `int.from_bytes(data)` or `len(data)`" if kind.cells == 1 else "write `number.to_bytes(8)`"
+    fix = "int.from_bytes(data" if kind.cells == 1 else "number.to_bytes(8"
+    if "state" not in scope.module.imports:
+        return f"write `{fix})`"
+    return f'use `state.number` and `state.set_number` for ints in the state, or `{fix}, "little", signed=True)`'
 
 
 def checked(scope: NameScope, node: ast.expr, want: Declared, what: str) -> None:
@@ -152,6 +157,15 @@ def push_scratch(scope: NameScope) -> None:
 
 def load_state(scope: NameScope) -> None:
     scope.code.op(Op.LOAD, Mode.STATE)
+
+
+def test_key(scope: NameScope, comparison: Op) -> None:
+    """Takes a key, and compares the size of its entry with 0. The size is -1 if there is no entry."""
+    scope.code.push(0)
+    scope.code.push(0)
+    load_state(scope)
+    scope.code.push(0)
+    scope.code.op(comparison)
 
 
 def _field(scope: NameScope, field: Field) -> Pushed:

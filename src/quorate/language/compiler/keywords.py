@@ -34,6 +34,14 @@ def matched(scope: NameScope, node: ast.Call, names: Sequence[str], defaults: De
     return given
 
 
+def positional(scope: NameScope, node: ast.Call, *names: str) -> list[ast.expr]:
+    """The arguments of a function that takes no keywords."""
+    if node.keywords:
+        called = ast.unparse(node.func)
+        raise scope.error(node, f"{called} takes no keyword in a contract", f"write `{called}({', '.join(names)})`")
+    return list(matched(scope, node, names, {}).values())
+
+
 def in_order(scope: NameScope, node: ast.Call, names: Sequence[str], defaults: Defaults) -> list[ast.expr]:
     """The arguments in the order of the parameters. If they are written in another, they are computed now."""
     given = matched(scope, node, names, defaults)

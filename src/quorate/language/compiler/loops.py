@@ -124,7 +124,9 @@ def _by_index(scope: NameScope, node: ast.For) -> ast.For:
     over = sequences.indexed(scope, node.iter)
     index = scope.hidden(node, Kind.INT)
     scope.naturals.names.add(index)
-    body = [ast.Assign([node.target], over.item(read(index))), *node.body]
+    body = node.body
+    if not is_name(node.target, scope.discarded):
+        body = [ast.Assign([node.target], over.item(read(index))), *body]
     return at(node, ast.For(ast.Name(index, ast.Store()), call("range", over.length), body, node.orelse))
 
 

@@ -127,7 +127,7 @@ def _encoded(body: _Body, start: int, places: dict[str, int], indices: dict[str,
             jumps.append((len(code) + 1, item.operand))
         code += encode(item.op, _operand(item, places, indices))
     for at, label in jumps:
-        code[at : at + 2] = labels[label].to_bytes(2, "little")
+        code[at : at + 2] = (labels[label] & CODE_BYTES_MAX).to_bytes(2, "little")  # longer code is refused later
     return bytes(code), lines
 
 
@@ -177,7 +177,7 @@ def _link(compiler: _Compiler) -> tuple[Binary, dict[int, Line]]:
     for body in bodies:
         signature = body.function.signature
         functions.append(binaries.Function(len(code), signature.cells, signature.result_cells, body.slots, 0))
-        part, part_lines = _encoded(body, len(code) & CODE_BYTES_MAX, places, indices)
+        part, part_lines = _encoded(body, len(code), places, indices)
         code += part
         lines |= part_lines
         _check_counts(compiler, bodies, len(code))

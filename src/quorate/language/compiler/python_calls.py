@@ -26,7 +26,7 @@ def simplified(scope: NameScope, node: ast.Call) -> ast.expr | None:
 
 
 def _only_argument(scope: NameScope, node: ast.Call) -> ast.expr:
-    return keywords.matched(scope, node, ("values",), {})["values"]
+    return keywords.positional(scope, node, "values")[0]
 
 
 def _for_each(scope: NameScope, over: ast.expr, step: Callable[[ast.expr], list[ast.stmt]], until: str = "") -> None:
@@ -55,8 +55,11 @@ def _variable(scope: NameScope, node: ast.Call, first: int) -> str:
 
 
 def _sum(scope: NameScope, node: ast.Call) -> ast.expr:
-    over = _only_argument(scope, node)
-    total = _variable(scope, node, 0)
+    over = node.args[0] if node.args else _only_argument(scope, node)
+    start = scope.fold(keywords.matched(scope, node, ("values", "start"), {"start": 0})["start"])
+    if not isinstance(start, int):
+        raise scope.error(node, "the start of a sum has to be a constant int", "write `start + sum(values)`")
+    total = _variable(scope, node, start)
     _for_each(scope, over, lambda value: [assign(total, ast.BinOp(read(total), ast.Add(), value))])
     return read(total)
 
@@ -84,12 +87,14 @@ def _extreme(scope: NameScope, node: ast.Call) -> ast.expr | None:
 
 def _length(scope: NameScope, node: ast.Call) -> ast.expr | None:
     value = _only_argument(scope, node)
-    is_sequence = scope.is_of_tuple(value) or scope.python_function(value) == "range"
-    return sequences.indexed(scope, value).length if is_sequence else None
+    if scope.is_of_tuple(value):
+        value = sequences.held(scope, value)
+        return ast.Constant(len(value.elts)) if isinstance(value, ast.Tuple) else call("len", value)
+    return sequences.indexed(scope, value).length if scope.python_function(value) == "range" else None
 
 
 def _divmod(scope: NameScope, node: ast.Call) -> ast.expr:
-    return library_call("prelude.divide", *keywords.in_order(scope, node, ("dividend", "divisor"), {}))
+    return library_call("prelude.divide", *keywords.positional(scope, node, "dividend", "divisor"))
 
 
 def _pow(scope: NameScope, node: ast.Call) -> ast.expr:
@@ -139,8 +144,8 @@ _FUNCTIONS: Final[dict[str, Callable[[NameScope, ast.Call], ast.expr | None]]] =
 
 def _method(scope: NameScope, node: ast.Call, method: ast.Attribute) -> ast.expr | None:
     if method.attr in _PRELUDE_METHODS:
-        given = keywords.matched(scope, node, _PRELUDE_METHODS[method.attr], {})
-        return library_call(f"prelude.{method.attr}", method.value, *given.values())
+        given = keywords.positional(scope, node, *_PRELUDE_METHODS[method.attr])
+        return library_call(f"prelude.{method.attr}", method.value, *given)
     if method.attr == "to_bytes":
         return library_call("heap.to_bytes", method.value, *_conversion(scope, node, "length", {"length": 1}))
     if method.attr == "from_bytes" and is_name(method.value, "int"):
@@ -150,6 +155,8 @@ def _method(scope: NameScope, node: ast.Call, method: ast.Attribute) -> ast.expr
 
 def _conversion(scope: NameScope, node: ast.Call, first: str, defaults: keywords.Defaults) -> list[ast.expr]:
     """The first argument of `to_bytes` or `from_bytes`, whether it is little-endian, and whether it is signed."""
+    if len(node.args) > 2:
+        raise scope.error(node, "Python takes `signed` only as a keyword", "write `signed=True`")
     names = (first, "byteorder", "signed")
     given = keywords.matched(scope, node, names, {**defaults, "byteorder": "big", "signed": False})
     order, signed = scope.module.text(given["byteorder"]), scope.fold(given["signed"])

@@ -25,6 +25,12 @@ NOT_NATURAL: Final = -3
 TOO_SHORT: Final = -4
 BYTE_RANGE: Final = -5
 """Codes of ABORT that the compiler uses itself; a contract's own are best positive."""
+CODE_MEANINGS: Final = {
+    INDEX_RANGE: "IndexError: an index is out of range",
+    NOT_NATURAL: "ValueError: a nat or a size is below zero",
+    TOO_SHORT: "ValueError: too few bytes for a builtin",
+    BYTE_RANGE: "ValueError: a byte is not 0 to 255",
+}
 
 
 class Variable(NamedTuple):
@@ -79,6 +85,9 @@ class NameScope:
             self.declare(function.node, name, kind)
         self.assigned = frozenset(self.variables)
         self._stores = Counter([*function.signature.names, *stored_names(function.node)])
+        loaded = (one.id for one in ast.walk(function.node) if isinstance(one, ast.Name) and type(one.ctx) is ast.Load)
+        self.discarded = "" if "_" in loaded else "_"
+        """The name whose values are dropped. In a function that reads `_`, it is a variable like any other."""
         self.tables: dict[str, Table] = {}
         self._find_tables()
         self._learn()

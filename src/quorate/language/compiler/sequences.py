@@ -6,12 +6,15 @@ from __future__ import annotations
 import ast
 from collections.abc import Callable
 from itertools import accumulate
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from quorate.language.compiler import expressions, keywords
 from quorate.language.compiler.scope import NameScope
-from quorate.language.compiler.syntax import at, call, is_name, library_call, literal
+from quorate.language.compiler.syntax import assign, at, call, is_name, library_call, literal, read
 from quorate.language.compiler.value_types import Kind
+
+_COMPARISONS_MAX: Final = 16
+"""`in` searches a longer constant tuple with a loop."""
 
 
 class Indexed(NamedTuple):
@@ -111,7 +114,9 @@ def _range(scope: NameScope, node: ast.Call) -> Indexed:
 
 
 def _reversed(scope: NameScope, node: ast.Call) -> Indexed:
-    (given,) = keywords.matched(scope, node, ("sequence",), {}).values()
+    (given,) = keywords.positional(scope, node, "sequence")
+    if scope.python_function(given) in ("enumerate", "reversed", "zip"):
+        raise scope.error(node, "Python cannot reverse an iterator", "loop over `reversed(range(len(data)))`")
     over = indexed(scope, given)
     last = ast.BinOp(over.length, ast.Sub(), ast.Constant(1))
     return Indexed(over.length, lambda index: over.item(ast.BinOp(last, ast.Sub(), index)))
@@ -144,6 +149,8 @@ def membership(scope: NameScope, wanted: ast.expr, among: ast.expr) -> ast.expr:
         return library_call("prelude.in_range", wanted, *range_bounds(scope, among))
     wanted = expressions.held(scope, wanted)
     among = held(scope, at(among, ast.Tuple(among.elts, ast.Load())) if isinstance(among, ast.Set) else among)
+    if len(scope.table(among) or ()) > _COMPARISONS_MAX:
+        return _search(scope, wanted, among)
     if isinstance(among, ast.Tuple):
         tests: list[ast.expr] = [ast.Compare(wanted, [ast.Eq()], [one]) for one in among.elts]
         return ast.BoolOp(ast.Or(), tests) if tests else ast.Constant(False)
@@ -151,3 +158,11 @@ def membership(scope: NameScope, wanted: ast.expr, among: ast.expr) -> ast.expr:
         raise scope.error(among, "`in` cannot search a number", "write `x in (a, b)`, or `==`")
     is_byte = Kind.INT.accepts(expressions.kind_of(scope, wanted))
     return library_call("prelude.has_byte" if is_byte else "prelude.has_part", wanted, among)
+
+
+def _search(scope: NameScope, wanted: ast.expr, among: ast.expr) -> ast.expr:
+    over, index, found = indexed(scope, among), scope.hidden(among, Kind.INT), scope.hidden(among, Kind.BOOL)
+    test = ast.Compare(wanted, [ast.Eq()], [over.item(read(index))])
+    body: list[ast.stmt] = [assign(found, test), ast.If(read(found), [ast.Break()], [])]
+    scope.block(scope, [at(among, ast.For(ast.Name(index, ast.Store()), call("range", over.length), body, []))])
+    return read(found)

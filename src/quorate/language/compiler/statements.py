@@ -14,8 +14,6 @@ from quorate.language.compiler.syntax import at, is_name, read
 from quorate.language.compiler.value_types import Declared, Kind, returned
 from quorate.language.opcodes import Mode, Op
 
-DISCARDED: Final = "_"
-
 
 def function_body(scope: NameScope) -> None:
     """The whole function: tests of what comes from outside, statements, and the end."""
@@ -112,7 +110,7 @@ def _store(scope: NameScope, target: ast.Name) -> None:
 def _assign_several(scope: NameScope, target: ast.Tuple, value: ast.expr) -> None:
     """All values are computed before the first is assigned."""
     names = [one for one in target.elts if isinstance(one, ast.Name) and one.id not in scope.module.fields]
-    kept = [name.id for name in names if name.id != DISCARDED]
+    kept = [name.id for name in names if name.id != scope.discarded]
     any_order = len(names) == len(target.elts) and len(set(kept)) == len(kept)
     kinds: tuple[Kind, ...] = ()
     if isinstance(value, (ast.Tuple, ast.List)) and len(value.elts) == len(target.elts):
@@ -133,13 +131,13 @@ def _assign_several(scope: NameScope, target: ast.Tuple, value: ast.expr) -> Non
 
 def _assign_in_order(scope: NameScope, target: ast.Tuple, values: Sequence[ast.expr]) -> None:
     for one, value in zip(target.elts, values, strict=True):
-        if not is_name(one, DISCARDED):
+        if not is_name(one, scope.discarded):
             _assign_to(scope, one, value)
 
 
 def _given(scope: NameScope, name: ast.Name, value: ast.expr) -> Kind:
     variable = scope.variables.get(name.id)
-    if variable is None or name.id == DISCARDED:
+    if variable is None or name.id == scope.discarded:
         return expressions.expression(scope, value).kind
     expressions.checked(scope, value, Declared(variable.kind, variable.natural), name.id)
     return variable.kind
@@ -147,7 +145,7 @@ def _given(scope: NameScope, name: ast.Name, value: ast.expr) -> Kind:
 
 def _receive(scope: NameScope, name: ast.Name, kind: Kind) -> None:
     """Puts cells that are on the stack already into a local; `_` takes what is not wanted, of any kind."""
-    if name.id == DISCARDED:
+    if name.id == scope.discarded:
         scope.code.pop(kind.cells)
         return
     variable = scope.variables.get(name.id)
@@ -168,12 +166,21 @@ def _assign_item(scope: NameScope, target: ast.Subscript, value: ast.expr) -> No
         byte_slices.write(scope, target, value)
         return
     scope.require_state(target)
-    if any(isinstance(one, ast.NamedExpr) for part in (target, value) for one in ast.walk(part)):
-        value = expressions.held(scope, value)  # Python computes the value first
+    if _is_value_first(scope, target.slice, value):
+        value = expressions.held(scope, value)
     expressions.wanted(scope, target.slice, Kind.BYTES, "a key")
     if not Kind.BYTES.accepts(expressions.expression(scope, value).kind):
         raise scope.error(value, "an entry has to be bytes", "write `state.set_number(key, value)` for an int")
     scope.code.op(Op.STORE, Mode.STATE)
+
+
+def _is_value_first(scope: NameScope, key: ast.expr, value: ast.expr) -> bool:
+    """Python computes the value first. Released sources, which have no heap, tuple or `:=`, keep their binaries."""
+    parts = [one for side in (key, value) for one in ast.walk(side) if isinstance(one, ast.expr)]
+    if any(isinstance(one, ast.NamedExpr) for one in parts):
+        return True
+    matters = not isinstance(key, (ast.Name, ast.Constant)) and any(isinstance(one, ast.Call) for one in parts)
+    return matters and (scope.has_heap or any(map(scope.is_of_tuple, parts)))
 
 
 def _require_changeable(scope: NameScope, target: ast.Subscript) -> None:

@@ -74,12 +74,6 @@ def to_bytes(number: int, length: nat, little: bool, signed: bool) -> bytes:
     return made
 
 
-def entry(key: bytes) -> bytes:
-    if key not in state:
-        raise KeyError("the state has no such key")
-    return entry_or(key, b"")
-
-
 def entry_or(key: bytes, default: bytes) -> bytes:
     size = state.read(key, view(0, 0))
     if size < 0:

@@ -99,15 +99,28 @@ def power(base: int, exponent: int) -> int:
         base *= base
 
 
+def modular_product(a: int, b: int, modulus: int) -> int:
+    """Multiplies two remainders. A large modulus needs doubling and adding, which stay within 64 bits."""
+    if abs(modulus) <= 2**31:
+        return a * b % modulus
+    result = 0
+    while b:
+        if b & 1:
+            result = (result - modulus + a if b > 0 else result - a) % modulus
+        a = (a - modulus + a) % modulus
+        b = quotient(b, 2)
+    return result
+
+
 def modular_power(base: int, exponent: int, modulus: int) -> int:
     assert exponent >= 0, "pow takes no negative exponent here"
     result = 1 % modulus
     base %= modulus
     while exponent:
         if exponent & 1:
-            result = result * base % modulus
+            result = modular_product(result, base, modulus)
         exponent >>= 1
-        base = base * base % modulus
+        base = modular_product(base, base, modulus)
     return result
 
 

@@ -12,7 +12,7 @@ from tests.world.genesis import WINDOW_MS
 from tests.world.world import World, play
 
 from quorate import Job
-from quorate.errors import JobRejected, PolicyRefused, StateConflict
+from quorate.errors import InvalidField, JobRejected, PolicyRefused, StateConflict
 from quorate.language.assembler import assemble
 from quorate.language.compiler.program import compile_contract
 from quorate.language.host import DEPOSIT_ID
@@ -20,6 +20,7 @@ from quorate.model.contract_call import Balance
 from quorate.model.offer import Prices
 from quorate.model.transaction import Panel
 from quorate.model.units import NodeId
+from quorate.products.contracts.node.handler import _with_deposit
 from quorate.receipt.verify import check
 
 KEEPER = assemble(
@@ -176,6 +177,9 @@ def test_a_contract_sees_the_deposit_of_each_call() -> None:
     async def story(world: World) -> None:
         client = world.customers[0]
         contract = await client.deploy(TILL)
+        crowd = tuple(Balance(account=bytes([number]) * 16, amount_micro=0) for number in range(15))
+        with pytest.raises(InvalidField, match="too many"):
+            _with_deposit(msgspec.structs.replace(await client.contract(contract), balances=crowd))
         for amount in (100, 7, 0):
             draft = Job.builder().call(await client.contract(contract), "pay", deposit_micro=amount).build()
             job = await client.submit(draft)

@@ -10,9 +10,10 @@ import pytest
 from tests.support import wasm_contracts
 from tests.support.contracts import SELF, SENDER, Contracted
 
+from quorate.errors import CompileError
 from quorate.execute.contract_wasm.from_bytecode.module import build
 from quorate.language import abort_texts
-from quorate.language.host import CallStatus
+from quorate.language.host import CallStatus, Context
 from quorate.language.opcodes import CELL_MAX, CELL_MIN
 
 HEAD = """
@@ -23,6 +24,7 @@ LOW, HIGH = -2**63, (1 << 63) - 1
 FEES: Final = (5, -7, 300)
 WORDS: tuple[bytes, ...] = (b"ab", b"", "é".encode(), bytes.fromhex("ff00"))
 BRACKETS = [(0, -1, b"none"), (3, 10, b"low"), (100, 25, b"high")]
+MAGIC = bytes([1, 255])
 WHY = "too small"
 ROOM = buffer(4)
 class Closed(Exception):
@@ -70,6 +72,7 @@ len(range(a, 7, b)) + a.bit_length() + ord("a") + isinstance(d, int)
 int.from_bytes(d, "little") + int.from_bytes(d, byteorder="big", signed=True)
 int.from_bytes(d * 4, signed=True)
 d.startswith(d[a:b]) + 2 * d.endswith(b"abc"[a:])
+sum(d, -5) // 2 + sum(FEES, start=2) + len(BRACKETS[a]) + len(WORDS[1]) + MAGIC[b]
 (c := a - 1) // 2 + c // 2
 """
 BYTES = """
@@ -106,6 +109,12 @@ BLOCKS = (
     "x = d\nfor i in range(3):\n y = key(d)\n x += bytes([i]) + y\nemit(x)",
     "x = key(d)\nwhile True:\n y = x + bytes([b % 9])\n b += 1\n if b > 2: break\nemit(key(x) + y)",
     "state[b'abc'] = d\nstate[d] += b'!'\nemit(state[d])",
+    "state[bytes([seen(1)])] = bytes([seen(2)])",
+    "state[(d := d[1:])] = d\nemit(state[d])",
+    "_ = 1\n_, a = a, 6\nb = _ // 2",
+    "for _ in range(3):\n _, b = divmod(a, 2)\n a += _ // 2",
+    "for _ in WORDS: a += 1\nfor _ in range(2): b += 1",
+    f"a = 5 + (seen(a) in {tuple(range(-3, 257, 7))}) + 2 * (d not in {(*[b'x'] * 20, b'abc')})",
     "balance = a\naddress = b\na = balance // 2 + address",
 )
 BODIES = (
@@ -176,3 +185,49 @@ def test_a_text_is_one_short_printable_line() -> None:
 def test_a_name_that_is_assigned_twice_keeps_the_last_value() -> None:
     """CPython 3.11.2 gets this wrong inside a function, so it cannot be the judge."""
     assert Contracted(source_of("a, a = 1, b\nreturn a")).value("f", 0, 5, b"") == 5
+
+
+@pytest.mark.parametrize(
+    ("body", "said"),
+    [
+        ("x = state[d]\nreturn x", "state.number"),
+        ("state[d] += 1", "state.set_number"),
+        ("for i, x in reversed(zip(d, d)): pass", "cannot reverse"),
+        ("return sum(values=d)", "no keyword"),
+        ("return d.endswith(suffix=d)", "no keyword"),
+        ("return int.from_bytes(d, 'big', True)", "only as a keyword"),
+        ("return sum(d, a)", "constant int"),
+        ("return len(FEES[a])", "`len` measures"),
+    ],
+)
+def test_a_refusal_says_what_is_wrong(body: str, said: str) -> None:
+    with pytest.raises(CompileError, match=said):
+        Contracted(source_of(body))
+
+
+def test_constants_and_searches_stay_small() -> None:
+    with pytest.raises(CompileError, match="not a constant"):
+        Contracted("A = bytes(40_000)\nB = A + A + A\nC = B + B + B")
+    assert len(Contracted(source_of(f"return a in {tuple(range(300))}")).compiled.lines) < 100
+
+
+def test_a_jump_beyond_the_longest_code_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("quorate.language.compiler.program.optimise", list)  # it takes seconds here
+    with pytest.raises(CompileError, match="bytes of code"):
+        Contracted(source_of("if b:\n" + f" a = a{' ^ HIGH' * 10}\n" * 660 + "return a"))
+
+
+@pytest.mark.parametrize("modulus", [2**31, 2**32 + 15, CELL_MAX, -CELL_MAX])
+def test_pow_takes_a_large_modulus(modulus: int) -> None:
+    assert Contracted(source_of("return pow(a, 5, b)")).value("f", -(3**38), modulus, b"") == pow(-(3**38), 5, modulus)
+
+
+@pytest.mark.parametrize("power", ["a ** b", "pow(a, b, 7)"])
+def test_a_negative_exponent_aborts(power: str) -> None:
+    contract = Contracted(source_of(f"return {power}"))
+    assert "negative exponent" in abort_texts.text_of(contract.compiled.binary, contract.call("f", 2, -1, b"").code)
+
+
+def test_the_deposit_stays_unknown_if_the_balances_have_no_room() -> None:
+    context = Context.of(SELF, SENDER, 0, {SELF: CELL_MAX})
+    assert context.with_deposit(1) == context
