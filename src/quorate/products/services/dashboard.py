@@ -149,8 +149,10 @@ async def start(request: PageRequest) -> Page:
 
 
 async def roll_back(request: PageRequest) -> Page:
-    head = (await request.client.services.rollback(name := request.text("service"))).head
-    return done(f"{name} runs its former program again", f"That is version {head.version:,}. The state is as it was.")
+    said = list[str]()
+    head = (await request.client.services.rollback(name := request.text("service"), progress=said.append)).head
+    text = " ".join((f"That is version {head.version:,}. The state is as it was.", *map(sentence, said)))
+    return done(f"{name} runs its former program again", text)
 
 
 SERVICES_SECTION = Section(

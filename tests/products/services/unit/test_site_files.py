@@ -3,16 +3,24 @@
 from __future__ import annotations
 
 import os
+import pickle
 from pathlib import Path
 
 import pytest
 
-from quorate.errors import InvalidField
+from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.hosting.merkle_dag import files_under
-from quorate.products.services.client.release_builder import PackOptions, packed
+from quorate.products.services.client.release_builder import PackOptions, in_edition, packed
 from quorate.products.services.client.site_files import publishable
 
 PRIVATE = {
+    "env.production": "SECRET_KEY=x$1(abcd",
+    "site.config": "api_key: 0a1b2c3d4e5f6a",
+    "accounts.json": '[{"password": "tr0ub4dor"}]',
+    "secrets/mail": "tr0ub4dor",
+    "web.js": "\ufeffconst web = require('koa')",
+    "api/order.js": "module.exports = async (req, res) => {}",
+    "form.pl": "use CGI;",
     "back/end/conf.py": "DEBUG = 1",
     "mail.PHP.bak": "mail()",
     "deploy": "#!/bin/sh",
@@ -102,3 +110,43 @@ def test_of_an_app_only_the_static_folders_are_public() -> None:
     for path in ("shop/static/secrets.json", "www/old.py"):
         with pytest.raises(InvalidField, match=f"static folder would show {path} to"):
             publishable(files | {path: b"1"}, (), print, is_site=False)
+    for path, content in (("www/rooms", b"SQLite format 3\0"), ("www/a.ini", "password=tr0ub4dor".encode("utf-16"))):
+        with pytest.raises(InvalidField, match=f"static folder would show {path} to"):
+            publishable(files | {path: content}, (), print, is_site=False)
+
+
+@pytest.mark.parametrize(
+    ("code", "said"),
+    [
+        ("flask.send_from_directory('.', name)", "would show web.py"),
+        ("app.static_folder = ''", "would show web.py"),
+        ("TOP = os.path.dirname(os.path.abspath(__file__)); Flask(static_folder=TOP)", "would show web.py"),
+        ("TOP = Path(__file__).resolve().parent; STATICFILES_DIRS = [TOP / 'www']", "would show www/a.sql"),
+        ("StaticFiles(directory=chosen())", "is computed"),
+        ("Flask(static_folder='../front/dist')", "does not travel"),
+        ("send_from_directory('.', 'index.html'); Flask(static_folder=None); STATIC_ROOT = ''", ""),
+    ],
+)
+def test_each_folder_that_an_app_hands_out_is_checked_or_named(code: str, said: str) -> None:
+    notes = list[str]()
+    try:
+        publishable({"web.py": code.encode(), "www/a.sql": b"1"}, (), notes.append, is_site=False)
+    except InvalidField as fault:
+        notes.append(fault.message)
+    assert said in notes[0] if said else not notes
+
+
+def test_a_site_may_have_examples_of_apps_or_no_first_page_but_no_migration(tmp_path: Path) -> None:
+    assert "home.html" in served(tmp_path, {"package.json": "{}", "home.html": ""})[0]
+    with pytest.raises(ContradictoryOptions, match="is for a Python app"):
+        packed(tmp_path, migrate="db:init")
+    assert "running the app in week1.py" in served(tmp_path, {"index.html": "", "week1.py": "app = Flask()"})[1]
+    assert "index.html" in served(tmp_path, {"week2.py": "app = Flask()"}, "*.py")[0]
+
+
+def test_what_local_runs_have_left_stays_or_is_named(tmp_path: Path) -> None:
+    stays = ("out.log", "flask_session/a", "var/node/identity.key", "var/node/vault")
+    paths, notes = served(tmp_path, dict.fromkeys((*stays, "app.py", "Procfile", "media/scan.png"), "app = 1"))
+    assert set(paths).isdisjoint(stays)
+    assert "providers can read it: media/scan.png" in notes
+    assert in_edition(pickle.loads(pickle.dumps(packed(tmp_path))), 1).release.edition == 1

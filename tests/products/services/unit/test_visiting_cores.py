@@ -80,9 +80,10 @@ async def test_text_is_compressed_for_who_accepts_it(size: int) -> None:
 
 
 async def test_only_names_with_a_hash_are_kept_for_long() -> None:
-    hashed = "assets/index-Dk3_x9Qa.js assets/a-B-qTzWmc.svg js/7.0c1f9e2b.chunk.js main-5KQWZ2TB.js _astro/a.Xy.css"
+    hashed = "assets/index-Dk3_x9Qa.js assets/a-B-qTzWmc.css js/7.0c1f9e2b.chunk.js main-5KQWZ2TB.js _astro/a.Xy.css"
     chosen = (
         "assets/Sans-SemiBold.woff2 assets/a-IMG_2041.jpg assets/app-settings.js assets/a-1280x720.png app.20240131.js "
+        "assets/cut-V-necked.jpg static/plan-2025feb03.png "
         "assets/my-NavBarV2.js assets/a-Dk3_x9Qa.html people/a-0c1f9e2b.png _nuxt/builds/latest.json a-3.7.1.min.js"
     )
     for path in f"{hashed} {chosen}".split():

@@ -14,10 +14,12 @@ from tests.world.releases import world_app
 from tests.world.world import World
 
 from quorate import errors
-from quorate.hosting.merkle_dag import Pieces, put_folder
+from quorate.hosting.merkle_dag import Pieces, files_under, put_folder, read_file
 from quorate.model.service_admin_calls import AskTrial, TrialShown
 from quorate.model.service_release import Release
 from quorate.model.web import header_of, sentence
+from quorate.products.services.client import rollout
+from quorate.products.services.client.import_salt import SALT_PATH
 from quorate.products.services.client.release_builder import PackedRelease, RepackableRelease
 from quorate.products.services.client.services import Services
 from quorate.products.services.node.host.service_host import ServiceHost
@@ -40,11 +42,14 @@ def starts(monkeypatch: pytest.MonkeyPatch) -> list[str]:
         app: WorldApp, release: Release, state: AppState, calls: Sequence[AppCall], pieces: Pieces
     ) -> list[AppEnd]:
         if calls[0].is_start:
+            assert SALT_PATH in dict(files_under(pieces, release.files))
             begun.append(release.migrate)
             await asyncio.sleep(SLOW_S if release.migrate == "slow" else 1)
             count = count_in(pieces, state.folder) + (100 if release.migrate else 0)
             reply = sentence(500, "it is odd") if release.migrate == "even" and count % 2 else sentence(200, "")
-            return [AppEnd(reply, AppState(*put_folder(pieces, {"count": b"%d" % count})), FUEL, b"at %d" % count)]
+            files = {path: b"".join(read_file(pieces, item)) for path, item in files_under(pieces, state.folder)}
+            files["count"] = b"%d" % count
+            return [AppEnd(reply, AppState(*put_folder(pieces, files)), FUEL, b"at %d" % count)]
         if calls[0].origin == "owner":
             return [AppEnd(sentence(200, "[]"), state)]
         if release.label == "blind" and calls[0].is_read and count_in(pieces, state.folder):
@@ -131,7 +136,8 @@ def test_a_version_that_breaks_a_page_needs_force_whatever_one_member_says() -> 
         await services.rollback("book")
         with pytest.raises(errors.BadScript, match="--force"):
             await services.rollback("book")
-        assert (await services.rollback("book", force=True)).head.version == 4
+        assert (await services.rollback("book", force=True, progress=said.append)).head.version == 4
+        assert said[-1] == said[1]
 
     owned(story)
 
@@ -159,3 +165,46 @@ def test_protocol_9_gets_edition_1() -> None:
         assert "tried on an empty state" in said[-1]
 
     owned(story, protocol=9)
+
+
+def test_members_refuse_edition_2_under_protocol_9(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def story(world: World) -> None:
+        services = await book(world)
+        monkeypatch.setattr("quorate.products.services.client.release_builder.in_edition", lambda app, _: app)
+        with pytest.raises(TimeoutError):  # they never sign the order, whose start would take one second
+            await asyncio.wait_for(services.serve(version(), "book"), 10)
+        assert (await services.show("book")).head.version == 1
+
+    owned(story, protocol=9)
+
+
+def test_members_remember_the_migrations_of_all_versions() -> None:
+    async def story(world: World) -> None:
+        services = await book(world, b"a")
+        for app in (version("add"), version(label="b"), version(label="c")):
+            await services.serve(app, "book")
+        with pytest.raises(errors.BadScript, match="add has run before, and now changes count"):
+            await services.serve(version("add"), "book")
+
+    owned(story)
+
+
+def test_force_passes_a_trial_that_does_not_end_and_a_newer_trial_ends_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def endless(*_: object) -> None:
+        trials.append(asyncio.get_running_loop().create_future())
+        await trials[-1]
+
+    async def story(world: World) -> None:
+        services, said = await book(world), list[str]()
+        monkeypatch.setattr(rollout, "TRIAL_POLLS", 1)
+        monkeypatch.setattr("quorate.products.services.rules.trial.Trial.run", endless)
+        with pytest.raises(errors.NotServing):
+            await services.serve(version(), "book")
+        assert (await services.serve(version(), "book", progress=said.append, force=True)).head.version == 2
+        assert "without a trial" in said[1]
+        assert [one.cancelled() for one in trials[:4]] == [True] * 4
+        await services.serve(world_app(kind="site"), "book", progress=said.append)
+        assert any("a site takes the place of an app" in line for line in said)
+
+    trials = list[asyncio.Future[None]]()
+    owned(story)

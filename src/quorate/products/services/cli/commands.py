@@ -308,7 +308,7 @@ def rollback(name: OfService, /, *, force: bool = False, output: OutputOptions =
     force
         Bring it back although its trial on the present state has deleted rows or broken a page.
     """
-    back = _change(name, lambda services: services.rollback(name, force=force))
+    back = _change(name, lambda services: services.rollback(name, force=force, progress=render.note))
     return output.answer(
         {"name": name, "version": back.head.version, "label": back.label, "program": back.head.release},
         f"{name} runs its former program again: {lines.version(back)}",

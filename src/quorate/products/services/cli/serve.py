@@ -107,7 +107,7 @@ def serve(
     Parameters
     ----------
     target
-        A Python web app (app.py, or app.py:name), a WASI program (.wasm, .go, .rs), or a folder of files.
+        A Python web app (its project, app.py, or module:factory), a WASI program (.wasm, .go, .rs), or a site's folder.
     name
         It is unique in the network, and begins the host name: NAME.localhost. With --here, the default is the name of
         the file or of its folder.
@@ -158,7 +158,8 @@ def _say_served(serving: Serving, url: str) -> None:
     if not serving.is_new_version:
         render.say(f"{record.name} runs this program already: {lines.version(serving)}")
     elif head.version > 1:
-        render.say(f"{lines.version(serving)} has taken over; quorate service rollback {record.name} undoes it")
+        way_back = f"quorate service rollback {record.name} undoes it, but no change to the data"
+        render.say(f"{lines.version(serving)} has taken over; {way_back}")
     elif record.needed > 1:
         render.say(f"runs on {lines.operators(record)}: each can read it, {record.needed} must agree on every answer")
     else:

@@ -23,6 +23,8 @@ _FILE_NAME = re.compile(r"\w[\w./-]{0,200}\.(sql|html|css|js|txt|md|csv|json|svg
 _FOR_DEVELOPERS = ("tests", "test", "docs", "htmlcov", "screenshots", "uv.lock", "poetry.lock", "Pipfile.lock")
 _MAKES_TABLES = re.compile(r"(?i)create table|create_(all|tables?)\b|executescript|INSTALLED_APPS")
 _READS_DOTENV = re.compile(r"""dotenv|decouple|read_env|environ\b|getenv|\.env["']""")
+_LEFT_BY_RUNS = re.compile(r"(^|/)(flask_session/|nohup\.out$)|\.log$")
+_OF_VISITORS = re.compile(r"(?i)(^|/)(media|uploads?|instance)/|(^|/)(users|accounts)\.(json|csv)$")
 _Walk = Callable[[str], dict[str, bytes]]
 
 
@@ -56,12 +58,21 @@ def spare_files(names: list[str], code: str, walk: _Walk, note: Callable[[str], 
         if not is_named(name, code) and sum(map(len, found.values())) > UNNAMED_BYTES_MAX:
             skipped.append(name)
             continue
-        secrets = {path for path in found if has_secret_name(path) and not is_named(os.path.basename(path), code)}
-        skipped += sorted(secrets)
-        files |= {path: content for path, content in found.items() if path not in secrets}
+        unfit = (path for path in found if has_secret_name(path) or _LEFT_BY_RUNS.search(path))
+        unasked = {path for path in unfit if not is_named(os.path.basename(path), code)}
+        skipped += sorted(unasked)
+        files |= {path: content for path, content in found.items() if path not in unasked}
     if skipped:
-        note(f"left out, as large, linked or like credentials: {some(skipped)}; --file sends one")
+        note(f"left out, as logs, sessions, large, linked or like credentials: {some(skipped)}; --file sends one")
     return files
+
+
+def name_local_data(paths: Iterable[str], note: Callable[[str], None]) -> None:
+    """It travels, because the app's pages may need it."""
+    if found := sorted(
+        path for path in paths if _OF_VISITORS.search(path) and not path.endswith(("/", ".py", ".html"))
+    ):
+        note(f"sending what looks like data of local runs, and its providers can read it: {some(found)}")
 
 
 def is_named(name: str, code: str) -> bool:

@@ -65,7 +65,7 @@ class HereService:
             if (digest := put_release(store, salted(release, store, store.key))) == store.head.release:
                 return False
             # Tried first, so that a version that does not start uses up no number.
-            shown = await Trial(self._program, self._name, store.head, digest, now_ms()).run()
+            shown = await Trial(self._program, self._name, store.head, digest, now_ms()).run(store.migrations())
             rollout.require_passed(shown, force=force, warn=progress)
             request = order_request(ReleaseOrder(store.head.service, store.head.version + 1, digest))
             outcome = await self._applied(ServiceMessage(secrets.token_bytes(DIGEST_BYTES), "owner", request, b""))

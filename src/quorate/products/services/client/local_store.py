@@ -12,7 +12,7 @@ from quorate.crypto.digests import KEY_BYTES, blob_digest
 from quorate.errors import WorldError
 from quorate.hosting.head_chain import first_head, roots_of
 from quorate.hosting.keys import ServiceKey
-from quorate.hosting.merkle_dag import EMPTY_FOLDER, EMPTY_FOLDER_PIECE, reached
+from quorate.hosting.merkle_dag import EMPTY_FOLDER, EMPTY_FOLDER_PIECE, reached, release_of
 from quorate.model.codec import decode, encode
 from quorate.model.service_slot import ServiceHead, SlotEntry
 from quorate.model.units import DIGEST_BYTES, Digest
@@ -26,6 +26,7 @@ pragma locking_mode = exclusive; pragma journal_mode = wal; pragma synchronous =
 create table if not exists service (secret blob, head blob);
 create table if not exists pieces (digest blob primary key, piece blob);
 create table if not exists answers (message blob primary key, number integer, time_ms integer, reply blob);
+create table if not exists migrations (name text primary key);
 """
 
 
@@ -72,9 +73,15 @@ class HereStore:
         row = self._db.execute("select number, reply from answers where message = ?", (message,)).fetchone()
         return (row[0], decode(row[1], WebReply)) if row else None
 
+    def migrations(self) -> set[str]:
+        """Those of all versions so far, whose releases may have been deleted."""
+        return {name for (name,) in self._db.execute("select name from migrations")}
+
     def keep(self, entry: SlotEntry) -> None:
         with self._guarded(), self._db:
             self._db.execute("update service set head = ?", (encode(entry.head),))
+            if (release := entry.head.release) and release != self.head.release:
+                self._db.execute("insert or ignore into migrations values (?)", (release_of(self, release).migrate,))
             for message, outcome in zip(entry.slot.messages, entry.outcomes, strict=True):
                 if message.origin == "visitor":
                     row = outcome.answered.message, outcome.answered.number, entry.head.time_ms, encode(outcome.reply)

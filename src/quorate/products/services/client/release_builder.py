@@ -5,10 +5,11 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Literal, NamedTuple
 
-from quorate.client.drafting.excluded_files import PRIVATE_KEY, Sieve, has_secret_name, some
+from quorate.client.drafting.excluded_files import PRIVATE_KEY, Sieve, has_secret_name, is_of_tool, some
 from quorate.client.drafting.files import Named, gathered, placed
 from quorate.client.drafting.input_sources import content_of, module_of
 from quorate.client.drafting.toolchains import built
@@ -25,7 +26,14 @@ from quorate.model.units import MIB, Fuel, Millis
 from quorate.model.workspace import FILES_MAX, PACKAGES, path_fault
 from quorate.products.services.client import app_files
 from quorate.products.services.client.app_search import AppPlace, find_app
-from quorate.products.services.client.site_files import publishable, site_folder, site_warnings, with_base_path
+from quorate.products.services.client.site_files import (
+    INDEX,
+    publishable,
+    shows_its_python,
+    site_folder,
+    site_warnings,
+    with_base_path,
+)
 from quorate.products.services.runtime.messages import release_fault
 
 RUNTIME = "python"
@@ -41,8 +49,12 @@ _UNASKED = re.compile(
     r"(?i)(.*\.((db|sqlite3?)(-\w+)?|pem|key|ppk|p12|pfx|jks|kdbx|env|tfstate)|id_(rsa|dsa|ecdsa|ed25519))"
     r"(~|\.(bak|backup|old|orig))?"
 )
-_UNASKED_CONTENT = re.compile(rb"\ASQLite format 3\0|" + PRIVATE_KEY)
+_UNASKED_CONTENT = re.compile(rb"\A%b|%b" % (app_files.SQLITE, PRIVATE_KEY))
 _TOOLS = ("__pycache__", "node_modules")
+
+
+def _silent(line: str) -> None:
+    """Unlike a lambda, it can be pickled."""
 
 
 class PackOptions(NamedTuple):
@@ -56,7 +68,7 @@ class PackOptions(NamedTuple):
     every_ms: int = 0
     label: str = ""
     files: tuple[Named, ...] = ()
-    note: Callable[[str], None] = lambda line: None
+    note: Callable[[str], None] = _silent
 
 
 class PackedRelease(NamedTuple):
@@ -70,7 +82,7 @@ class PackedRelease(NamedTuple):
 class RepackableRelease(PackedRelease):
     """What `packed` gives. Programs call that before they know the network, so `serve` may `repack` for its edition."""
 
-    repack: Callable[[int], PackedRelease]
+    repack: Callable[..., PackedRelease]
 
 
 def in_edition(app: PackedRelease, edition: int) -> PackedRelease:
@@ -79,7 +91,7 @@ def in_edition(app: PackedRelease, edition: int) -> PackedRelease:
         return app
     if (repack := getattr(app, "repack", None)) is None:
         raise InvalidField("needs protocol 10", field="edition", fix="update the machines: quorate network upgrade")
-    return PackedRelease(*repack(edition))
+    return PackedRelease(*repack(edition=edition))
 
 
 class _Found(NamedTuple):
@@ -105,7 +117,7 @@ def packed(
     paths and patterns that visitors may read although they look like source or secrets. `edition` is the newest that
     the members know, and `migrate` is `module:function`. Raises a UserError."""
     options, left_out = options or PackOptions(), list[str]()
-    place = find_app(os.fspath(path))
+    place = _app_at(path, public, options.note)
     if migrate and not place:
         raise ContradictoryOptions("is for a Python app", field="migrate", fix="leave it out")
     if migrate and not _MIGRATION.fullmatch(migrate):
@@ -150,8 +162,19 @@ def packed(
     put_release(pieces, release)
     without_runtime = ("wasm:command",) if kind == "wasi" else ()
     app = RepackableRelease(release, pieces, (known.capability,) if known else without_runtime)
-    app.repack = lambda older: packed(path, options, public=public, edition=older, migrate=migrate)
+    app.repack = partial(packed, path, options._replace(note=_silent), public=public, migrate=migrate)
     return app
+
+
+def _app_at(path: str | os.PathLike[str], public: Sequence[str], note: Callable[[str], None]) -> AppPlace | None:
+    """A folder with a first page and Python files can be meant in two ways, so the choice is told."""
+    if shows_its_python(Path(path), public):
+        note("serving it as a site, as --public shows its Python files; to run one, name it")
+        return None
+    place = find_app(os.fspath(path))
+    if place and place.file.name != "app.py" and os.path.isfile(Path(path, INDEX)):
+        note(f"running the app in {some([place.file.name])}, and not the site of {INDEX}")
+    return place
 
 
 def _check(release: Release, options: PackOptions) -> None:
@@ -184,6 +207,7 @@ def _python(place: AppPlace, options: PackOptions, left_out: list[str], edition:
     if edition > 1:
         others = app_files.other_names(root, [name for name in _names_in(root) if name not in names], code)
         spare = app_files.spare_files(others, code, lambda name: _files(root, [name], left_out), note)
+        app_files.name_local_data(files | spare, note)
         given = {placed(one)[0] for one in options.files}
         missed = {path for path in left_out if given.isdisjoint((path, *map(str, Path(path).parents)))}
         spare |= app_files.needed_databases(root, missed, code, note)
@@ -254,7 +278,8 @@ def _walked(root: Path, paths: Iterable[str], above: tuple[Path, ...], left_out:
         real = Path(os.path.realpath(root / path))
         if real.name in _TOOLS or os.path.isfile(real / "pyvenv.cfg"):
             continue
-        if _is_unasked(path) or (real.is_relative_to(root) and _is_unasked(str(real.relative_to(root)))):
+        leads_to_unasked = real.is_relative_to(root) and _is_unasked(str(real.relative_to(root)))
+        if _is_unasked(path) or leads_to_unasked or is_of_tool(real):
             left_out.append(path)
         elif not real.is_relative_to(root) or real in above:
             why = "leads in a circle" if real in above else "leaves the folder"

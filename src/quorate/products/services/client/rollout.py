@@ -41,6 +41,11 @@ START_TRIES = 60
 TRIAL_POLLS = 240
 MEND = "mend it and repeat this; nothing has changed"
 KEEP_DATA = "keep the data: leave out a --migrate that has run, or name a function that only changes what is new"
+_CURES = {
+    "GET ": "mend it, or change the data with --migrate",
+    "the rows could not": "give more --fuel",
+    "it drops the table": "keep the table, or send a database that was shipped with --file",
+}
 TOLD_BYTES = 50_000_000
 LAST_MEMBER_S = 5.0
 """So long the order waits for the last member. If that is later, it takes the pieces from the others."""
@@ -172,7 +177,7 @@ def require_passed(shown: TrialShown, *, force: bool, warn: Callable[[str], None
     if shown.verdict == "failed":
         raise BadScript(why, field="target", fix=MEND)
     if shown.verdict == "harmful" and not force:
-        cure = "mend it, or change the data with --migrate" if why.startswith("GET ") else KEEP_DATA
+        cure = next((cure for start, cure in _CURES.items() if why.startswith(start)), KEEP_DATA)
         raise BadScript(f"on a copy of the state, {why}", field="target", fix=f"{cure}; --force takes it as it is")
     for line in lines:
         warn(f"warning: {line}")

@@ -142,6 +142,8 @@ class Services:
                 await rollout.prepare(members, release, app.pieces, rollout.upload_counter(progress))
                 if app.release.kind != "site":
                     await self._try(members, before, release, progress, force=force)
+                elif old and old.kind != "site":
+                    progress("warning: a site takes the place of an app; its state stays, for a rollback")
                 if app.release.migrate and release == before.former:
                     progress("this program has had its migration, which does not run again")
             record = await self._funded(record, wish, is_new=is_new)
@@ -160,7 +162,13 @@ class Services:
         self, members: ServiceMembers, head: ServiceHead, release: Digest, warn: Callable[[str], None], *, force: bool
     ) -> None:
         if await self.edition() > 1:
-            shown = await rollout.tried(members, AskTrial(release, self._draw(DIGEST_BYTES)))
+            try:
+                shown = await rollout.tried(members, AskTrial(release, self._draw(DIGEST_BYTES)))
+            except errors.NotServing as fault:
+                if not force:
+                    raise
+                warn(f"warning: it goes on without a trial: {fault.message}")
+                return
             rollout.require_passed(shown, force=force, warn=warn)
         elif head.state_bytes:
             warn("it was tried on an empty state; after quorate network upgrade, members try it on the real one")
@@ -228,7 +236,7 @@ class Services:
             rollout.show_log(await rollout.start_log(members, confirmed), progress)
         return confirmed.head
 
-    async def rollback(self, name: str, *, force: bool = False) -> Serving:
+    async def rollback(self, name: str, *, force: bool = False, progress: Callable[[str], None] = _silent) -> Serving:
         """Orders the former program as the next version. The state stays, and no migration runs. It is tried as in
         `serve`, because it may not fit the present data."""
         members = self._members(await self.record(name))
@@ -238,7 +246,7 @@ class Services:
             )
         self._require_open(members.record, head)
         await rollout.prepare(members, former, {}, _silent)
-        await self._try(members, head, former, _silent, force=force)
+        await self._try(members, head, former, progress, force=force)
         head = await self._ordered(members, head, former)
         return self._serving(members.record, head, await rollout.described(members, former))
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import codecs
+import os
 import posixpath
 import re
 import shlex
@@ -16,7 +18,10 @@ from quorate.client.file_formatting import printable
 from quorate.errors import InvalidField
 from quorate.model.units import MIB
 from quorate.model.workspace import PACKAGES, path_fault
-from quorate.products.services.rules.site_file_names import has_content_hash
+from quorate.products.services.client.app_files import SQLITE
+from quorate.products.services.client.app_search import USUAL_FILES
+from quorate.products.services.client.served_folders import served_folders
+from quorate.products.services.rules.site_file_names import has_content_hash, media_type
 
 INDEX = "index.html"
 BUILD_FOLDERS = ("dist", "build", "out", "_site", ".output/public", "build/client", "dist/*/browser", "dist/*")
@@ -26,12 +31,13 @@ _SCRIPT_AT_ROOT = re.compile(r"""<script[^<>]{1,200}src=["']/([^/"'][^"'?#]{0,20
 _COPY = r"(~|\.(bak|backup|old|orig|save|txt))?"
 _PYTHON = re.compile(rf"(?i).*\.(py[cw]?|ipynb|sql){_COPY}")
 _SOURCE = re.compile(
-    r"(?i)(.*\.(php[0-9]?|phtml|e?rb|go|rs|java|jsp|kt|scala|cs|cshtml|aspx?|exs?|cgi|lua|c|cpp|sh|ps1|tf|ejs"
+    r"(?i)(.*\.(php[0-9]?|phtml|e?rb|go|rs|java|jsp|kt|scala|cs|cshtml|aspx?|exs?|cgi|p[lm]|r|lua|c|cpp|sh|ps1|tf|ejs"
     rf"|[jt]sx|[mc]?ts|vue|svelte|astro)|dockerfile|procfile|(docker-)?compose\.ya?ml|appsettings[\w.]*\.json){_COPY}"
 )
 _NODE_SERVER = re.compile(
     rb"""(?m)^(?:(?:const|let|var) [^=\n]{1,80}= ?require\(|require\(|import (?:[^"'\n]{1,80} from )?)["'](?:node:)?"""
     rb"""(?:express|fastify|koa|hono|https?|ws|pg|mysql2?|mongoose|mongodb|sqlite3|dotenv|nodemailer|stripe)["'/]"""
+    rb"|^(?:export default|module\.exports ?=)[\w ]{0,60}\(req(?:uest)?, ?res|^exports\.handler ?="
 )
 # Each begins with fixed letters, which makes the search fast. Keys that are meant for browsers are not among them.
 _TOKENS = (
@@ -47,13 +53,15 @@ _TOKENS = (
     rb"://[\w.-]{0,64}:(?!pass(?:word)?@)[\w%!.~*+=-]{6,128}@(?!localhost|127\.|(?:\w+\.)?example\.)[\w-]+\.\w",
 )
 _SETTINGS = re.compile(
-    rf"(?i)(.*\.(ini|cfg|conf|toml|ya?ml|properties)|.*(config|settings|env)[\w.-]*\.js(on)?){_COPY}"
+    r"(?i)(.*\.(ini|cfg|conf|config|toml|ya?ml|properties)|.*(config|settings|env)[\w.-]*\.js(on)?"
+    rf"|env(\.(local|dev|prod)\w*)?|(users?|accounts?|admins?|logins|db|database|keys)\.json){_COPY}"
 )
+# Google's and Mapbox's keys for browsers begin with AIza and pk. A value that begins with $ or { is a placeholder.
 _SECRET_SETTING = re.compile(
-    rb"""(?i)(secret(_?(access_?)?key)?|password)["']?[ \t]*[:=][ \t]*["']?[\w!@#%^&*+/-]{6}"""
+    rb"""(?i)(secret(_?(access_?)?key)?|password)["']?[ \t]*[:=][ \t]*["']?(?![$<{])[^\s"',;]{6}"""
+    rb"""|(api_key|token)["']?[ \t]*[:=][ \t]*["']?(?!AIza|pk[._])(?=[\w-]{0,40}[0-9])[\w-]{12}"""
 )
 _TRANSLATION = re.compile(r"(^|/)(locales?|i18n|langs?|translations)/")
-_SERVED_FOLDER = re.compile(rb"""(?m)^[^#\n]*(static_folder|StaticFiles\(\s*directory) ?= ?["']([\w./-]*)["']\s*[,)]""")
 
 
 def site_folder(folder: Path, note: Callable[[str], None]) -> Path:
@@ -64,6 +72,8 @@ def site_folder(folder: Path, note: Callable[[str], None]) -> Path:
         return folder
     pages = (page for name in BUILD_FOLDERS for page in sorted(folder.glob(f"{name}/{INDEX}")))
     if (page := next(pages, None)) is None:
+        if not (folder / INDEX).is_file() and any(folder.glob("*.html")):
+            return folder
         fix = "run `npm run build`, or name the folder of the finished pages; a Node.js server cannot be a service"
         raise InvalidField(f"{folder} has the sources of a project, and no build of it", field="program", fix=fix)
     note(f"serving the build in {page.parent}, and not the sources")
@@ -113,13 +123,13 @@ def publishable(
         if not any(_matches(path, pattern) for path in files):
             fix = "give its path inside the served folder; a file that was left out travels with --file"
             raise InvalidField(f"no file is named {pattern[:80]!a}", field="public", fix=fix)
-    visible = files if is_site else _static_files(files)
+    visible = files if is_site else _static_files(files, note)
     unasked = sorted(path for path in visible if not any(_matches(path, pattern) for pattern in public))
     maps = {path for path in unasked if path.endswith(".map") and b'"sourcesContent"' in files[path]}
     shown = [path for path in unasked if path not in maps and files[path].strip()]
-    secrets = [path for path in shown if _has_secret(path, files[path])]
+    secrets = [path for path in shown if _has_secret(path, _without_bom(files[path]))]
     if not is_site:  # a site has a database only if the user has named it
-        secrets += [path for path in shown if files[path].startswith(b"SQLite format 3\0")]
+        secrets += [path for path in shown if files[path].startswith(SQLITE)]
     sources = [path for path in shown if _PYTHON.fullmatch(path) or (is_site and _is_source(path, files[path]))]
     if private := list(dict.fromkeys(secrets + sources)):
         why = " and ".join(word for word, found in (("secrets", secrets), ("source code", sources)) if found)
@@ -132,22 +142,29 @@ def publishable(
     return {path: content for path, content in files.items() if path not in maps}
 
 
+def shows_its_python(folder: Path, public: Sequence[str]) -> bool:
+    """Whether the Python files beside a first page are examples to read, and no app to run."""
+    names = {one.name for one in folder.glob("*.py")} if os.path.isfile(folder / INDEX) else set()
+    is_shown = all(any(_matches(name, pattern) for pattern in public) for name in names)
+    return bool(names) and is_shown and names.isdisjoint(("app.py", "manage.py", *USUAL_FILES))
+
+
 def _matches(path: str, pattern: str) -> bool:
     pattern = posixpath.normpath(pattern)
     return path == pattern or path.startswith(f"{pattern}/") or fnmatchcase(path, pattern)
 
 
-def _static_files(files: Mapping[str, bytes]) -> list[str]:
+def _static_files(files: Mapping[str, bytes], note: Callable[[str], None]) -> list[str]:
     """What frameworks hand out with no view: each static/, and the folders that the source names in its place."""
     own = [path for path in files if not path.startswith(PACKAGES)]
-    folders = {
-        posixpath.normpath(posixpath.join(posixpath.dirname(path) if how == b"static_folder" else "", name.decode()))
-        for path in own
-        if path.endswith(".py")
-        for how, name in _SERVED_FOLDER.findall(files[path])
-    }
-    starts = tuple("" if folder == "." else f"{folder}/" for folder in folders)
+    starts = tuple(start for path in own if path.endswith(".py") for start in served_folders(path, files[path], note))
     return [path for path in own if "/static/" in f"/{path}" or path.startswith(starts)]
+
+
+def _without_bom(content: bytes) -> bytes:
+    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        return content.decode("utf-16", "replace").encode()
+    return content.removeprefix(codecs.BOM_UTF8)
 
 
 def _is_text(content: bytes) -> bool:
@@ -155,6 +172,7 @@ def _is_text(content: bytes) -> bool:
 
 
 def _is_source(path: str, content: bytes) -> bool:
+    content = _without_bom(content)
     if path.endswith((".js", ".mjs", ".cjs")):
         return b"\n//# sourceMappingURL=data:" in content or bool(_NODE_SERVER.search(content[:8192]))
     if path.endswith("ts") and not _is_text(content):  # a segment of a video
@@ -165,6 +183,8 @@ def _is_source(path: str, content: bytes) -> bool:
 def _has_secret(path: str, content: bytes) -> bool:
     if not _TRANSLATION.search(path):  # the texts of a login form are often in auth.json
         is_settings = _SETTINGS.fullmatch(posixpath.basename(path)) and not has_content_hash(path)
-        if has_secret_name(path) or (is_settings and _SECRET_SETTING.search(content)):
+        is_media = media_type(path) and not path.endswith((".txt", ".json", ".csv"))
+        is_in_secrets = "/secrets/" in f"/{path}" and not is_media
+        if has_secret_name(path) or is_in_secrets or (is_settings and _SECRET_SETTING.search(content)):
             return True
     return _is_text(content) and any(re.search(token, content) for token in _TOKENS)

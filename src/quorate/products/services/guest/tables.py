@@ -13,9 +13,9 @@ SAMPLE_ROWS = 200
 _TABLES = "select name from pragma_table_list where schema = 'main' and type = 'table' and name not glob 'sqlite_*'"
 
 
-def survey(folder: str = "/state") -> bytes:
-    """JSON with a list for each table: its file, its name, how many rows it has, and a checksum of the first ones."""
-    found = list[tuple[str, str, int, int]]()
+def survey(folder: str = "/app") -> bytes:
+    """JSON with a list for each table: its file, its name, how many rows it has, and a checksum for each column."""
+    found = list[tuple[str, str, int, dict[str, int]]]()
     for path in _databases(folder):
         with suppress(sqlite3.Error), closing(sqlite3.connect(path)) as db:
             names = sorted(name for (name,) in db.execute(_TABLES))
@@ -34,10 +34,20 @@ def _databases(folder: str) -> Iterator[str]:
                 yield path
 
 
-def _rows(db: sqlite3.Connection, name: str) -> tuple[int, int]:
-    # An index may need a collation that only the app defines.
-    table, checksum = '"' + name.replace('"', '""') + '" not indexed', 0
-    for row in db.execute(f"select * from {table} limit {SAMPLE_ROWS}"):
-        for cell in row:
-            checksum = zlib.crc32(cell if isinstance(cell, bytes) else repr(cell).encode(), checksum)
-    return db.execute(f"select count(*) from {table}").fetchone()[0], checksum
+def _rows(db: sqlite3.Connection, name: str) -> tuple[int, dict[str, int]]:
+    table = f"{_quoted(name)} not indexed"  # an index may need a collation that only the app defines
+    columns = [one.decode() for (one,) in db.execute("select name from pragma_table_info(?)", (name,))]
+    checksums = {one: _checksum(db, table, _quoted(one)) for one in columns}
+    return db.execute(f"select count(*) from {table}").fetchone()[0], checksums
+
+
+def _checksum(db: sqlite3.Connection, table: str, column: str) -> int:
+    """Of the first values that are neither NULL nor empty. It is 0 only if the whole column has none."""
+    checksum = 0
+    for (cell,) in db.execute(f"select cast({column} as blob) from {table} where length({column}) limit {SAMPLE_ROWS}"):
+        checksum = zlib.crc32(cell, checksum) + 1
+    return checksum
+
+
+def _quoted(name: str) -> str:
+    return '"' + name.replace('"', '""') + '"'

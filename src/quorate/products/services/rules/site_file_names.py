@@ -38,13 +38,15 @@ MEDIA_TYPES = {
 }
 _COMPRESSIBLE = re.compile(r"text/.*|.*[/+](json|xml|wasm|ttf|otf|x-icon|bmp)")
 _ASSET = r"\.(m?js|css|wasm|woff2?|ttf|otf|eot|svg|png|jpe?g|gif|webp|avif)"
+_CODE = r"\.(m?js|css|wasm)"
+"""People name images too freely for a guess: shop-T-shirts.jpg has the form of a hash."""
 _HEX = r"[.-](?=[0-9a-f]*[a-f])(?=[0-9a-f]*[0-9])(?![0-9]{8}[a-f]\.)[0-9a-f]{8,32}(\.(chunk|bundle|min))?"
 _HASHED = re.compile(
     rf"(_next/static|_app/immutable|_astro|_nuxt)/.*{_ASSET}"
-    rf"|.*{_HEX}\.(m?js|css|wasm)|(assets|static)/.*{_HEX}{_ASSET}"  # webpack, Parcel
+    rf"|.*{_HEX}{_CODE}|static/media/.*\.[0-9a-f]{{20}}{_ASSET}"  # webpack, Parcel
     r"|(main|chunk|polyfills|styles)-[A-Z2-7]{8}\.(js|css)"  # Angular
 )
-_OF_VITE = re.compile(rf"(?:[^/]+/)?assets/[^/]+-([A-Za-z0-9_-]{{8}}){_ASSET}")
+_OF_VITE = re.compile(rf"(?:[^/]+/)?assets/[^/]+-([A-Za-z0-9_-]{{8}}){_CODE}")
 _WORDS = re.compile(r"([A-Z]?[a-z]{2,}|[Vvx]?[0-9]|[_-])+[A-Z]{0,2}[0-9]*|[A-Z]{2,4}[a-z]{4,}|[^a-z]+|[^A-Z]+")
 """Eight characters that a person may have chosen, such as SemiBold or IMG_2041."""
 

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import html
 import re
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Collection, Iterator
 from itertools import islice
 from typing import NamedTuple
 
@@ -28,7 +29,8 @@ PAGE_BYTES, LINKS_MAX = 256 * KIB, 200
 """So much of a page is searched for links."""
 SAID_CHARACTERS = 600
 FAILURES = (500, 507)
-_NO_DATA = (".log", "-wal", "-shm", "-journal")
+_NO_DATA = re.compile(r"(\.log|\.pid|-wal|-shm|-journal)$|(^|/)(\.quorate-|logs/|logs?\.txt$)")
+_OF_DJANGO = "_quorate_app.for_django:migrate"
 _LINK = re.compile(r"""<a\s[^<>]{0,200}?href=["']([^"'#\s]{1,200})""")
 _ERROR = re.compile(r"[\w.]{0,100}(Error|Exception|NotFound|DoesNotExist)\b")
 
@@ -39,7 +41,15 @@ class _Table(NamedTuple):
     file: str
     name: str
     rows: int
-    checksum: int
+    checksums: dict[str, int]
+
+    @property
+    def contents(self) -> Counter[int]:
+        """The columns that hold data, whatever their names."""
+        return Counter(filter(None, self.checksums.values()))
+
+
+_Tables = dict[tuple[str, str], _Table]
 
 
 class _ScratchPieces:
@@ -71,58 +81,82 @@ class Trial:
         self._harms = list[str]()
         self._warnings = list[str]()
 
-    async def run(self) -> TrialShown:
-        """Raises WorldError if this machine cannot run it now."""
+    async def run(self, migrations: Collection[str]) -> TrialShown:
+        """`migrations` are those of all earlier versions. Raises WorldError if this machine cannot run it now."""
         end = await self._program.start(self._head, self._release, self._time_ms)
         if end.reply.status != 200:
             return TrialShown("failed", (_text(end.reply),))
-        if self._head.state_bytes and end.state.folder != self._head.state:
-            await self._compare_data(end.state)
+        if self._head.release and self._can_survey(self._release):
+            await self._compare_data(end.state, migrations)
         await self._visit_pages(end.state)
         lines = (line[:SAID_CHARACTERS] for line in (*self._harms, *self._warnings))
         return TrialShown("harmful" if self._harms else "good", tuple(islice(lines, TRIAL_LINES_MAX)))
 
-    async def _compare_data(self, state: AppState) -> None:
-        before, after = await self._tables(state_of(self._head)), await self._tables(state)
+    def _can_survey(self, release: Digest | None) -> bool:
+        return release is not None and release_of(self._program.pieces, release).edition > 1
+
+    async def _compare_data(self, state: AppState, migrations: Collection[str]) -> None:
+        head, pieces = self._head, self._program.pieces
+        # A database may be shipped, and then only the old release has it.
+        before = await self._tables(head.release if self._can_survey(head.release) else self._release, state_of(head))
+        after = await self._tables(self._release, state)
         if before is None or after is None:
-            self._harms.append("its start changes the state, and the rows could not be counted within --fuel")
+            told = self._warnings if state.folder == head.state else self._harms
+            told.append("the rows could not be counted within --fuel")
             return
-        left = {(one.file, one.name): one.rows for one in after}
-        lost = {one: one.rows - left.get((one.file, one.name), one.rows) for one in before}
-        if said := [f"{count:,} of {one.rows:,} in {one.name}" for one, count in lost.items() if count > 0]:
+        self._compare_tables(before, after)
+        release, databases = release_of(pieces, self._release), {file for file, _ in before}
+        files = dict(files_under(pieces, release.files)) | dict(files_under(pieces, state.folder))
+        changed = {
+            path: old.size_bytes
+            for path, old in files_under(pieces, head.state)
+            if old.size_bytes and files.get(path) != old and path not in databases and not _NO_DATA.search(path)
+        }
+        if cut := [path for path, size in changed.items() if path not in files or files[path].size_bytes < size]:
+            self._harms.append(f"its start cuts {', '.join(cut)}")
+        # The option may have come from the history of a shell. Django knows itself what has run.
+        is_repeated = release.migrate in migrations and release.migrate not in ("", _OF_DJANGO)
+        if is_repeated and self._release != head.former and state.folder != head.state:
+            await self._check_repetition(release.migrate, state, before, after, list(changed))
+
+    def _compare_tables(self, before: _Tables, after: _Tables) -> None:
+        lost = [(old, old.rows - after.get(key, old).rows) for key, old in before.items()]
+        if said := [f"{count:,} of {old.rows:,} in {old.name}" for old, count in lost if count > 0]:
             self._harms.append(f"its start deletes rows: {', '.join(said)}")
-        # A table that was renamed or split has an heir with as many rows.
-        had = {(one.file, one.name): one.rows for one in before}
-        gained = max((rows - had.get(key, 0) for key, rows in left.items()), default=0)
-        for one in (one for one in before if one.rows and (one.file, one.name) not in left):
-            told = self._harms if one.rows > gained else self._warnings
-            told.append(f"its start drops the table {one.name} of {one.file} (rows: {one.rows:,})")
-        if migration := self._repeated_migration():
-            await self._check_repetition(migration, state, after)
+        added = [new for key, new in after.items() if key not in before]
+        for key, old in before.items():
+            if key in after:
+                if after[key].rows and (columns := _lost_columns(old, after[key])):
+                    self._harms.append(f"its start drops or empties columns of {old.name}: {', '.join(columns)}")
+            elif renamed := next((new for new in added if new.rows == old.rows and new.contents >= old.contents), None):
+                added.remove(renamed)
+            elif old.rows:
+                self._harms.append(f"it drops the table {old.name} of {old.file} (rows: {old.rows:,})")
 
-    def _repeated_migration(self) -> str:
-        """The option may have come from the history of a shell."""
-        head, pieces = self._head, self._program.pieces
-        earlier = [release_of(pieces, one).migrate for one in (head.release, head.former) if one]
-        migration = release_of(pieces, self._release).migrate
-        return migration if migration in earlier and self._release != head.former else ""
-
-    async def _check_repetition(self, migration: str, state: AppState, tables: list[_Table]) -> None:
-        """One that is safe to repeat does nothing in a further run. One that fails there has evidently been new."""
-        head, pieces = self._head, self._program.pieces
-        sizes = {path: file.size_bytes for path, file in files_under(pieces, state.folder)}
-        shrunk = {path for path, file in files_under(pieces, head.state) if sizes.get(path, 0) < file.size_bytes}
-        if shrunk := {path for path in shrunk if not path.endswith(_NO_DATA)} - {one.file for one in tables}:
-            self._harms.append(f"{migration} has run before, and now cuts {', '.join(sorted(shrunk))}")
-        migrated = replace(head, state=state.folder, state_bytes=state.size_bytes)
+    async def _check_repetition(
+        self, migration: str, state: AppState, before: _Tables, after: _Tables, changed_files: list[str]
+    ) -> None:
+        """One that is safe to repeat leaves the data alone, and does nothing in a further run. One that fails there
+        has evidently been new, and so has a step of Alembic."""
+        migrated = replace(self._head, state=state.folder, state_bytes=state.size_bytes)
         again = await self._program.start(migrated, self._release, self._time_ms)
-        if again.state != state and await self._tables(again.state) != tables:
+        if again.state != state and await self._tables(self._release, again.state) != after:
             self._harms.append(f"{migration} has run before, and changes rows each time that it runs")
+        changed = [(old, after[key]) for key, old in before.items() if after.get(key, old) != old]
+        if again.reply.status != 200 or any(old.name == "alembic_version" for old, _ in changed):
+            return
+        self._harms += (f"{migration} has run before, and now changes {path}" for path in changed_files)
+        for old, new in changed:
+            if any(
+                checksum and new.checksums.get(name, checksum) != checksum for name, checksum in old.checksums.items()
+            ):
+                told = self._warnings if new.rows > old.rows else self._harms  # new rows alone change a checksum
+                told.append(f"{migration} has run before, and now changes the rows of {old.name}")
 
-    async def _tables(self, state: AppState) -> list[_Table] | None:
-        end = await self._get(self._release, state, OWN_PATHS + "tables", "owner")
+    async def _tables(self, release: Digest | None, state: AppState) -> _Tables | None:
+        end = await self._get(release, state, OWN_PATHS + "tables", "owner")
         try:
-            return msgspec.json.decode(end.reply.body, type=list[_Table])
+            return {(one.file, one.name): one for one in msgspec.json.decode(end.reply.body, type=list[_Table])}
         except (msgspec.MsgspecError, UnicodeError):
             return None
 
@@ -131,9 +165,8 @@ class Trial:
         paths, shapes = ["/"], {"/"}
         for path in islice(paths, PAGES_MAX):
             end = await self._get(self._release, state, path)
-            if end.reply.status in FAILURES:
+            if end.reply.status >= 400:
                 await self._note_failure(path, end)
-                continue
             for link in self._links(path, end.reply):
                 if (shape := re.sub(r"\d+", "0", link)) not in shapes:
                     shapes.add(shape)
@@ -143,9 +176,10 @@ class Trial:
         old = (await self._get(self._head.release, state_of(self._head), path)).reply.status
         errors = list(filter(_ERROR.match, end.log.decode(errors="replace").splitlines()))
         why = errors[-1] if errors else _text(end.reply)[:200]
-        if old < 500:
-            self._harms.append(f"GET {path} gives {end.reply.status}, and gave {old} before: {why}")
-        else:
+        if old < (500 if end.reply.status in FAILURES else 400):
+            told = self._harms if end.reply.status >= 500 else self._warnings
+            told.append(f"GET {path} gives {end.reply.status}, and gave {old} before: {why}")
+        elif end.reply.status in FAILURES:
             hint = "; --migrate MODULE:FUNCTION can make the tables" if "no such table" in why else ""
             self._warnings.append(f"GET {path} gives {end.reply.status}: {why}{hint}")
 
@@ -153,7 +187,7 @@ class Trial:
         found = _LINK.findall(reply.body[:PAGE_BYTES].decode("latin-1"))[:LINKS_MAX]
         folder = path.partition("?")[0].rpartition("/")[0]
         for written in (header_of(reply, "location")[:200], *found):
-            link = html.unescape(written).removeprefix(f"http://{self._host}")
+            link = html.unescape(written).removeprefix(f"http://{self._host}").removeprefix(f"https://{self._host}")
             target = link if link.startswith("/") else f"{folder}/{link}"
             if link and not re.match(r"//|\w+:", link) and is_visitors_request(self._request(target)):
                 yield target
@@ -172,6 +206,19 @@ class Trial:
         seed = program.key.keyed("trial seed", path.encode())
         call = AppCall(self._request(path), origin, self._head.count, self._time_ms, seed, is_read=True)
         return (await program.runner.run(release, state, [call], program.pieces))[0]
+
+
+def _lost_columns(old: _Table, new: _Table) -> list[str]:
+    """Those that held data. One that was renamed has a new column with the same values."""
+    added = [checksum for name, checksum in new.checksums.items() if not old.checksums.get(name)]
+    lost = []
+    for name, checksum in old.checksums.items():
+        if checksum and not new.checksums.get(name):
+            if checksum in added:
+                added.remove(checksum)
+            else:
+                lost.append(name)
+    return lost
 
 
 def _text(reply: WebReply) -> str:

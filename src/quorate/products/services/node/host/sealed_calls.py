@@ -136,10 +136,12 @@ class SealedQuestions:
 
     async def _tried(self, hosted: HostedService, trial: Trial) -> TrialShown | CallDeclined:
         allowance = self._node.part(OrganisationCaps).allowance(COMPILING, hosted.record.owner)
+        pieces, releases = hosted.program.pieces, {hosted.head.release, hosted.head.former, *hosted.history.releases}
         try:
+            migrations = {release_of(pieces, one).migrate for one in releases if one and pieces.has(one)}
             async with turn_of(allowance):
                 with charged(allowance):
-                    return await trial.run()
+                    return await trial.run(migrations)
         except QuorateError as fault:
             return CallDeclined(fault.message[:LINE_CHARACTERS_MAX])
 
