@@ -37,7 +37,8 @@ class Release(Value, frozen=True, tag="release"):
     """`files` is the folder of the program. `entry` is `module:name` of a WSGI app, or the path of a WASI module; a
     site has none. `runtime` is the digest of a Python runtime, or missing. `memory_bytes` and `fuel` hold for one
     request. With `every_ms`, the service gets a tick so often. `environment` has entries of the form NAME=value.
-    `migrate` is `module:function`, which runs once when a Python app of edition 2 takes over."""
+    `migrate` is `module:function`, which runs once when a Python app of edition 2 takes over.
+    `inherits_state` says that edition 1 may have written the state, with `instance/` at its top."""
 
     size_max = 32 * KIB
 
@@ -53,6 +54,7 @@ class Release(Value, frozen=True, tag="release"):
     label: Word
     edition: Annotated[int, msgspec.Meta(ge=1, le=EDITION), Since(10)] = 1
     migrate: Annotated[str, msgspec.Meta(max_length=256), Since(10)] = ""
+    inherits_state: Annotated[bool, Since(10)] = False
 
 
 class ReleaseOrder(Value, frozen=True, tag="release_order"):

@@ -51,8 +51,8 @@ def meter() -> FuelMeter:
     return FuelMeter(Task(id=b"", module=b"", digest=Digest(b""), limits=Limits(fuel=5 * 10**9)), memory)
 
 
-def tree_of(shipped: dict[str, bytes], state: AppState = NO_STATE) -> ProjectTree:
-    return ProjectTree(meter(), PIECES, replace(RELEASE, files=put_folder(PIECES, shipped)[0]), state, ())
+def tree_of(shipped: dict[str, bytes], state: AppState = NO_STATE, **fields: bool) -> ProjectTree:
+    return ProjectTree(meter(), PIECES, replace(RELEASE, files=put_folder(PIECES, shipped)[0], **fields), state, ())
 
 
 def change(tree: FileTree, verb: str, path: str, other: str = "") -> str:
@@ -120,12 +120,21 @@ def test_a_new_version_brings_its_code_and_is_told_what_the_state_hides() -> Non
 def test_a_state_of_edition_1_keeps_its_paths() -> None:
     state = AppState(*put_folder(PIECES, {"blog.db": b"old"}))
     for shipped in ({"app.py": b""}, {"instance/blog.db": b"from the laptop"}):
-        tree = tree_of(shipped, state)
-        assert seen(tree, "state") == {"blog.db": b"old"}
+        tree = tree_of(shipped, state, inherits_state=True)
+        assert seen(tree, "state") == seen(tree, "app/instance") == {"blog.db": b"old"}
         assert seen(tree, "app/instance/blog.db") == b"old"
         assert change(tree, "write", "app/instance/blog.db", "new") == change(tree, "write", "app/instance/key") == ""
-        assert [path for path, _ in files_under(PIECES, tree.saved().folder)] == ["blog.db", "instance/key"]
+        assert [path for path, _ in files_under(PIECES, tree.saved().folder)] == ["blog.db", "key"]
     assert "the shipped instance/blog.db is not used" in tree.conflicts()[0]
+
+
+def test_instance_is_a_folder_of_its_own_in_a_new_service_and_for_shipped_code() -> None:
+    state = AppState(*put_folder(PIECES, {"photos/a": b"", "config.py": b"written"}))
+    tree = tree_of({}, state)
+    assert change(tree, "mkdir", "app/instance/photos") == change(tree, "write", "app/instance/photos/private") == ""
+    assert seen(tree, "app/photos") == {"a": b""}
+    moved = tree_of({"instance/config.py": b"shipped"}, state, inherits_state=True)
+    assert seen(moved, "app/instance") == {"config.py": b"shipped", "photos": {"a": b""}}
 
 
 def test_only_the_state_counts_towards_its_limit() -> None:

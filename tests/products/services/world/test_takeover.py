@@ -208,3 +208,25 @@ def test_force_passes_a_trial_that_does_not_end_and_a_newer_trial_ends_it(monkey
 
     trials = list[asyncio.Future[None]]()
     owned(story)
+
+
+def test_a_service_keeps_its_edition_until_its_owner_names_another() -> None:
+    async def story(world: World) -> None:
+        services, said = await book(world, b"a"), list[str]()
+        await services.serve(world_app(kind="python"), "book")
+        await services.serve(world_app(label="stands in"), "book")
+        app = RepackableRelease(*version())
+        app.repack = lambda edition: world_app(kind="python", edition=edition)
+        await services.serve(app, "book", progress=said.append)
+        assert (await services.edition("book"), await services.edition("other")) == (1, 2)
+        assert "keeps edition 1; --edition 2" in said[0]
+        with pytest.raises(errors.InvalidField, match="--edition 2"):
+            await services.serve(version(), "book")
+        await services.serve(app, "book", edition=2)
+        assert not (await services.serve(app, "book")).is_new_version
+        assert await services._past("book") == (2, True)
+        for given, edition, why in ((app, 1, "would not find"), (app, 0, "1 to 2"), (world_app(), 2, "Python app")):
+            with pytest.raises(errors.InvalidField, match=why):
+                await services.serve(given, "book", edition=edition)
+
+    owned(story)

@@ -125,10 +125,12 @@ def serve(
     wish, options = hosting.wish(), version.packing()
 
     async def served(client: Client) -> tuple[Serving, str]:
-        edition = await client.services.edition()
+        edition = await client.services.edition(name, version.edition)
         release = packed(target, options, public=version.public, edition=edition, migrate=version.migrate)
         foreground.on_interruption("interrupted; the same command goes on from here, and pays nothing twice")
-        serving = await client.services.serve(release, name, wish, render.note, force=version.force)
+        serving = await client.services.serve(
+            release, name, wish, render.note, force=version.force, edition=version.edition
+        )
         return serving, await lines.address(client.services, name)
 
     serving, url = foreground.with_client(served)

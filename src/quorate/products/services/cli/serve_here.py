@@ -20,6 +20,7 @@ from quorate.node.deployment.tcp_listener import listen_tcp
 from quorate.products.services.api.gateway.app import serve_gateway
 from quorate.products.services.cli import output as lines
 from quorate.products.services.cli.version_options import VersionOptions
+from quorate.products.services.client.editions import require_python
 from quorate.products.services.client.hosting_options import require_service_name
 from quorate.products.services.client.local_service import HereService
 from quorate.products.services.client.local_store import HereStore
@@ -39,7 +40,6 @@ async def serve_here(target: str, name: str, version: VersionOptions, port: int 
     options, public = version.packing(), version.public
     require_service_name(name := name or name_for(target))
     path, seen = home_folder() / "here" / f"{name}.sqlite", _marks(target, options)
-    first = packed(target, options, public=public, migrate=version.migrate)
 
     async def name_at(host: str) -> str | None:
         return name if host in OWN_HOSTS else None  # not every resolver knows NAME.localhost
@@ -49,6 +49,11 @@ async def serve_here(target: str, name: str, version: VersionOptions, port: int 
             runner = local_runner()
             stack.push_async_callback(runner.close)
             service = HereService(name, store, runner, lambda line: lines.say_line(line, output))
+            edition = (past := await service.past()).next_edition(version.edition)
+            first = packed(target, options, public=public, edition=edition, migrate=version.migrate)
+            require_python(version.edition, is_python=first.release.kind == "python")
+            if first.release.kind == "python":
+                past.tell(version.edition, render.note)
             render.note("starting it")
             await service.release(first.release, first.pieces, render.note, force=version.force)
             url = f"http://{name}.localhost:{listener.getsockname()[1]}/"
@@ -93,7 +98,8 @@ async def _watch(
             continue
         seen = now
         try:
-            new = await asyncio.to_thread(packed, target, quiet, public=public)
+            edition = (await service.past()).next_edition(None)
+            new = await asyncio.to_thread(packed, target, quiet, public=public, edition=edition)
             if await service.release(new.release, new.pieces, render.note) or said:
                 render.note(f"{version_name(service.version, options.label)} runs")
             said = ""

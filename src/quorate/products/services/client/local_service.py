@@ -11,12 +11,13 @@ from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import value_digest
 from quorate.errors import CannotRunHere
 from quorate.hosting.head_chain import message_id
-from quorate.hosting.merkle_dag import put_release
+from quorate.hosting.merkle_dag import put_release, release_of
 from quorate.model.service_release import Release, ReleaseOrder
 from quorate.model.service_slot import MessageOutcome, MessageSlot, ServiceMessage
 from quorate.model.units import DIGEST_BYTES, Digest, Millis
 from quorate.model.web import WebRequest, sentence
 from quorate.products.services.client import rollout
+from quorate.products.services.client.editions import ServicePast, past_of
 from quorate.products.services.client.import_salt import salted
 from quorate.products.services.client.local_store import HereStore
 from quorate.products.services.client.log_lines import MessageLine, lines_of
@@ -47,6 +48,12 @@ class HereService:
     def version(self) -> int:
         return self._store.head.version
 
+    async def past(self) -> ServicePast:
+        async def described(digest: Digest) -> Release:
+            return release_of(self._store, digest)
+
+        return await past_of(self._store.head, described)
+
     async def release(
         self,
         release: Release,
@@ -60,6 +67,7 @@ class HereService:
         if lack := release.kind != "site" and self._program.runner.lacks(release):
             raise CannotRunHere(lack, field="target")
         async with self._turn:
+            release = (await self.past()).continued(release)
             for piece in pieces.values():
                 store.put(piece)
             if (digest := put_release(store, salted(release, store, store.key))) == store.head.release:

@@ -21,6 +21,7 @@ from quorate.model.workspace import PACKAGES
 from quorate.products.services.client.app_packages import KNOWN, AppPackages
 from quorate.products.services.client.app_requirements import project_of
 from quorate.products.services.client.app_search import AppPlace, module_file
+from quorate.products.services.client.editions import HOW_TO_MOVE
 from quorate.products.services.client.harness_files import HARNESS_PACKAGE, harness_files
 
 DJANGO = f"{HARNESS_PACKAGE}.for_django"
@@ -170,8 +171,7 @@ def _require_first_edition(place: AppPlace, imported: list[ImportedModule]) -> N
     if re.search(r"\(.+\)", place.expression):
         needs.append("a factory with arguments")
     for what in needs:
-        fix = "update the machines, and run: quorate network upgrade"
-        raise BadScript(f"{what} needs protocol 10", field="program", fix=fix)
+        raise BadScript(f"{what} needs edition 2", field="program", fix=HOW_TO_MOVE)
 
 
 def _with_guard(app: PythonApp, packages: dict[str, bytes], place: AppPlace) -> PythonApp:

@@ -26,6 +26,7 @@ from quorate.model.units import MIB, Fuel, Millis
 from quorate.model.workspace import FILES_MAX, PACKAGES, path_fault
 from quorate.products.services.client import app_files
 from quorate.products.services.client.app_search import AppPlace, find_app
+from quorate.products.services.client.editions import HOW_TO_MOVE
 from quorate.products.services.client.site_files import (
     INDEX,
     publishable,
@@ -86,11 +87,11 @@ class RepackableRelease(PackedRelease):
 
 
 def in_edition(app: PackedRelease, edition: int) -> PackedRelease:
-    """The app for members that know no later edition. Raises a UserError."""
-    if app.release.edition <= edition:
+    """Raises a UserError."""
+    if app.release.edition == edition:
         return app
     if (repack := getattr(app, "repack", None)) is None:
-        raise InvalidField("needs protocol 10", field="edition", fix="update the machines: quorate network upgrade")
+        raise InvalidField(f"the app is not packed for edition {edition}", field="edition", fix=HOW_TO_MOVE)
     return PackedRelease(*repack(edition=edition))
 
 
@@ -124,7 +125,7 @@ def packed(
         fix = "write MODULE:FUNCTION, such as blog.db:init_db for a function in blog/db.py"
         raise InvalidField(ascii(migrate[:70]), field="migrate", limit="256 characters", fix=fix)
     if migrate and edition == 1:
-        raise InvalidField("needs protocol 10", field="migrate", fix="update the machines: quorate network upgrade")
+        raise InvalidField("needs edition 2", field="migrate", fix=HOW_TO_MOVE)
     found = _python(place, options, left_out, edition, migrate) if place else _found(Path(path), options.note, left_out)
     kind, entry, files = found[:3]
     secrets = sorted(name for name in files if has_secret_name(name) and not name.startswith(PACKAGES))

@@ -71,7 +71,7 @@ async def prepare(
 
 
 async def described(members: ServiceMembers, release: Digest | None) -> Release | None:
-    """A release without its files. It is only for telling the user, so it is None if no member gives it soon."""
+    """A release without its files. It is None if no member gives it soon."""
     if release is None:
         return None
 

@@ -39,6 +39,7 @@ from quorate.model.web import WebHeader, WebReply, WebRequest
 from quorate.products.services.api import endpoints
 from quorate.products.services.api.gateway_endpoints import GatewayAddress, open_gateway
 from quorate.products.services.client import replay, rollout
+from quorate.products.services.client.editions import ServicePast, past_of, require_python
 from quorate.products.services.client.health import ServiceStanding, halt_on_ledger, standing_at
 from quorate.products.services.client.hosting_options import (
     USUAL,
@@ -104,14 +105,14 @@ class Services:
         progress: Callable[[str], None] = _silent,
         *,
         force: bool = False,
+        edition: int | None = None,
     ) -> Serving:
         """Opens the service, or gives it a new version. `packed` makes the `app`. A new service gets the money of one
         day, and the rest when the members have started it. Raises BadScript if it does not start: the former version
-        stays, and a new service ends. Without `force`, so does a version that deletes rows or breaks a page."""
-        from quorate.products.services.client.release_builder import in_edition  # slow to import
-
+        stays, and a new service ends. Without `force`, so does a version that deletes rows or breaks a page.
+        A Python app keeps the edition of its service, unless `edition` names another."""
         require_service_name(name)
-        app = in_edition(app, await self.edition())
+        app = await self._fitted(app, name, edition, progress)
         nodes = await self._api.ask(admission.members, None) if wish.gateways else []
         wish = wish.with_gateway_ids(nodes)
         try:
@@ -154,9 +155,36 @@ class Services:
         head = before if before.release == release else await self._ordered(members, before, release, progress)
         return self._serving(record, head, app.release)._replace(is_new_version=head.version > before.version)
 
-    async def edition(self) -> int:
-        """The newest edition of releases that this network runs."""
-        return rules_among([(await self._api.ask(overview.node_state, None)).protocol]).service_edition
+    async def edition(self, name: str = "", asked: int | None = None) -> int:
+        """The edition of the next Python app under this name. Without one, the newest that this network runs."""
+        newest = rules_among([(await self._api.ask(overview.node_state, None)).protocol]).service_edition
+        return (await self._past(name) if name and newest > 1 else ServicePast()).next_edition(asked, newest)
+
+    async def _past(self, name: str) -> ServicePast:
+        try:
+            record = await self.record(name)
+        except errors.UnknownContract:
+            return ServicePast()
+        if record.owner != self._draw_verifier.identity.node_id:
+            return ServicePast()  # `serve` refuses it
+        members = self._members(record)
+        await asyncio.gather(*map(members.give_key, record.seats))
+        return await past_of(await members.head(), lambda release: rollout.described(members, release))
+
+    async def _fitted(
+        self, app: PackedRelease, name: str, asked: int | None, note: Callable[[str], None]
+    ) -> PackedRelease:
+        from quorate.products.services.client.release_builder import in_edition  # slow to import
+
+        require_python(asked, is_python=app.release.kind == "python")
+        if app.release.kind != "python":
+            return app
+        newest = await self.edition()
+        past = await self._past(name) if newest > 1 else ServicePast()
+        edition = past.next_edition(asked, newest)
+        app = in_edition(app, asked or min(edition, app.release.edition))
+        past.tell(asked, note, newest)
+        return app._replace(release=past.continued(app.release))
 
     async def _try(
         self, members: ServiceMembers, head: ServiceHead, release: Digest, warn: Callable[[str], None], *, force: bool

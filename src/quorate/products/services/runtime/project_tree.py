@@ -40,10 +40,12 @@ class ProjectTree(RequestTree):
 
     def find(self, start: FolderInode, path: bytes, follow: bool) -> PathEnd:
         if start is not self.root:
-            if start is self._state_view and path != b".":
+            is_at_top = self._is_inherited_instance(start) and self._is_at_top(path.partition(b"/")[0])
+            if is_at_top or (start is self._state_view and path != b"."):
                 start = self.app
             return super().find(start, path, follow)
-        if plain := _PLAIN_PATH.fullmatch(path):  # SQLite asks for such paths several times in each statement
+        # SQLite asks for such paths several times in each statement.
+        if (plain := _PLAIN_PATH.fullmatch(path)) and plain[1] != _INSTANCE:
             self._meter.pay(2 * NAME_FUEL)
             return PathEnd(self.app, plain[1], self.app.entries.get(plain[1]), False)
         top, _, inner = posixpath.normpath(path).partition(b"/")
@@ -57,7 +59,11 @@ class ProjectTree(RequestTree):
         if folder is self._state_view:
             kept = overlay.difference(self._reader, self.app, self._shipped)
             return [entry for entry in self.listed(self.app) if entry[0] in kept]
-        return [entry for entry in super().listed(folder) if not entry[0].startswith(_UNLISTED) or folder.fixed]
+        own = [entry for entry in super().listed(folder) if not entry[0].startswith(_UNLISTED) or folder.fixed]
+        if self._is_inherited_instance(folder):
+            at_top = [entry for entry in self.listed(self._state_view) if self._is_at_top(entry[0])]
+            return sorted(dict(own + at_top).items())
+        return own
 
     def add(self, end: PathEnd, inode: AnyInode) -> AnyInode:
         if end.inode is None and (end.name == REMOVED or end.name in CODE_FOLDERS):
@@ -100,12 +106,26 @@ class ProjectTree(RequestTree):
                 return super().find(self.app, name, follow)
             if _INSTANCE not in self.app.entries:  # apps of edition 1 did not have to make this folder
                 return super().find(self._new_instance, name, follow)
+        elif folder == _INSTANCE and self._release.inherits_state and _INSTANCE not in self.app.entries:
+            return super().find(self._new_instance, b".", follow)
         return super().find(self.root, path, follow)
 
+    def _is_inherited_instance(self, folder: FolderInode) -> bool:
+        return self._release.inherits_state and folder is self.app.entries.get(_INSTANCE, self._new_instance)
+
     def _is_at_top(self, name: bytes) -> bool:
-        """Edition 1 has kept the files of Flask's `instance/` at the top of the state. They are still found there."""
-        stored = self._reader.listing(self._stored)
-        return name != _INSTANCE and name in stored and name not in self._reader.listing(stored.get(_INSTANCE))
+        """Edition 1 keeps the files of Flask's `instance/` at the top of the state. A service that has moved from it
+        goes on so, also with new files, which a rollback must find."""
+        if not self._release.inherits_state or name in (_INSTANCE, b".", b".."):
+            return False
+        listing = self._reader.listing
+        stored, shipped = listing(self._stored), listing(self._shipped)
+        if name not in stored:
+            name = name.removesuffix(b".lock")  # SQLite's lock lies beside its database
+        is_shipped = name in shipped or name in listing(shipped.get(_INSTANCE))
+        if name in listing(stored.get(_INSTANCE)) or (is_shipped and overlay.is_code(name)):
+            return False
+        return name in stored or not (is_shipped or _INSTANCE in stored)
 
     def _prepare(self, names: list[bytes]) -> None:
         if names[0] == b"release" and b"release" not in self.root.entries:

@@ -1,0 +1,60 @@
+"""Chooses the edition of a Python app. A service keeps its edition until its owner names another (docs/adr/0164)."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from quorate.errors import InvalidField, NotServing
+from quorate.model.service_release import EDITION, Release
+from quorate.model.service_slot import ServiceHead
+from quorate.model.units import Digest
+
+HOW_TO_MOVE = "serve it with --edition 2; a network before protocol 10 first needs: quorate network upgrade"
+
+
+class ServicePast(NamedTuple):
+    """`edition` is None if neither of the last two versions is a Python app."""
+
+    edition: int | None = None
+    inherits_state: bool = False
+
+    def next_edition(self, asked: int | None, newest: int = EDITION) -> int:
+        """Raises InvalidField."""
+        if asked is None:
+            return self.edition or newest
+        if not 1 <= asked <= EDITION:
+            raise InvalidField(str(asked), field="edition", limit=f"1 to {EDITION}", fix="leave it out")
+        if asked > newest:
+            raise InvalidField("needs protocol 10", field="edition", fix="update the machines: quorate network upgrade")
+        if asked < (self.edition or 1):
+            said = f"the service has edition {self.edition}, and edition {asked} would not find all its files"
+            raise InvalidField(said, field="edition", fix="take another --name, or undo a move with service rollback")
+        return asked
+
+    def continued(self, release: Release) -> Release:
+        """The release, so that it finds the state. Raises InvalidField."""
+        if release.kind != "python" or self.next_edition(release.edition) == 1:
+            return release
+        return replace(release, inherits_state=self.inherits_state)
+
+    def tell(self, asked: int | None, note: Callable[[str], None], newest: int = EDITION) -> None:
+        if asked is None and self.edition and self.edition < newest:
+            note(f"the service keeps edition {self.edition}; --edition {newest} moves it, with its data")
+
+
+async def past_of(head: ServiceHead, described: Callable[[Digest], Awaitable[Release | None]]) -> ServicePast:
+    """The former version counts too, as a site may stand in for the app for a while. Raises NotServing."""
+    for digest in filter(None, (head.release, head.former)):
+        if (release := await described(digest)) is None:
+            raise NotServing("no member has told its edition in time", field="service", fix="try again")
+        if release.kind == "python":
+            return ServicePast(release.edition, release.edition == 1 or release.inherits_state)
+    return ServicePast(None, bool(head.state_bytes))
+
+
+def require_python(asked: int | None, *, is_python: bool) -> None:
+    if asked is not None and not is_python:
+        raise InvalidField("is for a Python app", field="edition", fix="leave it out")
