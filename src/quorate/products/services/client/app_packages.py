@@ -83,6 +83,8 @@ OLDEST = {
 }
 """An older version gives way to this one, for the sake of the runtime's Python or of another one here. The newest
 would lack names that an old app imports."""
+_COMPANIONS = {"werkzeug": ("flask", "2.3"), "asgiref": ("django", "4.2")}
+"""Beside a framework below this version, these get their oldest too."""
 LAST_PURE = {"jsonschema": "4.17.3"}
 """Later versions need compiled code. Many libraries for APIs import this one."""
 _NO_PASSWORDS = "hash passwords with scrypt or PBKDF2, as werkzeug.security and Django do"
@@ -105,11 +107,10 @@ class _ThriftyIndex(Index):
         seen = (one for one in list(self._answers.values()) if isinstance(one, Package) and one.name == name)
         tried = sorted({Version(one.version) for one in seen if f"!={one.version}" in bounds.split(",")})
         if tried[1:]:
-            major, minor = tried[0].major, tried[0].minor
-            longer = [f"<{major}"] if major and tried[MINOR_STEPS:] else []
-            for step in (*longer, f"<{major}.{minor}"):
-                if not isinstance(found := super().newest(name, f"{bounds},{step}", python), NoWheel):
-                    return found
+            oldest = tried[0]
+            bounds += (
+                f",<{oldest.major}" if oldest.major and tried[MINOR_STEPS:] else f",<{oldest.major}.{oldest.minor}"
+            )
         return super().newest(name, bounds, python)
 
 
@@ -239,7 +240,7 @@ class AppPackages:
             return needs
         if name in OLDEST and self._is_older(name, OLDEST[name]):
             bounds = [Specifier(f"=={OLDEST[name]}")]
-        if name == "werkzeug" and not bounds and self._is_older("flask", "2.3"):
+        if name in _COMPANIONS and not bounds and self._is_older(*_COMPANIONS[name]):
             bounds = [Specifier(f"=={OLDEST[name]}")]
         if name in self._loosened:
             lowest = (bound.version.removesuffix(".*") for bound in bounds if bound.operator in ("==", "~=", ">=", ">"))
