@@ -18,6 +18,8 @@ const (
 	budgetMicro, expirySlackMs     = 100_000_000, 600_000
 	resultKeyBytes, dataBytesPerMs = 1216, 1_000
 	functionFuel                   = 15e10 // what a function is billed for in 30 s
+	scriptFuel                     = 1e11
+	starterFuel                    = 1e9 // on top of a small named limit; starting takes about a third
 )
 
 var trust = values.Proof{Method: "trust", Replicas: 1, OneIn: 1}
@@ -33,6 +35,7 @@ type Draft struct {
 	arguments []string
 	name      string
 	chosen    []string
+	isTight   bool
 	err       error
 }
 
@@ -58,8 +61,8 @@ func Python(script []byte, runtime string) Draft {
 	return newDraft(func(d *Draft) {
 		var least int64
 		d.core.Program, d.code, least = runtimeProgram(runtime)
-		d.core.Limits = values.JobLimits{MemoryBytes: max(least, 256*mebibyte), Fuel: 1e11, RunMs: 300_000}
-		d.workspace = values.Workspace{Files: []values.RunFile{{Path: scriptName, Content: script}}}
+		d.core.Limits = values.JobLimits{MemoryBytes: max(least, 256*mebibyte), Fuel: scriptFuel, RunMs: 300_000}
+		d.workspace = values.Workspace{Name: scriptName, Files: []values.RunFile{{Path: scriptName, Content: script}}}
 	})
 }
 
@@ -157,12 +160,21 @@ func (d Draft) Proof(proof values.Proof) Draft {
 	return d.with("proof")
 }
 
-// usualVotes has the votes of `quorate run`, the better one first. There are none if the proof is named or fixed.
-func (d Draft) usualVotes() []Draft {
-	if slices.Contains(d.chosen, "proof") || d.core.Call != nil || d.core.Program.Kind == "function" {
-		return nil
+// variants has the ways to run it, the best and dearest first. An open proof gets the votes of `quorate run`.
+func (d Draft) variants() []Draft {
+	all := []Draft{d}
+	if !slices.Contains(d.chosen, "proof") && d.core.Call == nil && d.core.Program.Kind != "function" {
+		all = []Draft{d.Proof(Quorum(4, 3)), d.Proof(Quorum(3, 3)), d}
 	}
-	return []Draft{d.Proof(Quorum(4, 3)), d.Proof(Quorum(3, 3))}
+	if d.getsStarterFuel() {
+		d.isTight = true
+		all = append(all, d)
+	}
+	return all
+}
+
+func (d Draft) getsStarterFuel() bool {
+	return d.core.Program.Kind == "runtime" && !d.isTight && 0 < d.core.Limits.Fuel && d.core.Limits.Fuel < scriptFuel
 }
 
 // Limits hold for each run. A zero keeps the default.
@@ -241,7 +253,10 @@ func (d Draft) build(nowMs int64) (values.JobCore, []byte) {
 		usual.Fuel, usual.OutputBytes = 1e9, min(mebibyte, values.ArrayOutputBytesMax/core.Elements)
 	}
 	if core.Program.Kind == "runtime" {
-		d.workspace = withStarter(d.workspace)
+		d.workspace = withStarter(d.workspace, d.isTight)
+	}
+	if d.getsStarterFuel() {
+		core.Limits.Fuel += starterFuel
 	}
 	if len(d.workspace.Files)+len(d.workspace.Environment)+len(d.arguments)+len(core.Data) > 0 {
 		d.workspace.Name, core.InputMedia = cmp.Or(d.workspace.Name, "program"), runInput

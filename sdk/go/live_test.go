@@ -169,6 +169,21 @@ func TestAPythonScript(t *testing.T) {
 	owner().verified(t, result)
 }
 
+func TestTheStarterTakesNoNamedFuelOrBudget(t *testing.T) {
+	c, script := owner(), Python([]byte("print(6 * 7)"), "python-small").Limits(values.JobLimits{Fuel: 3e8}).Trust()
+	quote := must.Get(c.Quote(ctx, script))
+	for _, draft := range []Draft{script, script.Budget(quote.EscrowMicro - quote.BondMicro - 1)} {
+		equal(t, must.Get(c.run(draft)).Text(), "42\n")
+	}
+	refused(t, fault.InvalidField)(c.Quote(ctx, Python([]byte("time.ctime()"), "python-small").Environment("TZ=Asia/Seoul")))
+}
+
+func TestTheUsualVoteYieldsToBalanceAndQuota(t *testing.T) {
+	for _, name := range []string{"poor", "capped"} {
+		equal(t, must.Get(must.Get(Connect(ctx, Options{As: name})).run(reverse)).Voted, false)
+	}
+}
+
 func TestTheUsualVoteIsTheLargestThatFits(t *testing.T) {
 	c, operators := owner(), []string{}
 	for _, offer := range must.Get(c.Quote(ctx, reverse)).Offers {
@@ -315,7 +330,7 @@ func TestWrongDraftsAndCallersAreRefused(t *testing.T) {
 	must.Get(Connect(ctx, Options{Door: door, Identity: key, Network: c.Network}))
 	for kind, all := range map[fault.Kind][]Options{
 		fault.NotSignedIn:  {{Door: door}, {Door: door, Token: "qt1_0_0"}},
-		fault.InvalidField: {{Door: Address{URL: "http://0.0.0.0:1"}}, {As: "../x"}, {Door: door, Identity: key}},
+		fault.InvalidField: {{Door: Address{URL: strings.Replace(door.URL, "127.0.0.1", "0.0.0.0", 1)}}, {As: "../x"}, {Door: door, Identity: key}},
 		fault.WrongNetwork: {{Network: values.Digest{1}}, {Door: Address{URL: door.URL, Node: "0"}, Identity: key, Network: c.Network}},
 		fault.NoNetwork:    {{Home: t.TempDir()}, {Door: Address{URL: "unix:" + t.TempDir()}}},
 	} {

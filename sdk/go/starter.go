@@ -4,10 +4,12 @@ import (
 	"bytes"
 	_ "embed"
 	"encoding/json"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
 
+	"quorate/fault"
 	"quorate/internal/must"
 	"quorate/values"
 )
@@ -30,9 +32,15 @@ var starter = sync.OnceValue(func() (template starterTemplate) {
 	return template
 })
 
+var (
+	readsLocalTime = regexp.MustCompile(`\b(now|today|astimezone)\(\)|\b(localtime|mktime|ctime|time\.strftime)\(|\bfromtimestamp\([^,()]*\)`)
+	utc            = regexp.MustCompile(`^(:?(Etc/)?(UTC|GMT)0?)?$`)
+)
+
 // withStarter adds the file that starts a script, as under `quorate run`. Without it, numpy would count in 32 bits.
 // Adapting a library costs fuel, so only those that the sources mention are adapted beforehand.
-func withStarter(workspace values.Workspace) values.Workspace {
+// A job that isTight has no fuel to spare, and gets a starter only if its whole numbers need one.
+func withStarter(workspace values.Workspace, isTight bool) values.Workspace {
 	var code []byte
 	for _, file := range workspace.Files {
 		if strings.HasSuffix(file.Path, ".py") {
@@ -44,6 +52,14 @@ func withStarter(workspace values.Workspace) values.Workspace {
 		if slices.ContainsFunc(mention.Words, func(word string) bool { return bytes.Contains(code, []byte(word)) }) {
 			mentioned = append(mentioned, mention.Module)
 		}
+	}
+	for _, entry := range workspace.Environment {
+		if zone, is := strings.CutPrefix(entry, "TZ="); is && !utc.MatchString(zone) && readsLocalTime.Match(code) {
+			must.OK(fault.InvalidField.In("TZ", "the script's local time would be UTC").WithFix("leave it out, or use quorate api"))
+		}
+	}
+	if isTight && !slices.Contains(mentioned, "numpy") && !slices.Contains(mentioned, "sys") {
+		return workspace
 	}
 	text := starter().Before + string(must.Get(json.Marshal(mentioned))) + starter().After
 	workspace.Name = starter().Path

@@ -29,24 +29,47 @@ func (c *Client) built(draft Draft) (values.JobCore, []byte) {
 	return core, input
 }
 
-// withUsualVote lets only a refusal take the vote away, and never a node that is busy or gone.
-func (c *Client) withUsualVote(ctx context.Context, draft Draft) (Draft, error) {
-	for _, voted := range draft.usualVotes() {
-		quote, err := c.Quote(ctx, voted)
-		if quote.Error == "" && !errors.Is(err, fault.AboveCap) && !errors.Is(err, fault.PolicyRefused) {
-			return voted, err
+// fitted lets only a refusal or a lack of credits take the vote away, and never a node that is busy or gone.
+func (c *Client) fitted(ctx context.Context, draft Draft) (Draft, error) {
+	variants := draft.variants()
+	if len(variants) == 1 {
+		return draft, nil
+	}
+	canPay := c.canPay(ctx)
+	for _, variant := range variants {
+		quote, err := c.quote(ctx, variant)
+		if errors.Is(err, fault.AboveCap) || errors.Is(err, fault.PolicyRefused) {
+			continue
+		} else if err != nil || quote.Error == "" && canPay(quote) {
+			return variant, err
 		}
 	}
 	return draft, nil
 }
 
+// canPay checks balance and quota, which a quote does not. What the node does not tell counts as enough.
+func (c *Client) canPay(ctx context.Context) func(values.Quote) bool {
+	account, unknown := c.Account(ctx, "")
+	caller, _ := Ask[values.CallerView](ctx, c, "who_calls", nil, nil)
+	hasQuota := caller.Quotas != nil && caller.Quotas.SpendDayMicro != nil && caller.Used != nil
+	return func(quote values.Quote) bool {
+		held := quote.EscrowMicro + quote.BondFeesMicro
+		return (unknown != nil || held <= account.BalanceMicro) &&
+			(!hasQuota || held-quote.BondMicro <= *caller.Quotas.SpendDayMicro-caller.Used.SpendDayMicro)
+	}
+}
+
 // Quote has the price, who can read what, and the odds of a wrong result if a fifth of the operators collude. The input
 // is not sent.
 func (c *Client) Quote(ctx context.Context, draft Draft) (values.Quote, error) {
-	draft, err := c.withUsualVote(ctx, draft)
+	draft, err := c.fitted(ctx, draft)
 	if err != nil {
 		return values.Quote{}, err
 	}
+	return c.quote(ctx, draft)
+}
+
+func (c *Client) quote(ctx context.Context, draft Draft) (values.Quote, error) {
 	request := values.QuoteRequest{ColludersPerMille: colludersPerMille}
 	if err := must.Try(func() { request.Core, _ = c.built(draft) }); err != nil {
 		return values.Quote{}, err
@@ -68,13 +91,13 @@ func (c *Client) Submit(ctx context.Context, draft Draft) (string, error) {
 }
 
 // Prepare is the first half of Submit, for programs that note the id before anything is paid. If the draft names no
-// proof, it asks the node how many providers fit.
+// proof, or little fuel for a script, it asks the node what fits.
 func (c *Client) Prepare(draft Draft) (Prepared, error) {
 	return c.prepare(context.Background(), draft)
 }
 
 func (c *Client) prepare(ctx context.Context, draft Draft) (made Prepared, err error) {
-	if draft, err = c.withUsualVote(ctx, draft); err != nil {
+	if draft, err = c.fitted(ctx, draft); err != nil {
 		return made, err
 	}
 	var vault *crypto.Vault

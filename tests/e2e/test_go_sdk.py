@@ -84,6 +84,11 @@ def test_at_a_real_node(tmp_path: Path) -> None:
         given = {"JOB": job, "TOKEN": client.access.new_token("reader", ["jobs:read"]).token, "FILES": str(tmp_path)}
         client.access.add_tenant("slow", Quotas(rate=10))
         given["SLOW"] = client.access.new_token("slow", ["jobs:read"], tenant="slow").token
+        client.access.add_tenant("poor", credits_micro=300_000)
+        client.access.add_tenant("capped", Quotas(spend_day_micro=250_000))
+        for name in ("poor", "capped"):
+            invitation = client.access.invite(name, "submitter").invitation
+            asyncio.run(join_tenant(invitation, home, new_pseudonym(name, home).user))
         for name in ("search", "matmul"):
             answer(home, "function", "add", name)
         until(lambda: len(client.market(function="matmul").offers) == 4, 120, 0.5)

@@ -143,6 +143,11 @@ def test_a_job_that_names_no_proof_gets_the_largest_vote_that_fits(network: Netw
     assert in_node("stories", "usualVote", {"home": network.home, "program": PROGRAM}) == [[4, 3], [3, 3], [1, 1]]
 
 
+@pytest.mark.parametrize("terms", [("poor", "--credits", "300000"), ("capped", "--spend-day", "250000")])
+def test_the_usual_vote_yields_to_balance_and_quota(network: Network, terms: tuple[str, ...]) -> None:
+    assert in_node("stories", "isVoted", {"home": joined(network, *terms), "program": PROGRAM}) is False
+
+
 def test_a_data_set_is_sent_read_and_removed(network: Network) -> None:
     given = {"program": wat2wasm(PEEK).hex(), "input": (peek("a", 0, 9) + peek("b/long", 4 * 2**20, 9)).hex()}
     assert in_node("stories", "dataSet", {"home": network.home, **given}) == "firstthe end"

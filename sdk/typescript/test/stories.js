@@ -75,6 +75,10 @@ export async function usualVote({ home, program }) {
   return found;
 }
 
+export async function isVoted({ home, program }) {
+  return (await runner(await connect({ home }))(job(bytes(program)).privateInput("roop"))).voted;
+}
+
 export async function functions({ home }) {
   const q = await connect({ home });
   assert.ok((await q.market({ function: "search" })).offers.length);
@@ -142,6 +146,11 @@ export async function script({ home }) {
   );
   const result = await q.wait(id);
   assert.deepEqual([result.text(), result.files().size, result.voted], ["9223372036854775807 False\n", 1, false]);
+  const small = python("print(6 * 7)", "python-small").limits({ fuel: 3e8 }).trust();
+  const { escrow_micro, bond_micro } = await q.quote(small);
+  for (const draft of [small, small.budget(escrow_micro - bond_micro - 1n)])
+    assert.equal((await runner(q)(draft)).text(), "42\n");
+  await assert.rejects(q.quote(python("time.ctime()").environment({ TZ: "Asia/Seoul" })), { field: "TZ" });
   return [text(result.files().get("b")), await q.logs(id), result.isProvedBy(await q.receipt(id))];
 }
 
@@ -202,7 +211,7 @@ export async function lyingNode({ program, other, ...options }) {
   const identity = { ...(await readIdentity(options)), network: "0".repeat(64) };
   await assert.rejects(connect({ ...options, identity }), { name: "WrongNetwork", field: "network" });
   await assert.rejects(connect({ ...options, node: "0".repeat(64) }), { name: "WrongNetwork", field: "node" });
-  await assert.rejects(connect({ ...options, url: "http://127.0.0.1:1" }), { name: "InvalidField", field: "url" });
+  await assert.rejects(connect({ ...options, url: `${options.url}/other` }), { name: "InvalidField", field: "url" });
 }
 
 export async function badLine({ program, ...options }) {

@@ -72,19 +72,36 @@ export class Client {
 
   /** The price, who can read what, and the odds of a wrong result. The input is not sent. */
   async quote(draft: Draft, colludersPerMille = 200): Promise<v.Quote> {
-    return this.#quote(await this.#withUsualVote(draft), colludersPerMille);
+    return this.#quote(await this.#fitted(draft), colludersPerMille);
   }
 
-  /** Only a refusal takes the vote away, and never a node that is busy or gone. */
-  async #withUsualVote(draft: Draft): Promise<Draft> {
-    for (const voted of draft.usualVotes()) {
+  /** Only a refusal or a lack of credits takes the vote away, and never a node that is busy or gone. */
+  async #fitted(draft: Draft): Promise<Draft> {
+    const variants = draft.variants();
+    if (variants.length === 1) return draft;
+    const canPay = await this.#canPay();
+    for (const variant of variants) {
       try {
-        if (!(await this.#quote(voted, 0)).error) return voted;
+        const quote = await this.#quote(variant, 0);
+        if (!quote.error && canPay(quote)) return variant;
       } catch (fault) {
         if (!(fault instanceof AboveCap || fault instanceof PolicyRefused)) throw fault;
       }
     }
     return draft;
+  }
+
+  /** A quote checks neither balance nor quota. What the node does not tell counts as enough. */
+  async #canPay(): Promise<(quote: v.Quote) => boolean> {
+    const [account, caller] = await Promise.all([
+      this.account().catch(() => null),
+      this.door.ask("who_calls", {}).catch(() => null),
+    ]);
+    const [quota, spent] = [caller?.quotas?.spend_day_micro ?? null, caller?.used?.spend_day_micro ?? 0n];
+    return ({ escrow_micro, bond_micro, bond_fees_micro }) => {
+      const held = escrow_micro + (bond_fees_micro ?? 0n);
+      return (!account || held <= account.balance_micro) && (quota === null || spent + held - bond_micro <= quota);
+    };
   }
 
   async #quote(draft: Draft, colludersPerMille: number): Promise<v.Quote> {
@@ -105,7 +122,7 @@ export class Client {
 
   /** The first half of `submit`, for programs that note the id before anything is paid. */
   async prepare(draft: Draft): Promise<Prepared> {
-    const [{ core, input, code, name }, { caps }] = [this.#built(await this.#withUsualVote(draft)), this.genesis];
+    const [{ core, input, code, name }, { caps }] = [this.#built(await this.#fitted(draft)), this.genesis];
     for (const [field, size, most] of [
       ["input", input.length, caps.input_bytes],
       ["program", code.length, caps.program_bytes],

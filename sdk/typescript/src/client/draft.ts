@@ -10,7 +10,7 @@ import { decode, encode } from "../model/codec.js";
 import { ARRAY_OUTPUT_BYTES_MAX, PLAIN, SHORT_ID_BYTES } from "../model/rules.js";
 import { GIVEN, programOf, wasmProgram } from "./programs.js";
 import type { OpenCore } from "./sealing.js";
-import { starterFor } from "./starter.js";
+import { STARTER_FUEL, starterFor } from "./starter.js";
 
 export type Amount = number | bigint;
 export type Data = Bytes | string;
@@ -39,9 +39,11 @@ interface Choices {
   budget?: bigint;
   buy?: v.Buy;
   name?: string;
+  isTight?: boolean;
 }
 
 const SCRIPT = "main.py";
+const SCRIPT_FUEL = 10n ** 11n;
 export const BUDGET_MICRO = 100_000_000n;
 /** The fuel that a function is billed for in 30 s. */
 const FUNCTION_FUEL = 15n * 10n ** 10n;
@@ -97,7 +99,7 @@ export function python(source: Data, runtime: keyof typeof RUNTIMES = "python"):
   const code = hexToBytes(RUNTIMES[runtime]);
   const { name, version, memory_bytes_min } = decode("runtime", code);
   const program = programOf(code, { kind: "runtime", profile: "command", entry: `${name} ${version}`, given: GIVEN });
-  const limits = { memory_bytes: max(memory_bytes_min, BigInt(256 * MIB)), fuel: 10n ** 11n, run_ms: 300_000n };
+  const limits = { memory_bytes: max(memory_bytes_min, BigInt(256 * MIB)), fuel: SCRIPT_FUEL, run_ms: 300_000n };
   return new Draft({ program, code, limits, script: bytesOf(source, "source") });
 }
 
@@ -272,10 +274,16 @@ export class Draft {
     return this.#with("name", name);
   }
 
-  /** For the client: the votes of `quorate run`, the better one first. None if the proof is named or fixed. */
-  usualVotes(): Draft[] {
+  /** For the client: the ways to run it, the best and dearest first. An open proof gets the votes of `quorate run`. */
+  variants(): Draft[] {
     const isOpen = !this.#chosen.proof && !this.#work.called && this.#work.program.kind !== "function";
-    return isOpen ? [this.replicas(4, 3), this.replicas(3, 3)] : [];
+    const votes = isOpen ? [this.replicas(4, 3), this.replicas(3, 3)] : [];
+    return [...votes, this, ...(this.#starterFuel ? [this.#with("isTight", true)] : [])];
+  }
+
+  get #starterFuel(): bigint {
+    const { limits: { fuel = SCRIPT_FUEL } = {}, isTight } = this.#chosen;
+    return this.#work.script && !isTight && fuel > 0n && fuel < SCRIPT_FUEL ? STARTER_FUEL : 0n;
   }
 
   /** For the client: the job at one node, and the bytes that go with it. */
@@ -326,10 +334,15 @@ export class Draft {
     if (!script && !chosen.files && !chosen.environment && !chosen.arguments && !chosen.data)
       return { input: items.length > 1 ? encode({ type: "array_input", items }) : items[0], input_media: "" };
     const own = Object.entries(chosen.files ?? {}).concat(script ? [[SCRIPT, script]] : []);
-    const starter = script && starterFor(inOrder(own));
+    const starter = script && starterFor(inOrder(own), chosen.environment?.TZ, chosen.isTight);
     const files = inOrder(starter ? [...own, starter] : own);
     const environment = Object.entries(chosen.environment ?? {}).map((entry) => entry.join("="));
-    const workspace = { name: starter?.[0] ?? "program", environment, files, data: chosen.data ?? [] };
+    const workspace = {
+      name: starter?.[0] ?? (script ? SCRIPT : "program"),
+      environment,
+      files,
+      data: chosen.data ?? [],
+    };
     const input = encode({ type: "run_input", workspace, arguments: chosen.arguments ?? [], inputs: items });
     return { input, input_media: "application/vnd.quorate.run-input+cbor" };
   }
@@ -344,6 +357,7 @@ export class Draft {
       ...this.#work.limits,
       ...this.#chosen.limits,
     };
+    limits.fuel += this.#starterFuel;
     const dataMs = (this.#chosen.data ?? []).reduce((sum, set) => sum + BigInt(useOf(set).size_bytes) / 1_000n, 0n);
     const transfer_ms = 300_000n + dataMs + 5_000n * BigInt(Math.floor(this.#work.code.length / MIB));
     const run_ms = max(limits.run_ms, min(elements * limits.run_ms, 600_000n));

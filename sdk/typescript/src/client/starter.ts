@@ -1,12 +1,28 @@
 /** The file that starts a script, as under `quorate run`. Without it, numpy would count in 32 bits. */
+import { InvalidField } from "../generated/errors.js";
 import { STARTER } from "../generated/starter.js";
 import type { ElementOutcome, RunFile } from "../generated/values.js";
 
-/** Adapting a library costs fuel, so only those that the sources mention are adapted beforehand. */
-export function starterFor(files: readonly RunFile[]): [path: string, text: string] {
+/** It comes on top of a small named limit. Starting takes about a third of it. */
+export const STARTER_FUEL = 10n ** 9n;
+const READS_LOCAL_TIME =
+  /\b(now|today|astimezone)\(\)|\b(localtime|mktime|ctime|time\.strftime)\(|\bfromtimestamp\([^,()]*\)/;
+const UTC = /^(:?(Etc\/)?(UTC|GMT)0?)?$/;
+
+/**
+ * Adapting a library costs fuel, so only those that the sources mention are adapted beforehand. A job that `isTight`
+ * has no fuel to spare, and gets a starter only if its whole numbers need one.
+ */
+export function starterFor(files: readonly RunFile[], zone = "", isTight = false): [path: string, text: string] | null {
   const sources = files.filter(({ path }) => path.endsWith(".py"));
   const code = sources.map(({ content }) => new TextDecoder().decode(content)).join("\n");
   const mentioned = STARTER.mentions.filter(({ words }) => words.some((word) => code.includes(word)));
+  if (!UTC.test(zone) && READS_LOCAL_TIME.test(code))
+    throw new InvalidField("the script's local time would be UTC", {
+      field: "TZ",
+      fix: "leave it out, or use quorate api",
+    });
+  if (isTight && !mentioned.some(({ module }) => ["numpy", "sys"].includes(module))) return null;
   return [STARTER.path, STARTER.before + JSON.stringify(mentioned.map(({ module }) => module)) + STARTER.after];
 }
 
