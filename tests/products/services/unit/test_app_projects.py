@@ -62,6 +62,7 @@ def sent(target: str = ".", *further: str) -> tuple[dict[str, bytes], str]:
         ({"inn/__init__.py": "", "inn/main.py": "from . import a\n" + APP}, ". inn.main:app", ". inn.main:app"),
         ({"web/__init__.py": "", "web/app.py": APP}, ". web web/app.py", "web app:app"),
         ({"rooms.py": "site = Flask('a')", "main.py": "print(1)"}, ". rooms", ". rooms:site"),
+        ({"main.py": "from inn import build\napp = build()", "templates/index.html": ""}, ".", ". main:app"),
         ({"a.py": "def build(): ..."}, "a:build a.py:build()", ". a:build()"),
         ({"run.py": FACTORY + "if __name__ == '__main__': app = create_app(2)"}, ".", ". run:create_app(2)"),
         ({"main.py": APP, "b.py": APP, "Procfile": "web: gunicorn -b localhost:80 'b:app'"}, ".", ". b:app"),
@@ -78,7 +79,7 @@ def test_each_way_to_name_an_app_gives_the_same_folder(files: dict[str, str], ta
 
 
 def test_a_site_with_an_example_is_no_app() -> None:
-    write({"index.html": "", "demo/app.py": APP})
+    write({"index.html": "", "demo/app.py": APP, "main.py": "app = Typer()"})
     assert find_app(".") is None
 
 
@@ -92,7 +93,7 @@ def test_two_projects_with_the_same_module_do_not_share_a_local_state() -> None:
         ({"a/app.py": APP, "b/app.py": APP}, ".", "several apps: a/app.py, b/app.py"),
         ({}, "gone:app", "has no module 'gone'"),
         ({"a.py": FACTORY}, "a:create_app(open('x'))", "literal arguments"),
-        ({"app.py": "import bcrypt\n" + APP}, ".", "app.py, line 1: bcrypt is compiled.*scrypt or PBKDF2"),
+        ({"app.py": "import argon2\n" + APP, "requirements.txt": "argon2-cffi"}, ".", "line 1: argon2.*or PBKDF2"),
         ({"app.py": "import psycopg2\n" + APP, "requirements.txt": "psycopg2-binary==2.9"}, ".", "in SQLite"),
         ({"app.py": APP, "Pipfile": "[packages]\na = 1"}, ".", "Pipfile"),
         ({"app.py": APP, "requirements.txt": "flask=3"}, ".", "one package on each line"),
@@ -174,6 +175,8 @@ def test_versions_that_cannot_run_give_way_and_are_named() -> None:
     assert (files[".packages/flask.py"], ".packages/junk.py" in files) == (b"2.2.5", False)
     assert "click 3.0, flask 2.2.5, jinja2 3." in notes
     assert "junk0" in notes
+    release, pieces, _ = packed(".")
+    assert ".packages/_quorate_app/flask.version" in dict(files_under(pieces, release.files))
 
 
 def test_django_gets_its_version_its_apps_and_its_language_from_the_settings() -> None:
@@ -186,3 +189,29 @@ def test_django_gets_its_version_its_apps_and_its_language_from_the_settings() -
     files, _ = sent()
     assert [files.get(f".packages/{path}") for path in (*catalogs, "django_filters.py")] == [b"4.2.9", None, b""]
     assert packed(".", migrate="inn.seed:fill").release.migrate.endswith(":migrate('inn.seed:fill')")
+
+
+@pytest.mark.parametrize(("listed", "version"), [("", "5.1.0"), ("bcrypt==3.1.7", "3.1.7"), ("passlib==1.0", "4.3.0")])
+def test_the_harness_stands_for_the_listed_bcrypt(listed: str, version: str) -> None:
+    wheel("flask_bcrypt", {"flask_bcrypt.py": ""}, ["bcrypt>=3.1"])
+    write({"app.py": "import flask_bcrypt\n" + APP, "requirements.txt": listed})
+    assert version.encode() in sent()[0][".packages/bcrypt.py"]
+    with pytest.raises(UserError, match="needs edition 2"):
+        packed(".", edition=1)
+
+
+def test_a_script_that_migrates_travels_with_its_imports() -> None:
+    write({"inn/app.py": APP, "inn/jobs/make-db.py": "import rooms", "inn/rooms.py": "", "outside.py": ""})
+    for named in ("jobs/make-db.py", "./inn/jobs/make-db.py"):
+        release, pieces, _ = packed("inn", migrate=named)
+        assert {release.migrate, "rooms.py"} <= dict(files_under(pieces, release.files)).keys()
+    for named in ("gone.py", "outside.py", "../outside.py", "python up.py"):
+        with pytest.raises(UserError, match="script") as refused:
+            packed("inn", migrate=named)
+        assert "limit" not in str(refused.value)
+
+
+def test_steps_of_flask_migrate_that_do_not_run_are_named() -> None:
+    wheel("flask_migrate", {"flask_migrate.py": ""})
+    write({"app.py": "import flask_migrate\n" + APP, "migrations/versions/a.py": ""})
+    assert "--migrate flask_migrate:upgrade" in sent()[1]

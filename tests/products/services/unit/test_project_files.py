@@ -9,6 +9,7 @@ import random
 import sqlite3
 from collections.abc import Iterator
 
+import bcrypt
 import pytest
 from msgspec.structs import replace
 from tests.support.apps import NO_STATE, wasi_release, web_call
@@ -25,7 +26,7 @@ from quorate.execute.wasm.wasi.tree import FileTree
 from quorate.hosting.merkle_dag import HeldPieces, files_under, put_folder
 from quorate.model.units import MIB, Digest
 from quorate.model.workspace import RunFile
-from quorate.products.services.client.harness_files import harness_files
+from quorate.products.services.client.harness_files import bcrypt_files, harness_files
 from quorate.products.services.client.release_builder import packed
 from quorate.products.services.runtime.password_hashes import REQUEST, HashDevice
 from quorate.products.services.runtime.prepared_releases import AppStore
@@ -178,6 +179,10 @@ def run(tmp_path_factory: pytest.TempPathFactory) -> Iterator:
         with contextlib.closing(sqlite3.connect(folder / f"{mode}.db")) as database:
             database.executescript(f"PRAGMA journal_mode={mode}; CREATE TABLE t(a); INSERT INTO t VALUES (1), (2), (3)")
             files = {f"data/{path.name}": path.read_bytes() for path in folder.glob("*.db*")}
+    packages = bcrypt_files("4.2") | {"_quorate_app/timer.version": b"timer 2.0"}
+    packages["timer.py"] = b"import threading\ndef start(): threading.Thread().start()\ndef stop(): 1 / 0"
+    files |= {f".packages/{path}": content for path, content in packages.items()}
+    files["jobs/up.py"] = b"import sqlite3\nprint(__name__)\nsqlite3.connect('data/delete.db').execute('DELETE FROM t')"
     release = replace(release, files=put_folder(pieces, files | harness_files() | {"app.py": APP})[0], edition=2)
     runner = JailedApps(AppStore(PoolSettings(), SHELF, None), is_alone=True)
 
@@ -241,3 +246,57 @@ def test_an_upload_is_never_imported(run) -> None:
 )
 def test_password_hashes_equal_those_of_native_python(run, call: str) -> None:
     assert run(f"print(hashlib.{call}.hex())") == [eval(call, vars(hashlib).copy()).hex()]
+
+
+def outcome(run, source: str) -> str:
+    """What it prints during a start, or the line that the owner gets."""
+    return run(
+        "from _quorate_app import failures, loading, migration\n"
+        f"try:\n with loading.with_stand_ins(): exec({source!r})\n"
+        "except BaseException as fault: print(failures.for_owner(fault))"
+    )[0]
+
+
+@pytest.mark.parametrize("password", [b"", "tür".encode(), b"a\0b", b"\xff" * 72, bytes(range(200))])
+def test_bcrypt_equals_the_native_package(run, password: bytes) -> None:
+    stored = bcrypt.hashpw(password[:72], b"$2y$05$" + b"e" * 22)
+    checks = f"checkpw({password}, {stored}), checkpw(b'other', {stored})"
+    source = f"from bcrypt import *; print({checks}, hashpw({password}, gensalt(4)).decode())"
+    first, second = (line.split() for line in run(source, source))
+    assert first[:2] == ["True", "False"]
+    assert first != second
+    assert bcrypt.checkpw(password[:72], first[2].encode())
+
+
+def test_bcrypt_is_checked_and_paid_before_the_work() -> None:
+    def fuel(cost: int, password: bytes = b"a", salt: bytes = b"e" * 22) -> int:
+        HashDevice().write(used := meter(), 0, REQUEST.pack(b"bcrypt", cost, 0, 0, 31, len(password)) + password + salt)
+        return used.fuel_left
+
+    assert fuel(4) - fuel(5) == 16 * 250_000
+    for wrong in ((3,), (32,), (4, bytes(73)), (4, b"", b"z" * 22), (4, b"", b"e" * 23)):
+        with pytest.raises(CallRefused):
+            fuel(*wrong)
+    with pytest.raises(GuestStopped):
+        fuel(15)
+
+
+@pytest.mark.parametrize(
+    ("source", "said"),
+    [
+        ("import bcrypt; bcrypt.checkpw(b'a', b'plain')", "ValueError: Invalid salt"),
+        ("import bcrypt; bcrypt.hashpw('a', bcrypt.gensalt())", "TypeError: bcrypt takes bytes"),
+        ("import _quorate_app.bcrypt as b; b.names_of('5.0')['hashpw'](bytes(73), b.gensalt())", "longer than 72"),
+        ("import socket; socket.getnameinfo, socket.SO_KEEPALIVE; print(len(os.getrandom(9)), os.getlogin())", "9 app"),
+        ("from os import fork, sep; print(sep, hasattr(os, 'fork'))", "/ False"),
+        ("try: from os import fork\nexcept ImportError: print('other', 'way')", "other way"),
+        ("from smtplib import SMTP_SSL; SMTP_SSL()", "a service has no smtplib.SMTP_SSL"),
+        ("os.mkfifo", "of a service lacks that name"),
+        ("import timer; timer.start()", "timer wants a thread"),
+        ("import timer; timer.stop()", "it runs with timer 2.0"),
+        ("from timer import gone", "it runs with timer 2.0"),
+        ("migration.migrate('jobs/up.py', None, [])", "__main__\nthe migration jobs/up.py ends without a commit"),
+    ],
+)
+def test_what_differs_from_native_python_works_or_is_named(run, source: str, said: str) -> None:
+    assert said in outcome(run, source)

@@ -28,7 +28,7 @@ class VersionOptions:
     label: str = ""
     """Your name for this version, such as v1.2 or a commit. It is shown beside the number of the version."""
     migrate: str = ""
-    """MODULE:FUNCTION of a Python app. It runs once, as this version takes over. If it fails, nothing changes."""
+    """MODULE:FUNCTION or SCRIPT.py. It runs once, as this version takes over. If it fails, nothing changes."""
     edition: int | None = None
     """The rules for a Python app: 1, as in release 0.2.0, or 2 (default: those that the service has, or the newest)."""
     force: bool = False

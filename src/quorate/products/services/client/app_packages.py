@@ -28,6 +28,8 @@ from quorate.client.drafting.python.packages.resolution import Supply, resolved
 from quorate.client.drafting.python.packages.wheels import Index, NoWheel
 from quorate.errors import MissingPackage
 from quorate.execute.runtimes.published import PublishedRuntime
+from quorate.products.services.client.editions import HOW_TO_MOVE
+from quorate.products.services.client.harness_files import HARNESS_PACKAGE, bcrypt_files
 
 WHOLE_LIST_MAX = 40
 """Frameworks import much by name, so a list travels whole. Of a longer one, only what the code mentions does."""
@@ -39,7 +41,7 @@ _WEB_MODULES = """
     django_extensions falcon fastapi flask flask_admin flask_babel flask_bcrypt flask_caching flask_ckeditor flask_cors
     flask_httpauth flask_jwt_extended flask_login flask_mail flask_marshmallow flask_migrate flask_moment flask_restful
     flask_session flask_sqlalchemy flask_wtf itsdangerous marshmallow peewee python_multipart quart starlette werkzeug
-    whitenoise wtforms bcrypt uvicorn waitress
+    whitenoise wtforms bcrypt passlib uvicorn waitress
 """
 _DJANGO_MODULES = ("allauth", "ckeditor", "crispy_forms", "debug_toolbar", "environ", "taggit", "widget_tweaks")
 KNOWN = (
@@ -48,10 +50,15 @@ KNOWN = (
     | {module: normalised(f"django-{module}") for module in _DJANGO_MODULES}
     | {"corsheaders": "django-cors-headers", "decouple": "python-decouple", "django_filters": "django-filter"}
     | {"jwt": "pyjwt", "rest_framework": "djangorestframework", "slugify": "python-slugify"}
-    | {"rest_framework_simplejwt": "djangorestframework-simplejwt"}
+    | {"rest_framework_simplejwt": "djangorestframework-simplejwt", "cgi": "legacy-cgi", "imghdr": "standard-imghdr"}
 )
 """By top-level module. An import of these is enough to fetch them. Any other name could be a stranger's package."""
-_ON_DEMAND = (("wtforms", r"\bEmail\(", "email_validator"), ("starlette", r"\.form\(", "python_multipart"))
+_ON_DEMAND = (
+    ("wtforms", r"\bEmail\(", "email_validator"),
+    ("starlette", r"\.form\(", "python_multipart"),
+    ("passlib", "bcrypt", "bcrypt"),
+    ("django", r"hashers\.BCrypt", "bcrypt"),
+)
 """With this module and such words in the app, the library imports that module."""
 _PLUGINS = re.compile(r"(django|flask|quart).*|email-validator|python-(dotenv|multipart)|itsdangerous|pygments|pytz")
 _TOOLS = re.compile(
@@ -87,9 +94,10 @@ _COMPANIONS = {"werkzeug": ("flask", "2.3"), "asgiref": ("django", "4.2")}
 """Beside a framework below this version, these get their oldest too."""
 LAST_PURE = {"jsonschema": "4.17.3"}
 """Later versions need compiled code. Many libraries for APIs import this one."""
-_NO_PASSWORDS = "hash passwords with scrypt or PBKDF2, as werkzeug.security and Django do"
+_BCRYPT_VERSIONS = ("5.1.0", "4.3.0", "4.0.1", "3.2.2")
 _FIXES = {
-    "bcrypt|argon2": _NO_PASSWORDS,
+    "bcrypt": f"it needs edition 2: {HOW_TO_MOVE}",
+    "argon2": "hash passwords with bcrypt, scrypt or PBKDF2",
     "psycopg|mysql|asyncpg": "a service has no sockets either, so keep its data in SQLite",
     "pydantic": "members cannot count the work of machine code alike, so use Starlette or Quart, or list pydantic<2",
     "": "if it is pure Python, install it in the project's virtual environment, and that copy travels",
@@ -114,16 +122,30 @@ class _ThriftyIndex(Index):
         return super().newest(name, bounds, python)
 
 
+class _IndexWithBcrypt(_ThriftyIndex):
+    """The harness stands for any version of bcrypt."""
+
+    def newest(self, name: str, bounds: str, python: str) -> Package | NoWheel:
+        if name != "bcrypt":
+            return super().newest(name, bounds, python)
+        for version in (*_BCRYPT_VERSIONS, *re.findall(r"\d+(?:\.\d+)*", bounds)):
+            if allows(Requirement(name + bounds), version):
+                files = bcrypt_files(version)
+                return Package(name, version, sizes={path: len(files[path]) for path in files}, read=files.copy)
+        return NoWheel("absent")
+
+
 class AppPackages:
     """`refused` says why a package does not travel, by its name."""
 
-    def __init__(self, app: Importer, project: Project, runtime: PublishedRuntime, code: str) -> None:
+    def __init__(self, app: Importer, project: Project, runtime: PublishedRuntime, code: str, edition: int) -> None:
         """`code` is the app's own source."""
         self._app = app
         self._project = project
         self._runtime = runtime
         self._code = code
-        self._index = _ThriftyIndex()
+        self._edition = edition
+        self._index = _IndexWithBcrypt() if edition > 1 else _ThriftyIndex()
         self._loosened: set[str] = set()
         self._chosen: dict[str, Package] = {}
         self._taken: list[str] = []
@@ -146,11 +168,14 @@ class AppPackages:
         note(f"fetching {some(names)}")
         self._take_all(listed, known)
         if self._index.has_old_no and any(map(self.fault_of, modules)):
-            self._index = _ThriftyIndex(asks_again=True)
+            self._index = type(self._index)(asks_again=True)
             self._take_all(listed, known)
         require_room(self._chosen)
-        self._report(note)
-        return {path: content for package in self._chosen.values() for path, content in package.read().items()}
+        files = {path: content for package in self._chosen.values() for path, content in package.read().items()}
+        changed = [self._chosen[name] for name in self._report(note) if name in self._chosen and self._edition > 1]
+        # The harness names them beside an error that they raise.
+        told = {module: str(one).encode() for one in changed for module in one.modules if module.isidentifier()}
+        return files | {f"{HARNESS_PACKAGE}/{module}.version": text for module, text in told.items()}
 
     def fault_of(self, module: str) -> MissingPackage | None:
         """Why the package that would bring this module does not travel."""
@@ -247,6 +272,8 @@ class AppPackages:
             bounds = [Specifier(f">={Version(version).public}") for version in lowest]
         if name == "fastapi" and not self._is_older(name, "0.119"):  # later ones need pydantic 2 on this Python
             bounds = [Specifier("<0.119")]
+        if name == "bcrypt" and self._is_older("passlib", "1.7.5") and not self._is_older(name, "5"):
+            bounds = [Specifier("<5")]  # that passlib tests it with a long password
         if name in LAST_PURE:
             bounds = [Specifier(f"=={LAST_PURE[name]}")]
         return [Requirement(f"{name}[{extras}]{','.join(map(str, bounds))}")] if needs or bounds else []
@@ -264,7 +291,8 @@ class AppPackages:
         copies = filter(None, map(self._copy, oldest.keys() & names))
         return all(allows(Requirement(f"{one.name}>={oldest[one.name]}"), one.version) for one in copies)
 
-    def _report(self, note: Callable[[str], None]) -> None:
+    def _report(self, note: Callable[[str], None]) -> list[str]:
+        """Returns the packages whose version has given way."""
         versions = {name: package.version for name, package in self._chosen.items()} | dict(self._runtime.packages)
         changed = [name for name in versions if not all(allows(need, versions[name]) for need in self._stated(name))]
         if changed:
@@ -272,6 +300,7 @@ class AppPackages:
             note(f"other versions than the project names, to fit Python {self._runtime.runtime.version}: {taken}")
         if unused := sorted(self._project.lines.keys() - versions.keys()):
             note(f"packages left out, as unused, compiled or not found: {some(unused, 8)}")
+        return changed
 
 
 def _may_bring(name: str, module: str) -> bool:

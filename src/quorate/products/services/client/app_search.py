@@ -89,6 +89,10 @@ def _in_folder(folder: Path) -> AppPlace | None:
         if found:
             return found[0]
         level = [inner for one in level for inner in sorted(one.glob("[!.]*/")) if _may_hold_app(inner)]
+    pages = [*folder.glob("*.html"), *folder.glob("*/index.html"), *folder.glob("package.json")]
+    for name in USUAL_FILES if all(page.parent.name in ("templates", "static") for page in pages) else ():
+        with suppress(MissingEntry, UnreadableFile):  # it is no site, so an `app` counts whatever makes it
+            return _in_file(folder / name, "")
     return _in_file(folder / "app.py", "") if os.path.isfile(folder / "app.py") else None  # says what it lacks
 
 

@@ -14,3 +14,10 @@ def harness_files() -> dict[str, bytes]:
     """By their paths in the release."""
     sources = sorted(Path(guest.__file__).parent.glob("*.py"))
     return {f"{PACKAGES}{HARNESS_PACKAGE}/{source.name}": source.read_bytes() for source in sources}
+
+
+def bcrypt_files(version: str) -> dict[str, bytes]:
+    """By their paths among the packages."""
+    module = f"globals().update(__import__('{HARNESS_PACKAGE}.bcrypt').bcrypt.names_of({version!a}))\n"
+    metadata = f"Metadata-Version: 2.1\nName: bcrypt\nVersion: {version}\n"
+    return {"bcrypt.py": module.encode(), f"bcrypt-{version}.dist-info/METADATA": metadata.encode()}

@@ -15,7 +15,7 @@ from quorate.client.drafting.python.packages.importing_script import Importer
 from quorate.client.drafting.python.preflight_checks import ImportedModule, ScriptFault
 from quorate.client.drafting.python.script import Script, ScriptSources, report_faults
 from quorate.client.drafting.python.source_analysis import Reach
-from quorate.errors import BadScript, MissingPackage
+from quorate.errors import BadScript, MissingPackage, UnreadableFile
 from quorate.execute.runtimes.published import PublishedRuntime
 from quorate.model.workspace import PACKAGES
 from quorate.products.services.client.app_packages import KNOWN, AppPackages
@@ -51,11 +51,12 @@ def python_app(
     place: AppPlace, runtime: PublishedRuntime, note: Callable[[str], None], edition: int, migrate: str
 ) -> PythonApp:
     """Raises a UserError."""
-    sources = _sources(place, migrate.partition(":")[0])
+    migrate, module = _script(place, migrate) if migrate.endswith(".py") else (migrate, migrate.partition(":")[0])
+    sources = _sources(place, module)
     code = code_of(sources.files)
     if edition == 1:
         _require_first_edition(place, sources.imported)
-    packages = _packages(place, sources, runtime, note, migrate)
+    packages = _packages(place, sources, runtime, note, module, edition)
     entry = f"{place.module}:{place.expression}"
     if edition == 1:
         return _with_guard(PythonApp(entry, sources.files, {}), packages, place)
@@ -67,6 +68,14 @@ def python_app(
     is_chosen = place.expression and b"DJANGO_SETTINGS_MODULE" in python_source(place.file)
     arguments = (entry if place.expression else "", "" if is_chosen else place.settings)
     return PythonApp(f"{DJANGO}:application{arguments!a}", sources.files, files, both, environment)
+
+
+def _script(place: AppPlace, named: str) -> tuple[str, str]:
+    """Its path in the release, and its name as a module."""
+    for file in (Path(os.path.realpath(folder / named)) for folder in (Path(), place.root)):
+        if os.path.isfile(file) and file.is_relative_to(place.base):
+            return file.relative_to(place.root).as_posix(), place._replace(file=file).module
+    raise UnreadableFile(f"{place.base} has no script {named!a}", field="migrate", fix="name a file in that folder")
 
 
 def code_of(sources: dict[str, bytes]) -> str:
@@ -108,18 +117,23 @@ def _django_apps(code: str) -> list[str]:
 
 
 def _packages(
-    place: AppPlace, sources: ScriptSources, runtime: PublishedRuntime, note: Callable[[str], None], migrate: str
+    place: AppPlace,
+    sources: ScriptSources,
+    runtime: PublishedRuntime,
+    note: Callable[[str], None],
+    migration: str,
+    edition: int,
 ) -> dict[str, bytes]:
     code, app = code_of(sources.files), Importer(place.file.name, python_source(place.file), place.root)
     project = project_of(app, place.base)
-    named = dict.fromkeys(_django_apps(code), "the settings") | {migrate.partition(":")[0]: "migrate"}
+    named = dict.fromkeys(_django_apps(code), "the settings") | {migration: "migrate"}
     if place.settings is not None:
         named |= {text: "the settings" for text in _DOTTED_TEXT.findall(code) if text.startswith("rest_framework")}
     tops = ((name.partition(".")[0], where) for name, where in named.items())
     imported = [*sources.imported, *(ImportedModule(top, where, Reach.PERHAPS) for top, where in tops if top)]
     imported = [one for one in imported if one.name not in runtime.modules and not _is_own(place, one.name)]
     imported = [one for one in imported if not one.name.startswith("_") and not _only_serves(one.name, code)]
-    gathering = AppPackages(app, project, runtime, code)
+    gathering = AppPackages(app, project, runtime, code, edition)
     packages = gathering.files({one.name for one in imported if one.reach or one.name in _WSGI}, note)
     brought = {inner.partition("/")[0].removesuffix(".py") for inner in packages}
     lacking = {one.name: one for one in sorted(imported, key=lambda one: one.reach) if one.name not in brought}

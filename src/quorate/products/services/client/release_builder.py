@@ -43,7 +43,8 @@ MEMORY_BYTES = {"python": 128 * MIB, "wasi": 64 * MIB, "site": 0}
 FUEL, STATE_BYTES = 5 * 10**9, 64 * MIB
 RELEASE_BYTES_MAX = 256 * MIB
 LABEL_CHARACTERS_MAX = 64
-_MIGRATION = re.compile(r"(?=.{1,256}\Z)[\w-]+(\.[\w-]+)*(?<!\.py):\w.*")
+MIGRATION_CHARACTERS_MAX = 256
+_MIGRATION = re.compile(r"[\w-]+(\.[\w-]+)*(?<!\.py):\w.*|([^\0:]*/)?[\w-]+\.py")
 ASSETS = ("static", "templates")
 """Folders beside a source that travel with it."""
 _UNASKED = re.compile(
@@ -116,14 +117,15 @@ def packed(
 ) -> PackedRelease:
     """`path` may be `app.py:name` or `package.module:factory()`. The same files give the same release. `public` has
     paths and patterns that visitors may read although they look like source or secrets. `edition` is the newest that
-    the members know, and `migrate` is `module:function`. Raises a UserError."""
+    the members know, and `migrate` is `module:function` or a script. Raises a UserError."""
     options, left_out = options or PackOptions(), list[str]()
     place = _app_at(path, public, options.note)
     if migrate and not place:
         raise ContradictoryOptions("is for a Python app", field="migrate", fix="leave it out")
-    if migrate and not _MIGRATION.fullmatch(migrate):
-        fix = "write MODULE:FUNCTION, such as blog.db:init_db for a function in blog/db.py"
-        raise InvalidField(ascii(migrate[:70]), field="migrate", limit="256 characters", fix=fix)
+    limit = f"{MIGRATION_CHARACTERS_MAX} characters" if migrate[MIGRATION_CHARACTERS_MAX:] else ""
+    if limit or (migrate and not _MIGRATION.fullmatch(migrate)):
+        fix = "write MODULE:FUNCTION, such as blog.db:init_db for a function in blog/db.py, or a script, such as up.py"
+        raise InvalidField(ascii(migrate[:70]), field="migrate", limit=limit, fix=fix)
     if migrate and edition == 1:
         raise InvalidField("needs edition 2", field="migrate", fix=HOW_TO_MOVE)
     found = _python(place, options, left_out, edition, migrate) if place else _found(Path(path), options.note, left_out)
@@ -208,6 +210,8 @@ def _python(place: AppPlace, options: PackOptions, left_out: list[str], edition:
     if edition > 1:
         others = app_files.other_names(root, [name for name in _names_in(root) if name not in names], code)
         spare = app_files.spare_files(others, code, lambda name: _files(root, [name], left_out), note)
+        if not migrate and "flask_migrate" in code and any(root.glob("migrations/versions/*.py")):
+            note("its migrations/ are not run; --migrate flask_migrate:upgrade runs them")
         app_files.name_local_data(files | spare, note)
         given = {placed(one)[0] for one in options.files}
         missed = {path for path in left_out if given.isdisjoint((path, *map(str, Path(path).parents)))}

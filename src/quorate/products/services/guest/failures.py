@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import sys
 import traceback
+from pathlib import Path
+from types import ModuleType
 
-from .paths import PROJECT, is_own
+from .paths import PACKAGES, PROJECT, is_own
 
 FRAMES_MAX = 20
 NO_SOCKETS = "a service has no sockets, so let the visitor bring the data"
@@ -25,7 +27,8 @@ def for_owner(fault: BaseException) -> str:
     place = f"{own[-1][0].removeprefix(PROJECT)}, line {own[-1][1]}: " if own else ""
     text = str(fault).strip().partition("\n")[0][:200]
     line = f"{place}{type(fault).__name__}: {text}".removesuffix(": ")
-    return line if _advice(fault) in line else f"{line}; {_advice(fault)}"
+    advice = _advice(fault) or _other_version(fault)
+    return line if advice in line else f"{line}; {advice}"
 
 
 def for_visitor(fault: BaseException) -> str:
@@ -47,6 +50,31 @@ def _places(fault: BaseException) -> list[tuple[str, int]]:
     return [(frame.f_code.co_filename, line) for frame, line in traceback.walk_tb(fault.__traceback__)]
 
 
+def _packages(fault: BaseException) -> list[str]:
+    """Those between the app's last line and the error."""
+    names = list[str]()
+    for file, _ in _places(fault):
+        if is_own(file):
+            names.clear()
+        elif file.startswith(PACKAGES):
+            names.append(file.removeprefix(PACKAGES).partition("/")[0].removesuffix(".py"))
+    return [name for name in names if name != __package__]
+
+
+def _lacking_module(fault: BaseException) -> str:
+    """The top-level module in which a name was not found."""
+    owner = getattr(fault, "obj", None)
+    name = fault.name if isinstance(fault, ImportError) else owner.__name__ if type(owner) is ModuleType else ""
+    return (name or "").partition(".")[0]
+
+
+def _other_version(fault: BaseException) -> str:
+    for module in filter(str.isidentifier, (_lacking_module(fault), *reversed(_packages(fault)))):
+        if (file := Path(__file__).with_name(f"{module}.version")).exists():
+            return f"it runs with {file.read_text()}, as the project's own version does not fit this Python"
+    return ""
+
+
 def _advice(fault: BaseException) -> str:
     text = str(fault).lower()
     if isinstance(fault, MemoryError):
@@ -54,6 +82,8 @@ def _advice(fault: BaseException) -> str:
     if isinstance(fault, RecursionError):
         return "its calls go too deep"
     if "start new thread" in text or "support processes" in text:
+        for package in _packages(fault)[:1]:
+            return f"{package} wants a thread or process, which a service lacks, so turn it off or do without it"
         return "a service has no threads or processes, so do the work in the request or in a tick"
     if (
         NO_SOCKETS in text
@@ -64,5 +94,7 @@ def _advice(fault: BaseException) -> str:
     if "read-only file" in text or "readonly database" in text or "unable to open database" in text:
         return "only the project's folder can be written, so use a path in it, and make its folders first"
     if "no such table" in text or "no such column" in text or "has no column named" in text:
-        return "its database lacks a table or column, so serve it with --migrate MODULE:FUNCTION"
+        return "its database lacks a table or column, so serve it with --migrate MODULE:FUNCTION or SCRIPT.py"
+    if _lacking_module(fault) in sys.stdlib_module_names:
+        return f"the Python 3.{sys.version_info.minor} of a service lacks that name, so do without it"
     return ""

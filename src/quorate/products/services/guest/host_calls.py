@@ -52,7 +52,7 @@ def pbkdf2_hmac(hash_name: str, password: bytes, salt: bytes, iterations: int, d
     inner = hashlib.new(hash_name.lower().replace("sha-", "sha"))
     size = dklen or inner.digest_size
     if inner.name in _HOST_HASHES:
-        return _from_host(inner.name, (iterations, 0, 0, size), password, salt)
+        return from_host(inner.name, (iterations, 0, 0, size), password, salt)
     # The OpenSSL of a member may lack any other hash. RFC 8018, section 5.2.
     keyed, key = hmac.new(bytes(password), digestmod=inner.name), b""
     while len(key) < size:
@@ -71,10 +71,10 @@ def scrypt(password: bytes, *, salt: bytes, n: int, r: int, p: int, **sizes: int
         raise TypeError(f"scrypt() has no argument {min(sizes)!r}")
     if 128 * r * (n + 2 + p) > memory_bytes:
         raise ValueError("memory limit exceeded")
-    return _from_host("scrypt", (n, r, p, key_bytes), password, salt)
+    return from_host("scrypt", (n, r, p, key_bytes), password, salt)
 
 
-def _from_host(name: str, numbers: tuple[int, int, int, int], password: bytes, salt: bytes) -> bytes:
+def from_host(name: str, numbers: tuple[int, int, int, int], password: bytes, salt: bytes) -> bytes:
     device = os.open("/dev/password-hash", os.O_RDWR)
     try:
         os.write(device, _HASH_REQUEST.pack(name.encode(), *numbers, memoryview(password).nbytes) + password + salt)

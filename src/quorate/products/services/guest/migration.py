@@ -1,4 +1,4 @@
-"""Runs what `--migrate` names: a function, a call with arguments, or a command of click. Each may be async."""
+"""Runs what `--migrate` names: a script, a function (also async), a call with arguments, or a command of click."""
 
 from __future__ import annotations
 
@@ -6,14 +6,18 @@ import ast
 import contextlib
 import importlib
 import inspect
+import os
+import runpy
 import sqlite3
+import sys
 from typing import Any
 
 from . import file_use
 from .event_loop import as_in_thread, wait_for
 from .failures import Unsupported
-from .loading import is_a, own_modules, with_stand_ins
+from .loading import is_a, own_modules, replaced, with_stand_ins
 from .open_files import is_uncommitted, open_connections
+from .paths import PROJECT
 
 
 def migrate(named: str, app: Any, earlier: list[sqlite3.Connection]) -> None:
@@ -57,6 +61,9 @@ def _framework_app(app: Any) -> Any:
 
 
 def _call(named: str, app: Any) -> Any:
+    if named.endswith(".py"):
+        with replaced(sys, "path", [os.path.dirname(PROJECT + named), *sys.path]):
+            return runpy.run_path(PROJECT + named, run_name="__main__")
     module, _, expression = named.partition(":")
     names = vars(importlib.import_module(module))
     commands = getattr(getattr(app, "cli", None), "commands", {})

@@ -25,6 +25,7 @@ _draws: Counter[str] | None = None
 
 def install() -> None:
     vars(os)["urandom"] = vars(random)["_urandom"] = _draw
+    vars(os).update(getrandom=lambda size, flags=0: _draw(size), GRND_NONBLOCK=1, GRND_RANDOM=2)
     random.Random.seed = _seed_generator  # type: ignore[method-assign]
 
 

@@ -1,13 +1,16 @@
-"""PBKDF2 (RFC 8018) and scrypt (RFC 7914) for a guest, at the speed of the host.
+"""PBKDF2 (RFC 8018), scrypt (RFC 7914) and bcrypt for a guest, at the speed of the host.
 
 The guest writes a request to `/dev/password-hash`, and reads the key from it. The price follows from the parameters
-alone, and is paid before the work. All parameters are checked here, so no build of OpenSSL decides what is refused.
+alone, and is paid before the work. All parameters are checked here, so no build of a library decides what is refused.
 """
 
 from __future__ import annotations
 
 import hashlib
+import re
 import struct
+
+import bcrypt
 
 from quorate.execute.wasm.wasi.abi import CallRefused, Errno
 from quorate.execute.wasm.wasi.inodes import FileInode
@@ -16,13 +19,17 @@ from quorate.model.trap import RunStatus
 from quorate.model.units import KIB, MIB
 
 REQUEST = struct.Struct("<8s5Q")
-"""The name of the hash, iterations or N, r, p, and the sizes of key and password. Password and salt follow."""
+"""The name of the hash, iterations or N or cost, r, p, and the sizes of key and password. Password and salt follow."""
 BASE_FUEL, BYTE_FUEL = 100_000, 20
 ITERATION_FUEL = {"sha1": 1_000, "sha224": 1_000, "sha256": 1_000, "sha384": 2_000, "sha512": 2_000}
 """For each block of the key. A change of password hashes up to three times, and must fit the default fuel."""
 SCRYPT_FUEL = 1_500
 """For each of N * r * p."""
 SCRYPT_BYTES_MAX = 129 * MIB
+BCRYPT_FUEL = 250_000
+"""For each of 2 ** cost rounds."""
+_BCRYPT_COSTS, _BCRYPT_PASSWORD_BYTES_MAX = range(4, 32), 72
+_BCRYPT_SALT = re.compile(rb"[./A-Za-z0-9]{21}[.Oeu]")
 KEY_BYTES_MAX = 64 * KIB
 _C_INT_MAX = 2**31 - 1
 _SCRYPT_BLOCK_BYTES, _SHA256_BYTES = 128, 32
@@ -40,6 +47,12 @@ class HashDevice(FileInode):
         if name == "scrypt":
             _pay(meter, _scrypt_fuel(cost, r, p, key_bytes, len(rest)))
             key = hashlib.scrypt(password, salt=salt, n=cost, r=r, p=p, maxmem=SCRYPT_BYTES_MAX, dklen=key_bytes)
+        elif name == "bcrypt":
+            if cost not in _BCRYPT_COSTS or password[_BCRYPT_PASSWORD_BYTES_MAX:] or not _BCRYPT_SALT.fullmatch(salt):
+                raise CallRefused(Errno.INVAL)
+            _pay(meter, BCRYPT_FUEL << cost)
+            setting = b"$2b$%02d$%b" % (cost, salt)
+            key = bcrypt.hashpw(password, setting).removeprefix(setting)
         elif name in ITERATION_FUEL:
             blocks = -(-key_bytes // hashlib.new(name).digest_size)
             _pay(meter, blocks * (cost * ITERATION_FUEL[name] + len(rest) * BYTE_FUEL))
