@@ -563,6 +563,14 @@ type AskTickets struct {
 
 func (AskTickets) ValueNoun() string { return "ask_tickets" }
 
+// The member tries a prepared release on a copy of its state. The same `attempt` asks about the same trial.
+type AskTrial struct {
+	Release Digest `json:"release"`
+	Attempt Digest `json:"attempt"`
+}
+
+func (AskTrial) ValueNoun() string { return "ask_trial" }
+
 // A payee that has earned more than its highest voucher asks the payer's node to repeat the sum.
 type AskVoucher struct {
 	Network Digest `json:"network"`
@@ -2022,6 +2030,22 @@ type JobLimits struct {
 	OutputBytes int64 `json:"output_bytes"`
 }
 
+// A `share` has the recipient as `subject`, the id of a grant of the result as `nonce`, and the wrapped key of the
+// input as `content`. A `copy` has the new job as `subject`. A `comment` has `job` as `subject` too, and its text as
+// `content`, sealed if the job is.
+type JobPost struct {
+	Network Digest `json:"network"`
+	Job     Digest `json:"job"`
+	Author  Digest `json:"author"`
+	Kind    string `json:"kind"`
+	Subject Digest `json:"subject"`
+	Content []byte `json:"content"`
+	TimeMs  int64  `json:"time_ms"`
+	Nonce   Digest `json:"nonce"`
+}
+
+func (JobPost) ValueNoun() string { return "job_post" }
+
 // What opens a private job. `body` is the job as it was signed. `kept` is sealed for the vault of its owner. Each of
 // `granted` is wrapped for the recipient of a grant.
 type JobSecrets struct {
@@ -2031,6 +2055,14 @@ type JobSecrets struct {
 }
 
 func (JobSecrets) ValueNoun() string { return "job_secrets" }
+
+// The posts of a job, oldest first, and the people of the caller's tenant.
+type JobThread struct {
+	Posts      []SignedPost `json:"posts"`
+	Colleagues []Digest     `json:"colleagues"`
+}
+
+func (JobThread) ValueNoun() string { return "job_thread" }
 
 // For a job in enclaves, `evidence` has that of each member whose wrap is not empty, in the same order.
 type JobWraps struct {
@@ -3316,18 +3348,23 @@ func (Registered) ValueNoun() string { return "registered" }
 
 // `files` is the folder of the program. `entry` is `module:name` of a WSGI app, or the path of a WASI module; a site
 // has none. `runtime` is the digest of a Python runtime, or missing. `memory_bytes` and `fuel` hold for one request.
-// With `every_ms`, the service gets a tick so often. `environment` has entries of the form NAME=value.
+// With `every_ms`, the service gets a tick so often. `environment` has entries of the form NAME=value. `migrate` is
+// `module:function`, which runs once when a Python app of edition 2 takes over. `inherits_state` says that edition 1
+// may have written the state, with `instance/` at its top.
 type Release struct {
-	Kind        string   `json:"kind"`
-	Files       Digest   `json:"files"`
-	Entry       string   `json:"entry"`
-	Runtime     *Digest  `json:"runtime"`
-	Environment []string `json:"environment"`
-	MemoryBytes int64    `json:"memory_bytes"`
-	Fuel        int64    `json:"fuel"`
-	StateBytes  int64    `json:"state_bytes"`
-	EveryMs     int64    `json:"every_ms"`
-	Label       string   `json:"label"`
+	Kind          string   `json:"kind"`
+	Files         Digest   `json:"files"`
+	Entry         string   `json:"entry"`
+	Runtime       *Digest  `json:"runtime"`
+	Environment   []string `json:"environment"`
+	MemoryBytes   int64    `json:"memory_bytes"`
+	Fuel          int64    `json:"fuel"`
+	StateBytes    int64    `json:"state_bytes"`
+	EveryMs       int64    `json:"every_ms"`
+	Label         string   `json:"label"`
+	Edition       int64    `json:"edition"`
+	Migrate       string   `json:"migrate"`
+	InheritsState bool     `json:"inherits_state"`
 }
 
 func (Release) ValueNoun() string { return "release" }
@@ -3871,6 +3908,15 @@ type SignedLead struct {
 	Signature []byte   `json:"signature"`
 }
 
+// A post with the keys of its author, and their signature over its digest.
+type SignedPost struct {
+	Post      JobPost   `json:"post"`
+	Bundle    KeyBundle `json:"bundle"`
+	Signature []byte    `json:"signature"`
+}
+
+func (SignedPost) ValueNoun() string { return "signed_post" }
+
 type SignedVow struct {
 	Vow Vow           `json:"vow"`
 	By  SeatSignature `json:"by"`
@@ -4240,6 +4286,15 @@ type TreasuryPayment struct {
 	To          Digest `json:"to"`
 	AmountMicro int64  `json:"amount_micro"`
 }
+
+// A release has `failed` if it does not start. It is `harmful` if it loses data or breaks a page. The first of the
+// `lines` then says why. All others are warnings.
+type TrialShown struct {
+	Verdict string   `json:"verdict"`
+	Lines   []string `json:"lines"`
+}
+
+func (TrialShown) ValueNoun() string { return "trial_shown" }
 
 // Transaction: the governors put `protocol` in force. `reports` are those of validators with more than two thirds of
 // the power; a sequencer needs none. The offers of the `absent` are withdrawn, because they may come back with a
@@ -4997,7 +5052,8 @@ type JobList struct {
 // `is_upheld`. A job whose result was wrong names the jury that it was `refuted_by`. Both name the `refuted` members,
 // and how many `jurors` there were. `phase` is the name of release 0.1.0 for `doing`. `outvoted` names the operators
 // that gave another result than the accepted one. A cancelled job has `due_micro`: what it will cost by the words of
-// its members, until it is settled.
+// its members, until it is settled. `kind` and `entry` are those of its program, and `contract` is the one that it
+// calls.
 type JobView struct {
 	Job            string      `json:"job"`
 	State          string      `json:"state"`
@@ -5045,6 +5101,9 @@ type JobView struct {
 	Phase          string      `json:"phase"`
 	Outvoted       []string    `json:"outvoted"`
 	DueMicro       int64       `json:"due_micro"`
+	Kind           string      `json:"kind"`
+	Entry          string      `json:"entry"`
+	Contract       string      `json:"contract"`
 }
 
 // Stake that can be slashed until `due_ms`, and is free from then on.
@@ -5257,7 +5316,7 @@ type NewToken struct {
 // What a node says about itself. `waits_for` is empty if nothing keeps it from its work. `capabilities` are those of
 // its own standing offer. A requester's node has `offers` of providers, and still lacks `offers_missing` that the
 // ledger lists. `removed_founders` are the names from the genesis that are no members any more. `copies` says how far
-// the bucket has followed, if there is one.
+// the bucket has followed, if there is one. `protocol` is in force.
 type NodeView struct {
 	Network         string   `json:"network"`
 	Node            string   `json:"node"`
@@ -5274,6 +5333,7 @@ type NodeView struct {
 	OffersMissing   int64    `json:"offers_missing"`
 	RemovedFounders []string `json:"removed_founders"`
 	Copies          string   `json:"copies"`
+	Protocol        int64    `json:"protocol"`
 }
 
 // One line of the job's own history.
@@ -5993,6 +6053,7 @@ var Nouns = map[string]func() Value{
 	"ask_site_pieces":     func() Value { return new(AskSitePieces) },
 	"ask_standing":        func() Value { return new(AskStanding) },
 	"ask_tickets":         func() Value { return new(AskTickets) },
+	"ask_trial":           func() Value { return new(AskTrial) },
 	"ask_voucher":         func() Value { return new(AskVoucher) },
 	"assignment":          func() Value { return new(Assignment) },
 	"attestation":         func() Value { return new(Attestation) },
@@ -6083,7 +6144,9 @@ var Nouns = map[string]func() Value{
 	"job_file":            func() Value { return new(JobFile) },
 	"job_ids":             func() Value { return new(JobIds) },
 	"job_keys":            func() Value { return new(JobKeyFile) },
+	"job_post":            func() Value { return new(JobPost) },
 	"job_secrets":         func() Value { return new(JobSecrets) },
+	"job_thread":          func() Value { return new(JobThread) },
 	"join_request":        func() Value { return new(JoinRequest) },
 	"join_tenant":         func() Value { return new(JoinTenant) },
 	"joined":              func() Value { return new(Joined) },
@@ -6204,6 +6267,7 @@ var Nouns = map[string]func() Value{
 	"sign_ticket":         func() Value { return new(SignTicket) },
 	"signature":           func() Value { return new(Signature) },
 	"signed":              func() Value { return new(Signed) },
+	"signed_post":         func() Value { return new(SignedPost) },
 	"site_pieces_given":   func() Value { return new(SitePiecesGiven) },
 	"slashed":             func() Value { return new(Slashed) },
 	"slot_entry":          func() Value { return new(SlotEntry) },
@@ -6231,6 +6295,7 @@ var Nouns = map[string]func() Value{
 	"ticket_sales":        func() Value { return new(TicketSales) },
 	"tickets_sold":        func() Value { return new(TicketsSold) },
 	"transfer":            func() Value { return new(TransferCredits) },
+	"trial_shown":         func() Value { return new(TrialShown) },
 	"upgrade":             func() Value { return new(Upgrade) },
 	"upgraded":            func() Value { return new(Upgraded) },
 	"validator_pulse":     func() Value { return new(ValidatorPulse) },

@@ -614,6 +614,15 @@ export interface AskTickets {
 }
 
 /**
+ * The member tries a prepared release on a copy of its state. The same `attempt` asks about the same trial.
+ */
+export interface AskTrial {
+  readonly type: "ask_trial";
+  readonly release: Uint8Array;
+  readonly attempt: Uint8Array;
+}
+
+/**
  * A payee that has earned more than its highest voucher asks the payer's node to repeat the sum.
  */
 export interface AskVoucher {
@@ -2247,6 +2256,23 @@ export interface JobLimits {
 }
 
 /**
+ * A `share` has the recipient as `subject`, the id of a grant of the result as `nonce`, and the wrapped key of the
+ * input as `content`. A `copy` has the new job as `subject`. A `comment` has `job` as `subject` too, and its text as
+ * `content`, sealed if the job is.
+ */
+export interface JobPost {
+  readonly type: "job_post";
+  readonly network: Uint8Array;
+  readonly job: Uint8Array;
+  readonly author: Uint8Array;
+  readonly kind: "comment" | "copy" | "share";
+  readonly subject: Uint8Array;
+  readonly content: Uint8Array;
+  readonly time_ms: bigint;
+  readonly nonce: Uint8Array;
+}
+
+/**
  * What opens a private job. `body` is the job as it was signed. `kept` is sealed for the vault of its owner. Each of
  * `granted` is wrapped for the recipient of a grant.
  */
@@ -2255,6 +2281,15 @@ export interface JobSecrets {
   readonly body: Uint8Array;
   readonly kept: Uint8Array;
   readonly granted: ReadonlyArray<Uint8Array>;
+}
+
+/**
+ * The posts of a job, oldest first, and the people of the caller's tenant.
+ */
+export interface JobThread {
+  readonly type: "job_thread";
+  readonly posts: ReadonlyArray<SignedPost>;
+  readonly colleagues: ReadonlyArray<Uint8Array>;
 }
 
 /**
@@ -3693,7 +3728,9 @@ export interface Registered {
 /**
  * `files` is the folder of the program. `entry` is `module:name` of a WSGI app, or the path of a WASI module; a site
  * has none. `runtime` is the digest of a Python runtime, or missing. `memory_bytes` and `fuel` hold for one request.
- * With `every_ms`, the service gets a tick so often. `environment` has entries of the form NAME=value.
+ * With `every_ms`, the service gets a tick so often. `environment` has entries of the form NAME=value. `migrate` is
+ * `module:function`, which runs once when a Python app of edition 2 takes over. `inherits_state` says that edition 1
+ * may have written the state, with `instance/` at its top.
  */
 export interface Release {
   readonly type: "release";
@@ -3707,6 +3744,9 @@ export interface Release {
   readonly state_bytes: bigint;
   readonly every_ms: bigint;
   readonly label: string;
+  readonly edition?: number;
+  readonly migrate?: string;
+  readonly inherits_state?: boolean;
 }
 
 /**
@@ -4308,6 +4348,16 @@ export interface SignedLead {
   readonly signature: Uint8Array;
 }
 
+/**
+ * A post with the keys of its author, and their signature over its digest.
+ */
+export interface SignedPost {
+  readonly type: "signed_post";
+  readonly post: JobPost;
+  readonly bundle: KeyBundle;
+  readonly signature: Uint8Array;
+}
+
 export interface SignedVow {
   readonly vow: Vow;
   readonly by: SeatSignature;
@@ -4721,6 +4771,16 @@ export interface TransferCredits {
 export interface TreasuryPayment {
   readonly to: Uint8Array;
   readonly amount_micro: bigint;
+}
+
+/**
+ * A release has `failed` if it does not start. It is `harmful` if it loses data or breaks a page. The first of the
+ * `lines` then says why. All others are warnings.
+ */
+export interface TrialShown {
+  readonly type: "trial_shown";
+  readonly verdict: "failed" | "good" | "harmful" | "running";
+  readonly lines: ReadonlyArray<string>;
 }
 
 /**
@@ -5609,7 +5669,8 @@ export interface JobList {
  * `is_upheld`. A job whose result was wrong names the jury that it was `refuted_by`. Both name the `refuted` members,
  * and how many `jurors` there were. `phase` is the name of release 0.1.0 for `doing`. `outvoted` names the operators
  * that gave another result than the accepted one. A cancelled job has `due_micro`: what it will cost by the words of
- * its members, until it is settled.
+ * its members, until it is settled. `kind` and `entry` are those of its program, and `contract` is the one that it
+ * calls.
  */
 export interface JobView {
   readonly job: string;
@@ -5658,6 +5719,9 @@ export interface JobView {
   readonly phase: string;
   readonly outvoted: ReadonlyArray<string>;
   readonly due_micro: bigint;
+  readonly kind: string;
+  readonly entry: string;
+  readonly contract: string;
 }
 
 /**
@@ -5909,7 +5973,7 @@ export interface NewToken {
  * What a node says about itself. `waits_for` is empty if nothing keeps it from its work. `capabilities` are those of
  * its own standing offer. A requester's node has `offers` of providers, and still lacks `offers_missing` that the
  * ledger lists. `removed_founders` are the names from the genesis that are no members any more. `copies` says how far
- * the bucket has followed, if there is one.
+ * the bucket has followed, if there is one. `protocol` is in force.
  */
 export interface NodeView {
   readonly network: string;
@@ -5927,6 +5991,7 @@ export interface NodeView {
   readonly offers_missing: number;
   readonly removed_founders: ReadonlyArray<string>;
   readonly copies: string;
+  readonly protocol: number;
 }
 
 /**
@@ -6774,6 +6839,7 @@ export interface Nouns {
   ask_site_pieces: AskSitePieces;
   ask_standing: AskStanding;
   ask_tickets: AskTickets;
+  ask_trial: AskTrial;
   ask_voucher: AskVoucher;
   assignment: Assignment;
   attestation: Attestation;
@@ -6864,7 +6930,9 @@ export interface Nouns {
   job_file: JobFile;
   job_ids: JobIds;
   job_keys: JobKeyFile;
+  job_post: JobPost;
   job_secrets: JobSecrets;
+  job_thread: JobThread;
   join_request: JoinRequest;
   join_tenant: JoinTenant;
   joined: Joined;
@@ -6985,6 +7053,7 @@ export interface Nouns {
   sign_ticket: SignTicket;
   signature: Signature;
   signed: Signed;
+  signed_post: SignedPost;
   site_pieces_given: SitePiecesGiven;
   slashed: Slashed;
   slot_entry: SlotEntry;
@@ -7012,6 +7081,7 @@ export interface Nouns {
   ticket_sales: TicketSales;
   tickets_sold: TicketsSold;
   transfer: TransferCredits;
+  trial_shown: TrialShown;
   upgrade: Upgrade;
   upgraded: Upgraded;
   validator_pulse: ValidatorPulse;
@@ -7376,6 +7446,10 @@ export interface Verbs {
    */
   live: { takes: { job: string; stdout?: bigint; stderr?: bigint }; gives: LiveView };
   /**
+   * The shares, comments and copies of a job. A person of another tenant gets none, also with a grant.
+   */
+  job_thread: { takes: { job: string }; gives: JobThread };
+  /**
    * The receipt, which verifies offline.
    */
   receipt: { takes: { job: string }; gives: Receipt };
@@ -7514,6 +7588,10 @@ export interface Verbs {
    * What this policy alone would decide about these facts at each of its four places. It publishes nothing.
    */
   try_policy: { takes: { body: PolicyTrial }; gives: TriedPolicy };
+  /**
+   * Adds a share, a comment or a copy to a job of the caller's tenant. The same post again changes nothing.
+   */
+  add_post: { takes: { body: SignedPost }; gives: void };
   /**
    * A credential with some of its claims only. A provider of this machine names its own in its offers.
    */
