@@ -215,3 +215,11 @@ def test_steps_of_flask_migrate_that_do_not_run_are_named() -> None:
     wheel("flask_migrate", {"flask_migrate.py": ""})
     write({"app.py": "import flask_migrate\n" + APP, "migrations/versions/a.py": ""})
     assert "--migrate flask_migrate:upgrade" in sent()[1]
+
+
+@pytest.mark.parametrize("call", ["db.create_all(app=app)", "generate_password_hash(a, method='sha256')"])
+def test_code_for_flask_2_gets_the_versions_that_run_it(call: str) -> None:
+    for version in ("3.0.5", "3.1"):
+        wheel("flask_sqlalchemy", {"flask_sqlalchemy.py": version}, version=version)
+    write({"app.py": f"import flask_sqlalchemy\n{call}\n" + APP})
+    assert sent()[0][".packages/flask_sqlalchemy.py"] == b"3.0.5"

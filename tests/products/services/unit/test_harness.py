@@ -262,6 +262,11 @@ async def test_a_request_stops_if_its_data_would_be_lost(flask: Service) -> None
     assert (saved.reply.status, b"app.todos, which is forgotten" in saved.log) == (200, True)
 
 
+async def test_the_setting_that_flask_fills_itself_is_no_lost_data(flask: Service) -> None:
+    end = await flask.call(web_call("POST /", b"app.config.update(SESSION_COOKIE_DOMAIN=False)"))
+    assert (end.reply.status, end.log) == (200, b"")
+
+
 async def test_a_migration_is_a_function_or_a_command_in_the_context_of_the_app(flask: Service) -> None:
     kinds = {"command": "app", "later": "async", "lambda app: add(app.name * 2)": "appapp"}
     for migration, row in (kinds | {"lambda: add(current_app.name) or sys.exit()": "app"}).items():

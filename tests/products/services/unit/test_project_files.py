@@ -180,7 +180,7 @@ def run(tmp_path_factory: pytest.TempPathFactory) -> Iterator:
             database.executescript(f"PRAGMA journal_mode={mode}; CREATE TABLE t(a); INSERT INTO t VALUES (1), (2), (3)")
             files = {f"data/{path.name}": path.read_bytes() for path in folder.glob("*.db*")}
     packages = bcrypt_files("4.2") | {"_quorate_app/timer.version": b"timer 2.0"}
-    packages["timer.py"] = b"import threading\ndef start(): threading.Thread().start()\ndef stop(): 1 / 0"
+    packages["timer.py"] = b"import threading\ndef start(): threading.Thread().start()\ndef stop(): len(0)"
     files |= {f".packages/{path}": content for path, content in packages.items()}
     files["jobs/up.py"] = b"import sqlite3\nprint(__name__)\nsqlite3.connect('data/delete.db').execute('DELETE FROM t')"
     release = replace(release, files=put_folder(pieces, files | harness_files() | {"app.py": APP})[0], edition=2)

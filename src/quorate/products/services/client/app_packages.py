@@ -92,6 +92,8 @@ OLDEST = {
 would lack names that an old app imports."""
 _COMPANIONS = {"werkzeug": ("flask", "2.3"), "asgiref": ("django", "4.2")}
 """Beside a framework below this version, these get their oldest too."""
+_OLD_FLASK = ("flask", "werkzeug", "flask-sqlalchemy")
+_OLD_FLASK_CALLS = re.compile(r"""create_all\(app=|generate_password_hash\([^\n]*["']sha\d+["']""")
 LAST_PURE = {"jsonschema": "4.17.3"}
 """Later versions need compiled code. Many libraries for APIs import this one."""
 _BCRYPT_VERSIONS = ("5.1.0", "4.3.0", "4.0.1", "3.2.2")
@@ -267,6 +269,8 @@ class AppPackages:
             bounds = [Specifier(f"=={OLDEST[name]}")]
         if name in _COMPANIONS and not bounds and self._is_older(*_COMPANIONS[name]):
             bounds = [Specifier(f"=={OLDEST[name]}")]
+        if name in _OLD_FLASK and self._assumes_old_flask():
+            bounds = [Specifier(f"=={OLDEST[name]}")]
         if name in self._loosened:
             lowest = (bound.version.removesuffix(".*") for bound in bounds if bound.operator in ("==", "~=", ">=", ">"))
             bounds = [Specifier(f">={Version(version).public}") for version in lowest]
@@ -277,6 +281,11 @@ class AppPackages:
         if name in LAST_PURE:
             bounds = [Specifier(f"=={LAST_PURE[name]}")]
         return [Requirement(f"{name}[{extras}]{','.join(map(str, bounds))}")] if needs or bounds else []
+
+    def _assumes_old_flask(self) -> bool:
+        """Whether the project names no versions, and makes calls that the newest refuse."""
+        is_free = not any(need.specifier for name in _OLD_FLASK for need in self._stated(name))
+        return is_free and self._edition > 1 and bool(_OLD_FLASK_CALLS.search(self._code))
 
     def _is_older(self, name: str, version: str) -> bool:
         return any(_is_below(bound, version) for need in self._stated(name) for bound in need.specifier)
@@ -298,6 +307,8 @@ class AppPackages:
         if changed:
             taken = some([f"{name} {versions[name]}" for name in changed], 12)
             note(f"other versions than the project names, to fit Python {self._runtime.runtime.version}: {taken}")
+        if "flask" in versions and self._assumes_old_flask():
+            note(f"the code is written for Flask 2, so it gets flask {versions['flask']}")
         if unused := sorted(self._project.lines.keys() - versions.keys()):
             note(f"packages left out, as unused, compiled or not found: {some(unused, 8)}")
         return changed

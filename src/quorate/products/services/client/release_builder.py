@@ -210,7 +210,8 @@ def _python(place: AppPlace, options: PackOptions, left_out: list[str], edition:
     if edition > 1:
         others = app_files.other_names(root, [name for name in _names_in(root) if name not in names], code)
         spare = app_files.spare_files(others, code, lambda name: _files(root, [name], left_out), note)
-        if not migrate and "flask_migrate" in code and any(root.glob("migrations/versions/*.py")):
+        needs_steps = "flask_migrate" in code and "create_all(" not in code
+        if needs_steps and not migrate and any(root.glob("migrations/versions/*.py")):
             note("its migrations/ are not run; --migrate flask_migrate:upgrade runs them")
         app_files.name_local_data(files | spare, note)
         given = {placed(one)[0] for one in options.files}

@@ -35,8 +35,8 @@ def names_of(version: str) -> dict[str, object]:
     def checkpw(password: bytes, hashed_password: bytes) -> bool:
         return hmac.compare_digest(hashpw(password, hashed_password), hashed_password)
 
-    about = {"__version__": version}  # passlib 1.7 reads it from `__about__`
-    return {one.__name__: one for one in (hashpw, checkpw, gensalt, kdf)} | about | {"__about__": type("", (), about)}
+    about: dict[str, object] = {"__version__": version}  # passlib 1.7 reads it from `__about__`
+    return dict(about, __about__=type("", (), about), hashpw=hashpw, checkpw=checkpw, gensalt=gensalt, kdf=kdf)
 
 
 def gensalt(rounds: int = 12, prefix: bytes = b"2b") -> bytes:

@@ -69,6 +69,8 @@ def _lacking_module(fault: BaseException) -> str:
 
 
 def _other_version(fault: BaseException) -> str:
+    if not isinstance(fault, TypeError | AttributeError | ImportError):  # others seldom come from a changed interface
+        return ""
     for module in filter(str.isidentifier, (_lacking_module(fault), *reversed(_packages(fault)))):
         if (file := Path(__file__).with_name(f"{module}.version")).exists():
             return f"it runs with {file.read_text()}, as the project's own version does not fit this Python"

@@ -17,7 +17,8 @@ ITEMS_MAX = 20_000
 _SCALARS = (int, float, str, bytes, type(None))
 _MUTABLE = (dict, list, set, deque, bytearray)
 _DATA = (*_SCALARS, *_MUTABLE, tuple, frozenset)
-_CACHE_NAME = re.compile(r"(?i)cache|memoi[sz]|(^|[._])memo$")
+_CACHE_NAME = re.compile(r"(?i)cache|memoi[sz]|(^|[._])memo$|\.config\.SESSION_COOKIE_DOMAIN$")
+"""Flask 2.2 uses that setting as a cache."""
 _HOLDERS = (("flask", "Flask"), ("quart", "Quart"), ("starlette.applications", "Starlette"))
 
 
