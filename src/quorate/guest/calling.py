@@ -45,23 +45,51 @@ def _function() -> Any:
         return unpack(file.read())
 
 
+class SentFunction:
+    """The function of the job. Its module runs at the first call."""
+
+    def __init__(self) -> None:
+        self.path, self.source, self._name, values = _function()
+        self._code: Any = None
+        self._has_run = False
+        # Dataclasses and pickle look for a class in the module that it names.
+        module = self._module = sys.modules["__main__"] = type(sys)("__main__")
+        vars(module).update(values, __file__=f"{sys.path[0].rstrip('/')}/{self.path}", __loader__=_Source(self.source))
+        if sys.platform != "wasi":  # a spawned worker runs the module of this name
+            module.__spec__ = type(__spec__)(__name__, vars(module)["__loader__"])
+        try:  # noqa: SIM105  contextlib is slow to import
+            self._code = compile(self.source, self.path, "exec", dont_inherit=True)
+        except SyntaxError:
+            pass  # each call meets it again
+
+    def call(self, given: bytes) -> tuple[str, bytes]:
+        """RETURNED or RAISED, and the content of that file."""
+        try:
+            if not self._has_run:
+                exec(self._code or compile(self.source, self.path, "exec", dont_inherit=True), vars(self._module))
+                self._has_run = True
+            arguments, keywords, _ = unpack(given, _class_named)
+            result = getattr(self._module, self._name)(*arguments, **keywords)
+        except BaseException as error:
+            return _failure(error, _traceback(error, self.path, self.source))
+        try:
+            return RETURNED, pack(result, "result", _name_of)
+        except NoPlainValue as fault:
+            return _failure(TypeError(f"{fault}; fix: {PLAIN_VALUES}"), f"TypeError: {fault}\n")
+
+
 def main() -> None:
-    path, source, name, values = _function()
-    # Dataclasses and pickle look for a class in the module that it names.
-    module = sys.modules["__main__"] = type(sys)("__main__")
-    vars(module).update(values, __file__=f"{sys.path[0].rstrip('/')}/{path}", __loader__=_Source(source))
-    if sys.platform != "wasi":  # a spawned worker runs the module of this name
-        module.__spec__ = type(__spec__)(__name__, vars(module)["__loader__"])
-    try:
-        exec(compile(source, path, "exec", dont_inherit=True), vars(module))
-        arguments, keywords, _ = unpack(sys.stdin.buffer.read(), _class_named)
-        result = getattr(module, name)(*arguments, **keywords)
-    except BaseException as error:
-        _fail(error, _traceback(error, path, source))
-    try:
-        _save(RETURNED, pack(result, "result", _name_of))
-    except NoPlainValue as fault:
-        _fail(TypeError(f"{fault}; fix: {PLAIN_VALUES}"), f"TypeError: {fault}\n")
+    function = SentFunction()
+    given = sys.stdin.buffer.read()
+    if given[:1] == b"S":  # chunks.SHARED; a single call does not pay for that import
+        from .shared_calls import run
+
+        run(function, given)
+        return
+    path, content = function.call(given)
+    save(path, content)
+    if path == RAISED:
+        sys.exit(1)
 
 
 def _traceback(error: BaseException, path: str, source: str) -> str:
@@ -74,14 +102,13 @@ def _traceback(error: BaseException, path: str, source: str) -> str:
     return trace if len(trace) <= 4000 else f"{trace[:1000]}\n...\n{trace[-3000:]}"
 
 
-def _fail(error: BaseException, trace: str) -> None:
+def _failure(error: BaseException, trace: str) -> tuple[str, bytes]:
     families = [kind.__name__ for kind in type(error).__mro__ if kind.__module__ == "builtins"]
-    _save(RAISED, pack([f"{type(error).__name__}: {error}"[:1000], trace, *families]))
     sys.stderr.write(trace)
-    sys.exit(1)
+    return RAISED, pack([f"{type(error).__name__}: {error}"[:1000], trace, *families])
 
 
-def _save(path: str, content: bytes) -> None:
+def save(path: str, content: bytes) -> None:
     with open(f"{sys.modules['_starter'].ROOT}/{path}", "wb") as file:
         file.write(content)
 

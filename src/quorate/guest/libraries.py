@@ -1,0 +1,56 @@
+"""Finds the libraries that a function imports, so that a chunk imports them once.
+
+The user's own modules are not among them. They run in each call, because they may draw random numbers, print or open
+files.
+"""
+
+from __future__ import annotations
+
+import _ast
+import os
+import sys
+
+_PREPARES_IMPORTS = ("environ", "putenv", "sys.path", "sys.modules", "meta_path", "monkey")
+"""Code with these words may decide how a library is imported."""
+_ACTS = ("this", "antigravity", "__main__", "__hello__")
+
+
+def imported_by(source: str) -> list[str]:
+    """The names of modules, also from inside functions and the user's modules. Some may not exist."""
+    sources, names, libraries = [source], {}, []
+    for text in sources:
+        for name in _imports(text):
+            if name in names or name.partition(".")[0] in _ACTS:
+                continue
+            names[name] = True
+            if not _own_paths(name.partition(".")[0]):
+                libraries.append(name)
+            for path in filter(os.path.isfile, _own_paths(name)):
+                with open(path, errors="replace") as file:
+                    sources.append(file.read())
+    if any(word in text for text in sources for word in _PREPARES_IMPORTS):
+        return []
+    return libraries
+
+
+def _own_paths(name: str) -> list[str]:
+    folders = [folder for folder in sys.path if not folder.startswith(("/usr/", "/tmp/."))]
+    paths = [f"{folder}/{name.replace('.', '/')}{end}" for folder in folders for end in ("", ".py", "/__init__.py")]
+    return [path for path in paths if sys.modules[os.name].access(path, os.F_OK)]  # the starter records os.access
+
+
+def _imports(source: str) -> list[str]:
+    try:
+        return _imports_below(compile(source, "", "exec", _ast.PyCF_ONLY_AST)) if "import" in source else []
+    except (SyntaxError, ValueError):
+        return []
+
+
+def _imports_below(node: object) -> list[str]:
+    if isinstance(node, _ast.Import):
+        return [alias.name for alias in node.names]
+    if isinstance(node, _ast.ImportFrom) and node.module and not node.level:
+        return [node.module, *(f"{node.module}.{alias.name}" for alias in node.names)]
+    # An import in a handler stands in for one that has failed.
+    children = [child for field in ("body", "orelse", "finalbody", "cases") for child in getattr(node, field, ())]
+    return [name for child in children for name in _imports_below(child)]
