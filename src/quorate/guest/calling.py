@@ -81,6 +81,10 @@ class SentFunction:
 def main() -> None:
     function = SentFunction()
     given = sys.stdin.buffer.read()
+    if given[:1] == b"C" and sys.platform == "wasi":  # chunks.COPIES
+        from . import restored_calls
+
+        restored_calls.run(function)
     if given[:1] == b"S":  # chunks.SHARED; a single call does not pay for that import
         from .shared_calls import run
 
