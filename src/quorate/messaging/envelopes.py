@@ -164,7 +164,7 @@ class EnvelopeCodec(EvidenceVerifier):
     def _requesters_keys(self, said: Sequence[_Said]) -> Iterator[Plain]:
         """A provider knows the keys of members and their users. Those of other requesters travel with their briefs."""
         for signer in dict.fromkeys(one.value.job.signer for one in said if isinstance(one.value, Brief)):
-            if signer not in self.directory.known_to_all and signer in self.directory:
+            if not self.directory.is_known_to_all(signer) and signer in self.directory:
                 yield Plain(noun=_KEYS, body=encode(self.directory[signer]))
 
     def open(self, sender: NodeId, message: bytes) -> OpenedEnvelope:

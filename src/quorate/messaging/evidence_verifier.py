@@ -31,8 +31,9 @@ class Directory(Mapping[NodeId, KeyBundle]):
         self, pinned: Iterable[KeyBundle], fetch: Callable[[NodeId], KeyBundle | None] = lambda signer: None
     ) -> None:
         self._pinned = {node_id(bundle): bundle for bundle in pinned}
-        self.known_to_all = set(self._pinned)
-        """Members and their users. A node that orders the ledger also holds the keys of other accounts."""
+        self._known_to_all = set(self._pinned)
+        self.admitted: Mapping[NodeId, KeyBundle] = {}
+        """The first keys of those who joined after the genesis. Keys from `hold` come before them."""
         self._fetch = fetch
         self._met = FIFOCache[NodeId, KeyBundle](BUNDLES_MAX)
         self._accounts: dict[NodeId, NodeId] = {}
@@ -46,7 +47,7 @@ class Directory(Mapping[NodeId, KeyBundle]):
     def replace(self, account: NodeId, former: KeyBundle, bundle: KeyBundle) -> None:
         """Every node hears of a replacement, so these keys need not travel with briefs."""
         self.hold(account, bundle)
-        self.known_to_all.add(account)
+        self._known_to_all.add(account)
         self._accounts |= {node_id(former): account, node_id(bundle): account}
 
     def account_of(self, bundle: KeyBundle) -> NodeId:
@@ -67,25 +68,28 @@ class Directory(Mapping[NodeId, KeyBundle]):
         ledger named keeps the keys it has."""
         check_bundle(bundle)
         key = node_id(bundle)
-        if key not in self._pinned:
+        if not self.is_pinned(key):
             self._met.setdefault(key, bundle)
         return key
 
     def is_pinned(self, key: NodeId) -> bool:
-        return key in self._pinned
+        return key in self._pinned or key in self.admitted
+
+    def is_known_to_all(self, key: NodeId) -> bool:
+        """Members and their users are. A node that orders the ledger also holds the keys of other accounts."""
+        return key in self._known_to_all or key in self.admitted
 
     def __getitem__(self, key: NodeId) -> KeyBundle:
-        bundle = self._pinned.get(key) or self._met.get(key) or self._fetch(key)
+        bundle = self._pinned.get(key) or self._met.get(key) or self.admitted.get(key) or self._fetch(key)
         if bundle is None:
             raise KeyError(key)
         return bundle
 
     def __iter__(self) -> Iterator[NodeId]:
-        yield from self._pinned
-        yield from self._met
+        return iter(dict.fromkeys((*self._pinned, *self.admitted, *self._met)))
 
     def __len__(self) -> int:
-        return len(self._pinned) + len(self._met)
+        return sum(1 for _ in self)
 
 
 class EvidenceVerifier:

@@ -8,7 +8,9 @@ An upgrade of the protocol is such a change too, and so is what the governors pr
 from __future__ import annotations
 
 import logging
+import sys
 from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from typing import NamedTuple, get_args
 
 from quorate.crypto.checkpoints import ValidatorHistory
@@ -24,6 +26,7 @@ from quorate.model.network_membership import ID_DIGITS_MIN, AskMembers, Joined, 
 from quorate.model.protocols import require_spoken
 from quorate.model.units import NodeId
 from quorate.model.upgrade import Upgraded
+from quorate.node.admitted_keys import AdmittedKeys
 from quorate.node.loop_turn import Turn
 from quorate.node.rows import own_row
 from quorate.ports import Store
@@ -67,6 +70,8 @@ class Membership:
         self._own = envelope_codec.identity.node_id
         self._members = {member.account: member for member in _founders(genesis)}
         self._parting: frozenset[NodeId] = frozenset()
+        self._keys = envelope_codec.directory.admitted = AdmittedKeys(partial(_saved_admission, store))
+        self._ids: frozenset[NodeId] | None = None
         self.known = 0
         self.replaced: dict[NodeId, tuple[KeysReplaced, ...]] = {}
         self.on_replaced: list[Callable[[KeysReplaced], None]] = []
@@ -80,7 +85,13 @@ class Membership:
         for _, row in store.scan(CHANGE):
             self._take(own_row(lambda row=row: _change_in(row)), Turn())  # type: ignore[misc]
         require_spoken(self.protocol)
-        self.ids = self._present()
+
+    @property
+    def ids(self) -> frozenset[NodeId]:
+        """The same object until the next change. It is made on demand, because a newcomer takes thousands of them."""
+        if self._ids is None:
+            self._ids = self._present()
+        return self._ids
 
     @property
     def protocol(self) -> int:
@@ -127,11 +138,13 @@ class Membership:
 
     def follow(self, event: bytes, turn: Turn) -> MemberChange:
         """Takes the next change. The caller knows that it is the ledger's."""
-        change, known, ids = _change_in(event), self.known, self.ids
-        turn.undoing.append(lambda: vars(self).update(known=known, ids=ids))
+        change, known, ids = _change_in(event), self.known, self._ids
+        turn.undoing.append(lambda: vars(self).update(known=known, _ids=ids))
         turn.save(CHANGE, change.number.to_bytes(8, "big"), event)
+        if isinstance(change, Joined):
+            self._keys.hold_until_saved(change, turn)
         self._take(change, turn)
-        self.ids = self._present()
+        self._ids = None
         if isinstance(change, Upgraded):
             log.info("protocol %d is in force from block %d on", change.protocol, change.height)
             for listener in self.on_upgraded:
@@ -149,17 +162,17 @@ class Membership:
     def keep_hearing(self, parting: frozenset[NodeId]) -> None:
         """Keeps these former members among `ids`, in place of those of the last call."""
         self._parting = parting
-        self.ids = self._present()
+        self._ids = None
 
     def hear_validators(self, validators: frozenset[NodeId]) -> None:
         """Counts these among `ids` before their admission is known, because only they can tell of it."""
         self._validators = validators
-        self.ids = self._present()
+        self._ids = None
 
     def hear_governors(self, governors: frozenset[NodeId]) -> None:
         """The same for the governors that a desk has named. They bring the handovers if the founder is gone."""
         self.heard_governors = governors
-        self.ids = self._present()
+        self._ids = None
 
     def _take(self, change: MemberChange, turn: Turn) -> None:
         if isinstance(change, KeysReplaced):
@@ -193,11 +206,11 @@ class Membership:
         if isinstance(change, Removed):
             member = self._members[key]._replace(removed_ms=change.time_ms)
         else:
-            for bundle in filter(None, (change.bundle, change.user)):
-                self._envelope_codec.directory.hold(node_id(bundle), bundle)
-                self._envelope_codec.directory.known_to_all.add(node_id(bundle))
-            words = change.role, change.name, change.operator, change.neighbourhood
-            member = KnownMember(key, *words, change.time_ms, user=node_id(change.user) if change.user else None)
+            user = node_id.__wrapped__(change.user) if change.user else None  # its cache would keep the keys
+            for account in filter(None, (key, user)):
+                self._keys.add(account, change.number, turn)
+            words = sys.intern(change.role), change.name, sys.intern(change.operator), sys.intern(change.neighbourhood)
+            member = KnownMember(key, *words, change.time_ms, user=user)
         turn.put(self._members, key, member)
 
     def _present(self) -> frozenset[NodeId]:
@@ -229,6 +242,10 @@ def _founders(genesis: Genesis) -> Iterator[KnownMember]:
         yield KnownMember(node_id(bundle), "sequencer", "sequencer", "", "", genesis.created_ms)
     for one in genesis.accounts:
         yield KnownMember(node_id(one.bundle), one.role, one.name, one.operator, one.neighbourhood, genesis.created_ms)
+
+
+def _saved_admission(store: Store, number: int) -> Joined:
+    return own_row(lambda: decode(store.load(CHANGE, number.to_bytes(8, "big")) or b"", Joined))
 
 
 def _change_in(event: bytes) -> MemberChange:
