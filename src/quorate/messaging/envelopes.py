@@ -125,8 +125,8 @@ class EnvelopeCodec(EvidenceVerifier):
         inline_blobs: Mapping[NodeId, Sequence[bytes]] | None = None,
     ) -> list[tuple[NodeId, bytes]]:
         """The envelopes for all receivers. `signed` is the answer of `sign_evidence` for these messages. Messages that
-        were signed earlier need one more envelope for each of their stamps. Inline blobs are sent before the messages
-        that need them."""
+        were signed earlier need one more envelope for each of their stamps. Inline blobs go with the first messages
+        for their receiver, or before them if they are many."""
         spoken: dict[int, Plain] = {}
         covers: dict[tuple[NodeId, bytes], list[_Said]] = {}
         for peer, value, body, before in messages:
@@ -135,16 +135,17 @@ class EnvelopeCodec(EvidenceVerifier):
                 spoken[key] = Plain(noun=type_tag(value), body=body or encode(value))
             said = _Said(value, spoken.get(key), before or signed.get(key))
             covers.setdefault((peer, before.stamp if before else b""), []).append(said)
-        envelopes = []
+        envelopes, last_blobs = [], dict[NodeId, list[bytes]]()
         for peer in dict.fromkeys(peer for peer, _ in covers):
-            for blobs in _in_parts((inline_blobs or {}).get(peer, ()), len):
-                cover = Envelope(stamp=None, plain=(), leaves=(), stamps=(), parcels=tuple(blobs))
-                envelopes.append((peer, encode(cover)))
+            if inline_blobs and inline_blobs.get(peer):
+                *earlier, last_blobs[peer] = _in_parts(inline_blobs[peer], len)
+                envelopes += [(peer, self._envelope((), blobs)) for blobs in earlier]
         for (peer, _), messages_of_one_stamp in covers.items():
-            envelopes.extend((peer, self._envelope(part)) for part in _in_parts(messages_of_one_stamp, _Said.size))
+            for part in _in_parts(messages_of_one_stamp, _Said.size):
+                envelopes.append((peer, self._envelope(part, last_blobs.pop(peer, ()))))
         return envelopes
 
-    def _envelope(self, said: Sequence[_Said]) -> bytes:
+    def _envelope(self, said: Sequence[_Said], blobs: Sequence[bytes]) -> bytes:
         signed = [item.signed for item in said if item.signed is not None]
         leaves = tuple(
             Leaf(noun=item.noun, body=item.body, index=item.index, salt=item.salt, path=item.path) for item in signed
@@ -157,7 +158,7 @@ class EnvelopeCodec(EvidenceVerifier):
                 plain=plain,
                 leaves=leaves,
                 stamps=self.stamps.known_of(evidence),
-                parcels=(),
+                parcels=tuple(blobs),
             )
         )
 

@@ -50,9 +50,12 @@ class Pacing:
         began = self._now()
         for _ in steps:
             if self.gives_way and self._is_due(began):
-                for _ in range(ROUNDS_OF_A_READ):
-                    await asyncio.sleep(0)
+                await self.give_way()
                 began = self._now()
+
+    async def give_way(self) -> None:
+        for _ in range(ROUNDS_OF_A_READ if self.gives_way else 0):
+            await asyncio.sleep(0)
 
     def _is_due(self, began: Millis) -> bool:
         return self.is_watched and self._now() != began

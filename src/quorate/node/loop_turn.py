@@ -45,7 +45,8 @@ class Turn:
     start after the save. `signed` has functions that get the signed evidence, by the `id()` of its value. `due` has
     functions that return when a changed machine needs its next tick; they are called at the end of the turn. So are
     those in `ended`, which note in the expiry index that a machine has ended. `removed` has blobs that go before the
-    save. With `saves_side_rows`, the turn saves the node's `SideRows` even if it has no rows of its own.
+    save. With `saves_side_rows`, the turn saves the node's `SideRows` even if it has no rows of its own. `answers`
+    wake users who wait for the save, before the messages are signed.
 
     Each item of the inbox gets its own turn. If the item succeeds, `take` merges this turn into the turn of the loop.
     If it fails, `undo` restores the node's memory, and nothing of the item remains."""
@@ -59,6 +60,7 @@ class Turn:
         self.posts: list[PendingPost] = []
         self.signed: list[Callable[[dict[int, Signed]], None]] = []
         self.after: list[Callable[[], Awaitable[None] | None]] = []
+        self.answers: list[Callable[[], None]] = []
         self.blobs: list[bytes] = []
         self.failed: list[Callable[[QuorateError], None]] = []
         self.due: dict[TimerKey, Callable[[], Millis | None]] = {}
@@ -116,6 +118,7 @@ class Turn:
         self.posts += part.posts
         self.signed += part.signed
         self.after += part.after
+        self.answers += part.answers
         self.blobs += part.blobs
         self.failed += part.failed
         for own, others in (

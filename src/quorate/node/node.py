@@ -364,7 +364,7 @@ class Node:
         self.stamps.drop_unverified()
         await self.pacing.each(note_end() for note_end in turn.ended.values())
         self._retain(turn)
-        if turn.saves_side_rows or turn.later or turn.posts or turn.after:
+        if turn.saves_side_rows or turn.later or turn.posts or turn.after or turn.answers:
             self.spawn(self._finish(turn))
         else:
             self._idle_saves.release()
@@ -388,8 +388,12 @@ class Node:
             raise
         finally:
             self._idle_saves.release()
+        for answer in turn.answers:
+            answer()
         if turn.later or turn.posts:
             async with self._signing:  # or the messages of a later turn would overtake these
+                if turn.answers:
+                    await self.pacing.give_way()
                 own = (value for wish in turn.posts for value in signed_first(wish.post))
                 signed = await self._outbox.sign_evidence((*(message.value for message in turn.later), *own))
                 for listener in turn.signed:

@@ -174,3 +174,12 @@ def test_the_keys_that_the_ledger_names_are_not_undone_by_a_hello() -> None:
     with pytest.raises(BadSignature, match="does not verify"):
         box.open(ANN.node_id, envelope(ANN, ACK))
     assert len(box.open(ANN.node_id, envelope(new, ACK)).messages) == 1
+
+
+@pytest.mark.parametrize(("count", "messages"), [(0, [1]), (1, [1]), (40, [0, 0, 1])])
+def test_inline_blobs_arrive_no_later_than_their_messages(count: int, messages: list[int]) -> None:
+    blobs = [bytes([number]) * 30_000 for number in range(count)]
+    sealed = envelope_codec(ANN).seal([Outgoing(BEN.node_id, STARTED)], {}, {BEN.node_id: blobs})
+    opened = [envelope_codec(BEN, ANN).open(ANN.node_id, message) for _, message in sealed]
+    assert [len(one.messages) for one in opened] == messages
+    assert [blob for one in opened for blob in one.inline_blobs] == blobs

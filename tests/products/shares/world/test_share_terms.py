@@ -62,6 +62,7 @@ def delivers_after(world: World, name: str, seconds: float) -> None:
         await asyncio.sleep(seconds)
         await deliver(*given)
 
+    role.held.in_memory = lambda digest: None
     role._deliver_result = slowly
 
 

@@ -340,8 +340,11 @@ class Provider(Role):
     def _send(self, key: bytes, effect: Send, turn: Turn) -> None:
         value = effect.value
         if isinstance(value, Delivery):
-            self.node.spawn_contained(key, self._deliver_result(effect.to, value))
-            return
+            result, written = self.held.in_memory(value.result_digest), self.held.in_memory(value.log_digest)
+            if result is None or written is None:
+                self.node.spawn_contained(key, self._deliver_result(effect.to, value))
+                return
+            value = msgspec.structs.replace(value, result=result, log=written)
         if isinstance(value, Commit) and effect.after_save:
             turn.signed.append(lambda signed: self._own_commit(key, signed[id(value)]))
         turn.send(effect.to, value, after_save=effect.after_save)
@@ -356,7 +359,7 @@ class Provider(Role):
         self.node.put(keep)
 
     async def _deliver_result(self, to: NodeId, value: Delivery) -> None:
-        """Sends the delivery. It includes a small result; larger ones are fetched by their digest."""
+        """Sends a delivery from the disk. It includes a small result; larger ones are fetched by their digest."""
         parts = {}
         for field, digest in (("result", value.result_digest), ("log", value.log_digest)):
             data = await self.held.get(digest)

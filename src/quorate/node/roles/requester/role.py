@@ -284,7 +284,8 @@ class Requester(Role):
             turn.put(self.by_agreement, state.agreement_id, state.job_id)
         self.blob_access.changed(state, turn)
         self.event_recorder.changed(state, turn)
-        turn.after.append(partial(self.waiting.changed, state))
+        # A result need not wait for the two signatures of its settlement.
+        (turn.answers if state.stage == "settling" else turn.after).append(partial(self.waiting.changed, state))
 
     def _carry_out(self, key: bytes, effects: tuple[Effect, ...], turn: Turn) -> None:
         job_id, kept = JobId(key), {EMPTY_BLOB}
