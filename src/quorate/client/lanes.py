@@ -35,7 +35,8 @@ class ScriptLane(NamedTuple):
 
 
 class ScriptLanes(NamedTuple):
-    """`forced_by` names the option that allows only native. `packing` is what the draft holds now."""
+    """`forced_by` names the option that allows only native. `packing` is what the draft holds now. A script that only
+    `gains_from_native` gets it where nothing has to be installed or given up."""
 
     native: ScriptLane
     webassembly: ScriptLane
@@ -43,6 +44,7 @@ class ScriptLanes(NamedTuple):
     prefers_native: bool
     forced_by: str = ""
     is_anonymous: bool = False
+    gains_from_native: bool = False
     has_named_clock: bool = False
     packing: Packing = Packing(())
     is_chosen: bool = False

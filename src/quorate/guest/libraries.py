@@ -13,10 +13,12 @@ import sys
 _PREPARES_IMPORTS = ("environ", "putenv", "sys.path", "sys.modules", "meta_path", "monkey")
 """Code with these words may decide how a library is imported."""
 _ACTS = ("this", "antigravity", "__main__", "__hello__")
+_HAVE_VALUES = {"collections", "dataclasses", "datetime", "decimal", "enum", "fractions", "pathlib", "typing", "uuid"}
 
 
-def imported_by(source: str) -> list[str]:
-    """The names of modules, also from inside functions and the user's modules. Some may not exist."""
+def imported_by(source: str, needs: tuple[str, ...] = ()) -> list[str]:
+    """The names of modules, also from inside functions and the user's modules. Some may not exist. `needs` are the
+    libraries of the arguments."""
     sources, names, libraries = [source], {}, []
     for text in sources:
         for name in _imports(text):
@@ -29,7 +31,15 @@ def imported_by(source: str) -> list[str]:
                 with open(path, errors="replace") as file:
                     sources.append(file.read())
     if any(word in text for text in sources for word in _PREPARES_IMPORTS):
-        return []
+        libraries = [name for name in libraries if name.partition(".")[0] in _HAVE_VALUES]
+    else:
+        libraries += needs
+    tops = {name.partition(".")[0] for name in libraries}
+    if "numpy" in tops and any("random" in text for text in sources):  # numpy imports it at its first use
+        libraries.append("numpy.random")
+    converters = [f"{name}_values" for name in ("numpy", "pandas") if name in tops or "pandas" in tops]
+    if converters or tops & _HAVE_VALUES:
+        libraries += [f"{__package__}.{name}" for name in ("composed", "own_values", *converters)]
     return libraries
 
 

@@ -10,7 +10,7 @@ from quorate.errors import MalformedBytes
 from quorate.guest.chunks import ENDS
 from quorate.guest.values import unpack
 from quorate.model.trap import RunStatus
-from quorate.model.workspace import RunFile
+from quorate.model.workspace import RunFile, path_fault
 
 _STATUSES = frozenset(RunStatus)
 
@@ -33,16 +33,20 @@ def runs_of_chunk(chunk: Element, log: bytes, calls: int) -> list[CallRun]:
         ends = None
     if type(ends) is not list or not 1 <= len(ends) <= calls or not all(map(_is_end, ends)):
         raise MalformedBytes("it is no list of calls", field="result", fix="the receipt shows who agreed on it")
-    runs = [
-        CallRun(element_of(place, status, code, output, [RunFile(*file) for file in sorted(files.items())]), logged)
-        for place, (status, code, output, logged, files) in enumerate(ends)
-    ]
+    runs = [_run_of(place, *end) for place, end in enumerate(ends)]
     # Calls that share an interpreter also share their files and their record.
     last, logged = next((run for run in reversed(runs) if run.element.ok), runs[-1])
     files = {path: content for path, content in chunk.files.items() if path != ENDS} | last.files
     last = replace(last, written=last.written + chunk.written, files=files, record=last.record + chunk.record)
     runs[last.place] = CallRun(last, logged + log)
     return runs
+
+
+def _run_of(place: int, status: str, code: int, output: bytes, log: bytes, files: dict[str, bytes]) -> CallRun:
+    kept = [RunFile(path, files[path]) for path in sorted(files) if not path_fault(path)]
+    if len(kept) < len(files):
+        log += b"left out of the result: %d names that a result cannot have\n" % (len(files) - len(kept))
+    return CallRun(element_of(place, status, code, output, kept), log)
 
 
 def _is_end(end: object) -> bool:

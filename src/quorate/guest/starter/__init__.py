@@ -72,7 +72,7 @@ def _prepare(settings: "dict[str, Any]") -> None:
         if name in settings["parts"]:
             part(name).begin(settings["parts"][name])
     if IS_NATIVE:
-        part("native").fork(settings["patterns"])
+        part("native").fork(settings["patterns"], settings["main"])
         os.register_at_fork(after_in_child=lambda: globals().update(is_worker=True))
     else:
         os.remove(f"{PACKAGES}/start.py")
@@ -85,7 +85,9 @@ def _run(settings: "dict[str, Any]") -> None:
         for name in settings["mentioned"]:
             if name in sys.modules:  # the runtime has imported it beforehand
                 adapt(name)
-        if settings["main"]:
+        if f"{__name__}.chunk" in sys.modules:
+            part("chunk_template").serve(settings["needs"])
+        elif settings["main"]:
             __import__(settings["main"][0], fromlist=["main"]).main(*settings["main"][1:])
         else:
             run_file(settings["script"])

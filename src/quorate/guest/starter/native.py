@@ -11,6 +11,7 @@ import time
 from . import FOLDER, JOURNAL, PACKAGES, finish, note, part
 
 USER_BASE = "/tmp/.python"
+STARTER = f"{USER_BASE}/lib/python{sys.version_info.major}.{sys.version_info.minor}/site-packages/usercustomize.py"
 VARIABLES = {
     "PYTHONUSERBASE": USER_BASE,
     "NUMBA_CACHE_DIR": "/tmp/.numba",
@@ -25,14 +26,15 @@ so the shell records each program that it lacks."""
 ORPHANS_WAIT_STEPS, STEP_S = 1000, 0.005
 
 
-def fork(patterns: "list[str]") -> None:
+def fork(patterns: "list[str]", main: "tuple[str, ...]") -> None:
     """Returns in the child. `patterns` are the texts with wildcards in the user's code."""
     _follow_into_other_pythons()
     os.close(os.open(JOURNAL, os.O_CREAT))
     part("lookups")  # both need it, so it is compiled once
     # A script may signal its whole group.
     mask = _signal.pthread_sigmask(_signal.SIG_BLOCK, _signal.valid_signals())
-    child = os.fork()
+    is_chunk = main == ("quorate.calling",) and os.pread(0, 1, 0) == b"C"  # chunks.COPIES
+    child = part("chunk").fork(patterns) if is_chunk else os.fork()
     if not child:
         _signal.pthread_sigmask(_signal.SIG_SETMASK, mask)
         sys.audit("job.script")  # the shim gives this process the main clock
@@ -40,17 +42,20 @@ def fork(patterns: "list[str]") -> None:
     code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
     if code == 0:
         _wait_for_orphans()
+    bring_back(patterns)
+    os._exit(code if code >= 0 else 128 - code)
+
+
+def bring_back(patterns: "list[str]") -> None:
     _unlock()
     part("journal").replay(patterns)
     finish()
-    os._exit(code if code >= 0 else 128 - code)
 
 
 def _follow_into_other_pythons() -> None:
     """Each Python that the script starts imports `usercustomize`, which is the starter."""
-    folder = f"{USER_BASE}/lib/python{sys.version_info.major}.{sys.version_info.minor}/site-packages"
-    os.makedirs(folder)
-    os.rename(f"{PACKAGES}/start.py", f"{folder}/usercustomize.py")
+    os.makedirs(os.path.dirname(STARTER))
+    os.rename(f"{PACKAGES}/start.py", STARTER)
     for name, value in VARIABLES.items():
         os.environ.setdefault(name, value)
 
@@ -64,7 +69,7 @@ def _unlock() -> None:
                 os.chmod(entry, 0o700)
 
 
-def _processes() -> "set[str]":
+def processes() -> "set[str]":
     """Those of the job that have not ended."""
     return {name for name in os.listdir("/proc") if name.isdigit() and os.path.exists(f"/proc/{name}/exe")}
 
@@ -72,7 +77,7 @@ def _processes() -> "set[str]":
 def _wait_for_orphans() -> None:
     """On the user's machine, a process that the script has not waited for would go on."""
     for _ in range(ORPHANS_WAIT_STEPS):
-        if _processes() <= {"1", os.readlink("/proc/self")}:
+        if processes() <= {"1", os.readlink("/proc/self")}:
             return
         time.sleep(STEP_S)
     note("orphans")

@@ -40,6 +40,7 @@ _IN_BOTH = (
 )
 _NATIVE = (
     *("native", "native_zone", "data_links", "static_findings", "journal", "programs", "root_names"),
+    *("chunk", "chunk_template", "saved_files"),
     *("for_cv2", "for_multiprocessing_connection", "for_webbrowser"),
 )
 """All other modules imitate what WebAssembly lacks."""
@@ -78,6 +79,7 @@ def starter_file(
         "script": start.script,
         "folders": start.folders,
         "main": start.main,
+        "needs": start.needs,
         "parts": {**parts, "lookups": None},
         "adapted": adapted,
         "mentioned": [name for name in adapted if _is_mentioned(name, texts)],

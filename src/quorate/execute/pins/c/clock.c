@@ -46,7 +46,7 @@ struct timespec from_ns(int64_t ns) {
     return (struct timespec){ns / SECOND, ns % SECOND};
 }
 
-static int64_t real_ns(clockid_t clock) {
+int64_t real_ns(clockid_t clock) {
     struct timespec now = {0};
     KERNEL(clock_gettime, clock, &now);
     return to_ns(&now);

@@ -3,8 +3,6 @@
 
 #include <link.h>
 
-#define WEAK EXPORT __attribute__((weak))
-typedef struct object object;
 WEAK void *PyThreadState_GetUnchecked(void);
 WEAK object *PyEval_GetGlobals(void);
 WEAK object *PyDict_GetItemString(object *, const char *);
@@ -67,6 +65,8 @@ const char *running_module(void) {
 static int audit(const char *event, object *arguments, void *unused) {
     if (*event == 'j' && !strcmp(event, "job.script")) /* the starter has forked, and only waits */
         is_main_process = true;
+    if (*event == 'j' && !strcmp(event, "job.calls"))
+        return add_call_functions(arguments);
     object *hook = starts_with_any(event, FILE_EVENTS) && Py_IsInitialized() ? PySys_GetObject("_job_audit") : NULL;
     if (!hook)
         return 0;

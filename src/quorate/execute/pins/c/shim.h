@@ -92,6 +92,7 @@ extern bool is_main_process;
 extern PER_THREAD bool is_side_thread;
 int64_t to_ns(const struct timespec *time);
 struct timespec from_ns(int64_t ns);
+int64_t real_ns(clockid_t clock);
 int64_t tick(int64_t step_ns);
 int read_clock(clockid_t clock, struct timespec *time, void *caller);
 clockid_t clock_near(const struct timespec *deadline);
@@ -102,7 +103,10 @@ void end_wait(const struct wait *wait, int error);
 /* waits.c */
 long futex(long word, int operation, long value, const struct timespec *timeout, long other, long mask, void *caller);
 
-/* python.c */
+/* python.c and calls.c */
+#define WEAK EXPORT __attribute__((weak))
+typedef struct object object;
+int add_call_functions(object *arguments);
 bool is_interpreter(void *caller);
 bool is_library(void *caller);
 bool is_standard_module(void *caller);
@@ -117,5 +121,6 @@ int open_file(int folder, const char *path, int flags, mode_t mode, void *caller
 int pinned_statx(int folder, const char *path, int flags, unsigned mask, struct statx *status);
 uint64_t inode_number(dev_t device, ino_t inode, bool is_wanted);
 void note_written(int file);
+int64_t written_ns(const struct stat *real);
 void record(char kind, int folder, const char *path, void *caller);
 long record_if_missing(long result, int folder, const char *path, void *caller);

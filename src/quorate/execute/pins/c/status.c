@@ -43,6 +43,11 @@ void note_written(int file) {
         inode->written_ns = tick(MICROSECOND);
 }
 
+int64_t written_ns(const struct stat *real) {
+    struct inode *inode = find_inode(identity_of(real->st_dev, real->st_ino), true);
+    return inode ? inode->written_ns : 0;
+}
+
 static struct timespec own_time(struct timespec stored, struct timespec otherwise) {
     return stored.tv_sec > SHIFT_S / 2 ? (struct timespec){stored.tv_sec - SHIFT_S, stored.tv_nsec} : otherwise;
 }

@@ -1,0 +1,125 @@
+"""The template of a native chunk imports the libraries, and forks for each call. It never sees the chunk."""
+
+import atexit
+import gc
+import os
+import posix
+import sys
+
+from . import FOLDER
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
+ORDERS, REPORTS, OUTPUT, LOG, CALL, ANSWER = DESCRIPTORS = range(58, 64)
+"""Four pipes and two files, which the template shares with `chunk`."""
+_KNOWN = {
+    *sys.stdlib_module_names,
+    "quorate",
+    "numpy",
+    "pandas",
+    "scipy",
+    "sklearn",
+    "joblib",
+    "matplotlib",
+    "PIL",
+    "pyarrow",
+}
+"""These work after a fork, and their random numbers come from `_GENERATORS`."""
+_GENERATORS = ("random", "numpy.random")
+shim: "Any" = type(sys)("shim")
+sys.audit("job.calls", shim)  # see calls.c
+libraries: "list[str] | None" = None
+"""What an earlier template has found fit to import."""
+
+
+def put(descriptor: int, content: bytes) -> None:
+    if os.pwrite(descriptor, len(content).to_bytes(8) + content, 0) != 8 + len(content):
+        raise OSError(28, "No space left on device")
+
+
+def get(descriptor: int) -> bytes:
+    return os.pread(descriptor, int.from_bytes(os.pread(descriptor, 8, 0)), 8)
+
+
+def serve(needs: "tuple[str, ...]") -> None:
+    """`needs` are the libraries of the arguments."""
+    calling = __import__("quorate.calling").calling
+    function = calling.SentFunction()
+    named = __import__("quorate.libraries").libraries.imported_by(function.source, needs)
+    _import_all(named if libraries is None else libraries)
+    generators = [sys.modules[name] for name in _GENERATORS if name in sys.modules]
+    _flush()
+    shim.rewind()
+    for target, source in enumerate((os.open(os.devnull, os.O_RDONLY), OUTPUT, LOG)):
+        os.dup2(source, target)
+        os.close(source)
+    gc.freeze()  # a collection would copy every page
+    shim.serve(ORDERS, REPORTS, os.fsencode(FOLDER))
+    given = get(CALL)
+    os.close(CALL)
+    for generator in generators:
+        generator.seed()
+    path, content = function.call(given)
+    try:
+        put(ANSWER, b"%s\0%s" % (path.encode(), content))
+        os.close(ANSWER)
+    except OSError:  # the function has closed all descriptors
+        calling.save(path, content)
+    _leave(int(path == calling.RAISED))
+
+
+def _import_all(names: "list[str]") -> None:
+    """A library that draws random numbers, starts a thread or keeps a file open must be imported by each call. Then
+    this template ends, and leaves a better list for the next."""
+    for place, name in enumerate(names):
+        top, before = name.partition(".")[0], set(sys.modules)
+        shim.rewind()
+        traces = _traces()
+        shim.rewind()
+        is_whole = _import(name) or before == set(sys.modules)
+        if top in _KNOWN or (is_whole and traces == _traces()):
+            continue
+        before.update(names[:place])
+        known = [new for new in sys.modules if new not in before and new.partition(".")[0] in _KNOWN]
+        rest = [other for other in names[place:] if known or other.partition(".")[0] != top]
+        put(ANSWER, " ".join([*names[:place], *known, *rest]).encode())
+        posix._exit(0)
+
+
+def _import(name: str) -> bool:
+    parent, _, last = name.rpartition(".")
+    try:
+        if not hasattr(sys.modules.get(parent), last):
+            __import__(name)
+    except Exception:  # the call meets it again
+        return False
+    return True
+
+
+def _traces() -> "list[object]":
+    traces: list[object] = [posix.urandom(16), os.listdir("/proc/self/task"), os.listdir("/proc/self/fd")]
+    if "random" in sys.modules:
+        traces.append(sys.modules["random"].getstate())
+    if "numpy.random" in sys.modules:
+        _, key, position, *_ = sys.modules["numpy.random"].get_state()
+        traces.append((key.tobytes(), position))
+    return traces
+
+
+def _flush() -> None:
+    for stream in (sys.stdout, sys.stderr, sys.__stdout__, sys.__stderr__):
+        if stream and not getattr(stream, "closed", False):
+            stream.flush()
+
+
+def _leave(code: int) -> None:
+    """Ends as Python does. It takes its objects apart only if a file is open, because that takes milliseconds."""
+    if "threading" in sys.modules:
+        sys.modules["threading"]._shutdown()
+    atexit._run_exitfuncs()
+    _flush()
+    shim.leave(code)
+    gc.unfreeze()
+    sys.exit(code)
