@@ -7,6 +7,7 @@ result. Everybody else checks what can be checked without keys. Other code asks 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from functools import lru_cache
 from types import MappingProxyType
 from typing import Literal, NamedTuple, Protocol
 
@@ -37,6 +38,12 @@ OpenLive = Callable[[Digest, NodeId, bytes], bytes]
 """Opens what a member of an agreement has sent during its run. Raises BadSeal."""
 
 
+@lru_cache(maxsize=4)
+def _own_job(body: bytes) -> Job:
+    """Opening one result asks for its job five times."""
+    return decode(body, Job)
+
+
 class JobKeys(NamedTuple):
     """The secrets of one private job. `body` is the job as it was signed. `input_secret` is the content key and the
     salt; it is empty for somebody who was only granted the result."""
@@ -59,7 +66,7 @@ class JobKeys(NamedTuple):
 
     @property
     def job(self) -> Job:
-        return decode(self.body, Job)
+        return _own_job(self.body)
 
     @property
     def secret(self) -> InputSecret:
