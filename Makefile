@@ -1,7 +1,7 @@
 # Every target prepares .venv by itself; nothing but python3 (3.11 to 3.14) and make is needed.
 # ARGS="..." is handed on: make test ARGS="-k receipt", make demo ARGS="--json"
 .POSIX:
-.PHONY: help setup demo test test-slow check bench sim vectors docs guests shim proofs prover lock clean
+.PHONY: help setup demo test test-slow check bench sim vectors docs guests shim proofs prover accelerator lock clean
 
 PYTHON_IN_VENV = .venv/bin/python
 
@@ -19,6 +19,7 @@ help:
 	@echo 'make shim     rebuild the programs in C that run inside a jail; ARGS=--check only compares'
 	@echo 'make proofs   rebuild the proof system stark.wasm (needs rustup); ARGS=--check only compares'
 	@echo 'make prover   build a native prover that makes the same proofs faster (needs rustup)'
+	@echo 'make accelerator  build a library that signs and verifies faster (needs Rust)'
 	@echo 'make lock     resolve the dependencies again'
 	@echo 'make clean    remove caches and build output; .venv stays'
 
@@ -79,6 +80,10 @@ proofs:
 prover:
 	@sh scripts/setup base
 	@$(PYTHON_IN_VENV) scripts/proofs.py --native
+
+accelerator:
+	@sh scripts/setup base
+	@$(PYTHON_IN_VENV) scripts/accelerator.py $(ARGS)
 
 lock:
 	@sh scripts/setup base

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import compileall
 import contextlib
+import shutil
 import sys
 import sysconfig
 import venv
@@ -12,6 +13,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from _measure import ROOT, run
+
+from quorate.crypto import accelerator
 
 _OTHER = next((word.removeprefix("--beside=") for word in sys.argv if word.startswith("--beside=")), "")
 COMMIT = _OTHER or "1ac817fe"
@@ -55,4 +58,6 @@ def _interpreter(source: Path, folder: Path) -> Path:
     venv.create(folder, symlinks=True)
     (packages,) = folder.glob("lib/python*/site-packages")
     (packages / "quorate.pth").write_text(f"{source}\n{sysconfig.get_path('purelib')}\n")
+    if accelerator.is_on():
+        shutil.copy(accelerator.FILE, folder / "bin")
     return folder / "bin" / "python"

@@ -20,13 +20,16 @@ from _measure import (
 from _network import Network
 from _release import COMMIT, RELEASE, Installation, side_by_side
 
+from quorate.crypto import accelerator
+
 CLIENT = ROOT / "bench" / "_sealed_client.py"
 ROUNDS = sized(5)
 BATCH = sized(100, 5)
 ALONE = sized(10)
 METHOD = (
     f"Sealed no-op jobs on which three providers vote. Medians of {ROUNDS} alternating rounds, each with {ALONE} jobs "
-    f"alone and a batch of {BATCH}. CPU time and commits are those of all processes. The release is commit {COMMIT}."
+    f"alone and a batch of {BATCH}. CPU time and commits are those of all processes. The release is commit {COMMIT}. "
+    f"The accelerator is {'on' if accelerator.is_on() else 'off'}."
 )
 
 

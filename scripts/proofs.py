@@ -33,9 +33,7 @@ NOTE_TABLE = TABLES.with_name("note-table.txt")
 SOUNDNESS_BITS_MIN = 100
 WASM_TARGET = "wasm32-unknown-unknown"
 WASM_FLAGS = ("-Ctarget-feature=+simd128",)
-_CRATES_HEAD = (
-    "# Every crate of the proof system: name, version, SHA-256. `make proofs ARGS=--relock` writes this list.\n"
-)
+_OWN_CRATES = ("quorate-proofs", "quorate-accelerator")
 _STEERING = ("RUSTFLAGS", "RUSTC", "RUSTUP_TOOLCHAIN", "CARGO_PROFILE_", "CARGO_BUILD_RUST", "CARGO_INCREMENTAL")
 """Variables that begin like this would change the bytes."""
 
@@ -53,10 +51,10 @@ def sources_digest(crate: Path = CRATE) -> str:
     return digest("proof system sources", " ".join(WASM_FLAGS).encode(), *parts).hex()
 
 
-def _output(*command: str, **variables: str) -> str:
+def output_of(*command: str, crate: Path = CRATE, **variables: str) -> str:
     environment = {name: value for name, value in os.environ.items() if not name.startswith(_STEERING)} | variables
     try:
-        done = subprocess.run(command, cwd=CRATE, env=environment, stdout=subprocess.PIPE, text=True, check=False)
+        done = subprocess.run(command, cwd=crate, env=environment, stdout=subprocess.PIPE, text=True, check=False)
     except FileNotFoundError:
         raise BuildRefused(f"{command[0]} is missing; fix: install rustup") from None
     if done.returncode:
@@ -64,14 +62,14 @@ def _output(*command: str, **variables: str) -> str:
     return done.stdout
 
 
-def _metadata(*options: str) -> Any:
-    return json.loads(_output("cargo", "metadata", "--quiet", "--format-version=1", *options))
+def _metadata(*options: str, crate: Path = CRATE) -> Any:
+    return json.loads(output_of("cargo", "metadata", "--quiet", "--format-version=1", *options, crate=crate))
 
 
 def _compiler() -> dict[str, str]:
     """What rustc says about itself. The Rust of a distribution ignores rust-toolchain.toml."""
     wanted = tomllib.loads((CRATE / "rust-toolchain.toml").read_text())["toolchain"]["channel"]
-    said = dict(line.split(": ", 1) for line in _output("rustc", "-vV").splitlines()[1:])
+    said = dict(line.split(": ", 1) for line in output_of("rustc", "-vV").splitlines()[1:])
     if said["release"] != wanted:
         raise BuildRefused(f"this is Rust {said['release']}, not {wanted}; fix: put rustup's cargo first on PATH")
     return said
@@ -85,36 +83,36 @@ def lock_text(listed: list[str], source: str) -> str:
 
 def crates_in(lock: str) -> list[str]:
     """The lines of `crates.txt` for a lock file."""
-    packages = (one for one in tomllib.loads(lock)["package"] if one["name"] != "quorate-proofs")
+    packages = (one for one in tomllib.loads(lock)["package"] if one["name"] not in _OWN_CRATES)
     return sorted(f"{one['name']} {one['version']} {one.get('checksum', 'unchecked')}" for one in packages)
 
 
-def require_listed(chosen: list[str], listed: list[str]) -> None:
+def require_listed(chosen: list[str], listed: list[str], crate: Path = CRATE) -> None:
     if differing := sorted({" ".join(line.split()[:2]) for line in set(chosen) ^ set(listed)}):
-        fix = "if that is meant, make proofs ARGS=--relock"
-        raise BuildRefused(f"Cargo's choice and proofs/crates.txt differ in {', '.join(differing)}; fix: {fix}")
+        fix = f"if that is meant, make {crate.name} ARGS=--relock"
+        raise BuildRefused(f"Cargo's choice and {crate.name}/crates.txt differ in {', '.join(differing)}; fix: {fix}")
 
 
-def _lock(*, relock: bool) -> None:
-    crates, lock = CRATE / "crates.txt", CRATE / "Cargo.lock"
-    listed = [line for line in crates.read_text().splitlines() if not line.startswith("#")]
-    lock.write_text(lock_text(listed, _metadata("--no-deps")["packages"][0]["dependencies"][0]["source"]))
-    _metadata("--all-features")
+def write_lock(crate: Path, *, relock: bool) -> None:
+    crates, lock = crate / "crates.txt", crate / "Cargo.lock"
+    head, *listed = crates.read_text().splitlines()
+    lock.write_text(lock_text(listed, _metadata("--no-deps", crate=crate)["packages"][0]["dependencies"][0]["source"]))
+    output_of("cargo", "tree", "--quiet", "--all-features", crate=crate)  # completes the lock
     if relock:
-        crates.write_text(_CRATES_HEAD + "".join(f"{line}\n" for line in crates_in(lock.read_text())))
+        crates.write_text("".join(f"{line}\n" for line in (head, *crates_in(lock.read_text()))))
     else:
-        require_listed(crates_in(lock.read_text()), listed)
+        require_listed(crates_in(lock.read_text()), listed, crate)
 
 
 def _build(target: str, flags: tuple[str, ...], *what: str) -> Path:
     """Returns the folder of the product. Panics name source files, so each folder outside `proofs/` gets a name."""
     metadata = _metadata("--locked", "--all-features")
     folders = {str(Path(one["manifest_path"]).parents[1]): "crates" for one in metadata["packages"] if one["source"]}
-    library = Path(_output("rustc", "--print=sysroot").strip(), "lib", "rustlib", "src", "rust")
+    library = Path(output_of("rustc", "--print=sysroot").strip(), "lib", "rustlib", "src", "rust")
     folders[str(library)] = f"/rustc/{_compiler()['commit-hash']}"
     flags += tuple(f"--remap-path-prefix={folder}={name}" for folder, name in folders.items())
     command = ("cargo", "rustc", "--locked", "--profile=shipped", f"--target={target}", *what)
-    _output(*command, CARGO_ENCODED_RUSTFLAGS="\x1f".join(flags), QUORATE_SOURCES=sources_digest())
+    output_of(*command, CARGO_ENCODED_RUSTFLAGS="\x1f".join(flags), QUORATE_SOURCES=sources_digest())
     return Path(metadata["target_directory"], target, "shipped")
 
 
@@ -180,7 +178,7 @@ def main() -> int:
     options = parser.parse_args()
     try:
         _compiler()
-        _lock(relock=options.relock)
+        write_lock(CRATE, relock=options.relock)
         print(_native_prover() if options.native else _shipped_file(check=options.check))
     except BuildRefused as refusal:
         print(f"proofs: {refusal}", file=sys.stderr)

@@ -154,6 +154,7 @@ def examine() -> dict[str, Any]:
         "native": native_facts(),
         "models": models,
         "libsodium": libsodium_facts(),
+        "accelerator": accelerator_facts(),
         "cometbft": cometbft_facts(),
         "gpu": GPU,
         "enclave_hardware": NO_ENCLAVE,
@@ -232,6 +233,15 @@ def libsodium_facts() -> dict[str, str]:
     return {"state": "real", "detail": "loaded; private jobs and validators need it"}
 
 
+def accelerator_facts() -> dict[str, str]:
+    from quorate.crypto import accelerator
+
+    if accelerator.is_on():
+        return {"state": "real", "detail": "loaded; signs and verifies faster"}
+    why = "its file does not load" if accelerator.FILE.exists() else "optional, for speed"
+    return {"state": "absent", "detail": f"{why}; make accelerator builds it"}
+
+
 def cometbft_facts() -> dict[str, str]:
     from quorate.node.deployment.validator_keys import engine_for
 
@@ -260,6 +270,7 @@ def _print_machine(found: dict[str, Any]) -> None:
         ("Python", "real", f"{found['python']}, {'tested' if found['python_tested'] else 'untested'}"),
         ("WebAssembly engine", engine["state"], f"wasmtime {engine['detail']}"),
         ("libsodium", found["libsodium"]["state"], found["libsodium"]["detail"]),
+        ("accelerator", found["accelerator"]["state"], found["accelerator"]["detail"]),
         ("CometBFT", found["cometbft"]["state"], found["cometbft"]["detail"]),
         ("containers", found["containers"]["state"], found["containers"]["detail"]),
         ("native scripts", found["native"]["state"], found["native"]["detail"]),

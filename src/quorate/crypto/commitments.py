@@ -19,6 +19,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from quorate.crypto import accelerator
 from quorate.crypto.digests import digest
 from quorate.crypto.ristretto import (
     Point,
@@ -30,6 +31,7 @@ from quorate.crypto.ristretto import (
     hash_to_scalar,
     scalar,
     scalar_add,
+    subtract,
     times,
 )
 from quorate.errors import BadCommitment, InvalidField
@@ -57,7 +59,16 @@ class InputCommitment:
 
 def commit(opening: InputOpening) -> Point:
     """vG + rH."""
-    return add(base_times(opening.value), times(opening.blinding, H))
+    value, blinding = opening.value, opening.blinding
+    return accelerator.commit(value, blinding) or add(base_times(value), times(blinding, H))
+
+
+def commit_minus(value: Scalar, blinding: Scalar, factor: Scalar, point: Point) -> Point:
+    """vG + rH - cP for a checked point. Its time depends on the arguments, so they must be public."""
+    if fast := accelerator.commit_minus(value, blinding, factor, point):
+        return fast
+    committed = commit(InputOpening(value, blinding)) if any(blinding) else base_times(value)
+    return subtract(committed, times(factor, point))
 
 
 def check(point: bytes, opening: InputOpening, name: str = "commitment") -> None:

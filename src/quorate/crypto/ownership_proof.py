@@ -14,20 +14,18 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from quorate.crypto.commitments import H, InputOpening, commit
+from quorate.crypto.commitments import InputOpening, commit, commit_minus
 from quorate.crypto.digests import KEY_BYTES, remembered_digest
 from quorate.crypto.ristretto import (
     SCALAR_BYTES,
     Scalar,
-    add,
     base_times,
     check_point,
     check_scalar,
     hash_to_scalar,
+    scalar,
     scalar_add,
     scalar_times,
-    subtract,
-    times,
 )
 from quorate.crypto.signing import RandomBytes
 from quorate.errors import BadCommitment, BadSignature, InvalidField
@@ -78,7 +76,7 @@ def prove(statement: OwnershipStatement, opening: InputOpening, key: OwnershipKe
         hash_to_scalar("ownership nonce", name, entropy, *secrets, *statement)
         for name in (b"value", b"blinding", b"owner")
     ]
-    masked = add(base_times(nonces[0]), times(nonces[1], H)), base_times(nonces[2])
+    masked = commit(InputOpening(nonces[0], nonces[1])), base_times(nonces[2])
     challenge = _challenge(statement, *masked)
     responses = [
         scalar_add(nonce, scalar_times(challenge, secret)) for nonce, secret in zip(nonces, secrets, strict=True)
@@ -98,9 +96,8 @@ def verify(statement: OwnershipStatement, proof: bytes) -> None:
         check_point(statement.owner, "ownership_key")
     except BadCommitment as fault:
         raise BadSignature(fault.message, field=fault.field, evidence=fault.evidence) from None
-    opened = add(base_times(value), times(blinding, H))
-    masked = subtract(opened, times(challenge, statement.commitment))
-    masked_owner = subtract(base_times(owner), times(challenge, statement.owner))
+    masked = commit_minus(value, blinding, challenge, statement.commitment)
+    masked_owner = commit_minus(owner, scalar(0), challenge, statement.owner)
     if _challenge(statement, masked, masked_owner) != challenge:
         raise BadSignature("does not verify for this job, input and owner", field=FIELD, evidence=proof)
 

@@ -21,6 +21,7 @@ from cryptography.hazmat.primitives.asymmetric import ed25519, mldsa
 from nacl.bindings import crypto_core_ed25519_is_valid_point, crypto_sign_open
 from nacl.exceptions import BadSignatureError
 
+from quorate.crypto import accelerator
 from quorate.crypto.digests import KEY_BYTES, digest, value_digest
 from quorate.errors import BadSignature, InvalidField, MalformedBytes, PolicyRefused
 from quorate.model.codec import Value, decode, encode, type_tag, type_tag_in
@@ -122,7 +123,7 @@ class Identity:
     """The private keys of one node or person. Its repr shows no secret. Only `to_bytes` returns these keys, for a file
     of mode 0600. `node_id` is the account, which is the digest of `bundle` unless its keys were replaced."""
 
-    __slots__ = ("_classical", "_quantum", "_seeds", "bundle", "node_id")
+    __slots__ = ("_classical", "_expanded", "_quantum", "_seeds", "bundle", "node_id")
 
     def __init__(
         self,
@@ -139,6 +140,7 @@ class Identity:
         self._seeds = (ed25519_seed, ml_dsa_seed)
         self._classical = ed25519.Ed25519PrivateKey.from_private_bytes(ed25519_seed) if ed25519_seed else None
         self._quantum = _ML_DSA[suite][1](ml_dsa_seed) if ml_dsa_seed else None
+        self._expanded: bytes | None = None
         self.bundle = KeyBundle(
             suite=suite,
             created_ms=created_ms,
@@ -210,8 +212,14 @@ class Identity:
     def sign(self, domain: str, network: bytes, signed: Digest) -> bytes:
         """The signature over `signed` as a `domain` of `network`: the Ed25519 part, then the ML-DSA part."""
         statement = _statement(domain, network, self.bundle.suite, self.node_id, signed)
-        parts = (key.sign(statement) for key in (self._classical, self._quantum) if key is not None)
-        return b"".join(parts)
+        return (self._classical.sign(statement) if self._classical else b"") + self._quantum_part(statement)
+
+    def _quantum_part(self, statement: bytes) -> bytes:
+        if self._quantum is None:
+            return b""
+        if self._expanded is None and isinstance(self._quantum, mldsa.MLDSA65PrivateKey):
+            self._expanded = accelerator.signing_key(self._seeds[1])
+        return (self._expanded and accelerator.sign(self._expanded, statement)) or self._quantum.sign(statement)
 
     def sign_short(self, domain: str, network: bytes, signed: Digest) -> bytes:
         """Only the Ed25519 part, if the suite has one. It is for what rests on Ed25519 anyway, and has domains of its
@@ -246,7 +254,7 @@ def verify(signer: NodeId, bundle: KeyBundle, domain: str, network: bytes, signe
     try:
         if classical_size:
             crypto_sign_open(signature[:classical_size] + statement, bundle.ed25519)
-        if quantum is not None:
+        if quantum is not None and not accelerator.accepts(bundle.ml_dsa, signature[classical_size:], statement):
             quantum.verify(signature[classical_size:], statement)
     except (BadSignatureError, InvalidSignature):
         raise BadSignature("does not verify", field="signature", evidence=statement + signature) from None
