@@ -124,7 +124,8 @@ async def test_this_machine_makes_the_published_image_and_accepts_no_other(shelf
 def test_damaged_machine_code_is_never_used_and_ends_the_offer(shelf: RuntimeStore) -> None:
     known = copy_runtime("python-small", shelf)
     least = known.runtime.memory_bytes_min
-    assert (shelf.capabilities(least), shelf.capabilities(least - 1)) == ((known.capability,), ())
+    offered = tuple(one.capability for one in known.variants)
+    assert (shelf.capabilities(least), shelf.capabilities(least - 1)) == (offered, ())
     for path in list(shelf.folder.rglob("*.artefact")):
         data = path.read_bytes()
         path.unlink()

@@ -23,7 +23,7 @@ KINDS = {
 
 def runs(capabilities: Iterable[str]) -> list[str]:
     """Each name once, however many editions and profiles an offer lists."""
-    runtimes = {edition.capability: edition.name for one in published() for edition in one.editions}
+    runtimes = {edition.capability: edition.name for one in published() for edition in one.variants}
     return sorted({runtimes.get(word) or _kind_name(word) for word in capabilities}, key=str.casefold)
 
 

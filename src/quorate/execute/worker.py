@@ -165,7 +165,7 @@ class Worker:
         program = self._engine.map(files[CODE])
         if known := runtime_of(digest):
             program = self._engine.as_runtime(program)
-            self._runtimes[digest] = MappedRuntime(self._engine, known.runtime, files)
+            self._runtimes[digest] = MappedRuntime(self._engine, known, files)
         self._programs[digest] = program
 
     def _runner(self, task: Task) -> WasmtimeEngine | MappedRuntime:

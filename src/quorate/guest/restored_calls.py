@@ -2,31 +2,61 @@
 
 from __future__ import annotations
 
+import os
 import sys
 
-from .calling import RAISED, SentFunction, save
+from .calling import RAISED, SentFunction
 from .libraries import imported_by
+
+PIECE_BYTES = 16_384
 
 
 def run(function: SentFunction) -> None:
     if "_for_each_call" not in vars(sys):
         sys.exit("quorate: this runtime runs no chunks; fix: send each call by itself")
-    libraries = imported_by(function.source)
-    # Without these, each call would compile what packs its values.
-    packers = ["composed", "own_values"] if libraries or "numpy" in sys.modules else []
-    packers += [f"{name}_values" for name in ("numpy", "pandas") if name in sys.modules]
-    for name in (*libraries, *(f"{__package__}.{packer}" for packer in packers)):
+    for name in imported_by(function.source, tuple(name for name in ("numpy", "pandas") if name in sys.modules)):
         try:  # noqa: SIM105  contextlib is slow to import
             __import__(name)
         except BaseException:
             pass  # a call that needs it fails by itself
     generators = [sys.modules[name] for name in ("random", "numpy.random") if name in sys.modules]
+    results: list[tuple[str, bytes]] = []
+    _leave_sooner(results)
 
     def call() -> int:
         for generator in generators:
             generator.seed()
-        path, content = function.call(sys.stdin.buffer.read())
-        save(path, content)
-        return int(path == RAISED)
+        results.append(function.call(_given()))
+        return int(results[0][0] == RAISED)
 
     vars(sys)["_for_each_call"](call)
+
+
+def _given() -> bytes:
+    """A file object would call the host five times."""
+    first = os.read(0, PIECE_BYTES)
+    return first + sys.stdin.buffer.read() if len(first) == PIECE_BYTES else first
+
+
+def _leave_sooner(results: list[tuple[str, bytes]]) -> None:
+    """The starter's search for new files takes longer than a small call. So a call that has written nothing only moves
+    its files back. For that, the result is saved last."""
+    folder, lookups = (sys.modules["_starter"].part(name) for name in ("working_folder", "lookups"))
+    home, leave, events = folder.FOLDER, folder.leave, dict(lookups.EVENTS)
+    lookups.EVENTS.clear()  # or the record would say that the function has listed these folders
+    names = os.listdir(home)
+    is_plain = home != "/" and not folder.linked and not {*names} & {*os.listdir("/"), *folder.RESERVED}
+    tops = filter(lambda top: sys.modules[os.name].access(top, os.F_OK), folder.tops)
+    is_plain = is_plain and all(path.startswith(f"{home}/") for top in tops for path in folder.below(top))
+    lookups.EVENTS.update(events)
+
+    def sooner() -> list[str]:
+        is_untouched = is_plain and vars(sys)["_is_untouched"]() and (not names or os.path.isdir(home))
+        for name in os.listdir(home) if is_untouched and names else ():
+            os.rename(f"{home}/{name}", f"/{name}")
+        left: list[str] = [] if is_untouched else leave()
+        for path, content in results:
+            os.write(os.open(f"/{path}", os.O_WRONLY | os.O_CREAT | os.O_TRUNC), content)  # the host takes all at once
+        return left
+
+    folder.leave = sooner

@@ -19,8 +19,11 @@ from msgspec.structs import replace
 
 from quorate.errors import InvalidField
 from quorate.execute.engine import COMMAND, WASM_PAGE_BYTES, RunEnd, Task
-from quorate.execute.runtimes.published import FONTS, IMAGE, LIBRARY, PRELUDE_ENTRY, SCRIPT_ENTRY
+from quorate.execute.runtimes.chunk_format import chunk_in
+from quorate.execute.runtimes.chunk_run import ChunkRun
+from quorate.execute.runtimes.published import FONTS, IMAGE, LIBRARY, PRELUDE_ENTRY, SCRIPT_ENTRY, PublishedRuntime
 from quorate.execute.wasm.machine_code import MAC_BYTES
+from quorate.execute.wasm.memory_reset import MemorySnapshot
 from quorate.execute.wasm.wasi.file_content import HeldContent
 from quorate.execute.wasm.wasi.meter import GuestStopped
 from quorate.execute.wasm.wasi.session import WasiSession
@@ -40,8 +43,10 @@ _ZIP_HEADER = struct.Struct("<26xHH")
 class MappedRuntime:
     """Runs tasks as the engine does. `files` are the verified descriptors of the runtime."""
 
-    def __init__(self, engine: WasmtimeEngine, runtime: Runtime, files: Mapping[str, int]) -> None:
-        self._engine, self._runtime = engine, runtime
+    def __init__(self, engine: WasmtimeEngine, known: PublishedRuntime, files: Mapping[str, int]) -> None:
+        self._engine = engine
+        runtime = self._runtime = known.runtime
+        self._pages = MemorySnapshot(engine.memory) if known.runs_chunks else None
         self._image = files.get(IMAGE, -1)
         self._image_bytes = len(_mapped(self._image)) if IMAGE in files else 0
         self._entry = PRELUDE_ENTRY if runtime.prelude and IMAGE not in files else SCRIPT_ENTRY
@@ -52,6 +57,13 @@ class MappedRuntime:
         runs only its prelude, and the output is the compressed image."""
         if task.entry != self._entry or task.profile != COMMAND or dependencies:
             raise InvalidField("a runtime runs only scripts", field="entry", limit=self._entry)
+        if self._pages is None or (chunk := chunk_in(task.stdin)) is None:
+            return self._run(program, task, world)
+        return ChunkRun(task, chunk, self._pages, partial(self._judged, task)).run(
+            lambda one, attach: self._run(program, one, GuestWorld(world.mounts, attach=attach))
+        )
+
+    def _run(self, program: CompiledProgram, task: Task, world: GuestWorld) -> RunEnd:
         world = world._replace(mounts=(lambda meter: self._contents, *world.mounts))
         call = f"start({[task.workspace.name, *task.args]!a}, {task.workspace.environment!a})"
         source = f"exec({self._runtime.starter + call!a}, {{}})"
@@ -64,7 +76,9 @@ class MappedRuntime:
             world = world._replace(enter=partial(self._from_image, source), has_image=True)
         else:
             task = replace(task, workspace=workspace, entry="_start", args=("-c", source))
-        ended = self._engine.run_admitted(program, task, world)
+        return self._judged(task, self._engine.run_admitted(program, task, world))
+
+    def _judged(self, task: Task, ended: RunEnd) -> RunEnd:
         if self._engine.memory.refused and ended.exit_code == 1 and b"MemoryError" in ended.log[-1024:]:
             return replace(ended, status=RunStatus.MEMORY_LIMIT, exit_code=0, files=())
         if ended.status is RunStatus.OUT_OF_BOUNDS:

@@ -40,7 +40,7 @@ class PinnedWheel(NamedTuple):
 class PublishedRuntime(NamedTuple):
     """A job names `program`, whose bytes are `description`. A script can import the top-level `modules`. `packages` has
     the version of each package by its normalised name. `earlier` has what earlier releases called by this name, the
-    newest first."""
+    newest first. `for_chunks` is the same runtime as another program, which also `runs_chunks` of calls."""
 
     runtime: Runtime
     description: bytes
@@ -52,11 +52,18 @@ class PublishedRuntime(NamedTuple):
     compile_bytes: int
     compile_time: str
     earlier: tuple[PublishedRuntime, ...] = ()
+    for_chunks: PublishedRuntime | None = None
+    runs_chunks: bool = False
 
     @property
     def editions(self) -> tuple[PublishedRuntime, ...]:
         """This one and the earlier ones. Providers offer each, so that they have one in common with older nodes."""
         return (self, *self.earlier)
+
+    @property
+    def variants(self) -> tuple[PublishedRuntime, ...]:
+        """All programs that a provider with this runtime offers."""
+        return (*self.editions, *(one.for_chunks for one in self.editions if one.for_chunks))
 
     @property
     def name(self) -> str:
@@ -93,10 +100,17 @@ def runtime_named(name: str) -> PublishedRuntime:
 
 def runtime_of(digest: bytes) -> PublishedRuntime | None:
     """The runtime that is the program with this digest, in any edition."""
-    return next((one for known in published() for one in known.editions if one.program.digest == digest), None)
+    return next((one for known in published() for one in known.variants if one.program.digest == digest), None)
 
 
-def _read(name: str, row: dict[str, Any]) -> PublishedRuntime:
+def for_chunks(digest: bytes) -> PublishedRuntime | None:
+    """The program that runs chunks in the runtime with this digest. Providers of earlier releases do not offer it."""
+    known = runtime_of(digest)
+    return known if known is None or known.runs_chunks else known.for_chunks
+
+
+def _read(name: str, row: dict[str, Any], runs_chunks: bool = False) -> PublishedRuntime:
+    starters = (row["starter"], row["chunk_starter"]) if runs_chunks else (row["starter"],)
     digests = {key: Digest(bytes.fromhex(row[key])) for key in ("module", "library", "image") if key in row}
     runtime = Runtime(
         name=name,
@@ -106,7 +120,7 @@ def _read(name: str, row: dict[str, Any]) -> PublishedRuntime:
         environment=tuple(row["environment"].split()),
         prelude=row.get("prelude", ""),
         image=digests.get("image"),
-        starter=TABLE.with_name(row["starter"]).read_text("utf-8"),
+        starter="".join(TABLE.with_name(file).read_text("utf-8") for file in starters),
         memory_bytes_min=row["memory_mib_min"] * MIB,
     )
     description = encode(runtime)
@@ -130,4 +144,6 @@ def _read(name: str, row: dict[str, Any]) -> PublishedRuntime:
         wheel=PinnedWheel(**row["wheel"]),
         compile_bytes=row["compile_mib"] * MIB,
         compile_time=row["compile_time"],
+        for_chunks=None if runs_chunks else _read(name, row, runs_chunks=True),
+        runs_chunks=runs_chunks,
     )

@@ -93,7 +93,7 @@ class RuntimeStore:
 
     def capabilities(self, memory_bytes: int) -> tuple[str, ...]:
         """The words for an offer of a provider whose guests may have this much memory."""
-        editions = (one for known in published() for one in known.editions)
+        editions = (one for known in published() for one in known.variants)
         fitting = (known for known in editions if known.runtime.memory_bytes_min <= memory_bytes)
         return tuple(known.capability for known in fitting if self.has(known))
 

@@ -133,6 +133,15 @@ class LinearMemories:
         address, flags = self.own.address, _MAP_PRIVATE | _MAP_FIXED | _MAP_NORESERVE
         return bool(_mmap(address, self.own.size, _PROT_READ_WRITE, flags, descriptor, 0) == address)
 
+    def shrink(self, size: int) -> bool:
+        """Drops the end of the program's own memory. The engine must then ask for the size again."""
+        assert self.own is not None
+        end, flags = self.own.address + size, _MAP_PRIVATE | _MAP_FIXED | _MAP_ANONYMOUS | _MAP_NORESERVE
+        dropped = self.own.size - size
+        self.own.size = size
+        self.held_bytes -= dropped
+        return bool(_mmap(end, dropped, _PROT_NONE, flags, -1, 0) == end)
+
     def region(self, handle: int) -> Region:
         return self._regions[handle]
 

@@ -124,17 +124,19 @@ class CompiledProgram(NamedTuple):
 Libraries: TypeAlias = Mapping[Digest, CompiledProgram]
 """Compiled dependencies by the digests of their modules."""
 NO_LIBRARIES: Libraries = MappingProxyType({})
+Attach: TypeAlias = Callable[[wasmtime.Store, wasmtime.Instance, WasiSession], None]
 
 
 class GuestWorld(NamedTuple):
     """What a command gets beside its task. `enter` takes the place of the call of its entry, and returns the exit
-    code. If the command `has_image`, `enter` covers its memory with that."""
+    code. If the command `has_image`, `enter` covers its memory with that. `attach` runs before either."""
 
     mounts: Sequence[Mount] = ()
     listener: GuestListener | None = None
     enter: Callable[[wasmtime.Store, wasmtime.Instance, WasiSession], int] | None = None
     taker: SaveTaker | None = None
     has_image: bool = False
+    attach: Attach | None = None
 
 
 PLAIN_WORLD = GuestWorld()
@@ -368,6 +370,8 @@ class WasmtimeEngine:
         self._memory.will_be_covered = world.has_image
         try:
             instance, code = self._instantiate(store, program), 0
+            if world.attach is not None:
+                world.attach(store, instance, session)
             if world.enter is None:
                 call_export(store, instance, import_policy.entry_of(task), (), 0)
             else:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import heapq
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from quorate.execute.wasm.wasi.abi import APPEND, STDERR, STDIN, STDOUT, CallRefused, Errno, Right
 from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, Inode, StreamInode
@@ -61,6 +61,9 @@ class OpenFiles:
 
     def __len__(self) -> int:
         return len(self._open)
+
+    def __iter__(self) -> Iterator[OpenFile]:
+        return iter(self._open.values())
 
     def get(self, number: int, rights: int = 0) -> OpenFile:
         opened = self._open.get(number)

@@ -116,6 +116,8 @@ def fd_filestat_get(session: WasiSession, number: int, stat_at: int) -> None:
 
 
 def fd_filestat_set_size(session: WasiSession, number: int, size: int) -> None:
+    if session.on_signal and session.on_signal(session, size):
+        return
     session.descriptors.get(number).file(Right.SET_SIZE).resize(session.meter, size)
 
 

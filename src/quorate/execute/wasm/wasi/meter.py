@@ -65,13 +65,14 @@ class FuelMeter:
         self._memory = memory
         self._files_bytes = 0
         self.fuel_left = task.limits.fuel + FUEL_RESERVE
+        self._fuel_given = self.fuel_left
         self.slept_ns = 0
         self._has_clock = "clock" in task.given
         self.started_ns = min(task.started_ms * 1_000_000, U64_MAX) if self._has_clock else FIXED_DATE_NS
 
     @property
     def fuel_used(self) -> int:
-        return self._limits.fuel + FUEL_RESERVE - self.fuel_left
+        return self._fuel_given - self.fuel_left
 
     @property
     def worked_ns(self) -> int:
@@ -81,6 +82,11 @@ class FuelMeter:
     def civil_ns(self) -> int:
         """The date. It stands still for a guest without a clock, which could otherwise read it from a file."""
         return min(self.started_ns + self.worked_ns + self.slept_ns, U64_MAX) if self._has_clock else FIXED_DATE_NS
+
+    def allow(self, fuel: int) -> None:
+        """From now on the guest may use just so much more. Its clocks do not move."""
+        self._fuel_given = self.fuel_used + fuel + FUEL_RESERVE
+        self.fuel_left = fuel + FUEL_RESERVE
 
     def pay(self, fuel: int) -> None:
         self.fuel_left -= fuel

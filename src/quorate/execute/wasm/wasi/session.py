@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from quorate.execute.engine import RunEnd, Task
 from quorate.execute.wasm.wasi.abi import CallRefused, Errno
@@ -24,6 +24,8 @@ class WasiSession:
     ending: RunEnd | None = None
     fault: BaseException | None = None
     taker: SaveTaker | None = None
+    on_signal: Callable[[WasiSession, int], bool] | None = None
+    """Gets each size that the guest gives to a file, and says whether that number was a signal to the host."""
     hint = ""
     seed = b""
     drawn_bytes = 0

@@ -40,6 +40,10 @@ class GuestStreams:
         self.output = bytearray()
         self.log = bytearray()
 
+    def feed(self, stdin: bytes) -> None:
+        """Replaces the input."""
+        self._stdin, self._read_bytes = stdin, 0
+
     def read(self, stream: int, size: int) -> bytes:
         data = self._stdin[self._read_bytes : self._read_bytes + size] if stream == STDIN else b""
         self._read_bytes += len(data)

@@ -22,6 +22,7 @@ from quorate.execute.runtimes.mapped import FONTS_FOLDER, fonts_path, library_of
 from quorate.execute.runtimes.published import IMAGE, runtime_of
 from quorate.execute.wasm import import_policy
 from quorate.execute.wasm.machine_code import CODE
+from quorate.execute.wasm.memory_reset import MemoryImage
 from quorate.execute.wasm.wasi.descriptors import OpenFiles
 from quorate.execute.wasm.wasi.file_content import HeldContent
 from quorate.execute.wasm.wasi.inodes import FolderInode
@@ -39,7 +40,6 @@ from quorate.model.web import HEADERS_BYTES_MAX, sentence
 from quorate.model.workspace import NO_WORKSPACE, Workspace
 from quorate.products.services.runtime import cgi
 from quorate.products.services.runtime.file_tree import AppTree, RequestTree
-from quorate.products.services.runtime.memory_reset import AppImage
 from quorate.products.services.runtime.messages import START_FUEL, TAKEOVER_FUEL, module_in
 from quorate.products.services.runtime.project_tree import ProjectTree
 from quorate.products.services.runtime.runner_interface import AppCall, AppEnd, AppState
@@ -87,7 +87,7 @@ class AppMachine(WasmtimeEngine):
         self._clean_bytes = 0
         """The memory of an instance that can be used again, or 0."""
         self._library: list[tuple[str, HeldContent]] = []
-        self._image = AppImage(files[IMAGE]) if IMAGE in files else None
+        self._image = MemoryImage(files[IMAGE]) if IMAGE in files else None
         if self._code is not None and (known := runtime_of(release.runtime or b"")):
             self._runtime = known.runtime
             self._code = self.as_runtime(self._code)
@@ -182,7 +182,7 @@ class AppMachine(WasmtimeEngine):
 
         return self._task(call, call.request.body, Workspace(self._release.entry, environment, (), ())), enter
 
-    def _python_request(self, call: AppCall, image: AppImage) -> tuple[Task, Callable[[], int]]:
+    def _python_request(self, call: AppCall, image: MemoryImage) -> tuple[Task, Callable[[], int]]:
         self.tidy()
         if not self._clean_bytes:
             self._new_python(image.size_bytes)

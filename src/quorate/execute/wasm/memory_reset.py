@@ -1,19 +1,30 @@
 """Makes the memory of a kept instance equal to its image again.
 
-Mapping the image anew does that, but then the next request has a page fault for each page that it uses. So the pages
-that requests have written are copied back instead, as long as they are few. The kernel says which they are. Source:
+Mapping the image anew does that, but then the next call has a page fault for each page that it uses. So the pages
+that calls have written are copied back instead, as long as they are few. The kernel says which they are. Source:
 Linux `Documentation/admin-guide/mm/pagemap.rst`.
 """
 
 from __future__ import annotations
 
+import mmap
 import os
 import re
 import resource
+from typing import TYPE_CHECKING
 
+from quorate.execute import linux_calls
 from quorate.execute.wasm.linear_memory import PAGE_BYTES, LinearMemories, file_view, view_at
 from quorate.execute.wasm.wasmtime_engine import HostFault
+from quorate.model.units import MIB
 
+if TYPE_CHECKING:
+    import wasmtime
+
+SNAPSHOT_BYTES_MAX = 256 * MIB
+"""The jail's limit of memory does not count the pages of a file, so the file has this size for good."""
+SNAPSHOT_FILES_BYTES_MAX = 32 * MIB
+"""A snapshot copies the files that the guest has written into the worker's own memory."""
 COPIED_PAGES_MAX = 2_048
 _ENTRY_BYTES = 8
 _PRESENT, _SWAPPED, _OF_A_FILE = 0x80, 0x40, 0x20
@@ -22,7 +33,7 @@ _IS_WRITTEN = bytes(bool(top & _SWAPPED or top & (_PRESENT | _OF_A_FILE) == _PRE
 _RUN = re.compile(b"\x01+")
 
 
-class AppImage:
+class MemoryImage:
     """The image in the file `descriptor`, which may be empty until its first use. Make it before the jail stands."""
 
     def __init__(self, descriptor: int) -> None:
@@ -63,8 +74,8 @@ class AppImage:
         assert memory.own is not None
         address, size = memory.own.address, memory.own.size
         written = self._written(address, size)
-        image = self._view = self._view or file_view(self._descriptor, size)
-        # Each request writes something. A kernel that shows nothing does not keep this table.
+        image = self._view = self._view or file_view(self._descriptor, self.size_bytes)
+        # Each call writes something. A kernel that shows nothing does not keep this table.
         if image is None or not 0 < written.count(1) <= COPIED_PAGES_MAX:
             return False
         if self._last != (address, written):  # a page that was written once stays so, and the set soon stops growing
@@ -82,3 +93,48 @@ class AppImage:
         except OSError:
             return b""
         return entries[_ENTRY_BYTES - 1 :: _ENTRY_BYTES].translate(_IS_WRITTEN) if len(entries) == wanted else b""
+
+
+class MemorySnapshot:
+    """An image that a worker takes of its running guest. Make it before the jail stands."""
+
+    def __init__(self, memory: LinearMemories) -> None:
+        self._memory = memory
+        descriptor = linux_calls.memfd_create("snapshot")
+        os.ftruncate(descriptor, SNAPSHOT_BYTES_MAX)
+        linux_calls.add_seals(descriptor, linux_calls.SEAL_SHRINK | linux_calls.SEAL_GROW | linux_calls.SEAL_SEAL)
+        self._file = mmap.mmap(descriptor, SNAPSHOT_BYTES_MAX)
+        self._image = MemoryImage(descriptor)
+        self._size = self._files_bytes = 0
+        self._was_refused = False
+
+    def take(self) -> bool:
+        """False if the guest holds too much."""
+        memory = self._memory
+        assert memory.own is not None
+        self._files_bytes = memory.held_bytes - memory.mapped_bytes
+        if memory.own.size > SNAPSHOT_BYTES_MAX or self._files_bytes > SNAPSHOT_FILES_BYTES_MAX:
+            return False
+        self._size = memory.own.size
+        self._was_refused = memory.refused
+        self._file[: self._size] = memory.own.view[: self._size]
+        self._file.madvise(mmap.MADV_DONTNEED)  # the file keeps the pages
+        self._image.cover(memory)
+        return True
+
+    def restore(self, store: wasmtime.Store, exported: wasmtime.Memory) -> None:
+        """Also undoes a growth. Raises HostFault."""
+        memory = self._memory
+        assert memory.own is not None
+        if memory.own.size > self._size:
+            # WebAssembly knows no shrinking, but after a growth by nothing the engine asks us for the size.
+            has_shrunk = memory.shrink(self._size)
+            exported.grow(store, 0)
+            if not has_shrunk or exported.data_len(store) != self._size:
+                raise HostFault("the memory cannot be set back")
+        self._image.restore(memory)
+        memory.held_bytes = memory.mapped_bytes + self._files_bytes
+        memory.refused = self._was_refused
+
+    def forget(self) -> None:
+        self._file.madvise(mmap.MADV_REMOVE)

@@ -1,0 +1,60 @@
+"""The host's side of the format in `guest/chunks.py`. Providers vote on these bytes, so they never change."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from quorate.execute.engine import RunEnd
+
+COPIES, ENDS = b"C", "ends.value"
+CALLS_MAX = 1 << 16
+HEAD_BYTES = 5
+
+
+class CallChunk(NamedTuple):
+    """The inputs of the calls, and the limits of each. With 0, only those of the whole run hold."""
+
+    calls: list[bytes]
+    output_bytes: int
+    fuel: int
+
+
+def chunk_in(stdin: bytes) -> CallChunk | None:
+    """None for any other input. The limit of time is not used: fuel ends a call, and a sleep takes no time."""
+    start = COPIES + _head(b"t", 4) + b"l"
+    at = len(start) + 4
+    count = int.from_bytes(stdin[len(start) : at])
+    if not stdin.startswith(start) or not 0 < count <= CALLS_MAX:
+        return None
+    fields = []
+    for letter in [b"b"] * count + [b"i"] * 3:
+        end = at + HEAD_BYTES + int.from_bytes(stdin[at + 1 : at + HEAD_BYTES])
+        if stdin[at : at + 1] != letter:
+            return None
+        fields.append(stdin[at + HEAD_BYTES : end])
+        at = end
+    limits = [int.from_bytes(field, signed=True) for field in fields[count:]]
+    if at != len(stdin) or not all(0 <= limit < 1 << 64 for limit in limits):
+        return None
+    return CallChunk(fields[:count], limits[0], limits[1])
+
+
+def packed_end(end: RunEnd) -> bytes:
+    code = end.exit_code.to_bytes(end.exit_code.bit_length() // 8 + 1)
+    parts = [_head(b"t", 5), _field(b"s", end.status.encode()), _field(b"i", code)]
+    parts += [_field(b"b", end.output), _field(b"b", end.log), _head(b"d", 2 * len(end.files))]
+    for file in end.files:
+        parts += [_field(b"s", file.path.encode()), _field(b"b", file.content)]
+    return b"".join(parts)
+
+
+def packed_list(items: list[bytes]) -> bytes:
+    return b"".join([_head(b"l", len(items)), *items])
+
+
+def _head(letter: bytes, count: int) -> bytes:
+    return letter + count.to_bytes(4)
+
+
+def _field(letter: bytes, data: bytes) -> bytes:
+    return _head(letter, len(data)) + data

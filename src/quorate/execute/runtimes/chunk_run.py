@@ -1,0 +1,137 @@
+"""Runs a chunk of calls, each from the memory and the files that the guest had after its imports.
+
+The guest speaks to the host by sizes that no file can have; see `chunk_starter.py.txt`. At its first REWIND
+the host takes a snapshot, and at each later one it restores that and hands out the next input. After a call that traps
+or exits, a new guest imports again. The guest never sees the chunk, so a call does not depend on its neighbours.
+
+A chunk pays for each import and each call. All of this decides votes: a change needs a new edition of the runtimes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+import blake3
+from msgspec.structs import replace
+
+from quorate.execute.engine import RunEnd, Task
+from quorate.execute.runtimes.chunk_format import COPIES, ENDS, HEAD_BYTES, CallChunk, packed_end, packed_list
+from quorate.execute.wasm.memory_reset import MemorySnapshot
+from quorate.execute.wasm.wasi.meter import GuestStopped
+from quorate.execute.wasm.wasi.session import WasiSession
+from quorate.execute.wasm.wasi.snapshot import SessionSnapshot
+from quorate.execute.wasm.wasmtime_engine import Attach
+from quorate.model.trap import FAILURES, RunStatus
+from quorate.model.workspace import RunFile
+
+if TYPE_CHECKING:
+    import wasmtime
+
+REWIND, UNTOUCHED, ENDED = (0x51C4 << 48 | signal << 8 for signal in range(3))
+"""UNTOUCHED succeeds if the call has made no name, and opened no file to write. ENDED comes with the exit code."""
+REWIND_FUEL = 2_000_000
+
+
+class ChunkRun:
+    """One element. `judged` names the cause of an end, as for a run of its own."""
+
+    def __init__(self, task: Task, chunk: CallChunk, pages: MemorySnapshot, judged: Callable[[RunEnd], RunEnd]) -> None:
+        self._task = task
+        self._chunk = chunk
+        self._pages = pages
+        self._judged = judged
+        room_bytes = task.limits.output_bytes - len(ENDS)
+        self._room_bytes = self._free_bytes = min(chunk.output_bytes or room_bytes, room_bytes) - HEAD_BYTES
+        self._ends: list[bytes] = []
+        self._is_over = False
+        self._fuel_left = task.limits.fuel
+        self._session: WasiSession | None = None
+        self._snapshot: SessionSnapshot | None = None
+        self._import_fuel = 0
+        """What the present guest had used at its first REWIND, and 0 before."""
+        self._call_fuel: int | None = None
+        """The budget of the call that runs now."""
+
+    def run(self, start: Callable[[Task, Attach], RunEnd]) -> RunEnd:
+        """`start` runs a new guest to its end."""
+        limits, memory_bytes = self._task.limits, 0
+        while not self._is_over:
+            ended = self._run_guest(start)
+            memory_bytes = max(memory_bytes, ended.guest_memory_bytes)
+            if ended.status in FAILURES or not self._ends:
+                return ended
+        used = limits.fuel - max(0, self._fuel_left)
+        if self._free_bytes < 0:
+            return RunEnd(RunStatus.OUTPUT_LIMIT, used)
+        files = (RunFile(ENDS, packed_list(self._ends)),)
+        return RunEnd(RunStatus.SUCCESS, used, guest_memory_bytes=memory_bytes, files=files)
+
+    def _run_guest(self, start: Callable[[Task, Attach], RunEnd]) -> RunEnd:
+        limits = replace(self._task.limits, fuel=self._fuel_left)
+        self._import_fuel = 0
+        try:
+            ended = start(replace(self._task, stdin=COPIES, limits=limits), self._attach)
+            is_exact = self._session is not None and self._session.ending is not None
+        finally:
+            self._session = self._snapshot = None
+            self._pages.forget()
+        if not self._import_fuel:
+            self._fuel_left -= ended.fuel_used
+            self._is_over = True
+        elif self._call_fuel is not None:  # a trap costs the whole budget, as in any run
+            self._keep(ended, ended.fuel_used - self._import_fuel if is_exact else self._call_fuel)
+        return ended
+
+    def _attach(self, store: wasmtime.Store, instance: wasmtime.Instance, session: WasiSession) -> None:
+        self._session = session
+        session.on_signal = partial(self._signalled, store, instance.exports(store)["memory"])
+
+    def _signalled(self, store: wasmtime.Store, exported: Any, session: WasiSession, number: int) -> bool:
+        if number == UNTOUCHED:
+            return not session.tree.changed
+        if self._call_fuel is not None and ENDED <= number <= ENDED + 255:
+            code = number - ENDED
+            ended = session.finish(RunEnd(RunStatus.NONZERO_EXIT if code else RunStatus.SUCCESS, 0, exit_code=code))
+            self._keep(self._judged(ended), session.meter.fuel_used - self._import_fuel + REWIND_FUEL)
+            if self._is_over or self._snapshot is None:
+                raise GuestStopped(RunStatus.SUCCESS)
+            session.meter.allow(REWIND_FUEL)  # the way to REWIND has been paid, and nothing more
+            return True
+        if number != REWIND or self._call_fuel is not None:
+            return False
+        if self._snapshot is not None:
+            self._pages.restore(store, exported)
+            self._snapshot.restore()
+            self._fuel_left -= self._snapshot.fuel
+        else:
+            self._import_fuel = session.meter.fuel_used
+            self._fuel_left -= self._import_fuel
+            if len(self._ends) + 1 < len(self._chunk.calls) and self._pages.take():
+                self._snapshot = SessionSnapshot(session)
+        self._begin_call(session)
+        return True
+
+    def _begin_call(self, session: WasiSession) -> None:
+        given = self._chunk.calls[len(self._ends)]
+        self._call_fuel = max(0, min(self._chunk.fuel or self._fuel_left, self._fuel_left))
+        session.meter.allow(self._call_fuel)
+        session.tree.changed = False
+        session.streams.feed(given)
+        session.seed = blake3.blake3(session.seed + given, derive_key_context="quorate call random v1").digest()
+
+    def _keep(self, ended: RunEnd, fuel: int) -> None:
+        """A call for which the ones before it have left too little fuel or room is dropped, and ends the chunk."""
+        is_starved = ended.status is RunStatus.OUT_OF_FUEL and not 0 < self._chunk.fuel == self._call_fuel
+        self._fuel_left -= fuel
+        self._call_fuel = None
+        packed = packed_end(ended)
+        if len(packed) > self._room_bytes:
+            packed = packed_end(RunEnd(RunStatus.OUTPUT_LIMIT, 0))
+        if self._ends and (is_starved or len(packed) > self._free_bytes):
+            self._is_over = True
+            return
+        self._ends.append(packed)
+        self._free_bytes -= len(packed)
+        self._is_over = len(self._ends) == len(self._chunk.calls) or self._fuel_left <= 0
