@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 import msgspec
 
@@ -30,9 +30,12 @@ from quorate.privacy.tier import JobKeys
 from quorate.privacy.tiers import tier_of
 
 if TYPE_CHECKING:
-    from quorate.client.client import Client
     from quorate.client.draft import Draft
     from quorate.client.drafting.job_copies import OriginalJob
+    from quorate.client.grants import GrantsClient
+    from quorate.client.sealing import Parties
+    from quorate.client.submitter import ClientParts
+    from quorate.model.views import JobView
 
 
 class PostView(msgspec.Struct, frozen=True):
@@ -57,10 +60,22 @@ class ThreadView(msgspec.Struct, frozen=True):
     colleagues: tuple[str, ...]
 
 
+class JobSender(Protocol):
+    """What a team needs of `Client`."""
+
+    parties: Parties
+    proposer: ClientParts
+
+    @property
+    def grants(self) -> GrantsClient: ...
+    async def submit(self, draft: Draft, key: str = "") -> str: ...
+    async def status(self, job: str) -> JobView: ...
+
+
 class TeamClient:
-    def __init__(self, client: Client) -> None:
+    def __init__(self, client: JobSender) -> None:
         self._client = client
-        self._api = client.api
+        self._api = client.proposer.api
         self._identity = client.proposer.draw_verifier.identity
         self._keys = client.proposer.submitter.keys
         self._draw = client.proposer.draw
