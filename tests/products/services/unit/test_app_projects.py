@@ -11,7 +11,7 @@ import pytest
 from packaging.specifiers import SpecifierSet
 from tests.support.wheels import wheel
 
-from quorate.client.drafting.python.packages import wheels
+from quorate.client.drafting.python.packages import collector, wheels
 from quorate.client.drafting.python.packages.importing_script import Importer
 from quorate.errors import UserError
 from quorate.hosting.merkle_dag import files_under, listing_of, read_file
@@ -223,3 +223,15 @@ def test_code_for_flask_2_gets_the_versions_that_run_it(call: str) -> None:
         wheel("flask_sqlalchemy", {"flask_sqlalchemy.py": version}, version=version)
     write({"app.py": f"import flask_sqlalchemy\n{call}\n" + APP})
     assert sent()[0][".packages/flask_sqlalchemy.py"] == b"3.0.5"
+
+
+def test_a_list_that_is_too_large_loses_its_unused_packages(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(collector, "INPUT_BYTES_MAX", 5000)
+    wheel("keys", {"keys.py": ""})
+    wheel("atlas", {"atlas.py": "#" * 6000})
+    write({"app.py": "import keys\n" + APP, "requirements.txt": "keys\natlas"})
+    files, notes = sent()
+    assert (".packages/keys.py" in files, "not found: atlas" in notes) == (True, True)
+    write({"app.py": "import atlas\n" + APP})
+    with pytest.raises(UserError, match=r"5,000 bytes; fix: use a smaller one$"):
+        packed(".")

@@ -24,6 +24,9 @@ from quorate.products.services.runtime.workers import JailedApps
 FLASK = """
 import asyncio, json, logging, os, random, secrets, socket, sqlite3, ssl, sys
 from pathlib import Path
+from distutils.version import LooseVersion, StrictVersion
+assert StrictVersion("2.10") == StrictVersion("2.10.0") > StrictVersion("2.9.1")
+assert LooseVersion("3.2") < LooseVersion("10")
 from flask import Flask, current_app, request
 app, key = Flask(__name__), secrets.token_hex()
 todos, count, page_cache = {"open": []}, 0, {}
@@ -281,7 +284,7 @@ async def test_a_start_that_fails_says_why_and_changes_nothing(flask: Service) -
         ("migration", "lambda: sqlite3.connect('a.db').execute('DELETE FROM t') and 0", "without a commit"),
         ("migration", "lambda: manual.execute('INSERT INTO t VALUES (1)') and 0", "without a commit"),
         ("migration", "7", "no plain function"),
-        ("on_import", "db.execute('ALTER TABLE t ADD b NOT NULL')", "app.py, line 13: OperationalError"),
+        ("on_import", "db.execute('ALTER TABLE t ADD b NOT NULL')", "app.py, line 16: OperationalError"),
     ):
         await flask.value(f"Path({file!r}).write_text({source!r})")
         state = flask.state

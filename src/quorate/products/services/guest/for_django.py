@@ -9,7 +9,6 @@ import sys
 import traceback
 from importlib import import_module
 from pathlib import Path
-from types import ModuleType
 from typing import Any
 
 from . import migration
@@ -25,7 +24,6 @@ _PASSWORD = "DJANGO_SUPERUSER_PASSWORD"
 
 def application(entry: str, settings: str = "") -> Any:
     """`entry` is module:name. A project without wsgi.py has only `settings`."""
-    _supply_distutils()
     django: Any = import_module("django")
     setup = django.setup
 
@@ -126,21 +124,6 @@ def _copy_of_context(context: Any) -> Any:
     twin = object.__new__(type(context))
     vars(twin).update(vars(context), dicts=list(context.dicts))
     return twin
-
-
-class _LooseVersion(tuple[int, ...]):
-    def __new__(cls, text: str) -> _LooseVersion:
-        return super().__new__(cls, map(int, re.findall(r"(?:^|\.)(\d+)", text)))
-
-    @property
-    def version(self) -> list[int]:
-        return list(self)
-
-
-def _supply_distutils() -> None:
-    """Django 3.2 imports one class of this module, which Python 3.12 has dropped."""
-    version = sys.modules.setdefault("distutils.version", ModuleType("distutils.version"))
-    vars(version).setdefault("LooseVersion", _LooseVersion)
 
 
 def _warm() -> None:

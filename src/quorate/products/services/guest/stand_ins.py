@@ -7,6 +7,7 @@ from __future__ import annotations
 import builtins
 import dis
 import os
+import re
 import socket
 import sys
 import threading
@@ -42,6 +43,23 @@ def install() -> None:
     for module, names in _NEVER_ASKED_FOR.items():
         vars(module).update({name: _member(module, name) for name in names.split()})
     os.environ.setdefault("LOGNAME", "app")
+    versions = sys.modules.setdefault("distutils.version", ModuleType("distutils.version"))
+    vars(versions).update(LooseVersion=_Version, StrictVersion=_strict_version)
+
+
+class _Version(tuple[int, ...]):
+    """Older libraries compare the numbers of releases with distutils, which Python 3.12 has dropped."""
+
+    def __new__(cls, text: str) -> _Version:
+        return super().__new__(cls, map(int, re.findall(r"(?:^|\.)(\d+)", text)))
+
+    @property
+    def version(self) -> list[int]:
+        return list(self)
+
+
+def _strict_version(text: str) -> _Version:
+    return _Version(f"{text}.0" if text.count(".") == 1 else text)
 
 
 def _address(host: str) -> str:
