@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 import time
 from collections.abc import Callable
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -94,7 +95,7 @@ def verify(
     ----------
     file
         What `quorate receipt`, `quorate service receipt`, `quorate proof make`
-        or `quorate case export` wrote, or a report.
+        or `quorate case export` wrote, or a report. Or a folder with receipts of jobs, such as those of a `map`.
     network_id
         The id of the network, 64 hexadecimal characters (default: the network under QUORATE_HOME, if there is one).
     log_key
@@ -171,11 +172,42 @@ def _print_answer(report: AnswerCheck, source: str) -> None:
         render.note("to authenticate it: quorate verify --network-id ID, with the id from someone you trust")
 
 
-def _verify_job(asked: VerifyRequest) -> int:
+def _job_report(asked: VerifyRequest) -> tuple[ReceiptCheck, str, dict[str, str]]:
+    """Also returns what pins the network, and the fields of the history."""
     asked.refuse_demands()
     pinned, source = _first_network(asked) or pinned_network(asked.network_id)
     report = _with_proof(check_data(asked.data, pinned), asked.data, pinned, asked.file, asked.demands.verifier)
     report, history = with_history(report, lambda: _claims(asked))
+    return report, source, history
+
+
+def _verify_folder(asked: VerifyRequest) -> int:
+    """The outcome is that of the worst receipt."""
+    given = [*asked.demands.given(), *(name for name, it in vars(asked.evidence).items() if it)]
+    refuse_options(given, "is for one file, not for a folder")
+    checked = {path.name: _job_report(replace(asked, file=path)) for path in sorted(asked.file.glob("*.json"))}
+    if not checked:
+        said, fix = f"{asked.file} is a directory without a .json file", "quorate receipt JOB writes one"
+        raise errors.UnreadableFile(said, field="receipt", fix=fix)
+    reports = [report for report, _, _ in checked.values()]
+    outcomes = [report.outcome for report in reports]
+    worst = max(outcomes, key=list(CODES).index)
+    if asked.output.json:
+        each = {name: {**one.to_dict(), "pinned_by": source, **more} for name, (one, source, more) in checked.items()}
+        render.say_json({"outcome": worst, "receipts": each})
+        return CODES[worst]
+    say_outcome(f"{worst.upper().replace('_', ', ')}: {outcomes.count(worst)} of {len(outcomes)} receipts", worst)
+    for name, (report, _, history) in checked.items():
+        render.say(render.printable(f"{name}  {report.line}"))
+        say_history(history)
+    say_trust(tuple(dict.fromkeys(sentence for report in reports for sentence in report.trust)))
+    for line in dict.fromkeys(line for report in reports for line in report.notes):
+        render.note(f"note: {line}")
+    return CODES[worst]
+
+
+def _verify_job(asked: VerifyRequest) -> int:
+    report, source, history = _job_report(asked)
     if asked.output.json:
         render.say_json({**report.to_dict(), "pinned_by": source, **history})
     else:
@@ -222,6 +254,7 @@ def _verify_proof(asked: VerifyRequest) -> int:
 
 
 FILE_KINDS: tuple[tuple[Callable[[VerifyRequest], bool], Callable[[VerifyRequest], int]], ...] = (
+    (lambda asked: asked.file.is_dir() and not is_proof_file(asked.file, asked.demands), _verify_folder),
     (lambda asked: is_proof(asked.data) or is_proof_file(asked.file, asked.demands), _verify_proof),
     (lambda asked: is_report(asked.data, asked.evidence), _verify_report),
     (_is_answer, _verify_answer),

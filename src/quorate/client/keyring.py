@@ -7,6 +7,7 @@
     client/names/<job>             the name of the job's program, which the node must not learn
     client/plans/<job>             the plan of a job on shares, and the steps that finish its result
     client/places/<job>            who got which of its shares, by a draw that the client has checked
+    client/maps/<digest>           the client keys of the jobs of a `map` that has not ended
     client/models/<job>            the labels of a model, and the input of a job that this client will run again
     client/shunned/<operator>      the job in which this operator gave a wrong share; delete the file to forgive it
     client/proposals/<id>.<step>   what this user has done about a proposal of several owners; each step once

@@ -7,6 +7,7 @@ without commitment, encryption and ownership proof there is no draft.
 
 from __future__ import annotations
 
+import copy
 import os
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Literal, Unpack
@@ -265,6 +266,13 @@ class Builder:
         """One input for each run of the program, readable by everyone. The runs share one job and one vote. Each has
         its own result, and each may use the full limits."""
         return self._take(packed(False, inputs))
+
+    def with_empty_inputs(self, elements: int) -> Builder:
+        """A copy for another job with the same program and files. It can get its own limits and budget."""
+        other = copy.copy(self)
+        other._rest = dict(self._rest)
+        other._input = packed(self._input is None or self._input.private, [b""] * elements)
+        return other
 
     def _take_input(self, private: bool, data: bytes | bytearray | os.PathLike[str]) -> Builder:
         content = content_of(data, "input", model.INPUT_BYTES_MAX)

@@ -2,26 +2,23 @@
 
 from __future__ import annotations
 
-import contextlib
-import dataclasses
 import sys
-from collections.abc import Callable, Sequence
+import time
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Generic, TypeVar
 
-from quorate.api.error_codes import error_named
-from quorate.client.array_elements import Element
 from quorate.client.blocking import connect
 from quorate.client.draft import Draft
-from quorate.client.drafting.unsent_files import RunAgain
 from quorate.client.formatting.run_endings import blame_hold
+from quorate.client.functions.call_drafts import PackedCalls
+from quorate.client.functions.chunk_ends import CallRun
+from quorate.client.functions.map_parts import MapParts
 from quorate.client.functions.options import FunctionOptions
 from quorate.client.functions.return_values import FunctionEnd, FunctionFailed, end_of_call
-from quorate.client.local_run import in_lane_here, run_here
-from quorate.client.missing_file_reruns import PRICE_WAIT_S, RunAllowance
 from quorate.client.result_files import save_files
 from quorate.client.run_record_check import RunRecord
-from quorate.errors import InvalidField, JobError, WorldError
+from quorate.errors import InvalidField, JobError, QuorateError
 from quorate.model.outcome import Receipt
 from quorate.model.views import JobView
 
@@ -29,26 +26,23 @@ R = TypeVar("R")
 
 
 class FunctionCalls(Generic[R]):
-    """What `submit` and `submit_map` return. `jobs` has the id of the first job, and of each retry."""
+    """What `submit` and `submit_map` return. `jobs` has the id of each part and each retry so far."""
 
     def __init__(
-        self,
-        name: str,
-        inputs: Sequence[bytes],
-        options: FunctionOptions,
-        draft_of: Callable[[Sequence[bytes], FunctionOptions], Draft],
-        class_named: Callable[[str], type] | None = None,
+        self, calls: PackedCalls, options: FunctionOptions, class_named: Callable[[str], type] | None = None
     ) -> None:
-        self._class_named = class_named
         self.jobs: list[str] = []
-        self._name = name
-        self._inputs = inputs
+        self._class_named = class_named
+        self._calls = calls
+        self._name = calls.name
+        self._inputs = calls.inputs
         self._options = options
-        self._draft_of = draft_of
         self._ends: dict[int, FunctionEnd] = {}
-        self._awaited: Sequence[int] = ()
-        self._is_shrunk = False
-        self._begin(range(len(inputs)))
+        self._arrivals: list[int] = []
+        self._unsaved: list[tuple[list[int], RunRecord]] = []
+        self._noted: set[str] = set()
+        self._parts: MapParts | None = None
+        self._begin(range(len(self._inputs)))
 
     @property
     def job(self) -> str:
@@ -62,10 +56,15 @@ class FunctionCalls(Generic[R]):
             return compute.status(self.job)
 
     def cancel(self) -> JobView:
+        """Cancels all parts. Returns the view of the newest job."""
         with connect(self._options.home) as compute:
+            if self._parts and self._parts.has_parts:
+                self._parts.cancel(compute)
+                return compute.status(self.job)
             return compute.cancel(self.job)
 
     def receipt(self) -> Receipt:
+        """That of the newest job. The option `receipts` saves those of all."""
         with connect(self._options.home) as compute:
             compute.wait_settled(self.job)
             return compute.receipt(self.job)
@@ -84,6 +83,17 @@ class FunctionCalls(Generic[R]):
             raise error
         return list(self.succeeded().values())
 
+    def as_completed(self) -> Iterator[tuple[int, R]]:
+        """Yields place and value of each call when its part has ended. If calls have failed, it raises like `results`
+        after the last value."""
+        given = 0
+        while given < len(self._arrivals) or self._step():
+            fresh = self._arrivals[given:]
+            given += len(fresh)
+            yield from ((place, self._ends[place].value) for place in fresh)
+        for error in self.failed().values():
+            raise error
+
     def succeeded(self) -> dict[int, R]:
         """The values of the calls that succeeded, by their places."""
         self._wait()
@@ -100,7 +110,7 @@ class FunctionCalls(Generic[R]):
         return self._ends[place].files
 
     def retry(self, **options: Any) -> FunctionCalls[R]:
-        """Starts one job with only the calls that failed. The same call fails the same way, so change something: a
+        """Starts only the calls that failed again. The same call fails the same way, so change something: a
         limit among the `options`, or a file."""
         try:
             places: Sequence[int] = list(self.failed())
@@ -110,93 +120,83 @@ class FunctionCalls(Generic[R]):
         self._begin(places)
         return self
 
-    @property
-    def _is_native(self) -> bool:
-        return self._origin is not None and self._origin.is_native
-
     def _begin(self, places: Sequence[int]) -> None:
-        self._budget_micro = self._options.budget
-        self._reruns = RunAllowance(self._options.budget, self._options.files, self._options.dirs)
-        self._start(places)
-
-    def _start(self, places: Sequence[int]) -> None:
         if not places:
             return
-        options = self._options.changed({"budget": self._budget_micro})
-        draft = self._draft_of([self._inputs[place] for place in places], options)
-        self._on_unsent = draft.on_unsent
-        if self._options.here:
-            draft = in_lane_here(draft)
-            self._origin = draft.origin
-            ran = run_here(draft, self._options.home)
-            self._keep(places, ran.elements, ran.logs)
-            return
-        with connect(self._options.home) as compute:
-            draft, quote = compute.fit(dataclasses.replace(draft, name=f"{self._name}()"))
-            if quote.error:
-                raise error_named(quote.error, quote.detail)
-            self._origin = draft.origin
-            self.jobs.append(compute.submit(draft))
-            self._is_shrunk = draft.hold == "shrunk"
+        parts = MapParts(self._calls, places, self._options, self.jobs, self._keep)
+        parts.begin()
+        self._parts = parts
         self._awaited = places
+        if self._options.here and not parts.has_parts:
+            self._wait()
 
     def _wait(self, timeout_s: float | None = None) -> None:
-        while self._awaited:
-            self._wait_once(timeout_s)
+        began_s = time.monotonic()
+        while self._step(timeout_s, began_s):
+            pass
 
-    def _wait_once(self, timeout_s: float | None) -> None:
-        try:
-            with connect(self._options.home) as compute:
-                elements = compute.wait(self.job, timeout_s, final=False).elements()
-                logs = compute.element_logs(self.job)
-                view = compute.status(self.job) if self._is_native else None
-        except KeyboardInterrupt as interrupt:
-            interrupt.add_note(f"The job goes on. To stop it: quorate cancel {self.job[:16]}")
-            raise
-        if view and "gave another result" in view.setbacks:
-            print(f"quorate: {self._name}: {view.vote_line}", file=sys.stderr)
-        self._keep(self._awaited, elements, logs)
+    def _step(self, timeout_s: float | None = None, began_s: float = 0) -> bool:
+        """False if all calls had ended before. If no job gave a result, it raises the error of the first."""
+        if (parts := self._parts) is None:
+            return False
+        if not parts.is_over:
+            parts.step(timeout_s, began_s)
+            self._options = parts.options
+        if parts.is_over:
+            parts.finish()
+            if not parts.ended_calls:
+                raise next(iter(parts.lost.values()))
+            ends = {fault: self._without_result(fault) for fault in set(parts.lost.values())}
+            self._ends.update((place, ends[fault]) for place, fault in parts.lost.items())
+            self._parts = None
+            self._save_all()
+        return True
 
-    def _keep(self, places: Sequence[int], elements: Sequence[Element], logs: Sequence[bytes]) -> None:
-        record = RunRecord(self._origin, elements)
-        try:
-            record.require_complete(self._on_unsent)
-        except RunAgain as again:
-            if self._options.budget and not self._options.here:
-                self._reruns.paid_micro.append(self._price())
-            self._budget_micro = self._reruns.next_budget(again.request)
-            self._options = self._options.changed({"files": again.request.files, "dirs": again.request.folders})
-            self._start(places)
-            return
+    def _without_result(self, fault: QuorateError) -> FunctionEnd:
+        fix = fault.fix or "the same map again pays only for the rest"
+        error = FunctionFailed(f"a part has no result: {fault.message}", field=self._name, fix=fix)
+        error.__cause__ = fault
+        error.calls = self
+        return FunctionEnd(None, error, "", "", {})
+
+    def _keep(self, runs: dict[int, CallRun], record: RunRecord, draft: Draft) -> None:
+        is_native = draft.origin is not None and draft.origin.is_native
         for line in record.notes(in_python=True):
-            print(f"quorate: {self._name}: {line}", file=sys.stderr)
-        for place, element, log in zip(places, elements, logs, strict=True):
+            if line not in self._noted:
+                self._noted.add(line)
+                print(f"quorate: {self._name}: {line}", file=sys.stderr)
+        self._unsaved.append((list(runs), record))
+        for place, (element, log) in runs.items():
+            if place in self._ends and self._ends[place].error is None:  # Ctrl-C has interrupted this loop before
+                continue
             name = self._name if len(self._inputs) == 1 else f"{self._name}, call {place}"
-            end = self._ends[place] = end_of_call(name, element, log, self._class_named, is_native=self._is_native)
+            end = self._ends[place] = end_of_call(name, element, log, self._class_named, is_native=is_native)
+            if end.error is None:
+                self._arrivals.append(place)
+            else:
+                end.error.calls = self
+                if draft.hold == "shrunk" and element.status == "out_of_fuel":
+                    blame_hold(end.error, "budget=")
             sys.stdout.write(end.printed)
             sys.stderr.write(end.logged)
-            if end.error is not None:
-                end.error.calls = self
-                if self._is_shrunk and element.status == "out_of_fuel":
-                    blame_hold(end.error, "budget=")
-        self._awaited = ()
-        self._save(self._files_of(places), record)
 
-    def _price(self) -> int | None:
-        with connect(self._options.home) as compute, contextlib.suppress(WorldError):
-            return compute.wait_settled(self.job, PRICE_WAIT_S).paid_micro
-        return None
-
-    def _files_of(self, places: Sequence[int]) -> dict[str, bytes]:
-        """If two calls wrote different files of one name, each call gets a folder, as the runs of `--array` do."""
-        made = {place: end.files for place, end in self._ends.items() if end.error is None}
+    def _save_all(self) -> None:
+        """If two calls wrote different files of one name, each call gets a folder, as the runs of `--array` do. Only
+        the last part shows whether that is so."""
+        made = {place: end.files for place, end in self._ends.items() if end.files and end.error is None}
         versions = {file for files in made.values() for file in files.items()}
         apart = len(versions) > len(dict(versions))
-        return {
-            f"{place}/{path}" if apart else path: content
-            for place in places
-            for path, content in made.get(place, {}).items()
-        }
+        saved: set[str] = set()
+        while self._unsaved:
+            places, record = self._unsaved.pop(0)
+            files = {
+                f"{place}/{path}" if apart else path: content
+                for place in places
+                for path, content in made.get(place, {}).items()
+            }
+            if self._options.out is not None or not saved:  # one warning is enough
+                self._save({path: content for path, content in files.items() if path not in saved}, record)
+            saved.update(files)
 
     def _save(self, files: dict[str, bytes], record: RunRecord) -> None:
         # Never the current folder unless the user names it: this program imports from there.

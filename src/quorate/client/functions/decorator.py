@@ -13,26 +13,29 @@ from __future__ import annotations
 import functools
 import inspect
 import sys
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from itertools import islice
+from collections.abc import Callable, Iterable, Mapping, Sequence, Sized
+from dataclasses import replace
+from itertools import zip_longest
 from typing import Any, Generic, ParamSpec, TypeVar, overload
 
-from quorate.client.draft import Draft
+from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.python.script import Script
 from quorate.client.drafting.request_to_job import builder_of, python_runnable
 from quorate.client.functions.argument_classes import OwnClasses, require_returnable
 from quorate.client.functions.call_batch import FunctionCalls
+from quorate.client.functions.call_drafts import PackedCalls
 from quorate.client.functions.options import FunctionOptions
 from quorate.client.functions.source_excerpt import excerpt_of, origin_of
-from quorate.errors import InvalidField, WrongArguments
+from quorate.errors import InvalidField, TooLarge, WrongArguments
 from quorate.guest.calling import FUNCTION, PLAIN_VALUES
 from quorate.guest.values import NoPlainValue, pack
-from quorate.model.job import ELEMENTS_MAX
 from quorate.model.workspace import PACKAGES, RunFile
 
 P = ParamSpec("P")
 R = TypeVar("R")
 
+CALLS_MAX, ARGUMENT_BYTES_MAX = 1_000_000, 1 << 30
+_MISSING = object()
 _MARKS = {library: pack("type") + pack((library, ""))[: -len(pack(""))] for library in ("numpy", "pandas")}
 """How a packed value of each library begins. Only some runtimes can unpack it."""
 
@@ -68,25 +71,27 @@ class JobFunction(Generic[P, R]):
         return self.options(here=True)(*arguments, **keywords)
 
     def map(self, column: Iterable[Any], /, *columns: Iterable[Any], **shared: Any) -> list[R]:
-        """Like `list(map(function, column, ...))`, as one job. Each call also gets the `shared` keywords."""
+        """Like `list(map(function, column, ...))`. Each call also gets the `shared` keywords."""
         return self.submit_map(column, *columns, **shared).results()
 
     def submit(self, /, *arguments: P.args, **keywords: P.kwargs) -> FunctionCalls[R]:
         """Starts one call and does not wait for it."""
         classes = OwnClasses(self._function, self._origin.folder)
-        return self._start([self._packed(classes, arguments, keywords)], classes)
+        return self._start([self._packed(classes, arguments, keywords)], classes, is_map=False)
 
     def submit_map(self, column: Iterable[Any], /, *columns: Iterable[Any], **shared: Any) -> FunctionCalls[R]:
-        """Starts a `map` and does not wait for it."""
-        lists = [list(islice(each, ELEMENTS_MAX + 1)) for each in (column, *columns)]
-        if len(lists[0]) > ELEMENTS_MAX:
-            fix = "let each call take a list of items"
-            raise InvalidField(f"more than {ELEMENTS_MAX} calls", field="map", limit=f"{ELEMENTS_MAX}", fix=fix)
-        if len(set(map(len, lists))) > 1:
-            raise WrongArguments(f"the lists have {list(map(len, lists))} items", field="map", fix="give equally many")
-        rows = enumerate(zip(*lists, strict=True))
+        """Starts a `map` and does not wait for it. The later parts of a large one start while its results are read."""
         classes = OwnClasses(self._function, self._origin.folder)
-        return self._start([self._packed(classes, row, shared, place) for place, row in rows], classes)
+        inputs: list[bytes] = []
+        size = 0
+        _require_bounded(len(column) if isinstance(column, Sized) else 0, size)
+        for place, row in enumerate(zip_longest(column, *columns, fillvalue=_MISSING)):
+            if columns and any(item is _MISSING for item in row):
+                raise WrongArguments(f"one list ends after {place:,} items", field="map", fix="give equally many")
+            inputs.append(self._packed(classes, row, shared, place))
+            size += len(inputs[-1])
+            _require_bounded(len(inputs), size)
+        return self._start(inputs, classes, is_map=True)
 
     def options(self, **options: Any) -> JobFunction[P, R]:
         """The same function with other options."""
@@ -100,20 +105,22 @@ class JobFunction(Generic[P, R]):
         """Random numbers follow from the input. With `place` in it, equal calls of a map draw different ones."""
         field = self._name if place is None else f"{self._name}, call {place}"
         try:
-            named = self._signature.bind(*arguments, **keywords).arguments
+            if not place:  # all calls of a map have the same form
+                self._signature.bind(*arguments, **keywords)
         except TypeError as fault:
             raise WrongArguments(str(fault), field=field, fix=f"call {self._name}{self._signature}") from None
         try:
             try:
                 return pack((arguments, keywords, place or 0), "list", classes.name_of)
             except NoPlainValue:
+                named = self._signature.bind(*arguments, **keywords).arguments
                 for name, value in named.items():  # once more, to learn the name
                     pack(value, name, classes.name_of)
                 raise
         except NoPlainValue as fault:
             raise WrongArguments(f"the argument {fault}", field=field, fix=PLAIN_VALUES) from None
 
-    def _start(self, inputs: list[bytes], classes: OwnClasses) -> FunctionCalls[R]:
+    def _start(self, inputs: list[bytes], classes: OwnClasses, *, is_map: bool) -> FunctionCalls[R]:
         require_returnable(self._function)
         origin = self._origin
         text, values, settings = excerpt_of(self._function, origin, job, classes.sent)
@@ -126,15 +133,25 @@ class JobFunction(Generic[P, R]):
         needs = tuple(name for name, mark in _MARKS.items() if any(mark in each for each in (packed, *inputs)))
         script = Script(origin.name, text.encode(), origin.folder, self._name, package, origin.text.encode(), needs)
 
-        def draft_of(some: Sequence[bytes], options: FunctionOptions) -> Draft:
-            request = options.request("function.py", some, self._note)
+        def builder_for(options: FunctionOptions) -> Builder:
+            request = replace(options.request("function.py", [b""], self._note), is_map=is_map)
             runnable = python_runnable(request, script)
             files = (*runnable.files, RunFile(PACKAGES + FUNCTION, packed))
-            return options.applied(builder_of(request, runnable._replace(name=self._name, files=files))).build()
+            return options.applied(builder_of(request, runnable._replace(name=self._name, files=files)))
 
-        return FunctionCalls(self._name, inputs, self._options, draft_of, classes.class_named)
+        return FunctionCalls(PackedCalls(self._name, inputs, builder_for, is_map), self._options, classes.class_named)
 
     def _note(self, line: str) -> None:
         if line not in self._noted:
             self._noted.add(line)
             print(f"quorate: {line}", file=sys.stderr)
+
+
+def _require_bounded(calls: int, size: int) -> None:
+    if calls > CALLS_MAX:
+        fix = "let each call take a list of items, or make several maps"
+        raise InvalidField(f"more than {CALLS_MAX:,} calls", field="map", limit=f"{CALLS_MAX:,}", fix=fix)
+    if size > ARGUMENT_BYTES_MAX:
+        said = f"the arguments of {calls:,} calls have {size:,} bytes"
+        fix = "put what the calls share into files= or data=, or make several maps"
+        raise TooLarge(said, field="map", limit=f"{ARGUMENT_BYTES_MAX:,} bytes", fix=fix)

@@ -24,7 +24,9 @@ _Positive = Annotated[int, msgspec.Meta(gt=0)]
 
 class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
     """Limits hold for each call. `out` is the folder for the files that calls write. `home` is the folder of the
-    network, by default QUORATE_HOME. `here` runs the calls on this machine, and `away` never does."""
+    network, by default QUORATE_HOME. `here` runs the calls on this machine, and `away` never does. A `map` is split
+    into at least so many `parts`. With `shared_interpreter`, its calls do not start from a clean state. `receipts` is a
+    folder for the receipt of each job."""
 
     files: list[str] = []
     dirs: list[str] = []
@@ -55,6 +57,9 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
     home: str | None = None
     here: bool = False
     away: bool = False
+    parts: _Positive | None = None
+    shared_interpreter: bool = False
+    receipts: str | None = None
 
     def changed(self, options: Mapping[str, object]) -> FunctionOptions:
         """Raises InvalidField for an option that does not exist or has another type."""
@@ -69,8 +74,12 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
                 raise InvalidField(str(fault).replace("`array`", "a list"), field=name, fix=fix) from None
         return msgspec.structs.replace(self, **checked)
 
-    def request(self, program: str, inputs: Sequence[bytes], note: Callable[[str], None]) -> RunRequest:
+    @property
+    def limits(self) -> AskedLimits:
         run_ms = None if self.hours is None else max(1, round(self.hours * HOUR_MS))
+        return AskedLimits(memory_bytes=self.memory_mib and self.memory_mib * MIB, fuel=self.fuel, run_ms=run_ms)
+
+    def request(self, program: str, inputs: Sequence[bytes], note: Callable[[str], None]) -> RunRequest:
         if self.send_needed and self.skip_missing:
             raise ContradictoryOptions("given with skip_missing", field="send_needed", fix="give one of them")
         return RunRequest(
@@ -85,7 +94,7 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
             same_processor=self.same_processor,
             seed=self.seed,
             public=self.public,
-            limits=AskedLimits(memory_bytes=self.memory_mib and self.memory_mib * MIB, fuel=self.fuel, run_ms=run_ms),
+            limits=self.limits,
             needed="send" if self.send_needed else "skip" if self.skip_missing else "ask",
             readers="" if self.here else "Everyone on the network can read them" if self.public else RunRequest.readers,
             note=note,
@@ -109,6 +118,8 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
             builder.privacy(*tier.privacy)
         if self.away and self.here:
             raise ContradictoryOptions("given with here", field="away", fix="give one of them")
+        if self.receipts and self.here:
+            raise ContradictoryOptions("a run on this machine has none", field="receipts", fix="leave it or here out")
         if self.away:
             builder.away()
         if self.proof is not None:

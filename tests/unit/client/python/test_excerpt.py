@@ -132,7 +132,7 @@ def test_wrong_arguments_and_options_are_refused_before_anything_is_sent(top_of)
         top()
     with pytest.raises(WrongArguments, match="equally many"):
         top.map([1, 2], [1])
-    with pytest.raises(InvalidField, match="more than 4096 calls"):
+    with pytest.raises(InvalidField, match="more than 1,000,000 calls"):
         top.map(range(10**12))
     for name, value in {"file": [], "files": "sales.csv", "fuel": 0, "hours": float("nan")}.items():
         with pytest.raises(InvalidField, match=f"^{name}: "):

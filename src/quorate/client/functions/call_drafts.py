@@ -1,0 +1,121 @@
+"""Drafts the jobs for the calls of a function. Code and files are read once, so all parts of a `map` have the same."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+import msgspec
+
+from quorate.client.array_elements import packed, with_workspace
+from quorate.client.blocking import Quorate
+from quorate.client.draft import Draft
+from quorate.client.drafting.builder import ARRAY_RUN_MS, Builder
+from quorate.client.drafting.defaults import AskedLimits, enough_operators
+from quorate.client.functions.options import FunctionOptions
+from quorate.client.local_run import in_lane_here
+from quorate.crypto.digests import blob_digest
+from quorate.errors import AboveCap
+from quorate.execute.runtimes.published import for_chunks
+from quorate.guest.chunks import pack_chunk
+from quorate.model.codec import decode
+from quorate.model.job import INPUT_BYTES_MAX
+from quorate.model.network import LIMITS_MAX
+from quorate.model.units import KIB
+from quorate.model.views import Quote
+from quorate.model.workspace import RunInput
+
+CALL_HEADER_BYTES = 64
+
+
+class PackedCalls(NamedTuple):
+    """The calls of the function `name`. `builder_of` reads code and files."""
+
+    name: str
+    inputs: Sequence[bytes]
+    builder_of: Callable[[FunctionOptions], Builder]
+    is_map: bool
+
+
+class EmptyDraft(NamedTuple):
+    """A draft with its lane and its limits, but without the calls: their own limits follow from these. With 0 `chunks`
+    each call is an element. A run on this machine has no quote."""
+
+    draft: Draft
+    quote: Quote | None
+    chunks: int
+
+    @property
+    def code(self) -> bytes:
+        """A digest of runtime, packages, code and files."""
+        workspace = decode(self.draft.input, RunInput).workspace
+        return blob_digest(msgspec.msgpack.encode((self.draft.program.digest, workspace)))
+
+    def has_room(self, calls: Sequence[bytes]) -> bool:
+        return len(self.draft.input) + sum(map(len, calls)) + CALL_HEADER_BYTES * len(calls) <= INPUT_BYTES_MAX
+
+
+class CallDrafts:
+    def __init__(self, calls: PackedCalls, options: FunctionOptions) -> None:
+        self.options = options
+        self._name = f"{calls.name}()"
+        self._builder = calls.builder_of(options)
+
+    def empty(self, compute: Quorate | None, calls: int, chunks: int, budget_micro: int | None) -> EmptyDraft:
+        """Falls back to an element for each call, if the providers cannot run chunks or their larger limits."""
+        limits = self.options.limits
+        if chunks and ((larger := _for_chunk(limits, -(-calls // chunks))).fuel or 0) <= LIMITS_MAX.fuel:
+            with contextlib.suppress(AboveCap):
+                found = self._fitted(compute, chunks, larger, budget_micro)._replace(chunks=chunks)
+                if self.options.shared_interpreter or (found.draft.origin and found.draft.origin.is_native):
+                    return found
+                if restoring := _with_restored_pages(found, compute):
+                    return restoring
+        return self._fitted(compute, calls, limits, budget_micro)
+
+    def _fitted(self, compute: Quorate | None, elements: int, limits: AskedLimits, budget: int | None) -> EmptyDraft:
+        builder = self._builder.with_empty_inputs(elements).everyday(limits)
+        draft = replace((builder if budget is None else builder.budget(budget)).build(), name=self._name)
+        return EmptyDraft(*compute.fit(draft), 0) if compute else EmptyDraft(in_lane_here(draft), None, 0)
+
+    def filled(self, empty: EmptyDraft, calls: Sequence[bytes]) -> Draft:
+        """Calls are dealt to the chunks in turn, because neighbours often take about equally long."""
+        draft, _, chunks = empty
+        inputs = [self._chunk(draft, calls[first::chunks]) for first in range(chunks)] or calls
+        given = decode(draft.input, RunInput)
+        return replace(draft, input=with_workspace(packed(draft.private, inputs), given.workspace, given.arguments))
+
+    def _chunk(self, draft: Draft, calls: Sequence[bytes]) -> bytes:
+        """A call that hangs must reach its own limit before its chunk does."""
+        limits, named = draft.limits, self.options.limits
+        return pack_chunk(
+            list(calls),
+            is_shared=self.options.shared_interpreter,
+            output_bytes=max(1, limits.output_bytes - KIB),
+            fuel=named.fuel or limits.fuel // len(calls),
+            run_ms=min(named.run_ms or limits.run_ms, limits.run_ms * 9 // 10),
+        )
+
+
+def _for_chunk(limits: AskedLimits, calls: int) -> AskedLimits:
+    """The user's limits are for one call. The start of the chunk counts as one more."""
+    run_ms = limits.run_ms and max(limits.run_ms, min((calls + 1) * limits.run_ms, ARRAY_RUN_MS))
+    return msgspec.structs.replace(limits, fuel=limits.fuel and (calls + 1) * limits.fuel, run_ms=run_ms)
+
+
+def _with_restored_pages(plain: EmptyDraft, compute: Quorate | None) -> EmptyDraft | None:
+    """In WebAssembly, chunks need a program that providers of earlier releases do not offer."""
+    variants = [plain.draft] if compute else plain.draft.variants
+    runtimes = filter(None, (for_chunks(variant.program.digest) for variant in variants))
+    draft = replace(plain.draft, choices=tuple((one.program, one.description) for one in runtimes)).variants[0]
+    if not draft.choices:
+        return None
+    if compute is None or plain.quote is None:
+        return plain._replace(draft=draft)
+    quote = compute.quote(draft)
+    able, everyone = (len({offer.operator for offer in each.offers}) for each in (quote, plain.quote))
+    if quote.error or able < min(everyone, enough_operators(quote.replicas, everyone)):
+        return None
+    return EmptyDraft(draft, quote, plain.chunks)

@@ -1,0 +1,82 @@
+"""Notes the jobs of a `map` until it has ended, so that the same `map` after Ctrl-C or a kill finds them again."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Annotated, BinaryIO
+
+import msgspec
+
+from quorate.files.private import FILE_MODE, make_private_folder, world_error
+
+KEPT_S = 7 * 24 * 3_600
+
+
+class JournalEntry(msgspec.Struct, frozen=True):
+    """`part` is a digest of code, files and calls. Its job has the client key `key`, and so many `chunks`: 0 if each
+    call is an element."""
+
+    part: str
+    key: str
+    chunks: Annotated[int, msgspec.Meta(ge=0)]
+
+
+class MapJournal:
+    """A file with a line for each job. `earlier` has those of an interrupted run, by their parts."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._unwritten: list[JournalEntry] = []
+        self._file: BinaryIO | None = None
+        self.earlier: dict[str, JournalEntry] = {}
+        for other in path.parent.glob("*"):
+            with contextlib.suppress(FileNotFoundError):
+                if other.stat().st_mtime < time.time() - KEPT_S:
+                    other.unlink()
+        for line in self._abandoned_lines():
+            with contextlib.suppress(msgspec.DecodeError, UnicodeDecodeError):  # a kill may cut a line
+                entry = msgspec.json.decode(line, type=JournalEntry)
+                self.earlier[entry.part] = entry
+
+    def _abandoned_lines(self) -> list[bytes]:
+        """An equal map that somebody waits for keeps its jobs to itself."""
+        import fcntl
+
+        with contextlib.suppress(FileNotFoundError, BlockingIOError), self._path.open("rb") as file:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            return file.readlines()
+        return []
+
+    @contextlib.contextmanager
+    def writing(self) -> Iterator[None]:
+        """Entries reach the disk only within this."""
+        import fcntl
+
+        try:
+            make_private_folder(self._path.parent)
+            descriptor = os.open(self._path, os.O_RDWR | os.O_APPEND | os.O_CREAT, FILE_MODE)
+        except OSError as fault:
+            raise world_error(fault, self._path, "write") from None
+        with open(descriptor, "ab", buffering=0) as self._file:
+            fcntl.flock(descriptor, fcntl.LOCK_SH)
+            self.add()
+            yield
+
+    def add(self, *entries: JournalEntry) -> None:
+        self._unwritten += entries
+        if self._file is None or self._file.closed:
+            return
+        try:
+            self._file.write(b"".join(b"\n" + msgspec.json.encode(entry) for entry in self._unwritten))
+        except OSError as fault:
+            raise world_error(fault, self._path, "write") from None
+        self._unwritten.clear()
+
+    def remove(self) -> None:
+        self.earlier.clear()
+        self._unwritten.clear()
+        self._path.unlink(missing_ok=True)

@@ -1,0 +1,362 @@
+"""Runs the calls of a function in parts. A part is one job with a cohort of its own, and its elements are chunks.
+
+Nobody knows beforehand what a call costs. So a part has a chunk for each slot of a provider, which is the fewest that
+keep it busy, and each cohort gets two parts: one runs while the other is sent or voted on.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import secrets
+import sys
+import time
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from statistics import median_high
+from typing import NamedTuple
+
+import msgspec
+
+from quorate import errors
+from quorate.api.error_codes import error_named
+from quorate.client.array_elements import Element
+from quorate.client.blocking import Quorate, connect
+from quorate.client.draft import Draft
+from quorate.client.drafting.unsent_files import RunAgain
+from quorate.client.functions.call_drafts import CallDrafts, EmptyDraft, PackedCalls
+from quorate.client.functions.chunk_ends import CallRun, runs_of_chunk
+from quorate.client.functions.map_journal import JournalEntry, MapJournal
+from quorate.client.functions.map_progress import MapProgress
+from quorate.client.functions.options import FunctionOptions
+from quorate.client.keyring import keyring_of
+from quorate.client.local_run import run_here
+from quorate.client.missing_file_reruns import PRICE_WAIT_S, RunAllowance
+from quorate.client.run_record_check import RunRecord
+from quorate.crypto.digests import blob_digest
+from quorate.execute.pool.worker_count import slots_default
+from quorate.files.private import replace_file, world_error
+from quorate.model.job import ELEMENTS_MAX
+from quorate.node.config import home_folder
+
+PART_CALLS = 2_048
+CHUNKS_MIN, CHUNKS_MAX = 2, 256
+SPLIT_INTO = 8
+"""So many chunks replace one that has died whole."""
+PARTS_PER_COHORT, RUNNING_MAX = 2, 32
+LOST_MAX = 3
+"""After so many parts without a result, no further one is paid for."""
+LOOK_S = 0.5
+
+
+class Part(NamedTuple):
+    places: Sequence[int]
+    chunks_min: int = CHUNKS_MIN
+    is_second_try: bool = False
+
+
+@dataclass(frozen=True, eq=False)
+class StartedPart:
+    """`job` is empty on this machine. It `is_resumed` if an interrupted run has sent it."""
+
+    part: Part
+    draft: Draft
+    options: FunctionOptions
+    chunks: int
+    job: str = ""
+    is_resumed: bool = False
+
+
+OnRuns = Callable[[dict[int, CallRun], RunRecord, Draft], None]
+
+
+def parts_of(places: Sequence[int], asked: int | None) -> list[Part]:
+    """What one job can hold stays one job, unless the user has `asked` for parts."""
+    calls = len(places)
+    most = ELEMENTS_MAX if asked or calls <= ELEMENTS_MAX else PART_CALLS
+    count = min(calls, max(asked or 1, -(-calls // most)))
+    return [Part(places[calls * at // count : calls * (at + 1) // count]) for at in range(count)]
+
+
+class MapParts:
+    """Gives the runs of each part to `on_runs`, and appends each job to `jobs`. `lost` has the error of each call whose
+    job gave no result. Between two steps it holds no connection, thread or lock."""
+
+    def __init__(
+        self, calls: PackedCalls, places: Sequence[int], options: FunctionOptions, jobs: list[str], on_runs: OnRuns
+    ) -> None:
+        self.lost: dict[int, errors.QuorateError] = {}
+        self.running: list[StartedPart] = []
+        self.ended_calls = 0
+        self._calls = calls
+        self._jobs = jobs
+        self._on_runs = on_runs
+        self._waiting = deque(parts_of(places, options.parts))
+        self.has_parts = len(self._waiting) > 1
+        self._drafts = CallDrafts(calls, options)
+        self._reruns = RunAllowance(options.budget, options.files, options.dirs)
+        self._progress = MapProgress(calls.name, len(places), has_parts=self.has_parts)
+        self._slots: list[int] = []
+        self._running_max = 1
+        self._has_resumed = False
+        self._stopped_by: errors.QuorateError | None = None
+        self._journal: MapJournal | None = None
+        self._receipts = _made_folder(options.receipts) if options.receipts else None
+
+    @property
+    def options(self) -> FunctionOptions:
+        return self._drafts.options
+
+    @property
+    def is_over(self) -> bool:
+        return not (self._waiting or self.running)
+
+    def begin(self) -> None:
+        """A single job that nobody waits for is in no journal: the program may have meant to leave it behind."""
+        if self.options.here:
+            return
+        with connect(self.options.home) as compute:
+            if self._calls.is_map:
+                with contextlib.suppress(errors.UserError):  # a token may lack the scope
+                    self._slots = [one.slots for one in compute.providers().providers if one.state == "ready"]
+            if self._calls.is_map and os.name == "posix":  # client keys need its locks
+                self._keyring = keyring_of(home_folder(self.options.home or ""))
+                name = _digest(self._calls.name, self._calls.inputs, ascii(self.options))
+                self._journal = MapJournal(self._keyring.folder / "maps" / name)
+            with self._journaled() if self.has_parts else contextlib.nullcontext():
+                self._start_some(compute)
+
+    def step(self, timeout_s: float | None, began_s: float) -> None:
+        """Waits until one more part has ended, and starts the next ones."""
+        if self.options.here:
+            self._step_here()
+            return
+        with connect(self.options.home) as compute, self._journaled():
+            self._start_some(compute)
+            while self.running and not self._look(compute):
+                if timeout_s is not None and time.monotonic() - began_s >= timeout_s:
+                    view = compute.status(self.running[0].job)
+                    said = f"job {view.job[:16]} is still {view.doing}"
+                    raise errors.WorldError(said, field="timeout", limit=f"{timeout_s} s", fix="wait longer")
+            self._start_some(compute)
+
+    def finish(self) -> None:
+        """The same map runs anew after this, unless only some of its parts were lost."""
+        if self._journal and not (self.lost and self.ended_calls):
+            self._journal.remove()
+
+    def cancel(self, compute: Quorate) -> None:
+        self._drop_waiting(errors.JobCancelled("the map was cancelled", field="job"))
+        for started in self.running:
+            with contextlib.suppress(errors.UserError):  # it has just ended
+                compute.cancel(started.job)
+
+    @contextlib.contextmanager
+    def _journaled(self) -> Iterator[None]:
+        try:
+            with self._journal.writing() if self._journal else contextlib.nullcontext():
+                yield
+        except KeyboardInterrupt as interrupt:
+            for started in self.running:
+                interrupt.add_note(f"The job goes on. To stop it: quorate cancel {started.job[:16]}")
+            if self._journal:
+                interrupt.add_note("The same map again pays only for the rest.")
+            raise
+        finally:
+            self._progress.clear()
+
+    # Starting ---------------------------------------------------------------------------------------------------------
+
+    def _start_some(self, compute: Quorate) -> None:
+        if self._stopped_by:
+            self._drop_waiting(self._stopped_by)
+        try:
+            while self._waiting and len(self.running) < self._running_max and (started := self._start(compute)):
+                self.running.append(started)
+                self._jobs.append(started.job)
+                self._waiting.popleft()
+        except (errors.UserError, errors.JobError) as fault:
+            if self.running:  # their ends free credits and quotas
+                return
+            if not self.ended_calls:
+                raise
+            self._drop_waiting(fault)
+
+    def _next(self, compute: Quorate | None) -> tuple[Part, EmptyDraft, list[bytes]]:
+        """The first waiting part. It is halved until a job has room for its arguments."""
+        slots = min(CHUNKS_MAX, median_high(self._slots or [slots_default()]))
+        while True:
+            part = self._waiting[0]
+            calls = [self._calls.inputs[place] for place in part.places]
+            chunks = min(len(calls), max(slots, part.chunks_min)) if self._calls.is_map else 0
+            empty = self._drafts.empty(compute, len(calls), chunks, self._budget_share())
+            if len(calls) == 1 or empty.has_room(calls):
+                return part, empty, calls
+            first, self._waiting[0] = parts_of(part.places, 2)
+            self._waiting.appendleft(first)
+            self.has_parts = True
+
+    def _budget_share(self) -> int | None:
+        """What is paid and what is held never exceed the user's budget."""
+        if self.options.budget is None:
+            return None
+        bound = sum(filter(None, self._reruns.paid_micro)) + sum(one.draft.budget_micro for one in self.running)
+        return max(1, (self.options.budget - bound) // len(self._waiting))
+
+    def _start(self, compute: Quorate) -> StartedPart | None:
+        """None if the part should wait for the credits that others hold."""
+        part, empty, calls = self._next(compute)
+        draft, quote, chunks = empty
+        assert quote is not None
+        cohorts = max(1, len(self._slots) // max(1, quote.replicas))
+        self._running_max = min(RUNNING_MAX, PARTS_PER_COHORT * cohorts)
+        name = _digest(empty.code, list(part.places), part.chunks_min) if self._journal else ""
+        if resumed := self._resumed(compute, name, part, draft):
+            return resumed
+        if quote.error:
+            raise error_named(quote.error, quote.detail)
+        if draft.hold == "shrunk" and self.running:
+            return None
+        key = ""
+        if self._journal:
+            key = f"map-{secrets.token_hex(16)}"
+            self._journal.add(JournalEntry(name, key, chunks))
+        return StartedPart(part, draft, self.options, chunks, compute.submit(self._drafts.filled(empty, calls), key))
+
+    def _resumed(self, compute: Quorate, name: str, part: Part, draft: Draft) -> StartedPart | None:
+        entry = self._journal.earlier.pop(name, None) if self._journal else None
+        if entry is None or (job := self._keyring.job_under(entry.key)) is None:
+            return None
+        try:
+            view = compute.status(job.hex())
+        except errors.UnknownJob:
+            return None
+        if view.ended and not view.has_result:
+            return None
+        if not self._has_resumed:
+            print(f"quorate: {self._calls.name}: goes on with the jobs of an unfinished map", file=sys.stderr)
+        self._has_resumed = True
+        return StartedPart(part, draft, self.options, entry.chunks, view.job, is_resumed=True)
+
+    def _step_here(self) -> None:
+        part, empty, calls = self._next(None)
+        if self._progress.is_due:
+            self._progress.show(self.ended_calls)
+        try:
+            ran = run_here(self._drafts.filled(empty, calls), self.options.home)
+        finally:
+            self._progress.clear()
+        started = StartedPart(part, empty.draft, self.options, empty.chunks)
+        again = self._keep(started, *_runs(started, ran.elements, ran.logs))
+        self._waiting.popleft()
+        self._waiting.extendleft(again)
+
+    # Ending -----------------------------------------------------------------------------------------------------------
+
+    def _look(self, compute: Quorate) -> bool:
+        """Whether a part has ended."""
+        if self._progress.is_due:
+            with contextlib.suppress(errors.QuorateError):
+                shares = (len(one.part.places) * (compute.live(one.job).progress or 0) for one in self.running)
+                self._progress.show(self.ended_calls + int(sum(shares)))
+        for started in self.running:
+            try:
+                result = compute.wait(started.job, LOOK_S / len(self.running), final=False)
+                runs, dead = _runs(started, result.elements(), compute.element_logs(started.job))
+            except errors.WorldError as fault:
+                if fault.field == "timeout":
+                    continue
+                raise
+            except errors.QuorateError as fault:
+                again = self._failed(started, fault)
+            else:
+                self._progress.clear()
+                self._report(compute, started)
+                again = self._keep(started, runs, dead)
+            if self._waiting or again or self.running[1:]:
+                self._reruns.paid_micro.append(_price(compute, started))
+            self._waiting.extendleft(again)
+            self.running.remove(started)
+            return True
+        return False
+
+    def _report(self, compute: Quorate, started: StartedPart) -> None:
+        origin = started.draft.origin
+        if origin and origin.is_native and "gave another result" in (view := compute.status(started.job)).setbacks:
+            print(f"quorate: {self._calls.name}: {view.vote_line}", file=sys.stderr)
+        if self._receipts:
+            from quorate.receipt.verify import to_json
+
+            compute.wait_settled(started.job)
+            replace_file(self._receipts / f"{started.job[:16]}.json", to_json(compute.receipt(started.job)))
+
+    def _keep(self, started: StartedPart, runs: dict[int, CallRun], dead_chunks: int) -> list[Part]:
+        """Returns what has to run again."""
+        record = RunRecord(started.draft.origin, [run.element for run in runs.values()])
+        if started.options != self.options and record.unsent():  # another part has asked for files meanwhile
+            return [started.part]
+        try:
+            record.require_complete(started.draft.on_unsent)
+        except RunAgain as again:
+            self._reruns.next_budget(again.request)
+            more = {"files": again.request.files, "dirs": again.request.folders}
+            self._drafts = CallDrafts(self._calls, self.options.changed(more))
+            return [started.part]
+        self._on_runs(runs, record, started.draft)
+        self.ended_calls += len(runs)
+        rest = [place for place in started.part.places if place not in runs]
+        return [Part(rest, max(CHUNKS_MIN, SPLIT_INTO * dead_chunks))] if rest else []
+
+    def _failed(self, started: StartedPart, fault: errors.QuorateError) -> list[Part]:
+        """A part gets a second cohort, unless that would end the same way."""
+        part = started.part
+        if not isinstance(fault, errors.JobCancelled | errors.RunTimeout):
+            if started.is_resumed:
+                return [part]
+            if self.has_parts and not part.is_second_try:
+                return [part._replace(is_second_try=True)]
+        self.lost.update(dict.fromkeys(part.places, fault))
+        if isinstance(fault, errors.JobCancelled) or len(set(self.lost.values())) >= LOST_MAX:
+            self._drop_waiting(fault)
+        return []
+
+    def _drop_waiting(self, fault: errors.QuorateError) -> None:
+        self.lost.update((place, fault) for part in self._waiting for place in part.places)
+        self._waiting.clear()
+        self._stopped_by = fault
+
+
+def _runs(started: StartedPart, elements: Sequence[Element], logs: Sequence[bytes]) -> tuple[dict[int, CallRun], int]:
+    """The runs of the calls that were reached, in order, and how many chunks have died whole."""
+    places, chunks = started.part.places, started.chunks
+    if not len(elements) == len(logs) == (chunks or len(places)):
+        raise errors.MalformedBytes("it has another number of elements than its job", field="result")
+    if not chunks:
+        return dict(zip(places, map(CallRun, elements, logs), strict=True)), 0
+    runs: dict[int, CallRun] = {}
+    for first, (element, log) in enumerate(zip(elements, logs, strict=True)):
+        own = places[first::chunks]
+        runs.update(zip(own, runs_of_chunk(element, log, len(own)), strict=False))
+    return {place: runs[place] for place in sorted(runs)}, sum(place not in runs for place in places[:chunks])
+
+
+def _price(compute: Quorate, started: StartedPart) -> int:
+    """Also waits for the refund, which the next part may need. A job that is not settled counts in full."""
+    with contextlib.suppress(errors.WorldError, errors.UnknownJob):
+        return compute.wait_settled(started.job, PRICE_WAIT_S).paid_micro
+    return started.draft.budget_micro
+
+
+def _digest(*values: object) -> str:
+    return blob_digest(msgspec.msgpack.encode(values)).hex()
+
+
+def _made_folder(name: str) -> Path:
+    folder = Path(name).absolute()
+    try:
+        folder.mkdir(parents=True, exist_ok=True)
+    except OSError as fault:
+        raise world_error(fault, folder, "create") from None
+    return folder

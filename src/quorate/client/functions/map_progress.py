@@ -1,0 +1,38 @@
+"""Shows on standard error how far a `map` is."""
+
+from __future__ import annotations
+
+import sys
+import time
+
+TERMINAL_S, LOG_S = 1.0, 10.0
+
+
+class MapProgress:
+    """A terminal has one line that changes. A log or a notebook gets a line now and then, if the map has parts."""
+
+    def __init__(self, name: str, calls: int, *, has_parts: bool) -> None:
+        self._name = name
+        self._calls = calls
+        self._is_terminal = sys.stderr.isatty()
+        self._is_wanted = calls > 1 and (has_parts or self._is_terminal)
+        self._shown_s = time.monotonic()
+        self._line = ""
+
+    @property
+    def is_due(self) -> bool:
+        return self._is_wanted and time.monotonic() - self._shown_s >= (TERMINAL_S if self._is_terminal else LOG_S)
+
+    def show(self, ended: int) -> None:
+        line = f"quorate: {self._name}: {ended:,} of {self._calls:,} calls"
+        if self._is_terminal:
+            print(f"\r{line}\x1b[K", end="", file=sys.stderr, flush=True)
+        elif line != self._line:
+            print(line, file=sys.stderr)
+        self._line = line
+        self._shown_s = time.monotonic()
+
+    def clear(self) -> None:
+        if self._is_terminal and self._line:
+            print("\r\x1b[K", end="", file=sys.stderr, flush=True)
+            self._line = ""
