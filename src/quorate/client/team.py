@@ -75,7 +75,7 @@ class JobSender(Protocol):
 class TeamClient:
     def __init__(self, client: JobSender) -> None:
         self._client = client
-        self._api = client.proposer.api
+        self._api = client.proposer.courier
         self._identity = client.proposer.draw_verifier.identity
         self._keys = client.proposer.submitter.keys
         self._draw = client.proposer.draw
