@@ -99,10 +99,14 @@ def figures(
     cpu: dict[str, tuple[float, ...]], prompt: tuple[float, ...], first_use: tuple[float, ...]
 ) -> Iterator[Figure]:
     """Each pair has the peer's seconds, and then ours."""
-    median = statistics.median(ours / plain for name, (plain, ours) in cpu.items() if name != "small.py")
+    ratios = {name: ours / plain for name, (plain, ours) in cpu.items() if name != "small.py"}
+    median, worst = statistics.median(ratios.values()), max(ratios, key=ratios.__getitem__)
     yield Figure("CPU time of ten native scripts, median", "%", 100 * median, "plain Python", 100, at_most=MEDIAN_GOAL)
-    for name, (plain, ours) in cpu.items():
-        what, goal = ("a two-line pandas script", SMALL_GOAL) if name == "small.py" else (f"`{name}`", WORST_GOAL)
+    for name, what, goal in (
+        (worst, f"the worst, `{worst}`", WORST_GOAL),
+        ("small.py", "a two-line pandas script", SMALL_GOAL),
+    ):
+        plain, ours = cpu[name]
         yield Figure(f"CPU time of {what}", "s", ours, "plain Python", plain, at_most=goal)
     plain, ours = prompt
     what = f"`groups.py` at four providers, prompt to result, less {PROMPT_ALLOWANCE_S} s"

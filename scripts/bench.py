@@ -33,7 +33,7 @@ HEADLINES = ("run_prompt", "native", "whole_path", "durable_jobs", "shares")
 README_TABLE = re.compile(r"(?<=<!-- figures: written by make bench -->\n).*?(?=<!-- end of figures -->)", re.DOTALL)
 INTRODUCTION = """# Results
 
-Written by `make bench`. Each figure stands beside a peer from the same run. The ratio is Quorate's figure divided by
+From `make bench ARGS=NAME`. Each figure stands beside a peer of the same run. The ratio is Quorate's figure divided by
 the peer's, and a goal is a bound on it. [README.md](README.md) says how to read them.
 """
 
@@ -176,7 +176,7 @@ def main(arguments: list[str]) -> int:
             failed.append(name)
             body = f"Failed: {fault}.\n"
         when = f"{time.monotonic() - began:.0f} s on {time.strftime('%Y-%m-%d', time.gmtime())}"
-        sections[name] = f"`make bench ARGS={name}` took {when}.{other_machine}\n{body}"
+        sections[name] = f"Took {when}.{other_machine}\n{body}"
         print(sections[name], flush=True)
         if not options.tiny:
             write_pages(head, sections)

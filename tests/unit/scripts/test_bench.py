@@ -49,7 +49,7 @@ def test_results_are_written(bench: ModuleType, tmp_path: Path) -> None:
     add_script(bench, "_shared", "raise SystemExit(1)")
     assert bench.main([]) == 0
     page = results(bench)
-    assert "## speed\n\n`make bench ARGS=speed`" in page
+    assert "## speed\n\nTook " in page
     assert "In turns." in page
     assert "| Jobs | 17.0 jobs/s | Ray | 2,000 jobs/s | 0.00850 | at least 1: **missed** |" in page
     assert page.count("missed") == page.count("Machine:") == 1
