@@ -15,7 +15,7 @@ from tests.world.world import World, play
 from quorate import Job, errors
 from quorate.api.endpoints import JobName, job_posts
 from quorate.cli import team as commands
-from quorate.client.drafting.job_copies import CopyChanges, copy_of
+from quorate.client.job_copies import CopyChanges, copy_of
 from quorate.crypto.digests import value_digest
 from quorate.dashboard.pages import jobs
 from quorate.model.job_posts import POST_DOMAIN, JobPost, JobThread, SignedPost

@@ -108,7 +108,7 @@ def files(job: str, /, *, out: Path, output: OutputOptions = PLAIN) -> int:
     out
         A new folder.
     """
-    from quorate.client.drafting.job_copies import write_files
+    from quorate.client.job_copies import write_files
 
     _refuse_anonymous(job)
     original = foreground.with_client(lambda client: client.team.original(job))
@@ -162,8 +162,8 @@ def copy(
         Agree that anybody can read what you put into the copy of a public job.
     """
     from quorate.client.drafting.files import gathered
-    from quorate.client.drafting.forms import shell_words
-    from quorate.client.drafting.job_copies import CopyChanges, copy_of
+    from quorate.client.job_copies import CopyChanges, copy_of
+    from quorate.client.job_forms import shell_words
     from quorate.files.saved_text import read_bytes
     from quorate.model.job import INPUT_BYTES_MAX
 

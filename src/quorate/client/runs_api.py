@@ -29,8 +29,8 @@ from quorate.api.server_sent_events import send_until_gone
 from quorate.client.client import Client
 from quorate.client.draft import Draft
 from quorate.client.drafting.excluded_files import some
-from quorate.client.drafting.forms import Form, draft_of
 from quorate.client.formatting.run_endings import program_error
+from quorate.client.job_forms import Form, draft_of
 from quorate.client.response_checks import error_without_result
 from quorate.client.results import Result
 from quorate.client.run_record_check import RunRecord

@@ -31,8 +31,8 @@ from quorate.privacy.tiers import tier_of
 
 if TYPE_CHECKING:
     from quorate.client.draft import Draft
-    from quorate.client.drafting.job_copies import OriginalJob
     from quorate.client.grants import GrantsClient
+    from quorate.client.job_copies import OriginalJob
     from quorate.client.sealing import Parties
     from quorate.client.submitter import ClientParts
     from quorate.model.views import JobView
@@ -122,7 +122,7 @@ class TeamClient:
 
     async def original(self, job: str) -> OriginalJob:
         """A job of your own, or one that was shared with you, with its input. `job_copies.copy_of` changes it."""
-        from quorate.client.drafting.job_copies import OriginalJob, require_copyable
+        from quorate.client.job_copies import OriginalJob, require_copyable
 
         job_id = await self._id(job)
         body = (await self._api.ask(endpoints.job_secrets, endpoints.JobName(job_id.hex()))).body

@@ -11,7 +11,7 @@ from typing import Any, Literal, NamedTuple, TypeVar
 from starlette.datastructures import ImmutableMultiDict, UploadFile
 
 from quorate.client.client import Client
-from quorate.client.drafting.forms import Form
+from quorate.client.job_forms import Form
 from quorate.client.terminal_escapes import CONTROLS
 from quorate.errors import NotAllowed, PolicyRefused, QuorateError
 

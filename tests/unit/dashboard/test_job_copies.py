@@ -13,9 +13,9 @@ import pytest
 from starlette.datastructures import ImmutableMultiDict, UploadFile
 
 from quorate.client.draft import Draft
-from quorate.client.drafting.forms import Form, draft_of
-from quorate.client.drafting.job_copies import CopyChanges, OriginalJob, copy_of
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
+from quorate.client.job_copies import CopyChanges, OriginalJob, copy_of
+from quorate.client.job_forms import Form, draft_of
 from quorate.client.sealing import Parties, quoted_core
 from quorate.dashboard import provider_labels, results
 from quorate.dashboard.pages.team import changes_in

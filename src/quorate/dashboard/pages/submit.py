@@ -8,9 +8,9 @@ from dataclasses import replace
 
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
-from quorate.client.drafting.forms import draft_of
 from quorate.client.drafting.request_to_job import SUFFIXES
 from quorate.client.formatting.units import money
+from quorate.client.job_forms import draft_of
 from quorate.dashboard.page import Elsewhere, Headline, Page, PageRequest
 from quorate.errors import InvalidField, PolicyRefused, UnaffordableJob, UserError
 from quorate.model.units import MicroCredits

@@ -16,9 +16,9 @@ import msgspec
 from quorate.client.draft import PROTECTIONS, Draft
 from quorate.client.draft_origin import Origin
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
-from quorate.client.drafting.forms import upload_folder
 from quorate.client.drafting.python.starter import STARTER
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
+from quorate.client.job_forms import upload_folder
 from quorate.client.job_paths import name_of
 from quorate.errors import InvalidField, PolicyRefused
 from quorate.execute.native.program import MAKERS
