@@ -309,3 +309,13 @@ async def test_an_old_sqlite_works_or_is_named(path: Path, monkeypatch: pytest.M
     monkeypatch.setattr(sqlite3, "sqlite_version_info", (3, 22, 0))
     with pytest.raises(WorldError, match=r"3\.24 or newer"):
         SqliteStore(path)
+
+
+async def test_rows_that_move_in_one_save_need_no_new_pages(path: Path) -> None:
+    store = SqliteStore(path, store_bytes_max=1_500_000)
+    keys, state = [bytes([number]) for number in range(50)], bytes(20_000)
+    await store.save([Row("job", key, state) for key in keys])
+    await store.save([row for key in keys for row in (Row("ended_job", key, state), Row("job", key, None))])
+    assert list(store.scan("ended_job")) == [(key, state) for key in keys]
+    assert not list(store.scan("job"))
+    await store.close()

@@ -191,12 +191,14 @@ class SqliteStore:
                 self._upsert(upserts)
             return
         self._write.execute("BEGIN IMMEDIATE")
-        for start in range(0, len(upserts), 3 * STATEMENT_ROWS_MAX):
-            self._upsert(upserts[start : start + 3 * STATEMENT_ROWS_MAX])
+        # Deletes come first, so that the row of an ended job takes the pages of its live row. Otherwise each batch
+        # would leave so many pages free that the file is shrunk, only to grow again.
         for kind in sorted({kind for kind, _ in deletes}):
             keys = [key for of, key in deletes if of == kind]
             for start in range(0, len(keys), STATEMENT_ROWS_MAX):
                 self._delete(kind, keys[start : start + STATEMENT_ROWS_MAX])
+        for start in range(0, len(upserts), 3 * STATEMENT_ROWS_MAX):
+            self._upsert(upserts[start : start + 3 * STATEMENT_ROWS_MAX])
         self._write.execute("COMMIT")
 
     def _upsert(self, parameters: list[Any]) -> None:
