@@ -1,13 +1,16 @@
 """Host and guest have their own code for the format of chunks."""
 
 import pytest
+from tests.support.apps import wasi_release
 
 from quorate.execute.engine import RunEnd
 from quorate.execute.runtimes import chunk_format
+from quorate.execute.runtimes.published import runtime_named
 from quorate.guest import chunks
 from quorate.guest.values import pack
 from quorate.model.trap import RunStatus
 from quorate.model.workspace import RunFile
+from quorate.products.services.runtime.messages import release_fault
 
 CHUNK = chunks.pack_chunk([b"one", b""], output_bytes=200, fuel=1 << 40, run_ms=5)
 
@@ -38,3 +41,10 @@ def test_the_host_writes_ends_as_a_guest_does(code: int) -> None:
     end = RunEnd(RunStatus.NONZERO_EXIT, 0, b"out", b"log", code, files=(RunFile("\xe4.txt", b"new"),))
     assert chunk_format.packed_list([chunk_format.packed_end(end)]) == ends.packed()
     assert chunk_format.ENDS == chunks.ENDS
+
+
+def test_no_service_runs_in_a_runtime_for_chunks() -> None:
+    """Members of earlier releases do not know it, and all must give one verdict."""
+    for known in runtime_named("python").variants:
+        release, _ = wasi_release(kind="python", entry="app:app", runtime=known.program.digest)
+        assert bool(release_fault(release)) == known.runs_chunks
