@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator
-from functools import partial
 
 from _measure import (
     QUORATE,
@@ -24,12 +23,14 @@ from _ray import local_ray
 import quorate
 
 REPLICAS = 4
-SMALL_CALLS = sized(30, 3)
-SHORT_CALLS = sized(30, 3)
-LONG_CALLS = sized(3, 2)
+SMALL_CALLS = sized(300, 3)
+SHORT_CALLS = sized(10_000, 3)
+LONG_CALLS = sized(40, 2)
 METHOD = (
-    "A sum of squares in the runtime `python-small`, where each call starts from a clean state. The length of a call "
-    "is that in plain Python. Each large `map` runs once, after a warm-up."
+    "A sum of squares with the default options, at providers that offer `native` and `python-small`. Each call starts "
+    "from a clean state, unless its row says otherwise; Ray's tasks share their interpreters. Ray, the plain loop and "
+    "the length of a call use the client's Python, which may be another version. CPU time is that of client, nodes "
+    "and workers; the plain loop runs once and counts four times. Each large `map` runs once, after a warm-up."
 )
 
 
@@ -38,7 +39,7 @@ def squares(count: int) -> int:
 
 
 def map_s(net: Network, calls: int, count: int, **options: object) -> float:
-    function = quorate.job(squares, home=net.home, runtime="python-small", **options)
+    function = quorate.job(squares, home=net.home, **options)
     began = time.perf_counter()
     values = function.map([count] * calls)
     seconds = time.perf_counter() - began
@@ -48,36 +49,40 @@ def map_s(net: Network, calls: int, count: int, **options: object) -> float:
 
 def with_replicas(count_per_ms: int) -> Iterator[Figure]:
     with network(REPLICAS) as net:
-        (one_s,) = alternating(sized(3), lambda: map_s(net, 1, 1))
-        many_s = map_s(net, SMALL_CALLS, 1)
-        before = net.cpu_s()
+        one_s, many_s = alternating(sized(3), lambda: map_s(net, 1, 1), lambda: map_s(net, SMALL_CALLS, 1))
+        before = net.cpu_s() + time.process_time()
         map_s(net, LONG_CALLS, 100 * count_per_ms)
-        cpu_s = net.cpu_s() - before
+        cpu_s = net.cpu_s() + time.process_time() - before
     before = time.process_time()
-    for _ in range(REPLICAS * LONG_CALLS):
+    for _ in range(LONG_CALLS):
         squares(100 * count_per_ms)
-    plain_s = time.process_time() - before
-    yield Figure(f"`map` of {SMALL_CALLS} small calls at four providers", "s", many_s, "a `map` of one", one_s)
-    yield Figure(f"CPU time of {LONG_CALLS} calls of 100 ms at four providers", "s", cpu_s, "four plain loops", plain_s)
+    plain_s = REPLICAS * (time.process_time() - before)
+    name = f"`map` of {SMALL_CALLS} small calls at four providers"
+    yield Figure(name, "s", many_s, "a `map` of one", one_s, at_most=3)
+    name = f"CPU time of {LONG_CALLS} calls of 100 ms at four providers"
+    yield Figure(name, "s", cpu_s, "four plain loops", plain_s, at_most=1.15)
 
 
-def beside_ray(count_per_ms: int) -> Figure:
+def beside_ray(count_per_ms: int) -> Iterator[Figure]:
     with network(1) as net:
         map_s(net, 2, 1, proof="trust")
-        our_s = map_s(net, SHORT_CALLS, count_per_ms, proof="trust")
+        clean_s = map_s(net, SHORT_CALLS, count_per_ms, proof="trust")
+        shared_s = map_s(net, SHORT_CALLS, count_per_ms, proof="trust", shared_interpreter=True)
     with local_ray() as ray:
         task = ray.remote(squares)
-        tasks_s = partial(seconds_of, lambda: ray.get([task.remote(count_per_ms) for _ in range(SHORT_CALLS)]))
-        (their_s,) = alternating(sized(3), tasks_s)
-    name = f"`map` of {SHORT_CALLS} calls of 1 ms at one provider"
-    return Figure(name, "calls/s", SHORT_CALLS / our_s, versioned("Ray"), SHORT_CALLS / their_s)
+        ray.get([task.remote(count_per_ms) for _ in range(sized(500))])
+        their_s = seconds_of(lambda: ray.get([task.remote(count_per_ms) for _ in range(SHORT_CALLS)]))
+    for how, our_s in (("", clean_s), (", with `shared_interpreter`", shared_s)):
+        name = f"`map` of {SHORT_CALLS:,} calls of 1 ms at one provider{how}"
+        yield Figure(name, "calls/s", SHORT_CALLS / our_s, versioned("Ray"), SHORT_CALLS / their_s, at_least=1)
 
 
 def main() -> None:
     count_per_ms = round(100 / min(seconds_of(lambda: squares(100_000)) for _ in range(9)))
     with workplace():
         run(QUORATE, "runtime", "add", "python-small")
-        report(METHOD, [*with_replicas(count_per_ms), beside_ray(count_per_ms)])
+        run(QUORATE, "runtime", "add", "native")
+        report(METHOD, [*with_replicas(count_per_ms), *beside_ray(count_per_ms)])
 
 
 if __name__ == "__main__":

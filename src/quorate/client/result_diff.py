@@ -5,13 +5,17 @@ from __future__ import annotations
 
 import math
 import re
+import sys
 from collections.abc import Iterator
 from pprint import pformat
 from typing import Literal, NamedTuple
 
 from quorate.client.array_elements import Element
 from quorate.client.file_formatting import printable
+from quorate.client.functions.chunk_ends import runs_of_chunk
+from quorate.errors import MalformedBytes
 from quorate.guest.calling import RAISED, RETURNED
+from quorate.guest.chunks import ENDS
 from quorate.guest.values import UnknownClass, unpack
 from quorate.model.trap import RunStatus
 from quorate.model.units import KIB, MIB
@@ -45,6 +49,19 @@ class RunDifference(NamedTuple):
 
 
 def run_differences(one: Element, other: Element) -> Iterator[RunDifference]:
+    """Of a chunk, those of its calls come first."""
+    if ENDS in one.files and ENDS in other.files:
+        try:
+            chunks = [runs_of_chunk(each, b"", sys.maxsize) for each in (one, other)]
+        except MalformedBytes:
+            chunks = []
+        for first, second in zip(*chunks, strict=False):
+            yield from _differences(first.element, second.element)
+            yield from byte_differences("the log", first.log, second.log)
+    yield from _differences(one, other)
+
+
+def _differences(one: Element, other: Element) -> Iterator[RunDifference]:
     """How the runs ended comes first, because it explains all other differences."""
     if one.status != other.status and (reached := sorted(_LIMITS.keys() & {one.status, other.status})):
         limit, cause = _LIMITS[reached[0]]

@@ -13,6 +13,7 @@ from quorate.client.results import FetchBlob, read_array, read_array_log, read_l
 from quorate.errors import NoNetwork, QuorateError
 from quorate.execute.kinds import kind_of
 from quorate.guest.calling import RAISED, RETURNED
+from quorate.guest.chunks import ENDS
 from quorate.model.agreement import Agreement
 from quorate.model.claim import Opening, Vote
 from quorate.model.codec import decode
@@ -69,7 +70,7 @@ async def cause_and_fix(receipt: Receipt, keys: JobKeys | None, fetch: FetchBlob
     if (found := next(_differences(one, other), None)) is None:
         return "one has claimed something else for the same result", AGAIN
     fix = ", or ".join(_fixes(found.cause, core))
-    if any(RETURNED in run.files or RAISED in run.files for run in one.elements + other.elements):
+    if any(run.files.keys() & {RETURNED, RAISED, ENDS} for run in one.elements + other.elements):
         for option, keyword in KEYWORDS.items():
             fix = fix.replace(option, keyword)
     return found.said, fix
