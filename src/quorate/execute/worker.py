@@ -53,7 +53,6 @@ EXIT_HOST_FAULT = 70
 _WARM_UP = """(module (memory (export "memory") 1) (table 1 funcref)
   (func (export "run") (result i32) (drop (memory.grow (i32.const 1))) (i32.load (i32.const 8)))
   (func (export "spin") (loop (br 0)))
-  (func (export "deep") (call 2))
   (func (export "outside") (drop (i32.load (i32.const -8))))
   (func (export "stop") unreachable)
   (func (export "zero") (drop (i32.div_u (i32.const 1) (i32.const 0)))))"""
@@ -348,11 +347,12 @@ def send(frame: frames.Frame) -> None:
 
 
 def warm_up(engine: WasmtimeEngine) -> None:
-    """Lets the engine run into every kind of end once, so that it loads nothing later inside the jail."""
+    """Lets the engine run into every kind of end once, so that it loads nothing later inside the jail. A stack overflow
+    is left out: it traps as `unreachable` does, and its 8 MiB would stay in memory."""
     module = wat_to_wasm(_WARM_UP)
     digest, program = blob_digest(module), engine.compile(module)
     engine.load(module, engine.artefact(program))
-    for entry in ("run", "spin", "deep", "outside", "stop", "zero"):
+    for entry in ("run", "spin", "outside", "stop", "zero"):
         engine.run(program, Task(id=b"", module=b"", digest=digest, entry=entry, limits=_WARM_UP_LIMITS))
     importer = wat_to_wasm(_WARM_UP_LINKED.format(import_name(digest)))
     task = Task(id=b"", module=b"", digest=blob_digest(importer), limits=_WARM_UP_LIMITS)

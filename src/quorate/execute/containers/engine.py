@@ -55,6 +55,7 @@ class Containers(SandboxEngine):
             await self._self_test()
         except (QuorateError, OSError) as fault:
             self.lack = str(fault) or type(fault).__name__
+        self.supervisors.close()
 
     async def close(self) -> None:
         await super().close()

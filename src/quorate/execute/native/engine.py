@@ -103,6 +103,7 @@ class OfferedScripts(NativeScripts):
             self.lack = "the native lane is not turned on; fix: quorate runtime add native"
         elif not self.capabilities:
             lack = host_requirements.lack() or await self_test(self.store, self.supervisors)
+            self.supervisors.close()
             if lack and lack != self.lack:
                 log.error("the native lane is not offered: %s", lack)
             self.lack = lack
