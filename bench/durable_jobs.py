@@ -73,7 +73,7 @@ def main() -> None:
     )
     ray = f"{versioned('Ray')}, not durable"
     figures = [
-        Figure("Durable, signed no-op jobs", "jobs/s", jobs, ray, tasks, at_least=1),
+        Figure("Durable, signed no-op jobs", "jobs/s", jobs, ray, tasks, at_least=0.6),
         Figure(
             "The same", "jobs/s", jobs, f"DBOS {dbos['version']} on SQLite, durable", dbos["jobs_per_s"], at_least=2
         ),

@@ -9,6 +9,7 @@ the store.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from functools import lru_cache
 
 from cachetools import FIFOCache
 
@@ -22,6 +23,9 @@ from quorate.model.units import Digest, NodeId
 OWN_MAX = 512
 VERIFIED_MAX = 2_048
 """About 4 KB each."""
+
+_key_of = lru_cache(maxsize=16)(value_digest)
+"""All jobs of a batch bring the same few stamps."""
 
 
 class BatchSignatures:
@@ -48,7 +52,7 @@ class BatchSignatures:
     def add_unverified(self, stamps: Iterable[Stamp], sender: NodeId) -> None:
         """Adds stamps that arrived with messages. They are not verified yet."""
         for stamp in stamps:
-            self._unverified[value_digest(stamp)] = sender, stamp
+            self._unverified[_key_of(stamp)] = sender, stamp
 
     def proved(self, key: Digest) -> None:
         """Keeps a stamp, because it has verified a statement."""
@@ -63,7 +67,7 @@ class BatchSignatures:
 
     def find(self, key: Digest) -> Stamp | None:
         unverified = self._unverified.get(key)
-        return self._own.get(key) or self._verified.get(key) or (unverified[1] if unverified else self._fetch(key))
+        return self._verified.get(key) or self._own.get(key) or (unverified[1] if unverified else self._fetch(key))
 
     def get(self, key: Digest) -> Stamp:
         """The stamp with this digest. Raises BadSignature if it is not here."""

@@ -6,6 +6,8 @@ and they carry their own proof where they need one (docs/adr/0021, 0046)."""
 
 from __future__ import annotations
 
+from functools import lru_cache
+
 from quorate.model import service_reads, service_replication
 from quorate.model.agreement import EscrowOpened
 from quorate.model.anchor import Anchored, AnchorNews, AskAnchor
@@ -171,6 +173,7 @@ _EVENTS: tuple[type[Value], ...] = (
 _EVENT_TYPES = {type_tag(kind): kind for kind in _EVENTS}
 
 
+@lru_cache(maxsize=1)  # several handlers ask about one event in a row
 def event_type(event: bytes) -> type[Value] | None:
     """The type of a ledger event, found by the type tag that it names."""
     return _EVENT_TYPES.get(type_tag_in(event))

@@ -245,7 +245,10 @@ class _Source:
         """The local variable with the bytes of the whole entry."""
         name = next(self._names)
         self.scope[f"write_{name}"] = _entry_writer(entry)
-        self._lines.append(f"    {name} = write_{name}({value})")
+        assert entry.field is not None
+        self.scope[f"default_{name}"] = entry.field.default
+        is_default = f"{value}.{entry.field.name} == default_{name}"
+        self._lines.append(f"    {name} = b'' if {is_default} else write_{name}({value})")
         return name
 
     def _add_field(self, info: inspect.Type, value: str) -> None:

@@ -400,7 +400,7 @@ def _lost(state: JobState, slot: Slot, heard: Mapping[NodeId, Millis], now: Mill
     if slot.commit is not None:
         return ""
     last_ms = slot.last_heard(heard)
-    if now > last_ms + _silence_borne(state, last_ms):
+    if now > last_ms + SILENCE_MS and now > last_ms + _silence_borne(state, last_ms):  # the first is much cheaper
         return _silence_of(slot)
     if slot.started_ms and now > work_ends(state, slot) + RUN_GRACE_MS:
         return "run clock"

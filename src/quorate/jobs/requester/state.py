@@ -11,12 +11,11 @@ import msgspec
 
 from quorate.cohort.selection import agreed_order, draw_seed
 from quorate.crypto.digests import body_digest, digest, value_digest
-from quorate.jobs.decoded_bodies import agreement_of, job_of
+from quorate.jobs.decoded_bodies import agreement_of, job_of, settlement_of
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
 from quorate.model.channel import Voucher
 from quorate.model.claim import ClaimBody, Opening, RoundAbort, RoundClose, Vote
-from quorate.model.codec import decode
 from quorate.model.effects import Effect
 from quorate.model.enclave import MemberEvidence
 from quorate.model.job import Job
@@ -214,7 +213,7 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def order(self) -> tuple[RosterEntry, ...]:
         assert self.roster is not None
-        return order_of(self.roster, self.terms, draw_seed(self.agreement_id, self.beacon))
+        return _order_of(self.roster, self.agreement, self.beacon)
 
     @property
     def current(self) -> Round:
@@ -230,7 +229,7 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
         """What was paid, by the ledger's word or by this node's voucher."""
         if self.voucher and self.offer:
             return _as_settlement(self, self.voucher, self.offer.provider)
-        return decode(self.settlement.event, Settlement) if self.settlement else None
+        return settlement_of(self.settlement.event) if self.settlement else None
 
     @property
     def proved(self) -> Slot | None:
@@ -296,8 +295,8 @@ def agreement_id_of(body: bytes) -> Digest:
 
 
 @lru_cache(maxsize=256)
-def order_of(roster: Roster, terms: Agreement, seed: Digest) -> tuple[RosterEntry, ...]:
-    return agreed_order(roster, terms, seed)
+def _order_of(roster: Roster, agreement: bytes, beacon: bytes) -> tuple[RosterEntry, ...]:
+    return agreed_order(roster, agreement_of(agreement), draw_seed(agreement_id_of(agreement), beacon))
 
 
 class Matched(msgspec.Struct, frozen=True):

@@ -197,7 +197,7 @@ class JobHandler:
         self._node.drain.require_serving()  # it may have been drained while the orders were checked
         judge, said = self.policy_enforcement.batch(), dict[bytes, tuple[str, ...]]()
         for order in orders:  # check all orders first, so that a conflict or a refusal starts no job
-            if not self._already(order) and judge and order.job.body not in said:
+            if (order.key or judge) and not self._already(order) and judge and order.job.body not in said:
                 said[order.job.body] = judge(job_of(order.job.body).core, body_digest("job", order.job.body))
             yield
         turn.blobs += blobs

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from quorate.crypto.digests import EMPTY_BLOB, blob_digest
+from quorate.jobs.decoded_bodies import settlement_of
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
 from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.state import (
@@ -429,7 +430,7 @@ class Requester(Role):
         elif kind is Refuted:
             self.juries.refuted(event, turn)
         elif kind is Settlement:
-            settlement = decode(event, Settlement)
+            settlement = settlement_of(event)
             job_id = self.by_agreement.get(settlement.agreement)
             if job_id is not None:
                 self.node.evidence.keep(proven.checkpoints)
