@@ -8,13 +8,15 @@ from __future__ import annotations
 
 import sys
 
+from .values import RAISED as RAISED
+from .values import RETURNED as RETURNED
 from .values import NoPlainValue, pack, unpack
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
-FUNCTION, RETURNED, RAISED = "function.value", "returned.value", "raised.value"
+FUNCTION = "function.value"
 PLAIN_VALUES = "use numbers, text, bytes, dates, lists, tuples, sets, dicts, dataclasses, enums, arrays or tables"
 
 
@@ -84,11 +86,11 @@ def main() -> None:
     if given[:1] == b"C" and sys.platform == "wasi":  # chunks.COPIES
         from . import restored_calls
 
-        restored_calls.run(function)
+        restored_calls.run(function.source, function.call)
     if given[:1] == b"S":  # chunks.SHARED; a single call does not pay for that import
         from .shared_calls import run
 
-        run(function, given)
+        save(*run(function.call, given))
         return
     path, content = function.call(given)
     save(path, content)

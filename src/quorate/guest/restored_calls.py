@@ -5,16 +5,20 @@ from __future__ import annotations
 import os
 import sys
 
-from .calling import RAISED, SentFunction
 from .libraries import imported_by
+from .values import RAISED
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
 PIECE_BYTES = 16_384
 
 
-def run(function: SentFunction) -> None:
+def run(source: str, function: Callable[[bytes], tuple[str, bytes]]) -> None:
     if "_for_each_call" not in vars(sys):
         sys.exit("quorate: this runtime runs no chunks; fix: send each call by itself")
-    for name in imported_by(function.source, tuple(name for name in ("numpy", "pandas") if name in sys.modules)):
+    for name in imported_by(source, tuple(name for name in ("numpy", "pandas") if name in sys.modules)):
         try:  # noqa: SIM105  contextlib is slow to import
             __import__(name)
         except BaseException:
@@ -26,7 +30,7 @@ def run(function: SentFunction) -> None:
     def call() -> int:
         for generator in generators:
             generator.seed()
-        results.append(function.call(_given()))
+        results.append(function(_given()))
         return int(results[0][0] == RAISED)
 
     vars(sys)["_for_each_call"](call)

@@ -5,12 +5,16 @@ from __future__ import annotations
 import io
 import sys
 
-from .calling import RAISED, SentFunction, save
 from .chunks import ENDS, ChunkEnds
-from .values import unpack
+from .values import RAISED, unpack
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
 
-def run(function: SentFunction, chunk: bytes) -> None:
+def run(function: Callable[[bytes], tuple[str, bytes]], chunk: bytes) -> tuple[str, bytes]:
+    """The name and the content of the file that the chunk leaves."""
     calls, output_bytes, _, _ = unpack(chunk[1:])
     ends = ChunkEnds(output_bytes)
     real = sys.stdout, sys.stderr
@@ -18,12 +22,12 @@ def run(function: SentFunction, chunk: bytes) -> None:
     streams = [io.TextIOWrapper(io.BytesIO(), "utf-8", stream.errors, write_through=True) for stream in real]
     for call in calls:
         sys.stdout, sys.stderr = streams
-        path, content = function.call(call)
+        path, content = function(call)
         status, code = ("nonzero_exit", 1) if path == RAISED else ("success", 0)
         if not ends.add(status, code, _taken(streams[0].buffer), _taken(streams[1].buffer), {path: content}):
             break
     sys.stdout, sys.stderr = real
-    save(ENDS, ends.packed())
+    return ENDS, ends.packed()
 
 
 def _taken(buffer: io.BytesIO) -> bytes:

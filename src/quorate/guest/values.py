@@ -13,6 +13,8 @@ if TYPE_CHECKING:
 
     from .composed import Finding, Naming
 
+RETURNED, RAISED = "returned.value", "raised.value"
+"""The files that a call leaves."""
 DEPTH_MAX = 64
 EQUAL_HASHES_MAX = 256
 _GROUPS: dict[type, bytes] = {list: b"l", tuple: b"t", set: b"e", frozenset: b"z"}
