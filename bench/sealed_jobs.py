@@ -86,7 +86,8 @@ def figures(sides: list[Side]) -> Iterator[Figure]:
     yield Figure("CPU time of a job in a batch", "ms", ours.batch_cpu_ms, RELEASE, theirs.batch_cpu_ms, at_most=1.05)
     yield Figure("One job alone, until its result is open", "ms", ours.alone_ms, RELEASE, theirs.alone_ms, at_most=1.05)
     yield Figure("Saves to disk for one job alone", "commits", ours.alone_commits, RELEASE, theirs.alone_commits)
-    yield Figure("Memory of an idle provider with its workers, after one batch", "MiB", our_mib, RELEASE, their_mib)
+    idle = "Memory of an idle provider with its workers, after one batch"
+    yield Figure(idle, "MiB", our_mib, RELEASE, their_mib, at_most=1)
 
 
 def main() -> None:

@@ -97,9 +97,11 @@ async def test_a_jail_that_fails_the_self_test_is_not_offered(careless, fault, m
         monkeypatch.setenv("PATH", folder, prepend=os.pathsep)
         engine = OfferedScripts(STORE, 1, 1000, is_local=True)
         await engine.start()
+        fork_server_status = engine.supervisors._server._server.process.poll()
         await engine.close()
     assert engine.capabilities == ()
     assert fault in engine.lack
+    assert fork_server_status is not None, "an idle provider keeps no fork server"
 
 
 def test_a_member_refuses_an_option_that_the_jail_would_ignore():

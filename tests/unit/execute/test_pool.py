@@ -394,6 +394,11 @@ async def test_a_busy_process_is_not_halted_and_a_stopped_one_is_after_its_looks
     assert not any(halts.poll([busy.pid]) for _ in range(4)), "nothing is known of a process that is gone"
 
 
+async def test_an_idle_worker_has_a_small_stack(pool_of):
+    (pid,) = (await pool_of(slots=1)).pids
+    assert int(status_of(pid)["VmStk"].split()[0]) < 2048
+
+
 async def test_a_guests_own_trap_does_not_cost_the_worker(pool_of):
     pool = await pool_of(slots=1)
     await pool.run(task())
