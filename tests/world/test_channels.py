@@ -444,7 +444,7 @@ def at_letter(world: World, number: int, act: Callable[[], object]) -> list[int]
     return seen
 
 
-STEPS = 13
+STEPS = 12
 
 
 @pytest.mark.parametrize("victim", ["p00", "node0"])
