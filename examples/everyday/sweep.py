@@ -26,7 +26,6 @@ def epidemic(point):
 
 @quorate.job
 def simulate(points):
-    # A call starts a fresh Python, which takes longer than one point does.
     return {point: epidemic(point) for point in points}
 
 

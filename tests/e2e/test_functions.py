@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import pickle
 import runpy
 import struct
@@ -11,12 +12,14 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from tests.support.commands import quorate as command
 from tests.support.long_mode import sample
 from tests.support.network import Network, running
 from tests.support.repository import ROOT
 from tests.support.runtimes import needs_runtime, runtimes_visible
 
 import quorate
+from quorate.api.error_codes import INVALID
 from quorate.client.run_record_check import NOTES
 
 pytestmark = pytest.mark.slow
@@ -177,3 +180,53 @@ def test_with_few_credits_a_call_holds_less_and_says_so_if_that_ends_it(network,
             count(10**8)
     finally:
         network.client("node").send(spare_micro, client.parties.requester.hex())
+
+
+@quorate.job(proof="trust", runtime="python-small", files=["step"])
+def shifted(number):
+    with open("step") as file:
+        return number + int(file.read())
+
+
+def test_an_unfinished_map_goes_on_unless_its_files_have_changed() -> None:
+    def unfinished() -> list[str]:
+        calls = in_parts.submit_map(range(3))
+        place, value = next(calls.as_completed())
+        assert value == place + int(Path("step").read_text())
+        return calls.jobs
+
+    in_parts = shifted.options(parts=2)
+    Path("step").write_text("1")
+    outdated = unfinished()
+    Path("step").write_text("7")
+    paid = unfinished()
+    assert not {*paid} & {*outdated}
+    resumed = in_parts.submit_map(range(3))
+    assert (resumed.results(), resumed.jobs) == ([7, 8, 9], paid)
+    anew = in_parts.submit_map(range(3))
+    anew.cancel()
+    assert not {*paid} & {*anew.jobs}
+
+
+def test_parts_share_a_budget_and_only_a_lost_one_runs_again(network, client, monkeypatch) -> None:
+    def first_is_lost(self, job, *rest, **keywords):
+        if job == calls.jobs[0]:
+            raise quorate.errors.VerifyTimeout("too few have answered")
+        return wait(self, job, *rest, **keywords)
+
+    wait = type(client).wait
+    monkeypatch.setattr(type(client), "wait", first_is_lost)
+    Path("step").write_text("2")
+    calls = shifted.options(parts=2, budget=3_000_000, receipts="receipts").submit_map(range(6))
+    Path("step").write_text("a later part must not see this")
+    assert sorted(calls.as_completed()) == [(place, place + 2) for place in range(6)]
+    first, second, _ = client.wait_all(calls.jobs)
+    assert first.price_max_micro + second.price_max_micro <= 3_000_000
+
+    def outcomes() -> tuple[int, list[str]]:
+        done = command(network.home, "verify", str(Path("receipts").absolute()), "--json")
+        return done.returncode, [each["outcome"] for each in json.loads(done.stdout)["receipts"].values()]
+
+    assert outcomes() == (0, ["valid", "valid"])
+    max(Path("receipts").iterdir()).write_text("{}")
+    assert outcomes() == (INVALID, ["valid", "invalid"])

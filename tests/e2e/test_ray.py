@@ -31,17 +31,19 @@ from quorate.node.wiring import build
 pytestmark = pytest.mark.slow
 
 HEAD = """
-import pathlib, sys, ray
+import os, pathlib, sys, ray
+# Without this file in its home, Ray asks the metadata servers of clouds where it runs.
+os.environ["HOME"] = sys.argv[1]
+pathlib.Path(sys.argv[1], "ray_bootstrap_config.yaml").write_text("{}")
 found = ray.init("local", num_cpus=2, num_gpus=0, include_dashboard=False, object_store_memory=80 << 20,
-                 _memory=16 << 30, _temp_dir=sys.argv[1], log_to_driver=False)
+                 _memory=16 << 30, _temp_dir=sys.argv[1], log_to_driver=False,
+                 _node_ip_address="127.0.0.1", dashboard_host="127.0.0.1")
 pathlib.Path(sys.argv[1], "address").write_text(found.address_info["gcs_address"])
 sys.stdin.read()
 """
 SETTINGS = {
     "RAY_USAGE_STATS_ENABLED": "0",
     "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0",  # also on Linux, this keeps Ray on loopback
-    "http_proxy": "http://127.0.0.1:9",  # Ray asks the metadata servers of clouds where it runs
-    "no_proxy": "127.0.0.1,localhost",
     "RAY_AUTH_MODE": "token",
     "RAY_AUTH_TOKEN": secrets.token_hex(32),
     # A busy machine must not look like a broken one.

@@ -14,6 +14,7 @@ from quorate.client.blocking import Quorate
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import ARRAY_RUN_MS, Builder
 from quorate.client.drafting.defaults import AskedLimits, enough_operators
+from quorate.client.drafting.lane_choice import open_lanes, packed_draft
 from quorate.client.functions.options import FunctionOptions
 from quorate.client.local_run import in_lane_here
 from quorate.crypto.digests import blob_digest
@@ -53,15 +54,26 @@ class EmptyDraft(NamedTuple):
         workspace = decode(self.draft.input, RunInput).workspace
         return blob_digest(msgspec.msgpack.encode((self.draft.program.digest, workspace)))
 
+    @property
+    def is_native(self) -> bool:
+        return self.draft.origin is not None and self.draft.origin.is_native
+
     def has_room(self, calls: Sequence[bytes]) -> bool:
         return len(self.draft.input) + sum(map(len, calls)) + CALL_HEADER_BYTES * len(calls) <= INPUT_BYTES_MAX
 
 
 class CallDrafts:
+    """Once `is_native` is set, all drafts have that lane: offers change, and the lanes differ in their numbers."""
+
     def __init__(self, calls: PackedCalls, options: FunctionOptions) -> None:
         self.options = options
+        self.is_native: bool | None = None
         self._name = f"{calls.name}()"
         self._builder = calls.builder_of(options)
+
+    def sources(self) -> bytes:
+        """Code and files, before a lane is chosen."""
+        return self._builder.build().input
 
     def empty(self, compute: Quorate | None, calls: int, chunks: int, budget_micro: int | None) -> EmptyDraft:
         """Falls back to an element for each call, if the providers cannot run chunks or their larger limits."""
@@ -69,7 +81,7 @@ class CallDrafts:
         if chunks and ((larger := _for_chunk(limits, -(-calls // chunks))).fuel or 0) <= LIMITS_MAX.fuel:
             with contextlib.suppress(AboveCap):
                 found = self._fitted(compute, chunks, larger, budget_micro)._replace(chunks=chunks)
-                if self.options.shared_interpreter or (found.draft.origin and found.draft.origin.is_native):
+                if self.options.shared_interpreter or found.is_native:
                     return found
                 if restoring := _with_restored_pages(found, compute):
                     return restoring
@@ -78,6 +90,8 @@ class CallDrafts:
     def _fitted(self, compute: Quorate | None, elements: int, limits: AskedLimits, budget: int | None) -> EmptyDraft:
         builder = self._builder.with_empty_inputs(elements).everyday(limits)
         draft = replace((builder if budget is None else builder.budget(budget)).build(), name=self._name)
+        if self.is_native is not None and (lanes := open_lanes(draft)):
+            draft = packed_draft(draft, (lanes.native if self.is_native else lanes.webassembly).pack(), is_chosen=True)
         return EmptyDraft(*compute.fit(draft), 0) if compute else EmptyDraft(in_lane_here(draft), None, 0)
 
     def filled(self, empty: EmptyDraft, calls: Sequence[bytes]) -> Draft:

@@ -23,6 +23,7 @@ class JournalEntry(msgspec.Struct, frozen=True):
     part: str
     key: str
     chunks: Annotated[int, msgspec.Meta(ge=0)]
+    is_native: bool = False
 
 
 class MapJournal:

@@ -123,8 +123,9 @@ class MapParts:
                     self._slots = [one.slots for one in compute.providers().providers if one.state == "ready"]
             if self._calls.is_map and os.name == "posix":  # client keys need its locks
                 self._keyring = keyring_of(home_folder(self.options.home or ""))
-                name = _digest(self._calls.name, self._calls.inputs, ascii(self.options))
+                name = _digest(self._drafts.sources(), self._calls.inputs, ascii(self.options))
                 self._journal = MapJournal(self._keyring.folder / "maps" / name)
+                self._drafts.is_native = next((one.is_native for one in self._journal.earlier.values()), None)
             with self._journaled() if self.has_parts else contextlib.nullcontext():
                 self._start_some(compute)
 
@@ -192,6 +193,7 @@ class MapParts:
             calls = [self._calls.inputs[place] for place in part.places]
             chunks = min(len(calls), max(slots, part.chunks_min)) if self._calls.is_map else 0
             empty = self._drafts.empty(compute, len(calls), chunks, self._budget_share())
+            self._drafts.is_native = empty.is_native
             if len(calls) == 1 or empty.has_room(calls):
                 return part, empty, calls
             first, self._waiting[0] = parts_of(part.places, 2)
@@ -222,7 +224,7 @@ class MapParts:
         key = ""
         if self._journal:
             key = f"map-{secrets.token_hex(16)}"
-            self._journal.add(JournalEntry(name, key, chunks))
+            self._journal.add(JournalEntry(name, key, chunks, empty.is_native))
         return StartedPart(part, draft, self.options, chunks, compute.submit(self._drafts.filled(empty, calls), key))
 
     def _resumed(self, compute: Quorate, name: str, part: Part, draft: Draft) -> StartedPart | None:
@@ -302,7 +304,9 @@ class MapParts:
         except RunAgain as again:
             self._reruns.next_budget(again.request)
             more = {"files": again.request.files, "dirs": again.request.folders}
+            is_native = self._drafts.is_native if self.has_parts else None
             self._drafts = CallDrafts(self._calls, self.options.changed(more))
+            self._drafts.is_native = is_native
             return [started.part]
         self._on_runs(runs, record, started.draft)
         self.ended_calls += len(runs)

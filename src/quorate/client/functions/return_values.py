@@ -18,6 +18,7 @@ from quorate.guest.values import UnknownClass, unpack
 _MORE_MEMORY = "a higher memory_mib=, or work in parts"
 _LIMITS = {
     "out_of_fuel": ("ran out of fuel", "a higher fuel= or hours="),
+    "wall_clock": ("ran out of time", "a higher hours="),
     "memory_limit": ("needed more memory than its limit", _MORE_MEMORY),
     "disk_limit": ("wrote more files than its storage holds", "ask for more storage"),
     "output_limit": ("returned, printed or wrote more than its limit", "return less, or map over fewer items at once"),
