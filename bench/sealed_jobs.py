@@ -84,7 +84,7 @@ def figures(sides: list[Side]) -> Iterator[Figure]:
         "Sealed jobs with a vote, in a batch", "jobs/s", ours.jobs_per_s, RELEASE, theirs.jobs_per_s, at_least=2
     )
     yield Figure("CPU time of a job in a batch", "ms", ours.batch_cpu_ms, RELEASE, theirs.batch_cpu_ms, at_most=1.05)
-    yield Figure("One job alone, until its result is open", "ms", ours.alone_ms, RELEASE, theirs.alone_ms, at_most=1.05)
+    yield Figure("One job alone, until its result is open", "ms", ours.alone_ms, RELEASE, theirs.alone_ms, at_most=0.5)
     yield Figure("Saves to disk for one job alone", "commits", ours.alone_commits, RELEASE, theirs.alone_commits)
     idle = "Memory of an idle provider with its workers, after one batch"
     yield Figure(idle, "MiB", our_mib, RELEASE, their_mib, at_most=1)
