@@ -7,12 +7,13 @@ import math
 import re
 import sys
 from collections.abc import Iterator
+from itertools import chain
 from pprint import pformat
 from typing import Literal, NamedTuple
 
 from quorate.client.array_elements import Element
+from quorate.client.chunk_ends import runs_of_chunk
 from quorate.client.file_formatting import printable
-from quorate.client.functions.chunk_ends import runs_of_chunk
 from quorate.errors import MalformedBytes
 from quorate.guest.calling import RAISED, RETURNED
 from quorate.guest.chunks import ENDS
@@ -56,8 +57,10 @@ def run_differences(one: Element, other: Element) -> Iterator[RunDifference]:
         except MalformedBytes:
             chunks = []
         for first, second in zip(*chunks, strict=False):
-            yield from _differences(first.element, second.element)
-            yield from byte_differences("the log", first.log, second.log)
+            where = f"in call {first.element.place} of the chunk, " if len(chunks[0]) > 1 else ""
+            logs = byte_differences("the log", first.log, second.log)
+            for found in chain(_differences(first.element, second.element), logs):
+                yield found._replace(said=where + found.said)
     yield from _differences(one, other)
 
 

@@ -4,9 +4,9 @@ import pytest
 from tests.support.native import native_visible
 from tests.support.scripts import run_request, write
 
+from quorate.client.chunk_ends import runs_of_chunk
 from quorate.client.drafting.python.script import Script
 from quorate.client.drafting.request_to_job import RunRequest, python_runnable
-from quorate.client.functions.chunk_ends import runs_of_chunk
 from quorate.guest.calling import FUNCTION, RAISED, RETURNED
 from quorate.guest.chunks import pack_chunk
 from quorate.guest.values import pack, unpack

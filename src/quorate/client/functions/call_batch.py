@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import Any, Generic, TypeVar
 
 from quorate.client.blocking import connect
+from quorate.client.chunk_ends import CallRun
 from quorate.client.draft import Draft
 from quorate.client.formatting.run_endings import blame_hold
 from quorate.client.functions.call_drafts import PackedCalls
-from quorate.client.functions.chunk_ends import CallRun
 from quorate.client.functions.map_parts import MapParts
 from quorate.client.functions.options import FunctionOptions
 from quorate.client.functions.return_values import FunctionEnd, FunctionFailed, end_of_call

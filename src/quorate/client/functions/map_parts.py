@@ -24,10 +24,10 @@ from quorate import errors
 from quorate.api.error_codes import error_named
 from quorate.client.array_elements import Element
 from quorate.client.blocking import Quorate, connect
+from quorate.client.chunk_ends import CallRun, runs_of_chunk
 from quorate.client.draft import Draft
 from quorate.client.drafting.unsent_files import RunAgain
 from quorate.client.functions.call_drafts import CallDrafts, EmptyDraft, PackedCalls
-from quorate.client.functions.chunk_ends import CallRun, runs_of_chunk
 from quorate.client.functions.map_journal import JournalEntry, MapJournal
 from quorate.client.functions.map_progress import MapProgress
 from quorate.client.functions.options import FunctionOptions

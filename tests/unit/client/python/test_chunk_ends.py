@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from quorate.client.array_elements import Element
-from quorate.client.functions.chunk_ends import runs_of_chunk
+from quorate.client.chunk_ends import runs_of_chunk
 from quorate.client.result_diff import run_differences
 from quorate.errors import MalformedBytes
 from quorate.guest.calling import RETURNED
@@ -59,7 +59,7 @@ def test_a_call_fails_only_if_it_would_not_fit_alone():
 def test_a_split_vote_names_the_value_of_the_call():
     one, other = (chunk(pack([GOOD, (*GOOD[:4], {RETURNED: pack(value)})])) for value in (0.3, 0.1 + 0.2))
     found = next(run_differences(one, other))
-    assert "the returned value" in found.said
+    assert "in call 1 of the chunk, line 1 of the returned value" in found.said
     assert found.cause == "digits"
 
 
