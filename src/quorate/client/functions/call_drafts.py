@@ -15,6 +15,7 @@ from quorate.client.draft import Draft
 from quorate.client.drafting.builder import ARRAY_RUN_MS, Builder
 from quorate.client.drafting.defaults import AskedLimits, enough_operators
 from quorate.client.drafting.lane_choice import open_lanes, packed_draft
+from quorate.client.drafting.python.file_needs import searched_calls
 from quorate.client.functions.options import FunctionOptions
 from quorate.client.local_run import in_lane_here
 from quorate.crypto.digests import blob_digest
@@ -32,11 +33,11 @@ CALL_HEADER_BYTES = 64
 
 
 class PackedCalls(NamedTuple):
-    """The calls of the function `name`. `builder_of` reads code and files."""
+    """The calls of the function `name`. `builder_of` reads code and files, also those that some calls name."""
 
     name: str
     inputs: Sequence[bytes]
-    builder_of: Callable[[FunctionOptions], Builder]
+    builder_of: Callable[[Sequence[bytes], FunctionOptions], Builder]
     is_map: bool
 
 
@@ -65,15 +66,15 @@ class EmptyDraft(NamedTuple):
 class CallDrafts:
     """Once `is_native` is set, all drafts have that lane: offers change, and the lanes differ in their numbers."""
 
-    def __init__(self, calls: PackedCalls, options: FunctionOptions) -> None:
+    def __init__(self, calls: PackedCalls, places: Sequence[int], options: FunctionOptions) -> None:
         self.options = options
         self.is_native: bool | None = None
         self._name = f"{calls.name}()"
-        self._builder = calls.builder_of(options)
+        self._builder = calls.builder_of(searched_calls([calls.inputs[place] for place in places]), options)
 
     def sources(self) -> bytes:
         """Code and files, before a lane is chosen."""
-        return self._builder.build().input
+        return self._builder.with_empty_inputs(1).build().input
 
     def empty(self, compute: Quorate | None, calls: int, chunks: int, budget_micro: int | None) -> EmptyDraft:
         """Falls back to an element for each call, if the providers cannot run chunks or their larger limits."""

@@ -133,8 +133,8 @@ class JobFunction(Generic[P, R]):
         needs = tuple(name for name, mark in _MARKS.items() if any(mark in each for each in (packed, *inputs)))
         script = Script(origin.name, text.encode(), origin.folder, self._name, package, origin.text.encode(), needs)
 
-        def builder_for(options: FunctionOptions) -> Builder:
-            request = replace(options.request("function.py", [b""], self._note), is_map=is_map)
+        def builder_for(some: Sequence[bytes], options: FunctionOptions) -> Builder:
+            request = replace(options.request("function.py", some, self._note), is_map=is_map)
             runnable = python_runnable(request, script)
             files = (*runnable.files, RunFile(PACKAGES + FUNCTION, packed))
             return options.applied(builder_of(request, runnable._replace(name=self._name, files=files)))

@@ -91,11 +91,12 @@ class MapParts:
         self.running: list[StartedPart] = []
         self.ended_calls = 0
         self._calls = calls
+        self._places = places
         self._jobs = jobs
         self._on_runs = on_runs
         self._waiting = deque(parts_of(places, options.parts))
         self.has_parts = len(self._waiting) > 1
-        self._drafts = CallDrafts(calls, options)
+        self._drafts = CallDrafts(calls, places, options)
         self._reruns = RunAllowance(options.budget, options.files, options.dirs)
         self._progress = MapProgress(calls.name, len(places), has_parts=self.has_parts)
         self._slots: list[int] = []
@@ -305,7 +306,7 @@ class MapParts:
             self._reruns.next_budget(again.request)
             more = {"files": again.request.files, "dirs": again.request.folders}
             is_native = self._drafts.is_native if self.has_parts else None
-            self._drafts = CallDrafts(self._calls, self.options.changed(more))
+            self._drafts = CallDrafts(self._calls, self._places, self.options.changed(more))
             self._drafts.is_native = is_native
             return [started.part]
         self._on_runs(runs, record, started.draft)

@@ -265,6 +265,11 @@ def _folders_of(path: str) -> Iterator[str]:
         yield path
 
 
+def searched_calls(inputs: Sequence[bytes]) -> list[bytes]:
+    """As much of a function's packed calls as is searched for names of files."""
+    return [packed if len(packed) < VALUE_BYTES_MAX else b"" for packed in inputs[:ITEMS_MAX]]
+
+
 def _calls(request: RunRequest, own: Mapping[str, bytes]) -> list[Any]:
     """The globals of a function, then the arguments and the keywords of its first calls. Large values name no file."""
 
@@ -273,5 +278,5 @@ def _calls(request: RunRequest, own: Mapping[str, bytes]) -> list[Any]:
             return unpack(packed) if len(packed) < VALUE_BYTES_MAX else unknown
         return unknown
 
-    calls = [value(packed, ((), {"**": UNKNOWN}))[:2] for packed in request.inputs[:ITEMS_MAX]]
+    calls = [value(packed, ((), {"**": UNKNOWN}))[:2] for packed in searched_calls(request.inputs)]
     return [value(own.get(PACKAGES + FUNCTION, b""), [{}] * 4)[3], *calls]
