@@ -195,6 +195,19 @@ class Uv:
         return _local(path)
 
 
+def unpacked_source(name: str, address: str, scratch: Path) -> Path | None:
+    """The folder with the files of a source archive. pip would run its setup.py. uv unpacks it to look for metadata,
+    and may then fail, as it must not build. A setting that asks for the source of a package would allow that."""
+    command = [find_uv_bin(), "pip", "compile", "-", "--no-build", "--no-deps", "--no-config", "--no-python-downloads"]
+    command += [f"--python={sys.executable}", f"--cache-dir={scratch}/uv"]
+    variables = {key: text for key, text in os.environ.items() if not re.match("UV_.*(BINARY|CACHE|CONFIG)", key)}
+    variables |= _settings(_pip_options())[0]
+    wanted = f"{name} @ {address}".encode()
+    done = subprocess.run(command, input=wanted, cwd=scratch, env=variables, capture_output=True, timeout=UV_S)
+    is_whole = not done.returncode or re.search(rb"Building source[^\n]* is disabled", done.stderr)
+    return next(scratch.glob("uv/sdists-*/*/*/*/src"), None) if is_whole else None
+
+
 def _project_of(question: UvQuestion) -> str:
     """uv binds a package to an index only for a project that depends on it."""
     required = {re.split(r"[^\w-]", line)[0] for line in question.requirements}

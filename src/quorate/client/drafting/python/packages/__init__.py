@@ -8,6 +8,7 @@
     environments     where the user's Pythons keep their packages
     installed        packages from there
     wheels           packages from pip's index, and their cache
+    sdists           those of them that have only a source archive
     resolution       the versions that fit each other and a runtime
     known            well-known packages by their imports, and what they import only when it is used
     package          what all of these know of one package

@@ -143,6 +143,9 @@ class _Provider(AbstractProvider[Requirement, Package, _Key]):
         copy = self._supply.installed(name)
         if copy and all(allows(need, copy.version) for need in needs):
             return [copy] if copy.pythons.contains(self._runtime.runtime.version) else []
+        made = self._supply.wheels.from_source(name, no.source) if no.source else no
+        if isinstance(made, Package) and made.name == name and made.pythons.contains(self._runtime.runtime.version):
+            return [made]
         if no.cause == "compiled":
             self._compiled_ones.setdefault(name, self._compiled(name, COMPILED_FIX))
         self._lacking[name] = no

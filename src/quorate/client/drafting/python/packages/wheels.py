@@ -12,7 +12,7 @@ import tempfile
 import time
 import zipfile
 import zlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -21,7 +21,9 @@ from typing import Literal
 import msgspec
 from packaging.specifiers import SpecifierSet
 
+from quorate.client.drafting.python.native.uv import unpacked_source
 from quorate.client.drafting.python.packages.package import COMPILED_FIX, Package, described
+from quorate.client.drafting.python.packages.sdists import as_wheel
 from quorate.crypto.digests import blob_digest
 from quorate.errors import MissingPackage, WorldError
 from quorate.execute.packages.pip import run_pip
@@ -29,17 +31,18 @@ from quorate.execute.wasm.code_cache import cache_folder
 from quorate.model.workspace import path_fault
 
 PIP_S = 300
-_LIST = ("index", "versions", "--ignore-requires-python")
+_LIST = ("index", "versions", "-vv", "--ignore-requires-python")
 COMPILED_S = 3600
 """For so long, a package that was compiled is not asked for again."""
 
 
 class NoWheel(msgspec.Struct):
-    """Why pip fetched nothing, and its last words."""
+    """Why pip fetched nothing, and its last words. `source` is the archive's address, if no version has a wheel."""
 
     cause: Literal["compiled", "python", "absent", "unreachable"]
     said: str = ""
     at_s: float = msgspec.field(default_factory=time.time)
+    source: str = ""
 
 
 class Index:
@@ -51,10 +54,16 @@ class Index:
         self.has_old_no = False
 
     def newest(self, name: str, bounds: str, python: str) -> Package | NoWheel:
-        folder = cache_folder() / "wheels" / blob_digest(f"{name}{bounds} {python}".encode()).hex()[:32]
+        return self._answer(name, f"{bounds} {python}", lambda folder: _fetched(name, bounds, python, folder))
+
+    def from_source(self, name: str, address: str) -> Package | NoWheel:
+        return self._answer(name, f" @ {address}", lambda folder: _unpacked(name, address, folder))
+
+    def _answer(self, name: str, question: str, fetch: Callable[[Path], Path | NoWheel]) -> Package | NoWheel:
+        folder = cache_folder() / "wheels" / blob_digest(f"{name}{question}".encode()).hex()[:32]
         if folder not in self._answers:
             try:
-                answer = self._kept(folder) or _fetched(name, bounds, python, folder)
+                answer = self._kept(folder) or fetch(folder)
             except (OSError, subprocess.TimeoutExpired) as fault:
                 what = f"{name} could not be fetched: {fault}"
                 raise WorldError(what, field="dependencies", fix="try again") from None
@@ -85,7 +94,29 @@ def _fetched(name: str, bounds: str, python: str, folder: Path) -> Path | NoWhee
     if "requires a different Python" in done.stderr:
         no.cause = "python"
     elif listed := re.search(r"Available versions: (.*)", run_pip(*_LIST, name, timeout_s=PIP_S).stdout):
-        no.cause = "compiled" if any(SpecifierSet(bounds).filter(listed[1].split(", "))) else "absent"
+        version = next(iter(SpecifierSet(bounds).filter(listed[1].split(", "))), "")
+        no.cause = "compiled" if version else "absent"
+        no.source = _only_source(name, version, listed.string)
+    return _remembered(no, folder)
+
+
+def _only_source(name: str, version: str, listing: str) -> str:
+    """A package with wheels is compiled, or has a pure version that serves better."""
+    wheel = rf"(?i)/{re.sub('[-_.]', '[-_.]', name)}-\d[^/\s]*(?<!-py2-none-any)\.whl"
+    link = re.search(rf"(?m)Found link (\S+?)(?: .*)?, version: {re.escape(version)}$", listing)
+    return re.sub(r"//[^/]*@", "//", link[1]) if link and not re.search(wheel, listing) else ""
+
+
+def _unpacked(name: str, address: str, folder: Path) -> Path | NoWheel:
+    folder.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=folder.parent) as partial:
+        if not (source := unpacked_source(name, address, Path(partial))):
+            return NoWheel("compiled")  # not kept, as the next download may succeed
+        wheel = as_wheel(source, name, Path(partial))
+        return wheel.replace(folder / wheel.name) if wheel else _remembered(NoWheel("compiled"), folder)
+
+
+def _remembered(no: NoWheel, folder: Path) -> NoWheel:
     (folder / "no.json").write_bytes(msgspec.json.encode(no))
     return no
 
