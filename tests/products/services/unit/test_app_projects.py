@@ -6,6 +6,7 @@ import os
 import sqlite3
 from contextlib import closing
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from packaging.specifiers import SpecifierSet
@@ -18,6 +19,7 @@ from quorate.hosting.merkle_dag import files_under, listing_of, read_file
 from quorate.products.services.cli.serve_here import name_for
 from quorate.products.services.client.app_search import find_app
 from quorate.products.services.client.release_builder import PackOptions, packed
+from quorate.products.services.guest import for_flask_sqlalchemy
 
 APP = "def app(environ, start_response): ...\n"
 FACTORY = "def create_app(mode=None): ...\n"
@@ -235,3 +237,33 @@ def test_a_list_that_is_too_large_loses_its_unused_packages(monkeypatch: pytest.
     write({"app.py": "import atlas\n" + APP})
     with pytest.raises(UserError, match=r"5,000 bytes; fix: use a smaller one$"):
         packed(".")
+
+
+@pytest.mark.parametrize(("text", "given"), [("# split\n", "inn.settings.home"), ("DEBUG = False", "")])
+def test_the_settings_of_manage_py_count_if_those_of_wsgi_py_are_empty(text: str, given: str) -> None:
+    wheel("django", {"django/__init__.py": ""}, version="5.2")
+    write({"manage.py": CHOOSES.replace("inn.settings", "inn.settings.home"), "inn/wsgi.py": DJANGO["inn/wsgi.py"]})
+    write({"inn/settings/__init__.py": text, "inn/settings/home.py": ""})
+    assert packed(".")[0].entry.endswith(f", {given!r})")
+
+
+def test_a_script_deep_in_a_project_runs_the_app_that_another_folder_makes(monkeypatch: pytest.MonkeyPatch) -> None:
+    wheel("flask", {"flask.py": ""}, version="3.1")
+    script = "from setup.web import *\nimport rooms\napp.run()"
+    write({"setup/web.py": "from parts.names import *\napp = Flask('a')", "parts/names.py": "from flask import Flask"})
+    write({"code/front desk/desk.py": script, "code/front desk/rooms.py": ""})
+    release = packed(".")[0]
+    assert (release.entry, "PYTHONPATH=code/front desk" in release.environment) == ("desk:app", True)
+    assert sent()[0].keys() >= {"parts/names.py", "code/front desk/rooms.py", ".packages/flask.py"}
+    write({"code/other.py": script})
+    with pytest.raises(UserError, match="several apps"):
+        packed(".")
+    monkeypatch.chdir("setup")
+    assert find_app(".").root == Path.cwd()
+
+
+def test_code_for_flask_sqlalchemy_2_names_its_page_by_position() -> None:
+    module = Mock(__version__="3.0.5")
+    module.query.Query = type("Query", (), {"paginate": lambda self, **options: options})
+    for_flask_sqlalchemy.adapt(module)
+    assert module.query.Query().paginate(2, 9, error_out=False) == {"page": 2, "per_page": 9, "error_out": False}

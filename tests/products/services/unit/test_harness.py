@@ -283,6 +283,7 @@ async def test_a_start_that_fails_says_why_and_changes_nothing(flask: Service) -
         ("migration", "lambda: add(1) or sys.exit(3)", "SystemExit: 3"),
         ("migration", "lambda: sqlite3.connect('a.db').execute('DELETE FROM t') and 0", "without a commit"),
         ("migration", "lambda: manual.execute('INSERT INTO t VALUES (1)') and 0", "without a commit"),
+        ("migration", "lambda: os.environ['DOOR']", "'DOOR'; it lacks a variable, so serve it with --env"),
         ("migration", "7", "no plain function"),
         ("on_import", "db.execute('ALTER TABLE t ADD b NOT NULL')", "app.py, line 16: OperationalError"),
     ):
@@ -345,3 +346,9 @@ async def test_a_fresh_django_project_has_tables_static_files_and_a_login(runner
         login = await service.call(web_call("POST /admin/login/", form, cookie=f"csrftoken={token}"))
         session = "".join(re.findall(r"sessionid=\w+", str(login.reply.headers)))
         assert (await service.call(web_call("GET /admin/auth/user/", cookie=session))).reply.status == status, login.log
+
+
+async def test_code_for_django_2_renders_without_a_request(flask: Service) -> None:
+    shortcuts = "type(sys.implementation)(render=lambda request, page, status: [request, page, status])"
+    adapted = f"sys.modules['_quorate_app.adapters'].ADAPTERS['django.shortcuts'](made := {shortcuts}) or made"
+    assert await flask.value(f"({adapted}).render_to_response('a.html', status=404)") == [None, "a.html", 404]

@@ -87,6 +87,9 @@ OLDEST = {
     "flask-cors": "3.0.10",
     "pydantic": "1.10.26",
     "djangorestframework": "3.12.4",
+    "django-environ": "0.12.0",
+    "flask-moment": "1.0.5",
+    "dominate": "2.6.0",
 }
 """An older version gives way to this one, for the sake of the runtime's Python or of another one here. The newest
 would lack names that an old app imports."""

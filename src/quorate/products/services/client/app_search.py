@@ -34,12 +34,14 @@ _FLASK_APP = re.compile(r"""(?m)^(?:export )?\s*FLASK_APP\s*=\s*(["']?)(.+?)\1\s
 
 class AppPlace(NamedTuple):
     """Imports start from `base`. `expression` gives the app in the module `file`. A Django project has `settings`: the
-    name of their module, or an empty text if it is computed. With `manage.py` as its file, it has no expression."""
+    name of their module, or an empty text if it is computed. With `manage.py` as its file, it has no expression.
+    `top` is the folder of a project whose modules the app imports from above `base`."""
 
     base: Path
     file: Path
     expression: str
     settings: str | None = None
+    top: Path | None = None
 
     @property
     def module(self) -> str:
@@ -48,7 +50,13 @@ class AppPlace(NamedTuple):
     @property
     def root(self) -> Path:
         """The folder that travels. The paths in the state start there, so it follows from the app's place alone."""
-        return self.base.parent if self.base.name == "src" and self.file.parent != self.base else self.base
+        is_in_src = self.base.name == "src" and self.file.parent != self.base
+        return self.top or (self.base.parent if is_in_src else self.base)
+
+    @property
+    def inside(self) -> str:
+        """The path of `base` in the release."""
+        return "/".join(self.base.relative_to(self.root).parts)
 
 
 def find_app(target: str, within: Path | None = None) -> AppPlace | None:
@@ -87,13 +95,27 @@ def _in_folder(folder: Path) -> AppPlace | None:
             said = f"the folder has several apps: {some(names)}"
             raise InvalidField(said, field="program", fix=f"name one: quorate serve {names[0]}")
         if found:
-            return found[0]
+            return _with_routes(found[0])
         level = [inner for one in level for inner in sorted(one.glob("[!.]*/")) if _may_hold_app(inner)]
     pages = [*folder.glob("*.html"), *folder.glob("*/index.html"), *folder.glob("package.json")]
     for name in USUAL_FILES if all(page.parent.name in ("templates", "static") for page in pages) else ():
         with suppress(MissingEntry, UnreadableFile):  # it is no site, so an `app` counts whatever makes it
             return _in_file(folder / name, "")
     return _in_file(folder / "app.py", "") if os.path.isfile(folder / "app.py") else None  # says what it lacks
+
+
+def _with_routes(app: AppPlace) -> AppPlace:
+    """A module in config/ may only make the object. Then the script that imports and runs it has the routes."""
+    if not app.top or ".run(" in _text(app.file):
+        return app
+    module, name = re.escape(app._replace(base=app.top).module), re.escape(app.expression)
+    runs = re.compile(rf"(?ms)^from {module} import [^\n]*(\*|\b{name}\b).*\b{name}\.run\(")
+    files = (file for depth in range(DEPTH_MAX + 1) for file in sorted(app.top.glob("[!.]*/" * depth + "*.py")))
+    scripts = [file for file in files if _may_hold_app(file.parent) and runs.search(_text(file))]
+    if scripts[1:]:
+        said = f"the folder has several apps: {some([os.path.relpath(file) for file in scripts])}"
+        raise InvalidField(said, field="program", fix=f"name one: quorate serve FILE:{app.expression}")
+    return _in_file(scripts[0], app.expression) if scripts else app
 
 
 def _may_hold_app(folder: Path) -> bool:
@@ -138,10 +160,32 @@ def _in_file(file: Path, expression: str, base: Path | None = None) -> AppPlace:
         package = file.parent / (settings[1] or "").partition(".")[0]
         for server in filter(os.path.isfile, (package / "wsgi.py", *sorted(file.parent.glob("*/wsgi.py")))):
             found = _in_file(server, "", file.parent)
-            return found._replace(settings=settings[1] or "") if found.settings is None else found
+            has_own = found.settings is not None and not _is_left_over(found.settings, file.parent)
+            return found if has_own else found._replace(settings=settings[1] or "")
         return AppPlace(file.parent, file, "", settings[1] or "")
     expression = _checked(expression, tree) if expression else _app_in(file, tree)
-    return AppPlace(base or _base_of(file, text), file, expression, settings[1] or "" if settings else None)
+    place = AppPlace(base or _base_of(file, text), file, expression, settings_in(file))
+    return place._replace(top=_top_of(place.base, text))
+
+
+def _is_left_over(settings: str, base: Path) -> bool:
+    """People split or rename their settings and tell only manage.py, as `runserver` asks no more."""
+    file = module_file(base, settings) if settings else None
+    return bool(settings) and not (file and re.search(r"(?m)^\s*[^#\s]", _text(file)))
+
+
+def _top_of(base: Path, text: str) -> Path | None:
+    """Nothing above the working folder counts, and no single file, whose name may be that of a library."""
+    modules = re.findall(r"(?m)^(?:from|import) (\w+\.[\w.]+)", text)
+    lacking = [module for module in modules if not module_file(base, module)]
+    above = (folder for folder in base.parents[:DEPTH_MAX] if folder.is_relative_to(Path.cwd()))
+    return next((folder for folder in above if any(module_file(folder, one) for one in lacking)), None)
+
+
+def settings_in(file: Path) -> str | None:
+    """Those that the file itself chooses, as `AppPlace.settings`."""
+    settings = _SETTINGS.search(_text(file))
+    return settings[1] or "" if settings else None
 
 
 def _base_of(file: Path, text: str) -> Path:

@@ -20,7 +20,7 @@ from quorate.execute.runtimes.published import PublishedRuntime
 from quorate.model.workspace import PACKAGES
 from quorate.products.services.client.app_packages import KNOWN, AppPackages
 from quorate.products.services.client.app_requirements import project_of
-from quorate.products.services.client.app_search import AppPlace, module_file
+from quorate.products.services.client.app_search import AppPlace, module_file, settings_in
 from quorate.products.services.client.editions import HOW_TO_MOVE
 from quorate.products.services.client.harness_files import HARNESS_PACKAGE, harness_files
 
@@ -61,11 +61,11 @@ def python_app(
     if edition == 1:
         return _with_guard(PythonApp(entry, sources.files, {}), packages, place)
     files = {PACKAGES + path: content for path, content in _trimmed(packages, code).items()} | harness_files()
-    environment = (f"PYTHONPATH={place.base.name}",) if place.base != place.root else ()
+    environment = (f"PYTHONPATH={place.inside}",) if place.inside else ()
     if place.settings is None:
         return PythonApp(entry, sources.files, files, migrate, environment)
     both = f"{DJANGO}:migrate({migrate!a})" if migrate else f"{DJANGO}:migrate"
-    is_chosen = place.expression and b"DJANGO_SETTINGS_MODULE" in python_source(place.file)
+    is_chosen = place.expression and settings_in(place.file) == place.settings
     arguments = (entry if place.expression else "", "" if is_chosen else place.settings)
     return PythonApp(f"{DJANGO}:application{arguments!a}", sources.files, files, both, environment)
 
@@ -86,7 +86,7 @@ def code_of(sources: dict[str, bytes]) -> str:
 def _sources(place: AppPlace, migration: str) -> ScriptSources:
     """Frameworks import modules that a text names, and Django much of each package that its settings name."""
     path = place.file.relative_to(place.root).as_posix()
-    layout = ImportFolders(place.base, place.base.name if place.base != place.root else "", within=(place.root,))
+    layout = ImportFolders(place.base, place.inside, last=(place.top,) if place.top else (), within=(place.root,))
     package = ".".join(place.file.relative_to(place.base).parts[:-1])
     script = Script(path, python_source(place.file), place.file.parent, package=package, project=layout)
     named = {package, migration, place.settings or ""}
@@ -125,7 +125,7 @@ def _packages(
     edition: int,
 ) -> dict[str, bytes]:
     code, app = code_of(sources.files), Importer(place.file.name, python_source(place.file), place.root)
-    project = project_of(app, place.base)
+    project = project_of(app, place.top or place.base)
     named = dict.fromkeys(_django_apps(code), "the settings") | {migration: "migrate"}
     if place.settings is not None:
         named |= {text: "the settings" for text in _DOTTED_TEXT.findall(code) if text.startswith("rest_framework")}
@@ -181,7 +181,7 @@ def _require_first_edition(place: AppPlace, imported: list[ImportedModule]) -> N
     if (place.settings is not None and place.file.parent != place.root) or not place.expression:
         needs.append("a Django project")
     if place.base != place.root:
-        needs.append("a package in src/")
+        needs.append("an import from a folder above" if place.top else "a package in src/")
     if re.search(r"\(.+\)", place.expression):
         needs.append("a factory with arguments")
     for what in needs:

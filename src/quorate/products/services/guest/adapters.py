@@ -68,12 +68,18 @@ def _aiosqlite(module: Any) -> None:
     module.Connection.start = _nothing  # before 0.22, the connection is the thread
 
 
+def _django_shortcuts(module: Any) -> None:
+    """Django 3.2 takes the place of older ones, which had this function."""
+    vars(module).setdefault("render_to_response", lambda *given, **named: module.render(None, *given, **named))
+
+
 ADAPTERS: dict[str, Callable[[Any], None]] = {
     "aiosqlite.core": _aiosqlite,
     "anyio.from_thread": _anyio_from_thread,
     "anyio.to_thread": _anyio_to_thread,
     "asgiref.sync": _asgiref,
     "bottle": lambda module: setattr(module, "run", _nothing),
+    "django.shortcuts": _django_shortcuts,
     "flask.app": lambda module: setattr(module.Flask, "run", _nothing),
     "flask_sqlalchemy": for_flask_sqlalchemy.adapt,
     "quart.app": lambda module: setattr(module.Quart, "run", _nothing),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 import traceback
 from pathlib import Path
@@ -95,6 +96,10 @@ def _advice(fault: BaseException) -> str:
         return NO_SOCKETS
     if "read-only file" in text or "readonly database" in text or "unable to open database" in text:
         return "only the project's folder can be written, so use a path in it, and make its folders first"
+    files = [file for file, _ in _places(fault)]
+    is_of_environ = isinstance(fault, KeyError) and any(re.search(r"(/os\.pyc?|<frozen os>)$", one) for one in files)
+    if is_of_environ or re.search(r"set the \w+ environment variable|declare it as envvar", text):
+        return "it lacks a variable, so serve it with --env NAME=VALUE"
     if "no such table" in text or "no such column" in text or "has no column named" in text:
         return "its database lacks a table or column, so serve it with --migrate MODULE:FUNCTION or SCRIPT.py"
     if _lacking_module(fault) in sys.stdlib_module_names:

@@ -1,4 +1,4 @@
-"""Keeps two habits of Flask-SQLAlchemy 2 in version 3.0, which takes its place: SQLAlchemy 1 has no pure wheel."""
+"""Keeps habits of Flask-SQLAlchemy 2 in version 3.0, which takes its place: SQLAlchemy 1 has no pure wheel."""
 
 from __future__ import annotations
 
@@ -27,5 +27,10 @@ def adapt(module: Any) -> None:
             options["url"] = f"sqlite:///{old}"
         apply_defaults(self, options, app)
 
+    def paginate_by_position(self: Any, *arguments: Any, **options: Any) -> Any:
+        names = ("page", "per_page", "error_out", "max_per_page")[: len(arguments)]
+        return paginate(self, **dict(zip(names, arguments, strict=True)), **options)
+
+    paginate, module.query.Query.paginate = module.query.Query.paginate, paginate_by_position
     extension.create_all = create_all_without_context
     extension._apply_driver_defaults = find_database_beside_code
