@@ -351,4 +351,4 @@ async def test_a_fresh_django_project_has_tables_static_files_and_a_login(runner
 async def test_code_for_django_2_renders_without_a_request(flask: Service) -> None:
     shortcuts = "type(sys.implementation)(render=lambda request, page, status: [request, page, status])"
     adapted = f"sys.modules['_quorate_app.adapters'].ADAPTERS['django.shortcuts'](made := {shortcuts}) or made"
-    assert await flask.value(f"({adapted}).render_to_response('a.html', status=404)") == [None, "a.html", 404]
+    assert await flask.value(f"({adapted}).render_to_response('a.html', status=404)") == "[None, 'a.html', 404]"
