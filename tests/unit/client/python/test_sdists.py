@@ -10,7 +10,6 @@ import pytest
 from packaging.requirements import Requirement
 from tests.support.scripts import write
 
-from quorate.client.drafting.python.native.uv import unpacked_source
 from quorate.client.drafting.python.packages import sdists
 from quorate.client.drafting.python.packages.package import Package
 from quorate.client.drafting.python.packages.resolution import Supply, resolved
@@ -41,7 +40,7 @@ def test_it_travels_with_its_data_and_needs(tmp_path: Path, monkeypatch: pytest.
     assert list(map(str, found.needs)) == ["six", 'speed; extra == "fast"']
     assert not (tmp_path / "ran").exists()
     archive.write_bytes(archive.read_bytes()[:200])
-    assert unpacked_source("old-inn", archive.as_uri(), tmp_path) is None
+    assert sdists.unpacked_source("old-inn", archive.as_uri(), tmp_path, 300) is None
 
 
 @pytest.mark.parametrize(

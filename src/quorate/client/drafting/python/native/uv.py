@@ -3,7 +3,6 @@ tomorrow, without uv and without a network."""
 
 from __future__ import annotations
 
-import configparser
 import hashlib
 import json
 import os
@@ -21,6 +20,7 @@ import msgspec
 from packaging.utils import parse_wheel_filename
 from uv import find_uv_bin
 
+from quorate.client.drafting.python.packages.uv_settings import VARIABLES, pip_options, uv_settings
 from quorate.errors import MissingPackage, WorldError
 from quorate.execute.native.rootfs import PYTHON_VERSION
 from quorate.execute.native.wheel_tags import supported_tags
@@ -33,18 +33,6 @@ _COMPILE = (
     *("pip", "compile", "--only-binary=:all:", "--no-python-downloads", "--color=never", "--quiet"),
     *(f"--python-version={PYTHON_VERSION}", "--python-platform=x86_64-manylinux_2_34", f"--python={sys.executable}"),
 )
-_VARIABLES = {
-    "index-url": "UV_INDEX_URL",
-    "extra-index-url": "UV_EXTRA_INDEX_URL",
-    "default-index": "UV_DEFAULT_INDEX",
-    "index": "UV_INDEX",
-    "exclude-newer": "UV_EXCLUDE_NEWER",
-    "trusted-host": "UV_INSECURE_HOST",
-    "cert": "SSL_CERT_FILE",
-    "client-cert": "SSL_CLIENT_CERT",
-    "proxy": "ALL_PROXY",
-}
-"""Addresses may hold passwords, so they stay out of the command line."""
 _CHOOSES = re.compile(r"UV_.*(INDEX|LINKS|CONFIG|NEWER|TORCH|RESOLUTION|PRERELEASE)")
 _INDEX_FIX = "try again, or check the index that pip or uv is set up for"
 
@@ -84,7 +72,7 @@ class Uv:
         self._folder = folder
         self._remembers = remembers
         self._kept = cache_folder() / "locks"
-        self._pip_options = _pip_options()
+        self._pip_options = pip_options()
         self.new: dict[Path, UvAnswer] = {}
         self.has_remembered = False
 
@@ -128,7 +116,7 @@ class Uv:
         return hashlib.sha256(msgspec.json.encode(known, order="deterministic")).hexdigest()
 
     def _ask(self, question: UvQuestion, scratch: Path) -> UvAnswer:
-        variables, lines = _settings([*self._pip_options, *question.options])
+        variables, lines = uv_settings([*self._pip_options, *question.options])
         (scratch / "requirements").write_text("\n".join([*lines, *question.requirements]))
         command = [find_uv_bin(), *_COMPILE, str(scratch / "requirements"), f"--output-file={scratch}/pylock.toml"]
         if question.own_indexes:
@@ -183,8 +171,8 @@ class Uv:
             return found
         tag = supported_tags()[_rank(file)]
         target = (f"--python-version={PYTHON_VERSION}", f"--platform={tag.platform}", f"--dest={path.parent}")
-        settings = {**os.environ, **_settings(question.options)[0]}
-        indexes = " ".join(settings.get(name, "") for name in _VARIABLES.values() if "INDEX" in name)
+        settings = {**os.environ, **uv_settings(question.options)[0]}
+        indexes = " ".join(settings.get(name, "") for name in VARIABLES.values() if "INDEX" in name)
         indexes = " ".join((indexes, *question.own_indexes.values()))
         with tempfile.NamedTemporaryFile("w") as wanted:  # pip takes a host's password from the address of its index
             lines = [f"--extra-index-url {index}" for index in re.findall(r"https?://\S+", indexes)]
@@ -193,19 +181,6 @@ class Uv:
         if done.returncode:
             raise WorldError(f"{path.name} did not arrive, or arrived altered", field="dependencies", fix=_INDEX_FIX)
         return _local(path)
-
-
-def unpacked_source(name: str, address: str, scratch: Path) -> Path | None:
-    """The folder with the files of a source archive. pip would run its setup.py. uv unpacks it to look for metadata,
-    and may then fail, as it must not build. A setting that asks for the source of a package would allow that."""
-    command = [find_uv_bin(), "pip", "compile", "-", "--no-build", "--no-deps", "--no-config", "--no-python-downloads"]
-    command += [f"--python={sys.executable}", f"--cache-dir={scratch}/uv"]
-    variables = {key: text for key, text in os.environ.items() if not re.match("UV_.*(BINARY|CACHE|CONFIG)", key)}
-    variables |= _settings(_pip_options())[0]
-    wanted = f"{name} @ {address}".encode()
-    done = subprocess.run(command, input=wanted, cwd=scratch, env=variables, capture_output=True, timeout=UV_S)
-    is_whole = not done.returncode or re.search(rb"Building source[^\n]* is disabled", done.stderr)
-    return next(scratch.glob("uv/sdists-*/*/*/*/src"), None) if is_whole else None
 
 
 def _project_of(question: UvQuestion) -> str:
@@ -218,39 +193,6 @@ def _project_of(question: UvQuestion) -> str:
         lines += [f"[tool.uv.sources.{name}]", f'index = "{name}"']
         lines += ["[[tool.uv.index]]", f'name = "{name}"', f"url = {address}", "explicit = true"]
     return "\n".join(lines)
-
-
-def _pip_options() -> list[str]:
-    """uv does not read pip's settings, and asking pip takes half a second. The variables of uv count for more."""
-    user = os.environ.get("XDG_CONFIG_HOME") or "~/.config"
-    folders = ("/etc/xdg/pip", "/etc", "~/.pip", "~/Library/Application Support/pip", f"{user}/pip", sys.prefix)
-    named = os.environ.get("PIP_CONFIG_FILE", "")
-    parser = configparser.RawConfigParser(strict=False)
-    try:
-        parser.read([] if named == os.devnull else [*(os.path.expanduser(f"{one}/pip.conf") for one in folders), named])
-    except (configparser.Error, UnicodeError):
-        raise WorldError("it cannot be read", field="pip.conf", fix="see `pip config debug`") from None
-    items = [item for name in ("global", "install", "download") if name in parser for item in parser.items(name)]
-    items += [(name.removeprefix("PIP_"), text) for name, text in os.environ.items() if name.startswith("PIP_")]
-    found = {name.lower().replace("_", "-"): text for name, text in items}
-    names = [*(name for name, variable in _VARIABLES.items() if variable not in os.environ), "find-links", "no-index"]
-    return [f"--{name}={value}" for name in names for value in found.get(name, "").split()]
-
-
-def _settings(options: list[str]) -> tuple[dict[str, str], list[str]]:
-    """The options as variables of uv, and as lines of a requirements file."""
-    variables: dict[str, str] = {}
-    lines = []
-    for name, _, value in (option.removeprefix("--").partition("=") for option in options):
-        if name in ("extra-index-url", "index", "trusted-host"):
-            value = f"{variables.get(_VARIABLES[name], '')} {value}".strip()
-        if name in _VARIABLES:
-            variables[_VARIABLES[name]] = value
-        elif name == "find-links" and ("://" in value or os.path.exists(value)):  # pip ignores one that is missing
-            lines.append(f"--find-links {value if '://' in value else Path(value).absolute().as_uri()}")
-        elif name == "no-index" and value.lower() not in ("0", "false", "no", "off"):
-            lines.append("--no-index")
-    return variables, lines
 
 
 def _refusal(said: str) -> str:

@@ -9,6 +9,7 @@
     installed        packages from there
     wheels           packages from pip's index, and their cache
     sdists           those of them that have only a source archive
+    uv_settings      pip's settings, for uv
     resolution       the versions that fit each other and a runtime
     known            well-known packages by their imports, and what they import only when it is used
     package          what all of these know of one package

@@ -3,16 +3,20 @@ archive, and runs none of its code."""
 
 from __future__ import annotations
 
+import os
 import posixpath
 import re
+import subprocess
 import sys
 import zipfile
 from importlib.metadata import PathDistribution
 from pathlib import Path
 
 from packaging.version import Version
+from uv import find_uv_bin
 
 from quorate.client.drafting.python.packages.package import described
+from quorate.client.drafting.python.packages.uv_settings import pip_options, uv_settings
 from quorate.model.units import MIB
 from quorate.model.workspace import path_fault
 
@@ -21,6 +25,19 @@ _COMPILED = (".c", ".cc", ".cpp", ".pyx", ".rs", ".f", ".f90", ".go", ".so", ".p
 _BUILD_STEP = re.compile(
     rb"""(ext|cffi)[_-]modules|use_2to3|(?s:cmdclass.*)\b(build(_py|_ext)?|install(_lib)?)["']?\s*[]:=]"""
 )
+
+
+def unpacked_source(name: str, address: str, scratch: Path, timeout_s: float) -> Path | None:
+    """The folder with the files of a source archive. pip would run its setup.py. uv unpacks it to look for metadata,
+    and may then fail, as it must not build. A setting that asks for the source of a package would allow that."""
+    command = [find_uv_bin(), "pip", "compile", "-", "--no-build", "--no-deps", "--no-config", "--no-python-downloads"]
+    command += [f"--python={sys.executable}", f"--cache-dir={scratch}/uv"]
+    variables = {key: text for key, text in os.environ.items() if not re.match("UV_.*(BINARY|CACHE|CONFIG)", key)}
+    variables |= uv_settings(pip_options())[0]
+    wanted = f"{name} @ {address}".encode()
+    done = subprocess.run(command, input=wanted, cwd=scratch, env=variables, capture_output=True, timeout=timeout_s)
+    is_whole = not done.returncode or re.search(rb"Building source[^\n]* is disabled", done.stderr)
+    return next(scratch.glob("uv/sdists-*/*/*/*/src"), None) if is_whole else None
 
 
 def as_wheel(source: Path, name: str, folder: Path) -> Path | None:

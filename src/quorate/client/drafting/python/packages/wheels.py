@@ -21,9 +21,8 @@ from typing import Literal
 import msgspec
 from packaging.specifiers import SpecifierSet
 
-from quorate.client.drafting.python.native.uv import unpacked_source
 from quorate.client.drafting.python.packages.package import COMPILED_FIX, Package, described
-from quorate.client.drafting.python.packages.sdists import as_wheel
+from quorate.client.drafting.python.packages.sdists import as_wheel, unpacked_source
 from quorate.crypto.digests import blob_digest
 from quorate.errors import MissingPackage, WorldError
 from quorate.execute.packages.pip import run_pip
@@ -110,7 +109,7 @@ def _only_source(name: str, version: str, listing: str) -> str:
 def _unpacked(name: str, address: str, folder: Path) -> Path | NoWheel:
     folder.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=folder.parent) as partial:
-        if not (source := unpacked_source(name, address, Path(partial))):
+        if not (source := unpacked_source(name, address, Path(partial), PIP_S)):
             return NoWheel("compiled")  # not kept, as the next download may succeed
         wheel = as_wheel(source, name, Path(partial))
         return wheel.replace(folder / wheel.name) if wheel else _remembered(NoWheel("compiled"), folder)
