@@ -16,9 +16,9 @@ from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.job_ids import client_of_job
-from quorate.client.formatting.job_posts import SHARED, UNPROVEN, UNREADABLE, deed, person
 from quorate.client.formatting.run_endings import program_error
 from quorate.client.formatting.units import money, plural, printable, short
+from quorate.client.team_formatting import SHARED, UNPROVEN, UNREADABLE, deed, person
 from quorate.model.grant import GRANT_DAYS, did_of
 from quorate.model.program import NATIVE
 
