@@ -63,7 +63,7 @@ def test_the_peers_lock_is_pinned_hashed_and_without_addresses(load) -> None:
     entries = [line for line in text.replace("\\\n", " ").splitlines() if line and not line.startswith("#")]
     assert all(re.match(r"[\w.\-\[\]]+==\S+ .*--hash=sha256:[0-9a-f]{64}", entry) for entry in entries)
     locked = {re.split(r"[=\[]", entry)[0] for entry in entries}
-    assert {re.split(r"\[", name)[0] for name in load("_peers").WANTED} <= locked
+    assert {re.split(r"[\[<>]", name)[0] for name in load("_peers").WANTED} <= locked
 
 
 def test_processor_time_and_children_are_those_of_the_kernel(load) -> None:
