@@ -7,7 +7,8 @@ from pathlib import Path
 
 import jinja2
 
-from quorate.client.formatting import job_posts, units
+from quorate.client import team_formatting
+from quorate.client.formatting import units
 from quorate.dashboard import charts, job_labels, provider_labels
 from quorate.dashboard.page import UNSEEN, Page, sentence
 from quorate.dashboard.products import SECTIONS
@@ -35,7 +36,7 @@ _templates = jinja2.Environment(
 _WORDS = (units.age, units.duration, units.file_size, units.odds, units.plural, units.readable, units.short, sentence)
 _templates.filters.update({word.__name__: word for word in _WORDS}, n="{:,}".format, moment=_moment)
 _templates.globals.update(
-    charts=charts, job_labels=job_labels, job_posts=job_posts, provider_labels=provider_labels, menu=MENU
+    charts=charts, job_labels=job_labels, job_posts=team_formatting, provider_labels=provider_labels, menu=MENU
 )
 
 
