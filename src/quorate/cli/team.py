@@ -177,7 +177,7 @@ def copy(
 
     async def work(client: Client) -> int:
         original = await client.team.original(job)
-        is_public = original.core.privacy_level == "public"
+        is_public = original.is_public
         if public and not is_public:
             raise errors.PolicyRefused("the copy of a sealed job stays sealed", field="public", fix="leave it out")
         if is_public and not public and (file or input or arguments):

@@ -23,12 +23,13 @@ from quorate.client.job_paths import name_of
 from quorate.errors import InvalidField, PolicyRefused
 from quorate.execute.native.program import MAKERS
 from quorate.execute.native.program import entry as native_entry
+from quorate.execute.runtimes.published import runtime_of
 from quorate.model.codec import decode, encode
 from quorate.model.job import JobCore
-from quorate.model.program import RUNTIME
 from quorate.model.tensors import TENSORS
 from quorate.model.units import AMOUNT_MAX, MIB, MicroCredits, Millis
 from quorate.model.workspace import PACKAGES, RUN_INPUT, RunFile, RunInput
+from quorate.privacy.tiers import tier_of
 
 SETTINGS_BYTES_MAX = 2 * MIB
 
@@ -70,6 +71,10 @@ class OriginalJob:
     @cached_property
     def run_input(self) -> RunInput | None:
         return decode(self.input, RunInput) if self.core.input_media == RUN_INPUT else None
+
+    @property
+    def is_public(self) -> bool:
+        return not tier_of(self.core).wraps_keys
 
     @property
     def arguments(self) -> tuple[str, ...]:
@@ -151,7 +156,7 @@ def _is_code(path: str, original: OriginalJob) -> bool:
 
 def _unchanged(original: OriginalJob) -> Draft:
     core = original.core
-    is_private = core.privacy_level == "private"
+    is_private = tier_of(core).wraps_keys
     return Draft(
         program=core.program,
         module=original.modules[0],
@@ -232,7 +237,7 @@ def _prepared_anew(original: OriginalJob, given: RunInput, draft: Draft, note: C
 
 
 def _runtime_name(core: JobCore) -> str:
-    return core.program.entry.partition(" ")[0] if core.program.kind == RUNTIME else core.program.kind
+    return known.runtime.name if (known := runtime_of(core.program.digest)) else core.program.kind
 
 
 def write_files(files: Mapping[str, bytes], folder: Path) -> None:

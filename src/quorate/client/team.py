@@ -129,8 +129,9 @@ class TeamClient:
         require_job(body_digest("job", body).hex(), job_id.hex())
         value = decode(body, Job)
         require_copyable(value.core)
-        keys = await self._input_keys(job_id, await self._posts(job_id)) if value.private else None
-        plain = tier_of(value.core).owner.input_in(value, keys, await self._blob(value.input_digest))
+        tier = tier_of(value.core)
+        keys = await self._input_keys(job_id, await self._posts(job_id)) if tier.wraps_keys else None
+        plain = tier.owner.input_in(value, keys, await self._blob(value.input_digest))
         program = value.core.program
         modules = [await self._blob(one) for one in (program.digest, *program.dependencies)]
         return OriginalJob(job_id.hex(), value.core, plain, tuple(modules))
