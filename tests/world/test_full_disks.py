@@ -50,13 +50,14 @@ def test_what_was_acknowledged_is_done_once_there_is_room(name: str) -> None:
     assert world.ends()["completed"] >= 14
 
 
-def test_a_node_without_room_refuses_new_jobs_and_says_why() -> None:
+@pytest.mark.parametrize("private", [False, True])
+def test_a_node_without_room_refuses_new_jobs_and_says_why(private: bool) -> None:
     async def story(world: World) -> None:
         computer = world.computers["node0"]
         fill(computer)
         for given in (b"first", b"second"):
             with pytest.raises(DiskFull, match="free some space"):
-                await world.customers[0].submit(world.draft(given))
+                await world.customers[0].submit(world.draft(given, private=private))
             await asyncio.sleep(5)
         free(computer)
         assert await world.result(await world.submit(world.draft(b"abc"))) == b"cba"

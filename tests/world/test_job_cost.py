@@ -14,17 +14,19 @@ from tests.world.disks import SyncedStore
 from tests.world.weather import Weather
 from tests.world.world import World, play
 
+from quorate.api.endpoints import jobs as endpoints
 from quorate.crypto import batch
 from quorate.crypto.signing import Identity
 from quorate.jobs.requester.state import JobState
 from quorate.model.codec import decode
 from quorate.model.signed_statements import Envelope
+from quorate.model.submission import Await
 from quorate.model.units import JobId, NodeId
 from quorate.node.node import Node
 from quorate.node.rows import unpack
 
 STEADY = Weather(delay_ms_min=2, delay_ms_max=2, save_ms_min=1, save_ms_max=1, run_ms_min=10, run_ms_max=10)
-COST = {"requests": 3, "signatures": 11, "verifications": 36, "turns": 30, "saves": 22, "messages": 36, "envelopes": 31}
+COST = {"requests": 3, "signatures": 11, "verifications": 36, "turns": 30, "saves": 23, "messages": 36, "envelopes": 31}
 COUNTED = {
     "signatures": (Identity, "sign"),
     "verifications": (batch, "verify"),
@@ -90,3 +92,23 @@ def test_a_result_comes_after_its_save_and_before_its_settlement_is_signed() -> 
         assert node.ports.blobs.small(saved.value.input_digest)
 
     play(story, weather=STEADY, providers=3, nodes=1)
+
+
+@pytest.mark.parametrize(
+    "endpoint", [endpoints.wait, endpoints.status, endpoints.result], ids=["wait", "status", "result"]
+)
+def test_a_request_that_arrives_during_the_save_of_a_result_waits_for_it(endpoint: Any) -> None:
+    async def story(world: World) -> None:
+        role, client = world.nodes[0].role, world.customers[0]
+        job = JobId(bytes.fromhex(await world.submit(world.draft(b"slow disk", private=True))))
+        while not role.jobs.live[job].ended_ms:
+            await asyncio.sleep(0.01)
+        result = role.jobs.live[job].acknowledged[0]
+        assert not role.node.ports.blobs.small(result)
+        poll = Await(jobs=(job,), wait_ms=0, final=False, results=True)
+        await client.api.ask(endpoint, poll if endpoint is endpoints.wait else endpoints.JobName(job.hex()))
+        assert role.node.ports.blobs.small(result)
+        await client.wait_settled(job.hex())
+        assert not role.unsaved_ends
+
+    play(story, weather=Weather(save_ms_min=150, save_ms_max=150), providers=3, nodes=1)

@@ -120,9 +120,9 @@ class Disk:
         self._full = ""
 
     async def _attempt(self, saving: Saving) -> None:
-        """Saves blobs before the rows that name them, so that a crash never leaves a row without its blob. Files come
-        first. Small blobs go into the store together with the rows and share their sync, unless the disk is nearly
-        full: then they come first too."""
+        """Saves blobs before the rows that name them, so that a crash does not leave a row without its blob. Files
+        come first. Small blobs go into the store together with the rows and share their sync, unless the disk is nearly
+        full: then they come first too. For a disk that fills unnoticed, see docs/security/jobs.md."""
         self._attempts += 1
         try:
             if saving.removed:

@@ -52,6 +52,7 @@ def test_a_member_with_4_kb_of_keys_costs_under_1_kb_of_memory_also_after_a_rest
     for directory in (node.evidence.directory for node in nodes):
         for bundle in (FIRST.bundle, FIRST.user):
             assert directory[node_id(bundle)] == bundle
+            assert directory.is_pinned(node_id(bundle))
             assert directory.is_known_to_all(node_id(bundle))
 
 

@@ -130,7 +130,8 @@ async def cancel(handler: JobHandler, caller: Caller, request: JobName) -> JobVi
 @REQUESTER.endpoint("GET", "/v1/jobs/{job}/result", Scope.RESULTS_READ)
 async def result(handler: JobHandler, caller: Caller, request: JobName) -> Outcome:
     """How the job ended, and the sealed copies of its result by digest."""
-    return handler.result(find_job(handler, caller, request).job_id)
+    state = await handler.once_saved(find_job(handler, caller, request))
+    return handler.result(state.job_id)
 
 
 @REQUESTER.endpoint("GET", "/v1/jobs/{job}/secrets", Scope.RESULTS_READ)

@@ -31,7 +31,6 @@ from quorate.model.job_listing import JobFilter, checked_name
 from quorate.model.live_log import StreamName
 from quorate.model.market_views import MarketFilter, MarketOrder, MarketView
 from quorate.model.outcome import Outcome, Receipt
-from quorate.model.signed_statements import INLINE_BLOB_BYTES_MAX
 from quorate.model.submission import Accepted, Await, Draws, JobIds, Order, QuoteRequest, Submission, Wraps
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, JobId
 from quorate.model.views import Explanation, JobList, JobView, LiveView, NetworkView, OwnMachine, Quote
@@ -101,17 +100,11 @@ class JobHandler:
         jobs = await self._all_admitted(submission)
         self._requester.paying.require_ledger(self._new(submission.orders))
         self.data.require_whole(use for job in jobs for use in job.core.data)
-        with_jobs = submission.blobs if self._share_a_save(jobs, submission.blobs) else ()
-        if submission.blobs and not with_jobs:
+        if submission.blobs:
             await self.blobs.put_many(submission.blobs)
         await self._require_blobs(jobs, {blob_digest(data) for data in submission.blobs})
-        begun = await in_steps(self._node.put, partial(self._begin_all, submission.orders, with_jobs))
+        begun = await in_steps(self._node.put, partial(self._begin_all, submission.orders))
         return Accepted(jobs=tuple(begun), draws=views.NO_DRAWS)
-
-    def _share_a_save(self, jobs: Iterable[Job], blobs: Iterable[bytes]) -> bool:
-        """Small blobs need no save of their own if nobody reads them before the client has wrapped the keys."""
-        bytes_max = min(INLINE_BLOB_BYTES_MAX, self.genesis.caps.blob_bytes)
-        return all(len(data) <= bytes_max for data in blobs) and all(_is_read_after_wraps(job.core) for job in jobs)
 
     async def _all_admitted(self, submission: Submission) -> list[Job]:
         """Checks all jobs, in parts. Between two jobs, the node may do other things, and forget the stamps that were
@@ -191,16 +184,13 @@ class JobHandler:
         if _is_here(core):
             require_here(core, self.own_machine(caller))
 
-    def _begin_all(
-        self, orders: Sequence[Order], blobs: Sequence[bytes], turn: Turn
-    ) -> Generator[None, None, list[JobId]]:
+    def _begin_all(self, orders: Sequence[Order], turn: Turn) -> Generator[None, None, list[JobId]]:
         self._node.drain.require_serving()  # it may have been drained while the orders were checked
         judge, said = self.policy_enforcement.batch(), dict[bytes, tuple[str, ...]]()
         for order in orders:  # check all orders first, so that a conflict or a refusal starts no job
             if (order.key or judge) and not self._already(order) and judge and order.job.body not in said:
                 said[order.job.body] = judge(job_of(order.job.body).core, body_digest("job", order.job.body))
             yield
-        turn.blobs += blobs
         begun = []
         for order in orders:
             begun.append(self._already(order) or self._begin(order, said.get(order.job.body, ()), turn))
@@ -235,8 +225,9 @@ class JobHandler:
         return job_id
 
     async def once_saved(self, state: JobState) -> JobState:
-        """Waits if the job has only just begun. A client that repeats a submission takes a status as its answer."""
-        if state.job_id not in self._unsaved_jobs:
+        """Waits if the job has only just begun or ended. A client that repeats a submission takes a status as its
+        answer, and one that sees an end fetches the result."""
+        if state.job_id not in self._unsaved_jobs and state.job_id not in self._requester.unsaved_ends:
             return state
         await in_turn(self._node.put, lambda turn: None)
         return self.state(state.job_id)
@@ -335,7 +326,10 @@ class JobHandler:
         reached = _settled if ask.final else _ended
         going_on = {job for job in ask.jobs if not reached(self.state(job))}
         await self._requester.waiting.until(reached, going_on, least=len(going_on), timeout_ms=ask.wait_ms)
-        return [self.state(job) for job in ask.jobs]
+        states = [self.state(job) for job in ask.jobs]
+        if any(reached(state) and state.job_id in self._requester.unsaved_ends for state in states):
+            await in_turn(self._node.put, lambda turn: None)
+        return states
 
     async def cancel(self, job: JobId) -> JobState:
         """Cancels the job. Returns when it has ended and none of its guests runs any more."""
@@ -393,11 +387,6 @@ class JobHandler:
 
 def _is_here(core: JobCore) -> bool:
     return not method_of(core.proof).is_bought
-
-
-def _is_read_after_wraps(core: JobCore) -> bool:
-    tier = tier_of(core)
-    return tier.wraps_keys and not tier.is_joint and not _is_here(core)
 
 
 def _not_sent(field: str) -> InvalidField:

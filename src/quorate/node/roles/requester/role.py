@@ -124,6 +124,7 @@ class Requester(Role):
         self.auctions = Auctions(node, lambda: self.asks.published(), region)
         self.contracts = contracts
         self.waiting = Waiting()
+        self.unsaved_ends: dict[JobId, JobState] = {}
         self.event_recorder = JobEventRecorder(node)
         self.live = LiveJobs()
         self.is_of_tenant: Callable[[bytes], bool] = lambda job: False
@@ -285,8 +286,15 @@ class Requester(Role):
             turn.put(self.by_agreement, state.agreement_id, state.job_id)
         self.blob_access.changed(state, turn)
         self.event_recorder.changed(state, turn)
+        if state.ended_ms:
+            turn.put(self.unsaved_ends, state.job_id, state)
         # A result need not wait for the two signatures of its settlement.
-        (turn.answers if state.stage == "settling" else turn.after).append(partial(self.waiting.changed, state))
+        (turn.answers if state.stage == "settling" else turn.after).append(partial(self._state_saved, state))
+
+    def _state_saved(self, state: JobState) -> None:
+        if self.unsaved_ends.get(state.job_id) is state:
+            del self.unsaved_ends[state.job_id]
+        self.waiting.changed(state)
 
     def _carry_out(self, key: bytes, effects: tuple[Effect, ...], turn: Turn) -> None:
         job_id, kept = JobId(key), {EMPTY_BLOB}
