@@ -230,3 +230,56 @@ def test_parts_share_a_budget_and_only_a_lost_one_runs_again(network, client, mo
     assert outcomes() == (0, ["valid", "valid"])
     max(Path("receipts").iterdir()).write_text("{}")
     assert outcomes() == (INVALID, ["valid", "invalid"])
+
+
+@quorate.job(proof="trust", runtime="python-small")
+def counted_up(to):
+    with open("count.txt", "w") as file:
+        file.write("done")
+    return sum(1 for _ in range(to))
+
+
+def test_a_map_is_paid_once_whatever_keeps_its_results_from_the_user(client, monkeypatch) -> None:
+    def interrupted(self, *arguments):
+        sent.append(submit(self, *arguments))
+        assert len(sent) == 1
+        raise KeyboardInterrupt
+
+    def refused(*arguments):
+        raise quorate.errors.TooFast("too many requests")
+
+    submit, sent, saving = type(client).submit, [], counted_up.options(out="out")
+    monkeypatch.setattr(type(client), "submit", interrupted)
+    with pytest.raises(KeyboardInterrupt):
+        saving.map([4, 5])
+    assert next(saving.submit_map([4, 5]).as_completed()) == (0, 4)
+    calls = saving.submit_map([4, 5])
+    with monkeypatch.context() as patch:
+        patch.setattr(type(client), "element_logs", refused)
+        with pytest.raises(quorate.errors.TooFast):
+            calls.results()
+    Path("out").rename("earlier")
+    Path("out").touch()
+    with pytest.raises(quorate.errors.QuorateError, match="out"):
+        calls.results()
+    assert saving.submit_map([4, 5]).jobs == sent
+    Path("out").unlink()
+    assert (calls.results(), Path("out/count.txt").read_text()) == ([4, 5], "done")
+
+
+def test_a_budget_for_one_call_is_enough_for_a_map_of_one(client) -> None:
+    limited = counted_up.options(fuel=8 * 10**9, shared_interpreter=True)
+    held = client.wait_settled(limited.submit(1).job).price_max_micro
+    assert limited.options(budget=held * 5 // 4).map([6]) == [6]
+
+
+def test_calls_that_lacked_credits_run_again_when_their_map_goes_on(network, client) -> None:
+    client.wait_all([view.job for view in client.list()])
+    in_parts, spare = counted_up.options(parts=2), client.account().balance_micro - 15_000
+    client.send(spare, "node")
+    try:
+        (poor,) = client.wait_all(in_parts.submit_map([3_000_000, 1]).jobs)
+    finally:
+        network.client("node").send(spare, client.parties.requester.hex())
+    calls = in_parts.submit_map([3_000_000, 1])
+    assert (calls.results(), calls.jobs[0], len(calls.jobs)) == ([3_000_000, 1], poor.job, 3)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import itertools
 import os
+import sys
+from types import SimpleNamespace
 
 import pytest
 
@@ -14,7 +16,7 @@ from quorate.client.functions import call_drafts, decorator, map_parts
 from quorate.client.functions.map_journal import JournalEntry, MapJournal
 from quorate.client.functions.map_parts import parts_of
 from quorate.client.local_run import RanHere
-from quorate.errors import InvalidField, TooLarge
+from quorate.errors import InvalidField, TooLarge, WorldError
 
 FIRST, SECOND = JournalEntry("a", "key-a", 2), JournalEntry("b", "key-b", 0)
 
@@ -37,6 +39,8 @@ def test_a_generator_without_end_is_refused(monkeypatch) -> None:
     monkeypatch.setattr(decorator, "ARGUMENT_BYTES_MAX", 10_000)
     with pytest.raises(InvalidField, match="more than 50 calls"):
         same.map(itertools.count())
+    with pytest.raises(InvalidField, match="more than 50 calls"):
+        same.map(range(2**70))
     with pytest.raises(TooLarge, match="arguments of 3 calls"):
         same.map(itertools.repeat(bytes(4_000)))
 
@@ -75,3 +79,55 @@ def test_dead_chunks_are_split_down_to_single_calls_in_the_first_lane(monkeypatc
     monkeypatch.setattr(map_parts, "slots_default", lambda: 2)
     assert list(same.submit_map(range(20)).failed()) == list(range(20))
     assert (elements, was_open) == ([2, 16, 8], [True, False, False])
+
+
+@quorate.job(here=True)
+def length(item):
+    return len(item)
+
+
+@pytest.fixture
+def sent(monkeypatch) -> list[int]:
+    """How many elements each job had. None of them runs."""
+
+    def fail(draft, home):
+        elements.append(draft.elements)
+        return RanHere((Element(0, "memory_limit", 0, b""),) * draft.elements, (b"",) * draft.elements, 0)
+
+    elements: list[int] = []
+    monkeypatch.setattr(map_parts, "run_here", fail)
+    return elements
+
+
+def test_a_part_is_halved_unless_one_call_alone_is_too_large(sent, monkeypatch) -> None:
+    monkeypatch.setattr(call_drafts, "INPUT_BYTES_MAX", 3_000_000)
+    with pytest.raises(TooLarge, match="length, call 2"):
+        length.options(parts=3).map([b"", b"", bytes(2_999_000)])
+    assert sent == []
+    length.submit_map([bytes(1_000_000)] * 4)
+    assert sent == [2, 2]
+
+
+def test_a_timeout_holds_between_parts_and_standard_error_needs_only_write(sent, monkeypatch) -> None:
+    monkeypatch.setattr(sys, "stderr", SimpleNamespace(write=len))
+    calls = length.options(parts=3).submit_map("abc")
+    with pytest.raises(WorldError, match="1 of 3 calls"):
+        calls.results(0)
+    assert (len(calls.failed()), sent) == (3, [1, 1, 1])
+
+
+def test_a_part_that_lacks_a_file_gets_no_newer_version_of_another(sent, tmp_path, monkeypatch) -> None:
+    def lack(record, on_unsent):
+        if len(sent) % 3 == 2:
+            raise map_parts.RunAgain(options.request("function.py", [], print))
+
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(map_parts.RunRecord, "require_complete", lack)
+    options = map_parts.FunctionOptions(files=["rate", "more"])
+    for name in options.files:
+        (tmp_path / name).write_text("1")
+    first, second = (length.options(parts=2, files=["rate"]).submit_map("ab") for _ in range(2))
+    assert (len(first.failed()), len(sent)) == (2, 3)
+    (tmp_path / "rate").write_text("2")
+    with pytest.raises(quorate.errors.UnsentFiles, match="'rate' has changed"):
+        second.results()

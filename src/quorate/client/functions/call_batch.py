@@ -18,7 +18,7 @@ from quorate.client.functions.options import FunctionOptions
 from quorate.client.functions.return_values import FunctionEnd, FunctionFailed, end_of_call
 from quorate.client.result_files import save_files
 from quorate.client.run_record_check import RunRecord
-from quorate.errors import InvalidField, JobError, QuorateError
+from quorate.errors import InvalidField, JobError, QuorateError, WorldError
 from quorate.model.outcome import Receipt
 from quorate.model.views import JobView
 
@@ -52,6 +52,7 @@ class FunctionCalls(Generic[R]):
         return self.jobs[-1]
 
     def status(self) -> JobView:
+        """That of the newest job. Other parts may still run or wait."""
         with connect(self._options.home) as compute:
             return compute.status(self.job)
 
@@ -131,25 +132,32 @@ class FunctionCalls(Generic[R]):
             self._wait()
 
     def _wait(self, timeout_s: float | None = None) -> None:
+        """The journal goes last: until the user has values and files, the same map must find its jobs again.
+        If no job gave a result, it raises the error of the first."""
         began_s = time.monotonic()
         while self._step(timeout_s, began_s):
             pass
+        if (parts := self._parts) is None:
+            return
+        self._save_all()
+        parts.finish()
+        if not parts.ended_calls:
+            raise next(iter(parts.lost.values()))
+        ends = {fault: self._without_result(fault) for fault in set(parts.lost.values())}
+        self._ends.update((place, ends[fault]) for place, fault in parts.lost.items())
+        self._parts = None
 
     def _step(self, timeout_s: float | None = None, began_s: float = 0) -> bool:
-        """False if all calls had ended before. If no job gave a result, it raises the error of the first."""
-        if (parts := self._parts) is None:
+        """False if all calls had ended before."""
+        if (parts := self._parts) is None or parts.is_over:
             return False
-        if not parts.is_over:
-            parts.step(timeout_s, began_s)
-            self._options = parts.options
+        parts.step(timeout_s, began_s)
+        self._options = parts.options
         if parts.is_over:
-            parts.finish()
-            if not parts.ended_calls:
-                raise next(iter(parts.lost.values()))
-            ends = {fault: self._without_result(fault) for fault in set(parts.lost.values())}
-            self._ends.update((place, ends[fault]) for place, fault in parts.lost.items())
-            self._parts = None
             self._save_all()
+        elif timeout_s is not None and time.monotonic() - began_s >= timeout_s:
+            said = f"{parts.ended_calls:,} of {len(self._awaited):,} calls have ended"
+            raise WorldError(said, field="timeout", limit=f"{timeout_s} s", fix="wait longer")
         return True
 
     def _without_result(self, fault: QuorateError) -> FunctionEnd:
@@ -188,7 +196,7 @@ class FunctionCalls(Generic[R]):
         apart = len(versions) > len(dict(versions))
         saved: set[str] = set()
         while self._unsaved:
-            places, record = self._unsaved.pop(0)
+            places, record = self._unsaved[0]
             files = {
                 f"{place}/{path}" if apart else path: content
                 for place in places
@@ -197,6 +205,7 @@ class FunctionCalls(Generic[R]):
             if self._options.out is not None or not saved:  # one warning is enough
                 self._save({path: content for path, content in files.items() if path not in saved}, record)
             saved.update(files)
+            del self._unsaved[0]
 
     def _save(self, files: dict[str, bytes], record: RunRecord) -> None:
         # Never the current folder unless the user names it: this program imports from there.

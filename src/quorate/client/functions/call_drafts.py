@@ -1,4 +1,4 @@
-"""Drafts the jobs for the calls of a function. Code and files are read once, so all parts of a `map` have the same."""
+"""Drafts the jobs for the calls of a function. All parts of a `map` have the same version of code and files."""
 
 from __future__ import annotations
 
@@ -16,10 +16,11 @@ from quorate.client.drafting.builder import ARRAY_RUN_MS, Builder
 from quorate.client.drafting.defaults import AskedLimits, enough_operators
 from quorate.client.drafting.lane_choice import open_lanes, packed_draft
 from quorate.client.drafting.python.file_needs import searched_calls
+from quorate.client.drafting.python.starter import STARTER
 from quorate.client.functions.options import FunctionOptions
 from quorate.client.local_run import in_lane_here
 from quorate.crypto.digests import blob_digest
-from quorate.errors import AboveCap
+from quorate.errors import AboveCap, UnsentFiles
 from quorate.execute.runtimes.published import for_chunks
 from quorate.guest.chunks import pack_chunk
 from quorate.model.codec import decode
@@ -39,6 +40,7 @@ class PackedCalls(NamedTuple):
     inputs: Sequence[bytes]
     builder_of: Callable[[Sequence[bytes], FunctionOptions], Builder]
     is_map: bool
+    is_awaited: bool
 
 
 class EmptyDraft(NamedTuple):
@@ -51,16 +53,21 @@ class EmptyDraft(NamedTuple):
 
     @property
     def code(self) -> bytes:
-        """A digest of runtime, packages, code and files."""
+        """A digest of runtime, packages, code and files. It is the same with and without chunks."""
+        program = (for_chunks(self.draft.program.digest) or self.draft).program
         workspace = decode(self.draft.input, RunInput).workspace
-        return blob_digest(msgspec.msgpack.encode((self.draft.program.digest, workspace)))
+        return blob_digest(msgspec.msgpack.encode((program.digest, workspace)))
 
     @property
     def is_native(self) -> bool:
         return self.draft.origin is not None and self.draft.origin.is_native
 
     def has_room(self, calls: Sequence[bytes]) -> bool:
-        return len(self.draft.input) + sum(map(len, calls)) + CALL_HEADER_BYTES * len(calls) <= INPUT_BYTES_MAX
+        return fits_one_job(self.draft.input, calls)
+
+
+def fits_one_job(sources: bytes, calls: Sequence[bytes]) -> bool:
+    return len(sources) + sum(map(len, calls)) + CALL_HEADER_BYTES * len(calls) <= INPUT_BYTES_MAX
 
 
 class CallDrafts:
@@ -76,16 +83,24 @@ class CallDrafts:
         """Code and files, before a lane is chosen."""
         return self._builder.with_empty_inputs(1).build().input
 
+    def require_same_files(self, earlier: CallDrafts) -> None:
+        """Further files are allowed, and the starter changes with them."""
+        old, new = (decode(each.sources(), RunInput).workspace for each in (earlier, self))
+        changed = sorted(repr(file.path) for file in set(old.files) - set(new.files) if file.path != STARTER)
+        if changed := changed or ["a data set" for data in old.data if data not in new.data]:
+            said = f"a part lacked files, and {changed[0]} has changed since the map began"
+            raise UnsentFiles(said, field=self._name, fix="start it again with all that it reads in files= or dirs=")
+
     def empty(self, compute: Quorate | None, calls: int, chunks: int, budget_micro: int | None) -> EmptyDraft:
-        """Falls back to an element for each call, if the providers cannot run chunks or their larger limits."""
+        """Falls back to an element for each call, if providers or budget do not allow chunks with their limits."""
         limits = self.options.limits
         if chunks and ((larger := _for_chunk(limits, -(-calls // chunks))).fuel or 0) <= LIMITS_MAX.fuel:
             with contextlib.suppress(AboveCap):
                 found = self._fitted(compute, chunks, larger, budget_micro)._replace(chunks=chunks)
-                if self.options.shared_interpreter or found.is_native:
-                    return found
-                if restoring := _with_restored_pages(found, compute):
-                    return restoring
+                is_ready = self.options.shared_interpreter or found.is_native
+                chunked = found if is_ready else _with_restored_pages(found, compute)
+                if chunked and not (chunked.quote and chunked.quote.error):
+                    return chunked
         return self._fitted(compute, calls, limits, budget_micro)
 
     def _fitted(self, compute: Quorate | None, elements: int, limits: AskedLimits, budget: int | None) -> EmptyDraft:
@@ -131,6 +146,6 @@ def _with_restored_pages(plain: EmptyDraft, compute: Quorate | None) -> EmptyDra
         return plain._replace(draft=draft)
     quote = compute.quote(draft)
     able, everyone = (len({offer.operator for offer in each.offers}) for each in (quote, plain.quote))
-    if quote.error or able < min(everyone, enough_operators(quote.replicas, everyone)):
+    if able < min(everyone, enough_operators(quote.replicas, everyone)):
         return None
     return EmptyDraft(draft, quote, plain.chunks)

@@ -10,6 +10,7 @@ top.here("north")               # the same runtime on this machine
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import inspect
 import sys
@@ -72,7 +73,7 @@ class JobFunction(Generic[P, R]):
 
     def map(self, column: Iterable[Any], /, *columns: Iterable[Any], **shared: Any) -> list[R]:
         """Like `list(map(function, column, ...))`. Each call also gets the `shared` keywords."""
-        return self.submit_map(column, *columns, **shared).results()
+        return self._start_map(column, columns, shared, is_awaited=True).results()
 
     def submit(self, /, *arguments: P.args, **keywords: P.kwargs) -> FunctionCalls[R]:
         """Starts one call and does not wait for it."""
@@ -81,17 +82,23 @@ class JobFunction(Generic[P, R]):
 
     def submit_map(self, column: Iterable[Any], /, *columns: Iterable[Any], **shared: Any) -> FunctionCalls[R]:
         """Starts a `map` and does not wait for it. The later parts of a large one start while its results are read."""
+        return self._start_map(column, columns, shared, is_awaited=False)
+
+    def _start_map(
+        self, column: Iterable[Any], columns: Sequence[Iterable[Any]], shared: Mapping[str, object], *, is_awaited: bool
+    ) -> FunctionCalls[R]:
         classes = OwnClasses(self._function, self._origin.folder)
         inputs: list[bytes] = []
         size = 0
-        _require_bounded(len(column) if isinstance(column, Sized) else 0, size)
+        with contextlib.suppress(OverflowError):  # the loop refuses a range that is too long for `len`
+            _require_bounded(len(column) if isinstance(column, Sized) else 0, size)
         for place, row in enumerate(zip_longest(column, *columns, fillvalue=_MISSING)):
             if columns and any(item is _MISSING for item in row):
                 raise WrongArguments(f"one list ends after {place:,} items", field="map", fix="give equally many")
             inputs.append(self._packed(classes, row, shared, place))
             size += len(inputs[-1])
             _require_bounded(len(inputs), size)
-        return self._start(inputs, classes, is_map=True)
+        return self._start(inputs, classes, is_map=True, is_awaited=is_awaited)
 
     def options(self, **options: Any) -> JobFunction[P, R]:
         """The same function with other options."""
@@ -120,7 +127,9 @@ class JobFunction(Generic[P, R]):
         except NoPlainValue as fault:
             raise WrongArguments(f"the argument {fault}", field=field, fix=PLAIN_VALUES) from None
 
-    def _start(self, inputs: list[bytes], classes: OwnClasses, *, is_map: bool) -> FunctionCalls[R]:
+    def _start(
+        self, inputs: list[bytes], classes: OwnClasses, *, is_map: bool, is_awaited: bool = False
+    ) -> FunctionCalls[R]:
         require_returnable(self._function)
         origin = self._origin
         text, values, settings = excerpt_of(self._function, origin, job, classes.sent)
@@ -139,7 +148,8 @@ class JobFunction(Generic[P, R]):
             files = (*runnable.files, RunFile(PACKAGES + FUNCTION, packed))
             return options.applied(builder_of(request, runnable._replace(name=self._name, files=files)))
 
-        return FunctionCalls(PackedCalls(self._name, inputs, builder_for, is_map), self._options, classes.class_named)
+        calls = PackedCalls(self._name, inputs, builder_for, is_map, is_awaited)
+        return FunctionCalls(calls, self._options, classes.class_named)
 
     def _note(self, line: str) -> None:
         if line not in self._noted:

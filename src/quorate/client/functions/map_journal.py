@@ -18,12 +18,13 @@ KEPT_S = 7 * 24 * 3_600
 
 class JournalEntry(msgspec.Struct, frozen=True):
     """`part` is a digest of code, files and calls. Its job has the client key `key`, and so many `chunks`: 0 if each
-    call is an element."""
+    call is an element. It `is_shrunk` if low credits have cut its fuel."""
 
     part: str
     key: str
     chunks: Annotated[int, msgspec.Meta(ge=0)]
     is_native: bool = False
+    is_shrunk: bool = False
 
 
 class MapJournal:

@@ -27,7 +27,7 @@ from quorate.client.blocking import Quorate, connect
 from quorate.client.chunk_ends import CallRun, runs_of_chunk
 from quorate.client.draft import Draft
 from quorate.client.drafting.unsent_files import RunAgain
-from quorate.client.functions.call_drafts import CallDrafts, EmptyDraft, PackedCalls
+from quorate.client.functions.call_drafts import CallDrafts, EmptyDraft, PackedCalls, fits_one_job
 from quorate.client.functions.map_journal import JournalEntry, MapJournal
 from quorate.client.functions.map_progress import MapProgress
 from quorate.client.functions.options import FunctionOptions
@@ -38,7 +38,7 @@ from quorate.client.run_record_check import RunRecord
 from quorate.crypto.digests import blob_digest
 from quorate.execute.pool.worker_count import slots_default
 from quorate.files.private import replace_file, world_error
-from quorate.model.job import ELEMENTS_MAX
+from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
 from quorate.node.config import home_folder
 
 PART_CALLS = 2_048
@@ -49,6 +49,7 @@ PARTS_PER_COHORT, RUNNING_MAX = 2, 32
 LOST_MAX = 3
 """After so many parts without a result, no further one is paid for."""
 LOOK_S = 0.5
+LASTING_REFUSALS = (errors.ResultGone, errors.MissingKey, errors.WrongKey, errors.UnknownBlob, errors.TooLarge)
 
 
 class Part(NamedTuple):
@@ -59,14 +60,14 @@ class Part(NamedTuple):
 
 @dataclass(frozen=True, eq=False)
 class StartedPart:
-    """`job` is empty on this machine. It `is_resumed` if an interrupted run has sent it."""
+    """`job` is empty on this machine. `resumed` is its entry, if an interrupted run has sent it."""
 
     part: Part
     draft: Draft
     options: FunctionOptions
     chunks: int
     job: str = ""
-    is_resumed: bool = False
+    resumed: JournalEntry | None = None
 
 
 OnRuns = Callable[[dict[int, CallRun], RunRecord, Draft], None]
@@ -92,6 +93,7 @@ class MapParts:
         self.ended_calls = 0
         self._calls = calls
         self._places = places
+        self._largest = max(places, key=lambda place: len(calls.inputs[place]))
         self._jobs = jobs
         self._on_runs = on_runs
         self._waiting = deque(parts_of(places, options.parts))
@@ -101,6 +103,7 @@ class MapParts:
         self._progress = MapProgress(calls.name, len(places), has_parts=self.has_parts)
         self._slots: list[int] = []
         self._running_max = 1
+        self._resumable: dict[str, tuple[JournalEntry, str]] = {}
         self._has_resumed = False
         self._stopped_by: errors.QuorateError | None = None
         self._journal: MapJournal | None = None
@@ -122,13 +125,22 @@ class MapParts:
             if self._calls.is_map:
                 with contextlib.suppress(errors.UserError):  # a token may lack the scope
                     self._slots = [one.slots for one in compute.providers().providers if one.state == "ready"]
+            is_noted = self.has_parts or self._calls.is_awaited
             if self._calls.is_map and os.name == "posix":  # client keys need its locks
-                self._keyring = keyring_of(home_folder(self.options.home or ""))
-                name = _digest(self._drafts.sources(), self._calls.inputs, ascii(self.options))
-                self._journal = MapJournal(self._keyring.folder / "maps" / name)
-                self._drafts.is_native = next((one.is_native for one in self._journal.earlier.values()), None)
-            with self._journaled() if self.has_parts else contextlib.nullcontext():
+                sources = self._drafts.sources()
+                self._open_journal(compute, _digest(sources, self._calls.inputs, ascii(self.options)))
+                is_noted = is_noted or not fits_one_job(sources, self._calls.inputs)
+            with self._journaled() if is_noted else contextlib.nullcontext():
                 self._start_some(compute)
+
+    def _open_journal(self, compute: Quorate, name: str) -> None:
+        """Only a job that can still give a result is taken up, and binds the map to its lane."""
+        keyring = keyring_of(home_folder(self.options.home or ""))
+        self._journal = MapJournal(keyring.folder / "maps" / name)
+        for entry in self._journal.earlier.values():
+            if (job := keyring.job_under(entry.key)) and _can_give_result(compute, job.hex()):
+                self._resumable[entry.part] = entry, job.hex()
+                self._drafts.is_native = entry.is_native
 
     def step(self, timeout_s: float | None, began_s: float) -> None:
         """Waits until one more part has ended, and starts the next ones."""
@@ -195,6 +207,10 @@ class MapParts:
             chunks = min(len(calls), max(slots, part.chunks_min)) if self._calls.is_map else 0
             empty = self._drafts.empty(compute, len(calls), chunks, self._budget_share())
             self._drafts.is_native = empty.is_native
+            if len(self._places) > 1 and not empty.has_room([largest := self._calls.inputs[self._largest]]):
+                said = f"its arguments have {len(largest):,} bytes, and code and files {len(empty.draft.input):,}"
+                field, limit = f"{self._calls.name}, call {self._largest}", f"{INPUT_BYTES_MAX:,} bytes"
+                raise errors.TooLarge(said, field=field, limit=limit, fix="split them, or put them into data=")
             if len(calls) == 1 or empty.has_room(calls):
                 return part, empty, calls
             first, self._waiting[0] = parts_of(part.places, 2)
@@ -216,8 +232,8 @@ class MapParts:
         cohorts = max(1, len(self._slots) // max(1, quote.replicas))
         self._running_max = min(RUNNING_MAX, PARTS_PER_COHORT * cohorts)
         name = _digest(empty.code, list(part.places), part.chunks_min) if self._journal else ""
-        if resumed := self._resumed(compute, name, part, draft):
-            return resumed
+        if name in self._resumable:
+            return self._resumed(name, part, draft)
         if quote.error:
             raise error_named(quote.error, quote.detail)
         if draft.hold == "shrunk" and self.running:
@@ -225,23 +241,15 @@ class MapParts:
         key = ""
         if self._journal:
             key = f"map-{secrets.token_hex(16)}"
-            self._journal.add(JournalEntry(name, key, chunks, empty.is_native))
+            self._journal.add(JournalEntry(name, key, chunks, empty.is_native, draft.hold == "shrunk"))
         return StartedPart(part, draft, self.options, chunks, compute.submit(self._drafts.filled(empty, calls), key))
 
-    def _resumed(self, compute: Quorate, name: str, part: Part, draft: Draft) -> StartedPart | None:
-        entry = self._journal.earlier.pop(name, None) if self._journal else None
-        if entry is None or (job := self._keyring.job_under(entry.key)) is None:
-            return None
-        try:
-            view = compute.status(job.hex())
-        except errors.UnknownJob:
-            return None
-        if view.ended and not view.has_result:
-            return None
+    def _resumed(self, name: str, part: Part, draft: Draft) -> StartedPart:
+        entry, job = self._resumable.pop(name)
         if not self._has_resumed:
             print(f"quorate: {self._calls.name}: goes on with the jobs of an unfinished map", file=sys.stderr)
         self._has_resumed = True
-        return StartedPart(part, draft, self.options, entry.chunks, view.job, is_resumed=True)
+        return StartedPart(part, draft, self.options, entry.chunks, job, entry)
 
     def _step_here(self) -> None:
         part, empty, calls = self._next(None)
@@ -266,13 +274,14 @@ class MapParts:
                 self._progress.show(self.ended_calls + int(sum(shares)))
         for started in self.running:
             try:
-                result = compute.wait(started.job, LOOK_S / len(self.running), final=False)
+                result = compute.wait(started.job, LOOK_S / len(self.running), final=bool(self._receipts))
                 runs, dead = _runs(started, result.elements(), compute.element_logs(started.job))
             except errors.WorldError as fault:
                 if fault.field == "timeout":
                     continue
                 raise
             except errors.QuorateError as fault:
+                _raise_if_passing(compute, started.job, fault)
                 again = self._failed(started, fault)
             else:
                 self._progress.clear()
@@ -292,11 +301,12 @@ class MapParts:
         if self._receipts:
             from quorate.receipt.verify import to_json
 
-            compute.wait_settled(started.job)
             replace_file(self._receipts / f"{started.job[:16]}.json", to_json(compute.receipt(started.job)))
 
     def _keep(self, started: StartedPart, runs: dict[int, CallRun], dead_chunks: int) -> list[Part]:
         """Returns what has to run again."""
+        if started.resumed and started.resumed.is_shrunk:  # the user may have more credits now
+            runs = {place: run for place, run in runs.items() if run.element.status != "out_of_fuel"}
         record = RunRecord(started.draft.origin, [run.element for run in runs.values()])
         if started.options != self.options and record.unsent():  # another part has asked for files meanwhile
             return [started.part]
@@ -305,9 +315,11 @@ class MapParts:
         except RunAgain as again:
             self._reruns.next_budget(again.request)
             more = {"files": again.request.files, "dirs": again.request.folders}
-            is_native = self._drafts.is_native if self.has_parts else None
-            self._drafts = CallDrafts(self._calls, self._places, self.options.changed(more))
-            self._drafts.is_native = is_native
+            drafts = CallDrafts(self._calls, self._places, self.options.changed(more))
+            if self.has_parts or self.ended_calls:
+                drafts.require_same_files(self._drafts)
+                drafts.is_native = self._drafts.is_native
+            self._drafts = drafts
             return [started.part]
         self._on_runs(runs, record, started.draft)
         self.ended_calls += len(runs)
@@ -318,7 +330,7 @@ class MapParts:
         """A part gets a second cohort, unless that would end the same way."""
         part = started.part
         if not isinstance(fault, errors.JobCancelled | errors.RunTimeout):
-            if started.is_resumed:
+            if started.resumed:
                 return [part]
             if self.has_parts and not part.is_second_try:
                 return [part._replace(is_second_try=True)]
@@ -347,9 +359,27 @@ def _runs(started: StartedPart, elements: Sequence[Element], logs: Sequence[byte
     return {place: runs[place] for place in sorted(runs)}, sum(place not in runs for place in places[:chunks])
 
 
+def _can_give_result(compute: Quorate, job: str) -> bool:
+    try:
+        view = compute.status(job)
+    except errors.UnknownJob:
+        return False
+    return view.has_result or not view.ended
+
+
+def _raise_if_passing(compute: Quorate, job: str, fault: errors.QuorateError) -> None:
+    """A refused request loses no part: its result can be asked for again. But a job can end with a UserError too."""
+    if (
+        isinstance(fault, errors.UserError)
+        and not isinstance(fault, LASTING_REFUSALS)
+        and _can_give_result(compute, job)
+    ):
+        raise fault
+
+
 def _price(compute: Quorate, started: StartedPart) -> int:
     """Also waits for the refund, which the next part may need. A job that is not settled counts in full."""
-    with contextlib.suppress(errors.WorldError, errors.UnknownJob):
+    with contextlib.suppress(errors.WorldError, errors.UserError):
         return compute.wait_settled(started.job, PRICE_WAIT_S).paid_micro
     return started.draft.budget_micro
 

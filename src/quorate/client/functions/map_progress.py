@@ -14,7 +14,7 @@ class MapProgress:
     def __init__(self, name: str, calls: int, *, has_parts: bool) -> None:
         self._name = name
         self._calls = calls
-        self._is_terminal = sys.stderr.isatty()
+        self._is_terminal = hasattr(sys.stderr, "isatty") and sys.stderr.isatty()
         self._is_wanted = calls > 1 and (has_parts or self._is_terminal)
         self._shown_s = time.monotonic()
         self._line = ""
