@@ -29,6 +29,7 @@ _WORDS: dict[str, tuple[str, str]] = {
     Status.TOO_LATE: ("by its clock the time for that is over", ""),
     Status.TERM_TOO_LONG: ("by its clock it would be valid for too long", SET_CLOCK),
     Status.STATE_CONFLICT: ("another call has changed the contract first", "call it again"),
+    Status.EPOCH_WRONG: ("by its clock the call is of another epoch", "call it again"),
     Status.PANEL_TOO_SMALL: ("too few providers can run the call", "quorate network invite adds one"),
     Status.JURY_TOO_SMALL: ("too few other providers can repeat the job", "quorate network invite adds one"),
     Status.BOND_UNCOVERED: ("too little stake is free", "wait until a day after the jobs that it backs"),
