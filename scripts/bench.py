@@ -67,7 +67,7 @@ def cells(figure: dict[str, Any]) -> tuple[str, ...]:
 
 
 def table(columns: tuple[str, ...], rows: Iterable[Iterable[str]]) -> str:
-    return "".join(f"| {' | '.join(row)} |\n" for row in (columns, ["---"] * len(columns), *rows))
+    return "".join(f"| {' | '.join(row)} |\n" for row in (columns, ["-"] * len(columns), *rows))
 
 
 def split_page(page: str) -> tuple[str, dict[str, str]]:
@@ -79,7 +79,7 @@ def split_page(page: str) -> tuple[str, dict[str, str]]:
 def with_headlines(readme: str, page: str) -> str:
     """The README with the figures of this RESULTS.md, without their goals."""
     _, sections = split_page(page)
-    first_rows = (re.search(r"--- \|\n\| (.*) \|\n", sections.get(name, "")) for name in HEADLINES)
+    first_rows = (re.search(r"\| - \|\n\| (.*) \|\n", sections.get(name, "")) for name in HEADLINES)
     headlines = table(COLUMNS[:-1], (row[1].split(" | ")[:-1] for row in first_rows if row))
     return README_TABLE.sub(lambda _: f"\n{headlines}\n", readme)
 
