@@ -27,10 +27,10 @@ SMALL_CALLS = sized(300, 3)
 SHORT_CALLS = sized(10_000, 3)
 LONG_CALLS = sized(40, 2)
 METHOD = (
-    "A sum of squares with the default options, at providers that offer `native` and `python-small`. Each call starts "
-    "from a clean state, unless its row says otherwise; Ray's tasks share their interpreters. Ray, the plain loop and "
-    "the length of a call use the client's Python, which may be another version. CPU time is that of client, nodes "
-    "and workers; the plain loop runs once and counts four times. Each large `map` runs once, after a warm-up."
+    'A sum of squares. Calls of 100 ms and of 1 ms name `runtime="native"`; small calls have the default options. '
+    "Each call starts clean unless its row says otherwise; Ray's tasks share interpreters. Ray, the plain loop and "
+    "a call's length use the client's Python, maybe another version. CPU time covers client, nodes and workers; "
+    "the plain loop counts four times. Each large `map` runs once, after a warm-up."
 )
 
 
@@ -50,8 +50,9 @@ def map_s(net: Network, calls: int, count: int, **options: object) -> float:
 def with_replicas(count_per_ms: int) -> Iterator[Figure]:
     with network(REPLICAS) as net:
         one_s, many_s = alternating(sized(3), lambda: map_s(net, 1, 1), lambda: map_s(net, SMALL_CALLS, 1))
+        map_s(net, 2, 1, runtime="native")
         before = net.cpu_s() + time.process_time()
-        map_s(net, LONG_CALLS, 100 * count_per_ms)
+        map_s(net, LONG_CALLS, 100 * count_per_ms, runtime="native")
         cpu_s = net.cpu_s() + time.process_time() - before
     before = time.process_time()
     for _ in range(LONG_CALLS):
@@ -65,9 +66,9 @@ def with_replicas(count_per_ms: int) -> Iterator[Figure]:
 
 def beside_ray(count_per_ms: int) -> Iterator[Figure]:
     with network(1) as net:
-        map_s(net, 2, 1, proof="trust")
-        clean_s = map_s(net, SHORT_CALLS, count_per_ms, proof="trust")
-        shared_s = map_s(net, SHORT_CALLS, count_per_ms, proof="trust", shared_interpreter=True)
+        map_s(net, 2, 1, runtime="native", proof="trust")
+        clean_s = map_s(net, SHORT_CALLS, count_per_ms, runtime="native", proof="trust")
+        shared_s = map_s(net, SHORT_CALLS, count_per_ms, runtime="native", proof="trust", shared_interpreter=True)
     with local_ray() as ray:
         task = ray.remote(squares)
         ray.get([task.remote(count_per_ms) for _ in range(sized(500))])

@@ -80,15 +80,15 @@ def test_a_function_takes_and_returns_arrays() -> None:
     assert [(one.tolist(), one.dtype) for one in found] == [(each, np.int64) for each in ([1, 0], [0, 1], [1, 0])]
 
 
-def test_a_map_is_native_unless_it_would_give_something_up() -> None:
+def test_a_map_takes_the_lane_of_a_single_call() -> None:
     @quorate.job
     def platform(_):
         import sys
 
         return sys.platform
 
-    assert platform.map(range(5)) == ["linux"] * 5
-    assert platform.options(public=True).map(range(2)) == ["wasi"] * 2
+    assert platform.options(runtime="native").map(range(5)) == ["linux"] * 5
+    assert platform.map(range(2)) == ["wasi"] * 2
 
 
 def test_a_notebook_runs_again_with_the_file_that_it_lacked(network) -> None:

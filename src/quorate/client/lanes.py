@@ -35,8 +35,7 @@ class ScriptLane(NamedTuple):
 
 
 class ScriptLanes(NamedTuple):
-    """`forced_by` names the option that allows only native. `packing` is what the draft holds now. A script that only
-    `gains_from_native` gets it where nothing has to be installed or given up."""
+    """`forced_by` names the option that allows only native. `packing` is what the draft holds now."""
 
     native: ScriptLane
     webassembly: ScriptLane
@@ -44,7 +43,6 @@ class ScriptLanes(NamedTuple):
     prefers_native: bool
     forced_by: str = ""
     is_anonymous: bool = False
-    gains_from_native: bool = False
     has_named_clock: bool = False
     packing: Packing = Packing(())
     is_chosen: bool = False

@@ -83,7 +83,7 @@ async def _in_lane(draft: Draft) -> Draft:
 
     if not (lanes := open_lanes(draft)):
         return draft
-    choice = LaneChoice(draft, lanes, LanePlace(operators, partial(prepare_machine, lanes.note), has_offers=False))
+    choice = LaneChoice(draft, lanes, LanePlace(operators, partial(prepare_machine, lanes.note)))
     return choice.chosen(await choice.packing())
 
 

@@ -97,15 +97,19 @@ def test_each_call_has_its_own_streams_and_record(chunk):
     assert [b"missing\0x\0" in run.element.record for run in runs] == [False, True, True, False]
 
 
-def test_only_a_library_that_draws_nothing_is_imported_once(chunk):
+def test_only_a_known_library_is_imported_beforehand(chunk):
     libraries = {
-        "calm.py": b"import multiprocessing, os; number = os.getpid()",
+        "rough.py": b"import decimal; decimal.getcontext().prec = 2",
         "dice.py": b"import random; number = random.Random().random()",
         "coin.py": b"import random; number = random.random()",
     }
-    source = "def run(_):\n import dice, calm, coin\n return calm.number, dice.number, coin.number"
-    values = [value(run) for run in chunk("abc", source, libraries)]
-    assert [len(set(column)) for column in zip(*values, strict=True)] == [1, 3, 3]
+    source = """def run(given):
+    early = "decimal" in vars(__import__("sys"))["modules"]
+    import dice, coin, decimal
+    if not given: import rough
+    return early, decimal.getcontext().prec, dice.number, coin.number"""
+    early, digits, dice, coin = map(set, zip(*map(value, chunk("abc", source, libraries)), strict=True))
+    assert (early, digits, len(dice), len(coin)) == ({True}, {28}, 3, 3)
 
 
 def test_random_numbers_follow_from_call_and_seed(chunk):

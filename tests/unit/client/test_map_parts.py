@@ -77,7 +77,7 @@ def test_dead_chunks_are_split_down_to_single_calls_in_the_first_lane(monkeypatc
     monkeypatch.setattr(call_drafts, "in_lane_here", choose)
     monkeypatch.setattr(map_parts, "run_here", die)
     monkeypatch.setattr(map_parts, "slots_default", lambda: 2)
-    assert list(same.submit_map(range(20)).failed()) == list(range(20))
+    assert list(same.options(parts=1).submit_map(range(20)).failed()) == list(range(20))
     assert (elements, was_open) == ([2, 16, 8], [True, False, False])
 
 
@@ -97,6 +97,21 @@ def sent(monkeypatch) -> list[int]:
     elements: list[int] = []
     monkeypatch.setattr(map_parts, "run_here", fail)
     return elements
+
+
+def test_submit_map_keeps_an_element_for_each_call_unless_it_is_asked(sent, monkeypatch, capsys) -> None:
+    def elements_and_notes(calls, **options):
+        sent.clear()
+        length.options(**options).submit_map("a" * calls)
+        return sent[0], capsys.readouterr().err.count("parts=1 is much faster")
+
+    monkeypatch.setattr(map_parts, "slots_default", lambda: 2)
+    monkeypatch.setattr(call_drafts, "ELEMENTS_MAX", 52)
+    assert elements_and_notes(51, parts=1) == elements_and_notes(3, shared_interpreter=True) == (2, 0)
+    assert [elements_and_notes(calls) for calls in (53, 50, 51, 52)] == [(2, 0), (50, 0), (51, 1), (52, 0)]
+    with pytest.raises(quorate.FunctionFailed):
+        length.map("abc")
+    assert sent[:2] == [52, 2]
 
 
 def test_a_part_is_halved_unless_one_call_alone_is_too_large(sent, monkeypatch) -> None:

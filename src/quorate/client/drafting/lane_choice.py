@@ -1,8 +1,7 @@
 """Chooses the lane of a script, for a network or for this machine, and packs its draft for that lane.
 
 A script that prefers native gets it if its options allow that, enough operators offer it, and its wheels can be locked.
-Otherwise it runs in WebAssembly, and a note says why. Any other script runs natively only if WebAssembly cannot run it,
-or if it is a map and enough operators offer native already.
+Otherwise it runs in WebAssembly, and a note says why. Any other script runs natively only if WebAssembly cannot run it.
 """
 
 from __future__ import annotations
@@ -53,7 +52,6 @@ class LanePlace(NamedTuple):
     operators: Callable[[Draft], Awaitable[set[str]]]
     prepare: Callable[[], Awaitable[str]]
     places: int = 1
-    has_offers: bool = True
 
 
 class LaneChoice:
@@ -79,9 +77,6 @@ class LaneChoice:
             )
             return await self._webassembly_only(why)
         self.why_not = _drawback(self._draft)
-        if not self.why_not and await self._is_native_at_hand():
-            with suppress(UserError, WorldError):
-                return await _pack(lanes.native)
         if self.why_not or not lanes.prefers_native:
             with suppress(UserError, WorldError):
                 if await self._count((packing := await _pack(lanes.webassembly)).choices):
@@ -124,23 +119,12 @@ class LaneChoice:
             raise ContradictoryOptions(f"native cannot run here: {what}", field="runtime", fix=fix or "leave it out")
         return await _pack(self._lanes.native)
 
-    async def _is_native_at_hand(self) -> bool:
-        lanes = self._lanes
-        if lanes.prefers_native or not lanes.gains_from_native or self._draft.data or not self._place.has_offers:
-            return False
-        native, everyone = await self._operators()
-        return native >= enough_operators(min(self._place.places, everyone), everyone)
-
-    async def _operators(self) -> tuple[int, int]:
-        """How many offer native, and how many offer any lane."""
-        lanes = self._lanes
-        await asyncio.gather(*(self._count((one,)) for one in (*lanes.native.probes, *lanes.webassembly.probes)))
-        return await self._count(lanes.native.probes), len(set[str]().union(*self._offers.values()))
-
     async def _by_offers(self) -> Packing:
         """The rule is that of `best_offered`."""
         lanes = self._lanes
-        native, everyone = await self._operators()
+        await asyncio.gather(*(self._count((one,)) for one in (*lanes.native.probes, *lanes.webassembly.probes)))
+        native = await self._count(lanes.native.probes)
+        everyone = len(set[str]().union(*self._offers.values()))
         self.why_not = f"{f'only {native} of {everyone} operators offer' if native else 'no provider offers'} native"
         self.why_not += f"; {ADD_IT}" if native else f", or a policy forbids it; {ADD_IT}"
         if everyone and not native:

@@ -57,6 +57,4 @@ class RunRequest:
     """Further folders that a script finds, by their paths in the job."""
     seed: int | None = None
     """Of a script: another seed gives other random numbers."""
-    is_map: bool = False
-    """Whether its inputs are many calls of a function. They run natively if providers offer that already."""
     note: Callable[[str], None] = lambda line: None

@@ -24,7 +24,7 @@ from quorate.errors import AboveCap, UnsentFiles
 from quorate.execute.runtimes.published import for_chunks
 from quorate.guest.chunks import pack_chunk
 from quorate.model.codec import decode
-from quorate.model.job import INPUT_BYTES_MAX
+from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
 from quorate.model.network import LIMITS_MAX
 from quorate.model.units import KIB
 from quorate.model.views import Quote
@@ -41,6 +41,11 @@ class PackedCalls(NamedTuple):
     builder_of: Callable[[Sequence[bytes], FunctionOptions], Builder]
     is_map: bool
     is_awaited: bool
+
+    def may_use_chunks(self, options: FunctionOptions) -> bool:
+        """`submit_map` shows its job to the program, which may count on an element for each call."""
+        is_asked = bool(options.parts) or options.shared_interpreter
+        return self.is_map and (self.is_awaited or is_asked or len(self.inputs) > ELEMENTS_MAX)
 
 
 class EmptyDraft(NamedTuple):

@@ -15,7 +15,6 @@ import functools
 import inspect
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence, Sized
-from dataclasses import replace
 from itertools import zip_longest
 from typing import Any, Generic, ParamSpec, TypeVar, overload
 
@@ -36,6 +35,7 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 CALLS_MAX, ARGUMENT_BYTES_MAX = 1_000_000, 1 << 30
+FEW_CALLS = 50
 _MISSING = object()
 _MARKS = {library: pack("type") + pack((library, ""))[: -len(pack(""))] for library in ("numpy", "pandas")}
 """How a packed value of each library begins. Only some runtimes can unpack it."""
@@ -143,12 +143,14 @@ class JobFunction(Generic[P, R]):
         script = Script(origin.name, text.encode(), origin.folder, self._name, package, origin.text.encode(), needs)
 
         def builder_for(some: Sequence[bytes], options: FunctionOptions) -> Builder:
-            request = replace(options.request("function.py", some, self._note), is_map=is_map)
+            request = options.request("function.py", some, self._note)
             runnable = python_runnable(request, script)
             files = (*runnable.files, RunFile(PACKAGES + FUNCTION, packed))
             return options.applied(builder_of(request, runnable._replace(name=self._name, files=files)))
 
         calls = PackedCalls(self._name, inputs, builder_for, is_map, is_awaited)
+        if len(inputs) > FEW_CALLS and not calls.may_use_chunks(self._options):
+            self._note(f"{self._name}: submit_map starts a Python for each call; the option parts=1 is much faster")
         return FunctionCalls(calls, self._options, classes.class_named)
 
     def _note(self, line: str) -> None:

@@ -1,4 +1,4 @@
-"""Runs the calls of a function in parts. A part is one job with a cohort of its own, and its elements are chunks.
+"""Runs the calls of a function in parts. A part is one job with a cohort of its own, and its elements may be chunks.
 
 Nobody knows beforehand what a call costs. So a part has a chunk for each slot of a provider, which is the fewest that
 keep it busy, and each cohort gets two parts: one runs while the other is sent or voted on.
@@ -204,7 +204,7 @@ class MapParts:
         while True:
             part = self._waiting[0]
             calls = [self._calls.inputs[place] for place in part.places]
-            chunks = min(len(calls), max(slots, part.chunks_min)) if self._calls.is_map else 0
+            chunks = min(len(calls), max(slots, part.chunks_min)) if self._calls.may_use_chunks(self.options) else 0
             empty = self._drafts.empty(compute, len(calls), chunks, self._budget_share())
             self._drafts.is_native = empty.is_native
             if len(self._places) > 1 and not empty.has_room([largest := self._calls.inputs[self._largest]]):

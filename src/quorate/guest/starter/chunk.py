@@ -23,27 +23,21 @@ LEFT_OUT = b"left out of the result: %d links or pipes\n"
 
 def fork(patterns: "list[str]") -> int:
     """Returns 0 in the template. Here it returns the template's process id, when all calls have ended."""
-    while True:
-        (their_orders, orders), *pipes = (os.pipe() for _ in range(4))
-        readers, writers = zip(*pipes, strict=True)
-        theirs = (their_orders, *writers, nameless_file(), nameless_file())
-        for source, target in zip(theirs, template.DESCRIPTORS, strict=True):
-            os.dup2(source, target, inheritable=False)
-            os.close(source)
-        child = os.fork()
-        if not child:
-            os.closerange(3, template.ORDERS)
-            return 0
-        os.closerange(template.ORDERS, template.CALL)
-        if os.read(readers[0], REPORT_BYTES):
-            _Chunk(child, orders, readers, patterns).run()
-            os.close(orders)
-            return child
-        if template.libraries == []:
-            return child
-        os.waitpid(child, 0)
-        template.libraries = template.get(template.ANSWER).decode().split()
+    (their_orders, orders), *pipes = (os.pipe() for _ in range(4))
+    readers, writers = zip(*pipes, strict=True)
+    theirs = (their_orders, *writers, nameless_file(), nameless_file())
+    for source, target in zip(theirs, template.DESCRIPTORS, strict=True):
+        os.dup2(source, target, inheritable=False)
+        os.close(source)
+    child = os.fork()
+    if not child:
         os.closerange(3, template.ORDERS)
+        return 0
+    os.closerange(template.ORDERS, template.CALL)
+    if os.read(readers[0], REPORT_BYTES):
+        _Chunk(child, orders, readers, patterns).run()
+        os.close(orders)
+    return child
 
 
 class _Chunk:

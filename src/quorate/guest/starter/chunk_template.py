@@ -3,7 +3,6 @@
 import atexit
 import gc
 import os
-import posix
 import sys
 
 from . import FOLDER
@@ -14,24 +13,9 @@ if TYPE_CHECKING:
 
 ORDERS, REPORTS, OUTPUT, LOG, CALL, ANSWER = DESCRIPTORS = range(58, 64)
 """Four pipes and two files, which the template shares with `chunk`."""
-_KNOWN = {
-    *sys.stdlib_module_names,
-    "quorate",
-    "numpy",
-    "pandas",
-    "scipy",
-    "sklearn",
-    "joblib",
-    "matplotlib",
-    "PIL",
-    "pyarrow",
-}
-"""These work after a fork, and their random numbers come from `_GENERATORS`."""
 _GENERATORS = ("random", "numpy.random")
 shim: "Any" = type(sys)("shim")
 sys.audit("job.calls", shim)  # see calls.c
-libraries: "list[str] | None" = None
-"""What an earlier template has found fit to import."""
 
 
 def put(descriptor: int, content: bytes) -> None:
@@ -47,8 +31,9 @@ def serve(needs: "tuple[str, ...]") -> None:
     """`needs` are the libraries of the arguments."""
     calling = __import__("quorate.calling").calling
     function = calling.SentFunction()
-    named = __import__("quorate.libraries").libraries.imported_by(function.source, needs)
-    _import_all(named if libraries is None else libraries)
+    shim.rewind()  # what an import draws must not depend on the chunk
+    for name in __import__("quorate.libraries").libraries.imported_by(function.source, needs):
+        _import(name)
     generators = [sys.modules[name] for name in _GENERATORS if name in sys.modules]
     _flush()
     shim.rewind()
@@ -70,42 +55,13 @@ def serve(needs: "tuple[str, ...]") -> None:
     _leave(int(path == calling.RAISED))
 
 
-def _import_all(names: "list[str]") -> None:
-    """A library that draws random numbers, starts a thread or keeps a file open must be imported by each call. Then
-    this template ends, and leaves a better list for the next."""
-    for place, name in enumerate(names):
-        top, before = name.partition(".")[0], set(sys.modules)
-        shim.rewind()
-        traces = _traces()
-        shim.rewind()
-        is_whole = _import(name) or before == set(sys.modules)
-        if top in _KNOWN or (is_whole and traces == _traces()):
-            continue
-        before.update(names[:place])
-        known = [new for new in sys.modules if new not in before and new.partition(".")[0] in _KNOWN]
-        rest = [other for other in names[place:] if known or other.partition(".")[0] != top]
-        put(ANSWER, " ".join([*names[:place], *known, *rest]).encode())
-        posix._exit(0)
-
-
-def _import(name: str) -> bool:
+def _import(name: str) -> None:
     parent, _, last = name.rpartition(".")
     try:
         if not hasattr(sys.modules.get(parent), last):
             __import__(name)
-    except Exception:  # the call meets it again
-        return False
-    return True
-
-
-def _traces() -> "list[object]":
-    traces: list[object] = [posix.urandom(16), os.listdir("/proc/self/task"), os.listdir("/proc/self/fd")]
-    if "random" in sys.modules:
-        traces.append(sys.modules["random"].getstate())
-    if "numpy.random" in sys.modules:
-        _, key, position, *_ = sys.modules["numpy.random"].get_state()
-        traces.append((key.tobytes(), position))
-    return traces
+    except Exception:
+        pass  # the call meets it again
 
 
 def _flush() -> None:

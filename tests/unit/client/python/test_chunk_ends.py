@@ -66,6 +66,19 @@ def test_a_split_vote_names_the_value_of_the_call():
 def test_libraries_are_found_in_functions_and_own_modules(tmp_path, monkeypatch):
     Path(tmp_path, "own.py").write_text("import own\ntry: import zlib\nexcept ImportError: import gzip")
     monkeypatch.setattr(sys, "path", [str(tmp_path)])
-    source = "import own\ndef run():\n    from xml import dom\n"
+    source = "import own, sympy\ndef run():\n    from xml import dom\n"
     assert imported_by(source) == ["xml", "xml.dom", "zlib"]
     assert imported_by("os.environ['A'] = '1'\n" + source) == []
+    assert imported_by("import dotenv\n" + source) == []
+
+
+@pytest.mark.parametrize("line", ["import shop.cart.items", "from shop import tax", "from .settings import RATE"])
+def test_a_setting_is_found_behind_packages_and_relative_imports(line, tmp_path, monkeypatch):
+    Path(tmp_path, "shop/cart").mkdir(parents=True)
+    Path(tmp_path, "shop/cart/__init__.py").write_text("from .. import settings")
+    Path(tmp_path, "shop/tax.py").write_text("from . import settings")
+    monkeypatch.setattr(sys, "path", [str(tmp_path)])
+    monkeypatch.setattr(sys.modules["__main__"], "__package__", "shop")
+    assert imported_by(f"{line}; import zlib") == ["zlib"]
+    Path(tmp_path, "shop/settings.py").write_text("os.environ['A'] = '1'")
+    assert imported_by(f"{line}; import zlib") == []

@@ -90,7 +90,6 @@ def lanes_of(
         prefers_native=bool(forced_by or request.cores or modules) or _prefers_native(read),
         forced_by=forced_by,
         is_anonymous=request.anonymous,
-        gains_from_native=request.is_map and not _needs_webassembly(read),
     )
 
 
@@ -102,13 +101,9 @@ def _started(pack: Callable[[], Packing], start: Starting | UserError, notes: li
     return packing._replace(files=(*packing.files, starter(packing.files)), job=job, notes=tuple(notes))
 
 
-def _needs_webassembly(read: ReadScript) -> bool:
-    return works_against_time(read.code) or bool(_SAVES.search(read.code))
-
-
 def _prefers_native(read: ReadScript) -> bool:
     """Whether the script needs more than the part of the standard library that works in WebAssembly."""
-    if _needs_webassembly(read):
+    if works_against_time(read.code) or _SAVES.search(read.code):
         return False
     for one in read.foreign:
         if one.name in sys.stdlib_module_names:
