@@ -23,7 +23,7 @@ TOKEN, PASSWORD = "a" * 32, "only-for-this-benchmark"
 SUPERUSER = {"DJANGO_SUPERUSER_USERNAME": "admin", "DJANGO_SUPERUSER_PASSWORD": PASSWORD}
 METHOD = (
     "`examples/services/book`, and the admin login of a new Django project. A member is a provider's node with its "
-    "workers: it also orders, signs and saves. Its worker alone runs the app. A write counts as the mean of four "
+    "workers: it also orders, signs and saves. A write counts as the mean of four "
     f"members, a read as their sum. The peer has one sync worker. One client; medians of {ROUNDS} alternating rounds."
 )
 
@@ -101,7 +101,7 @@ def figures(net: Network, python: Path, folder: str, entry: str, *loads: Load) -
             )
             copies = MEMBERS if load.body else 1
             yield Figure(f"A member's CPU for {load.name}", "ms", member / copies, peer, theirs, load.at_most)
-            yield Figure(f"Its worker's part of {load.name}", "ms", worker / copies, peer, theirs)
+            yield Figure(f"Its worker for {load.name}", "ms", worker / copies, peer, theirs)
 
 
 def make_django_project(python: Path) -> None:
