@@ -83,7 +83,8 @@ def test_after_a_change_of_the_starter_both_sides_still_have_the_released_runtim
     shelf, old = RuntimeStore(tmp_path / "runtimes"), released("python-small")
     new = copy_runtime("python-small", shelf)
     assert new.program != old.program
-    assert shelf.capabilities(64 * MIB)[:2] == (new.capability, old.capability)
+    for_chunks = tuple(one.for_chunks.capability for one in new.editions if one.for_chunks)
+    assert shelf.capabilities(64 * MIB) == (new.capability, old.capability, *for_chunks)
     (tmp_path / "main.py").write_text("print(1)")
     draft = builder_of(RunRequest(program=tmp_path / "main.py", runtime="python-small")).build()
     assert [variant.program for variant in draft.variants] == [new.program, old.program]
