@@ -8,6 +8,7 @@ import shutil
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -110,6 +111,8 @@ class Network:
         self.steps += 1
         await_providers(self.founder, *(host.name for host in self.providers))
         self.buyer.goes_on()
+        # Validators of 0.2.0 name a new epoch before their blocks have reached it, and then refuse the call.
+        until(lambda: 7 < time.time() % 60 < 56, PATIENCE_S, 0.1)
         counted = self.founder.quorate("contract", "call", self.contract, "add", "--arg", "amount=1")
         assert f"results   {self.steps}\n" in counted
         assert int(self.founder.asks("service", "send", "book", "more")["body"]) == self.steps

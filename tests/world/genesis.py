@@ -28,6 +28,7 @@ BOND_MICRO = 1_000
 KIBIBYTE_MICRO = 1_000
 STAKE_MICRO = 1_000_000
 BALANCE_MICRO = 10**12
+EPOCH_MS = 3_600_000
 FOUNDER = "node0"
 """The authority and the treasury."""
 TREASURY_MICRO = 10**14
@@ -47,7 +48,7 @@ def genesis_of(
         Genesis,
         version=protocol,
         channel_window_ms=CHANNEL_WINDOW_MS,
-        epoch_ms=3_600_000,
+        epoch_ms=EPOCH_MS,
         name="world",
         ledger=tuple(identities[name].bundle for name in validators or ["sequencer"]),
         validators=tuple(map(seat_keys, validators)),

@@ -251,6 +251,21 @@ def test_a_contract_gets_its_panel_and_a_silent_member_its_roll_call() -> None:
     assert set(play(story, validators=4, providers=5).ends()) == {"completed"}
 
 
+@pytest.mark.slow
+def test_a_call_counts_while_the_blocks_lag_behind_a_new_epoch(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("tests.world.genesis.EPOCH_MS", 60_000)
+
+    async def story(world: World) -> None:
+        client, epoch_ms = world.customers[0], world.money.state.genesis.epoch_ms
+        contract = await client.deploy(KEEPER, proof=QUORUM)
+        monkeypatch.setattr("tests.world.engines.median_low", lambda clocks: min(clocks) - 5_000)
+        await asyncio.sleep(-world.nodes[0].node.ports.clock.now_ms() % epoch_ms / 1000 + 1)
+        job = await client.submit(Job.builder().call(await client.contract(contract), "keep").build())
+        await client.wait_settled(job)
+
+    assert set(play(story, validators=1, providers=4).ends()) == {"completed"}
+
+
 def test_a_snapshot_counts_only_with_the_agreed_hash(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(state_sync, "CHUNK_BYTES", 2_000)
 

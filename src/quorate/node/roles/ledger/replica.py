@@ -212,9 +212,13 @@ class LedgerReplica(Role, ABC):
         ask = decode(message.body, AskObligations)
         turn.send(message.sender, obligations_of(self.state, message.sender, ask), after_save=True)
 
+    def _next_block_ms(self) -> int:
+        """The earliest time that the next block is expected to have."""
+        return self.node.ports.clock.now_ms()
+
     def _asked_contract(self, message: Message, turn: Turn) -> None:
         ask = decode(message.body, AskContract)
-        head = head_of(self.state, self.node.ports.clock.now_ms(), ask.contract, ask.accounts)
+        head = head_of(self.state, self._next_block_ms(), ask.contract, ask.accounts)
         turn.send(message.sender, head, after_save=True)  # only after the block with this head is saved
 
     def _posted(self, tx: AuthenticatedTx, submitter: NodeId, turn: Turn) -> None:

@@ -57,6 +57,7 @@ FORGIVEN_BYTES_PER_S = 4_096
 COPIES_FORGIVEN = 4
 """An accepted transaction also makes up for its repetitions, so the budget grows with honest work."""
 CHARGES_MAX = 65_536
+BLOCK_LAG_MS = 15_000
 
 
 class WasteBudget:
@@ -200,6 +201,11 @@ class Validator(LedgerReplica):
     def _believed_ms(self) -> int:
         """The clock of one validator must not remove a row that still counts for the others."""
         return min(super()._believed_ms(), self.state.time_ms)
+
+    def _next_block_ms(self) -> int:
+        """A block has the time of the votes for the one before, so it lags by some seconds. The ledger takes a call of
+        its last epoch, but none of its next."""
+        return super()._next_block_ms() - min(BLOCK_LAG_MS, self.state.genesis.epoch_ms // 2)
 
     # Blocks
 
