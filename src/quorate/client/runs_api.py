@@ -293,7 +293,7 @@ async def _with_result(client: Client, shown: RunResult, view: JobView, url: str
     if lacked := record.lacked():
         warnings.insert(0, f"it looked for {some(lacked)} in vain; if you have such files, this result may be wrong")
     files = result.files() if result.ok else {}
-    is_voted = view.replicas > 1 and view.agreed > 1
+    is_voted = view.proof != DEFAULT_FOR_ONE and view.agreed > 1  # as in the SDKs, a second run by chance is no vote
     output = None
     with suppress(UnicodeDecodeError):
         output = result.decrypt().decode()
