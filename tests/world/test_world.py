@@ -10,6 +10,7 @@ import pytest
 from tests.support.long_mode import seeds
 from tests.support.repository import ROOT
 from tests.world.weather import Weather
+from tests.world.witnesses import CAST, Insured
 from tests.world.world import World, play
 
 pytestmark = pytest.mark.slow
@@ -47,18 +48,25 @@ def test_no_job_is_lost_in_a_storm(seed: int) -> None:
     assert sum(computer.kills for computer in world.computers.values()) > 0
 
 
+async def a_clause_pays(world: World) -> None:
+    """An agent runs a sealed job, and three witnesses run it again."""
+    insured = await Insured(world).begin(10**6)
+    insured.follow()
+    assert (await insured.office.ended("ev-1")).state == "paid"
+
+
+def traces() -> str:
+    stormy = play(forty_jobs, seed=5, weather=STORM, providers=8)
+    assert any(draft.private for draft in stormy.submitted.values())
+    return f"{stormy.trace()} {play(a_clause_pays, **CAST).trace()}"
+
+
 def test_one_seed_is_one_run_in_any_process() -> None:
-    """Also under another salt of Python's hashes."""
-    code = (
-        "from tests.world.test_world import STORM, forty_jobs; from tests.world.world import play\n"
-        "print(play(forty_jobs, seed=5, weather=STORM, providers=8).trace())"
+    """The other process has empty caches, and another salt for Python's hashes."""
+    code = "from tests.world.test_world import traces; print(traces())"
+    environment = os.environ | {"PYTHONHASHSEED": "random", "PYTHONPATH": str(ROOT)}
+    done = subprocess.run(
+        [sys.executable, "-c", code], env=environment, cwd=ROOT, capture_output=True, text=True, timeout=600
     )
-    traces = set()
-    for salt in ("1", "2"):
-        environment = os.environ | {"PYTHONHASHSEED": salt, "PYTHONPATH": str(ROOT)}
-        done = subprocess.run(
-            [sys.executable, "-c", code], env=environment, cwd=ROOT, capture_output=True, text=True, timeout=120
-        )
-        assert done.returncode == 0, done.stderr
-        traces.add(done.stdout)
-    assert len(traces) == 1
+    assert done.returncode == 0, done.stderr
+    assert done.stdout.splitlines()[-1] == traces()

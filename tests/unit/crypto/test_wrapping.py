@@ -1,13 +1,12 @@
 """Wraps: HPKE with X-Wing against a second implementation and the published vectors, and every wrap that must not open.
 
-The second implementation is written here from RFC 9180 (labelled HKDF, key schedule, single-shot seal) and
+The second implementation is written from RFC 9180 (labelled HKDF, key schedule, single-shot seal) and
 draft-connolly-cfrg-xwing-kem (combiner), over ML-KEM and X25519 alone.
 """
 
 from __future__ import annotations
 
 import hashlib
-import hmac
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric.mlkem import MLKEM768PrivateKey, MLKEM768PublicKey
@@ -15,6 +14,7 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM, ChaCha20Poly1305
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from tests.support.hpke_schedule import AES_256_GCM, HKDF_SHA256, KEM_X_WING, key_schedule, x_wing_combine
 
 from quorate.crypto.digests import digest, xof
 from quorate.crypto.wrapping import (
@@ -32,40 +32,7 @@ from quorate.crypto.wrapping import (
 from quorate.errors import BadSeal, InvalidField
 from quorate.model.codec import decode
 
-KEM_X_WING, HKDF_SHA256, AES_256_GCM = 0x647A, 1, 2
 SECRET = bytes(range(64))
-
-
-def suite_id(aead: int) -> bytes:
-    return b"HPKE" + b"".join(number.to_bytes(2, "big") for number in (KEM_X_WING, HKDF_SHA256, aead))
-
-
-def labelled_extract(suite: bytes, salt: bytes, label: bytes, key: bytes) -> bytes:
-    return hmac.digest(salt or bytes(32), b"HPKE-v1" + suite + label + key, hashlib.sha256)
-
-
-def labelled_expand(suite: bytes, secret: bytes, label: bytes, info: bytes, size: int) -> bytes:
-    assert size <= 32
-    return hmac.digest(secret, size.to_bytes(2, "big") + b"HPKE-v1" + suite + label + info + b"\1", hashlib.sha256)[
-        :size
-    ]
-
-
-def key_schedule(aead: int, shared: bytes, info: bytes) -> tuple[bytes, bytes]:
-    """Key and base nonce of mode base (RFC 9180, section 5.1)."""
-    suite = suite_id(aead)
-    context = (
-        b"\0" + labelled_extract(suite, b"", b"psk_id_hash", b"") + labelled_extract(suite, b"", b"info_hash", info)
-    )
-    secret = labelled_extract(suite, shared, b"secret", b"")
-    return labelled_expand(suite, secret, b"key", context, 32), labelled_expand(
-        suite, secret, b"base_nonce", context, 12
-    )
-
-
-def x_wing_combine(quantum: bytes, classical: bytes, ephemeral: bytes, public: bytes) -> bytes:
-    label = bytes.fromhex("5c2e2f2f5e5c")
-    return hashlib.sha3_256(quantum + classical + ephemeral + public + label).digest()
 
 
 def x_wing_private(seed: bytes) -> tuple[MLKEM768PrivateKey, X25519PrivateKey]:
