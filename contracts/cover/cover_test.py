@@ -110,3 +110,10 @@ def test_one_witness_cannot_fill_the_state(replica: Replica) -> None:
     replica.refuses(TOO_MANY_VOTES, "approve", *FLOOD, sender=CAT)
     replica.call("retract", made_up.event, sender=CAT)
     assert votes(replica, FLOOD, CAT, ANN) == [1, 2]
+
+
+def test_an_amount_at_the_cap_is_paid_and_no_correction_goes_past_it(replica: Replica) -> None:
+    born(replica)
+    at_the_cap = FLOOD._replace(amount_micro=TERMS.most_micro)
+    assert (votes(replica, at_the_cap, ANN, BEN), got(replica)) == ([1, 2], TERMS.most_micro)
+    replica.refuses(OVER_THE_CAP, "approve", *FLOOD._replace(amount_micro=TERMS.most_micro + 1), sender=CAT)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 from pathlib import Path
 
 import pytest
@@ -51,6 +52,14 @@ def denying(condition: str, top: str = "") -> Policy:
 def test_the_shipped_binary_is_that_of_the_source(name: str) -> None:
     compiled = compile_contract((ROOT / f"contracts/{name}/{name}.py").read_text(encoding="utf-8"), f"{name}.py")
     assert compiled.binary == (ROOT / f"src/quorate/products/clauses/rules/{name}.mhb").read_bytes()
+
+
+def test_the_keyed_cover_has_every_test_of_the_cover_that_it_copies() -> None:
+    def tests_of(name: str) -> set[str]:
+        source = (ROOT / f"contracts/{name}/{name}_test.py").read_text(encoding="utf-8")
+        return set(re.findall(r"^def (test_\w+)", source, re.MULTILINE))
+
+    assert tests_of("cover") < tests_of("keyed_cover")
 
 
 @pytest.mark.parametrize(
