@@ -65,6 +65,10 @@ def signatures(statement: Value, members: Iterable[NodeId]) -> tuple[SeatSignatu
     return tuple(SeatSignature(member, slot_key(member).sign(statement)) for member in members)
 
 
+FALSE_QUORUMS = ("too few", "one signer three times", "a repeated signer", "a forged signature", "an outsider")
+"""The ways in which `Hosted.false_quorum` falls short of three seats."""
+
+
 class Hosted:
     """A service of the world's requester."""
 
@@ -106,6 +110,18 @@ class Hosted:
         head = digest("head", count.to_bytes(8))
         result = SlotResult(self.id, term or self.record.term, head, Milestone(count, head), head)
         return AgreedSlot(result, signatures(result, self.seated[:signers]))
+
+    def false_quorum(self, statement: Value, fault: str) -> tuple[SeatSignature, ...]:
+        """Signatures under `statement` that must not count as three. The outsider is a host without a seat."""
+        first, second, third = signatures(statement, self.seated[:3])
+        outsider = next(who.node_id for who in self.world.providers if who.node_id not in self.seated)
+        return {
+            "too few": (first, second),
+            "one signer three times": (first, first, first),
+            "a repeated signer": (first, second, second),
+            "a forged signature": (first, second, replace(third, signature=second.signature)),
+            "an outsider": (first, second, *signatures(statement, [outsider])),
+        }[fault]
 
     def vow(self, member: NodeId, **shown: Any) -> SignedVow:
         vow = replace(Vow(self.id, self.record.term, None, None, (), None), **shown)

@@ -6,7 +6,7 @@ import random
 
 import pytest
 from msgspec.structs import replace
-from tests.support.ledger_services import GIGA_FUEL, MEBIBYTE_DAY, MINUTE, TERMS, Hosted, host, hosts
+from tests.support.ledger_services import FALSE_QUORUMS, GIGA_FUEL, MEBIBYTE_DAY, MINUTE, TERMS, Hosted, host, hosts
 from tests.support.ledger_world import BALANCE
 from tests.support.long_mode import FRESH, sample
 
@@ -38,6 +38,16 @@ def test_each_seat_is_paid_once_by_its_own_prices_unless_it_was_missing() -> Non
     book.pay(until_ms=world.now + DAY_MS)
     assert sum(earned(book)) == 3 * usual + 5 * MINUTE == book.order.amount_micro - book.record.balance_micro
     world.crash()
+
+
+@pytest.mark.parametrize("fault", FALSE_QUORUMS)
+def test_a_bill_needs_the_signatures_of_three_different_seats(fault: str) -> None:
+    book = Hosted(hosts(5), terms=replace(TERMS, copies_min=1, copies_max=1))  # the outsider keeps a copy
+    book.world.wait(HOUR_MS)
+    sound = book.posting(book.bill(minutes=5))
+    assert book.status(replace(sound, signatures=book.false_quorum(sound.bill, fault))) == "bad_signature"
+    assert earned(book) == [0] * 4
+    assert book.status(sound) == "ok"
 
 
 def test_a_sleeping_service_costs_only_storage_however_often_it_is_billed() -> None:

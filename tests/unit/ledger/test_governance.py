@@ -117,6 +117,27 @@ def test_a_removal_ends_the_invitation_and_the_loan_returns_to_the_common_treasu
     assert (world.state.treasury_micro, world.balance(world.node)) == (BALANCE - POCKET + 7, 0)
 
 
+@pytest.mark.parametrize("kind", ["pay", "remove", "appoint"])
+def test_a_motion_takes_effect_with_the_third_governor_and_not_with_a_repetition_or_an_outsider(kind: str) -> None:
+    world, (a, b, c, _) = governed()
+    outsider = world.providers[4]
+    motion = {
+        "pay": TreasuryPayment(outsider.node_id, 50),
+        "remove": outsider.node_id,
+        "appoint": appointment([a, b], 1),
+    }[kind]
+
+    def effects() -> object:
+        return world.balance(outsider), world.state.accounts[outsider.node_id].removed, world.state.governors
+
+    before = effects()
+    number = proposed(world, a, b, b, a, **{kind: motion})
+    assert refusal(world, outsider, approval(world, number)) == "not_a_governor"
+    assert effects() == before
+    assert world.status(c, approval(world, number)) == "ok"
+    assert effects() != before
+
+
 def test_the_treasury_pays_once_and_only_in_time() -> None:
     world, (a, b, c, d) = governed()
     had, payment = world.balance(d), TreasuryPayment(d.node_id, 50)

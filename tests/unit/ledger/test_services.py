@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 from tests.support.ledger_members import removal, take
-from tests.support.ledger_services import MINUTE, TERMS, Hosted, host, hosts, opening, slot_named
+from tests.support.ledger_services import FALSE_QUORUMS, MINUTE, TERMS, Hosted, host, hosts, opening, slot_named
 from tests.support.ledger_world import BALANCE, BOND, World, seeded
 from tests.support.values import made
 
@@ -170,6 +170,15 @@ def test_a_vow_must_prove_what_it_shows() -> None:
         book.vow(second, twice=(book.lead("x"), book.lead("y", by=second))),
     ):
         assert book.status(book.naming(unsound, book.vow(third), book.vow(fourth))) == "bad_signature"
+
+
+@pytest.mark.parametrize("fault", FALSE_QUORUMS)
+def test_a_slot_in_a_vow_needs_the_signatures_of_three_different_seats(fault: str) -> None:
+    book = Hosted(hosts(5))
+    sound = book.agreed(5)
+    false = replace(sound, signatures=book.false_quorum(sound.result, fault))
+    assert book.status(book.take_over(agreed=false)) == "bad_signature"
+    assert book.status(book.take_over(agreed=sound)) == "ok"
 
 
 def test_a_slot_that_only_the_leader_shows_does_not_count() -> None:

@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import msgspec
 import pytest
+from tests.support import ledger_juries
 from tests.support.ledger_world import AUDIT_SEED, BALANCE, BOND, Claim, Deal, World
 
 from quorate.ledger.blocks import Reply
 from quorate.ledger.invariants import check
+from quorate.ledger.payouts import Due, payments
+from quorate.model.claim import Commit
 from quorate.model.codec import decode
 from quorate.model.ledger_events import WindowsOpened
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import CloseForced, Settle
+from quorate.model.units import NodeId
 from quorate.verify.methods import method_of
 
 
@@ -229,3 +233,55 @@ def test_an_acknowledgement_without_its_closing_pays_no_other_claim_with_that_re
     theft = deal.settle([copy], drop=(copy.assignment, deal.close([copy])))
     assert world.status(world.identities[unasked], theft) == "round_missing"
     assert world.status(world.node, deal.settle([worked])) == "ok"
+
+
+def test_dues_above_the_escrow_are_cut() -> None:
+    deal = World().open()
+    dues = [Due(member, 70, "attempt") for member in deal.cohort()]
+    paid = payments(deal.terms, dues, spend_micro=100, bond_micro=BOND)
+    assert [(one.reason, one.amount_micro) for one in paid] == [("attempt", 70), ("attempt", 30), ("refund", BOND)]
+
+
+def vote_of_three(kind: str) -> tuple[Deal, NodeId]:
+    """A vote that needs all of its three members, and a provider that has no place in it. For a jury, that provider is
+    the accused."""
+    world = World(providers=4)
+    for who in world.providers:
+        world.stand(who, capabilities=ledger_juries.CAPABLE)
+    if kind == "job":
+        deal = world.open(k=3, threshold=3, terms={"rounds": 1})
+    else:
+        deal = ledger_juries.jury_of(ledger_juries.settled(world))
+    return deal, next(who.node_id for who in world.providers if who.node_id not in deal.members)
+
+
+@pytest.mark.parametrize("kind", ["job", "jury"])
+@pytest.mark.parametrize(
+    ("fault", "status"),
+    [("a repeated member", "close_malformed"), ("a forged signature", "bad_signature"), ("an outsider", "not_drawn")],
+)
+def test_a_vote_counts_each_drawn_member_once_and_only_with_its_signature(kind: str, fault: str, status: str) -> None:
+    deal, outsider = vote_of_three(kind)
+    world, claims = deal.world, claims_of(deal, "right", "right", "right")
+    first, second, third = claims
+    if fault == "a repeated member":
+        false = deal.settle([first, second, second])
+    elif fault == "a forged signature":
+        by_second = deal.sign(second.member, decode(third.commit.body, Commit))
+        forged = third._replace(commit=msgspec.structs.replace(by_second, signer=third.member))
+        false = deal.settle([first, second, forged])
+    else:
+        vote = deal.claim(outsider)
+        false = deal.settle(claims, add=(vote.assignment, vote.commit))
+        false = msgspec.structs.replace(false, openings=(first.opening, second.opening, vote.opening))
+    assert world.status(world.node, false) == status
+    assert settled(world.post(world.node, deal.settle(claims))).accepted
+
+
+@pytest.mark.parametrize("kind", ["job", "jury"])
+def test_an_opening_that_is_shown_twice_is_one_vote(kind: str) -> None:
+    deal, _ = vote_of_three(kind)
+    first, second, _ = claims = claims_of(deal, "right", "right", "right")
+    twice = msgspec.structs.replace(deal.settle(claims), openings=(first.opening, second.opening, second.opening))
+    (event,) = deal.world.post(deal.node, twice).events
+    assert decode(event.event, WindowsOpened), "nothing is settled: the ledger waits for the third member"

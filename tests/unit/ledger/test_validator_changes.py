@@ -27,7 +27,7 @@ from quorate.model.identity import Suite
 from quorate.model.signed_statements import Signed
 from quorate.model.transaction import DepositStake, Register, Remove, TakeStake, TransferCredits
 from quorate.model.units import DAY_MS
-from quorate.model.validators import Endorse, SeatKeys, TakeSeat
+from quorate.model.validators import Endorse, Endorsement, SeatKeys, TakeSeat
 
 FOUR = ("v0", "v1", "v2", "v3")
 WHO = {name: Identity.generate(Suite.ED25519, Random(name).randbytes) for name in (FOUNDER, *FOUR, "v4")}
@@ -108,6 +108,18 @@ def test_power_follows_stake_once_a_day_and_ends_with_it_at_once() -> None:
     assert ledger.endorse("v3") == "ok"
     changes = {Voter(seat_keys("v2").vote, 0), Voter(seat_keys("v3").vote, 1_000)}
     assert set(ledger.state.council.changes_since(1)) == changes
+
+
+def test_a_handover_counts_no_outsider_and_no_signature_under_another_name() -> None:
+    ledger = Ledger()
+    assert (ledger.seat(), ledger.endorse("v0"), ledger.endorse("v0"), ledger.state.council.era) == ("ok",) * 3 + (0,)
+    assert ledger.endorse("v1") == "ok"
+    (good,) = ledger.state.council.handovers
+    first, second = good.endorsements
+    newcomer = Endorsement(WHO["v4"].node_id, WHO["v4"].sign(HANDOVER_DOMAIN, NETWORK, value_digest(good.validators)))
+    for false in (newcomer, replace(second, signature=first.signature)):
+        with pytest.raises(BadSignature):
+            ValidatorHistory(GENESIS, [replace(good, endorsements=(first, false))])
 
 
 def test_just_a_third_vouches_for_nothing() -> None:

@@ -139,6 +139,15 @@ def test_one_member_neither_adds_nor_hides_nor_skips_an_event() -> None:
     assert (merger.skip_lost(), merger.count) == (False, 9)
 
 
+def test_a_member_that_repeats_an_event_is_no_second_witness_of_it() -> None:
+    merger = StreamMerger(1)
+    for _ in range(2):
+        merger.take(A, shown(0, 9, 3, 3))
+    assert not list(merger.agreed())
+    merger.take(B, shown(0, 9, 3))
+    assert [event.number for event in merger.agreed()] == [3]
+
+
 def test_a_tally_goes_on_where_two_members_still_have_the_events() -> None:
     merger = StreamMerger(1)
     for member, since in ((A, 5), (B, 7), (C, 20)):

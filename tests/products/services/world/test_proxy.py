@@ -18,8 +18,9 @@ from tests.world.hosts import WorldService, opened, visit
 from tests.world.weather import Weather
 from tests.world.world import Story, World, play
 
+from quorate.crypto import merkle
 from quorate.crypto.digests import digest, value_digest
-from quorate.hosting.head_chain import milestone_of, read_statement
+from quorate.hosting.head_chain import leaf_proof, milestone_of, read_statement
 from quorate.model.codec import Value, decode
 from quorate.model.service import ChangeService
 from quorate.model.service_reads import (
@@ -35,7 +36,8 @@ from quorate.model.service_reads import (
     ReadServed,
     SitePiecesGiven,
 )
-from quorate.model.service_replication import MessageRefused, MessageServed
+from quorate.model.service_replication import MessageRefused, MessageServed, SlotRan
+from quorate.model.service_slot import SeatSignature
 from quorate.model.units import HOUR_MS, NodeId
 from quorate.model.web import WebHeader, WebRequest, sentence
 from quorate.node.loop_turn import Turn
@@ -46,6 +48,7 @@ from quorate.products.services.node.host.service_host import ServiceHost
 from quorate.products.services.node.proxy import static_sites
 from quorate.products.services.node.proxy.backend import NAMES_PER_S, NetworkBackend
 from quorate.products.services.node.proxy.upstream import Upstream
+from quorate.products.services.node.proxy.writes import NOT_AGREED
 from quorate.products.services.rules.backend import Served, mark_of
 
 PROVIDERS = tuple(f"p{number:02}" for number in range(4))
@@ -227,6 +230,44 @@ def test_the_false_answer_of_a_leader_reaches_no_visitor(lie: str) -> None:
         Forger.lies[service.record.leader] = forged
         for served in await asyncio.gather(*(front_of(world).send("book", message) for _ in range(2))):
             assert (served.number, served.reply.body) == (1, b"1 hello")
+
+    hosted(story)
+
+
+@pytest.mark.parametrize("signed_by", ["the members, for the true result", "the leader, three times"])
+def test_a_leader_with_a_proof_of_its_own_making_reaches_no_visitor(signed_by: str) -> None:
+    def forged(forger: Forger, said: Value) -> Value | None:
+        if not isinstance(said, MessageServed) or said.proof is None:
+            return None
+        answered = replace(said.answered, reply=value_digest(LIE))
+        leaves = [value_digest(answered)]
+        result = replace(said.proof.agreed.result, leaves=merkle.root(leaves))
+        agreed = replace(said.proof.agreed, result=result)
+        if signed_by == "the leader, three times":
+            agreed = replace(agreed, signatures=(SeatSignature(forger.own, forger.key.sign(result)),) * 3)
+        return MessageServed(answered, LIE, leaf_proof(agreed, merkle.levels(leaves), 0))
+
+    async def story(world: World) -> None:
+        service = await opened(world)
+        Forger.lies[service.record.leader] = forged
+        served = await front_of(world).send("book", visit(b"hello", b"mine"))
+        assert served.reply.body == b"1 hello"
+
+    hosted(story)
+
+
+def test_members_do_not_agree_on_results_whose_signatures_are_forged() -> None:
+    """Each member has its own signature and that of the one honest member, which is one too few."""
+
+    def forged(forger: Forger, said: Value) -> Value | None:
+        return replace(said, signature=forger.key.sign(said.signed.lead)) if isinstance(said, SlotRan) else None
+
+    async def story(world: World) -> None:
+        service = await opened(world)
+        Forger.lies.update({follower.node_id: forged for follower in service.followers})
+        served = await front_of(world).send("book", visit(b"hello", b"mine"))
+        assert served.reply == NOT_AGREED
+        Forger.lies.clear()
 
     hosted(story)
 
