@@ -207,6 +207,7 @@ def test_the_ledger_checks_a_bond_whatever_the_node_has_checked(monkeypatch: pyt
         with pytest.raises(Refusal) as refusal:
             with_surety(*given)
         assert refusal.value.status == status
+    with_surety(state, undrawn, replace(core, budget_micro=spend_at_most(terms) + FEE))  # an exact budget is enough
 
 
 def test_only_its_owner_shows_a_sealed_job() -> None:

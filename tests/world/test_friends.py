@@ -101,3 +101,15 @@ def test_rules_that_make_no_sense_are_refused() -> None:
         assert await host.friends() == ()
 
     play(story, providers=1)
+
+
+def test_a_job_may_cost_the_whole_credit_and_no_more() -> None:
+    async def story(world: World) -> None:
+        host, ben = operator(world, "p00"), world.customers[0]
+        await host.add_friend("node0", credit_micro=MOST_MICRO - 1)
+        with pytest.raises(NoDeal, match="your credit there has 3,099 left, and the job may cost 3,100"):
+            await ben.run(JOB)
+        await host.add_friend("node0", credit_micro=MOST_MICRO)
+        assert (await ben.run(JOB)).ok
+
+    play(story, providers=1)

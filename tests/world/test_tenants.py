@@ -13,7 +13,8 @@ from tests.world.tenants import CREDITS_MICRO, join, key_of, later, person, raw,
 from tests.world.world import World, play
 
 from quorate import Job, errors
-from quorate.access.limits import BURST_S
+from quorate.access import tenants as tenant_rules
+from quorate.access.limits import BURST_S, require_within
 from quorate.api import endpoints
 from quorate.api.endpoints import BlobName, JobName, NamedBlob, access, monitoring
 from quorate.api.endpoints.data_sets import DataLabel, held_data, hold_data, release_data
@@ -21,8 +22,9 @@ from quorate.api.error_codes import error_of
 from quorate.cli.job_ids import job_named
 from quorate.client.api_client import ApiClient
 from quorate.crypto.digests import blob_digest
-from quorate.model.access_views import TenantInvitationOrder
+from quorate.model.access_views import Quotas, QuotaUse, TenantInvitationOrder
 from quorate.model.views import Ids
+from quorate.node.access import tenant_registry
 from quorate.node.roles.requester import data_sets
 
 SETTLED_S = 5
@@ -218,5 +220,33 @@ def test_a_fast_caller_is_slowed_down_alone() -> None:
         await asyncio.sleep(BURST_S)
         heavier = [await raw(ann.door, access.who_calls, None) for _ in range(3)]
         assert [answer.status for answer in heavier] == [200, 200, 429]
+
+    play(story, providers=1)
+
+
+@pytest.mark.parametrize("quota", QuotaUse.__struct_fields__)
+def test_a_tenant_may_use_a_whole_quota_and_no_more(quota: str) -> None:
+    quotas, used = Quotas(**{quota: 10}), QuotaUse(**{quota: 7})
+    require_within(quotas, used, QuotaUse(**{quota: 3}), now_ms=0)
+    with pytest.raises(errors.QuotaReached, match=quota):
+        require_within(quotas, used, QuotaUse(**{quota: 4}), now_ms=0)
+
+
+def test_people_invitations_and_tokens_fill_their_places_and_no_more(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(tenant_rules, "PEOPLE_MAX", 1)
+    monkeypatch.setattr(tenant_rules, "INVITATIONS_MAX", 2)
+    monkeypatch.setattr(tenant_registry, "TOKENS_MAX", 1)
+
+    async def story(world: World) -> None:
+        owner = world.customers[0].access
+        await person(world, "ann", "research", "viewer")
+        second = await owner.invite("research", "viewer")  # Ann's invitation is kept for a while after its use
+        with pytest.raises(errors.AboveCap, match="invitations"):
+            await owner.invite("research", "viewer")
+        with pytest.raises(errors.AboveCap, match="the tenant is full"):
+            await join(world, key_of(world, "ben"), second.invitation)
+        await owner.new_token("first", ["jobs:read"], tenant="research")
+        with pytest.raises(errors.AboveCap, match="tokens"):
+            await owner.new_token("second", ["jobs:read"], tenant="research")
 
     play(story, providers=1)

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import pytest
-from tests.support.ledger_world import BALANCE, Claim, Deal, World
+from tests.support.ledger_world import BALANCE, BOND, Claim, Deal, World
 
 from quorate.ledger.blocks import Overdue, Reply
 from quorate.ledger.invariants import check
 from quorate.model.codec import decode
 from quorate.model.ledger_events import WindowsOpened
+from quorate.model.offer import prices_of
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import CloseForced, Expire
 
@@ -140,17 +141,25 @@ def test_a_quorum_may_still_be_settled_beside_a_cancel() -> None:
     assert ended(deal, world.post(world.identities[claims[0].member], deal.settle(claims))).accepted
 
 
-def test_fees_never_exceed_what_the_escrow_holds() -> None:
-    """More members commit than the rounds have places: the first in draw order are paid."""
+@pytest.mark.parametrize(
+    ("fee", "paid"),
+    [(39, [39] * 6), (40, [40] * 6), (41, [41] * 5 + [36]), (80, [80, 80, 80, 40])],
+    ids=["below", "at", "past", "far past"],
+)
+def test_fees_never_exceed_what_the_escrow_holds(fee: int, paid: list[int]) -> None:
+    """Six members commit for one place. The escrow holds one price of 200 and one fee, so it is used up by six fees of
+    40. The first members in draw order are paid, and the requester's bond is never touched."""
     world = World()
+    for who in world.providers:
+        world.stand(who, prices=prices_of(base=100, mega_fuel=10, attempt=fee))
     deal = world.open(k=1, terms={"rounds": 1, "reserves": 5})
-    claims = [deal.claim(member) for member in deal.members]
-    assert len(claims) == 6
-    assert world.status(world.node, deal.cancel(*(claim.commit for claim in claims))) == "ok"
+    assert (len(deal.members), deal.opened.escrow_micro) == (6, 200 + fee + BOND)
+    assert world.status(world.node, deal.cancel(*(deal.claim(member).commit for member in deal.members))) == "ok"
     world.wait(2_001)
     result = ended(deal, world.post(world.node, close(deal)))
-    paid = sum(payment.amount_micro for payment in result.payments if payment.reason == "attempt")
-    assert paid == 6 * 20 <= deal.opened.escrow_micro
+    fees = [(payment.account, payment.amount_micro) for payment in result.payments if payment.reason == "attempt"]
+    assert fees == list(zip(deal.members, paid, strict=False))
+    assert world.balance(world.requester) == BALANCE - sum(paid)
 
 
 def test_expiry_refunds_everything_and_is_open_to_anyone() -> None:

@@ -7,12 +7,15 @@ from msgspec.structs import replace
 from tests.support.ledger_channels import opened
 from tests.support.ledger_members import removal
 from tests.support.ledger_world import World
+from tests.support.values import quorum
 
-from quorate.errors import BadVoucher
+from quorate.errors import BadCommitment, BadVoucher
 from quorate.ledger.accounts import holdings_of
 from quorate.ledger.invariants import check, faults
 from quorate.ledger.obligations import obligations_of
-from quorate.market.channel import check_voucher
+from quorate.market.channel import ChannelState, check_voucher, refusal_of_payee
+from quorate.market.channel_dues import check_channel
+from quorate.market.pricing import spend_at_most
 from quorate.model.channel import Voucher
 from quorate.model.codec import decode
 from quorate.model.node_departure import AskObligations
@@ -86,3 +89,29 @@ def test_a_payee_refuses_the_vouchers_that_the_ledger_would_refuse() -> None:
     ):
         with pytest.raises(BadVoucher, match=words):
             check_voucher(pipe.world.state.channels[pipe.id].opened, decode(signed.body, Voucher), signed.signer)
+
+
+def test_a_payee_takes_a_voucher_for_the_whole_channel() -> None:
+    pipe = opened(World())
+    signed = pipe.voucher(pipe.amount)
+    check_voucher(pipe.world.state.channels[pipe.id].opened, decode(signed.body, Voucher), signed.signer)
+
+
+def test_a_payee_works_for_what_is_neither_paid_nor_owed_and_for_no_more() -> None:
+    pipe = opened(World())
+    terms = pipe.world.state.channels[pipe.id].opened
+    state = ChannelState(side="payee", stage="open", opened=terms, window_ms=1_000, paid_micro=300, earned_micro=400)
+    free_micro = pipe.amount - state.earned_micro
+    assert refusal_of_payee(state, free_micro, now=0) == ""
+    assert f"has {free_micro} micro-credits left" in refusal_of_payee(state, free_micro + 1, now=0)
+
+
+def test_a_job_may_cost_all_that_its_channel_holds_and_no_more() -> None:
+    world = World(providers=1)
+    world.stand(world.providers[0])
+    pipe, job, roster = opened(world), world.job(proof=quorum(1)), world.roster()
+    agreement = world.agreement(job, roster, channel=pipe.id)
+    exact = replace(world.state.channels[pipe.id].opened, amount_micro=spend_at_most(agreement))
+    check_channel(job, agreement, roster, exact)
+    with pytest.raises(BadCommitment, match="holds less than the job may cost"):
+        check_channel(job, agreement, roster, replace(exact, amount_micro=exact.amount_micro - 1))

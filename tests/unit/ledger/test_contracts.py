@@ -137,6 +137,14 @@ def test_a_contract_pays_nobody_unknown(calls: Calls, contract: Digest, unknown:
     in_all(calls.world)
 
 
+def test_a_contract_may_pay_out_all_that_it_has(calls: Calls, contract: Digest) -> None:
+    deal = calls.open(calls.call(contract, deposit=1_000))
+    settled = deal.settled(deal.output(NEXT, (bytes(calls.world.requester.node_id[:16]), 1_000)))
+    assert [payment.amount_micro for payment in settled.payments if payment.reason == "transfer"] == [1_000]
+    assert record_of(calls, contract).balance_micro == 0
+    in_all(calls.world)
+
+
 def test_a_quorum_that_pays_more_than_there_is_pays_nothing(calls: Calls, contract: Digest) -> None:
     deal = calls.open(calls.call(contract, deposit=1_000))
     settled = deal.settled(deal.output(NEXT, (bytes(calls.world.requester.node_id[:16]), 1_001)))
