@@ -5,6 +5,7 @@ import struct
 
 import pytest
 
+from quorate.execute.sandbox.syscall_filter import jail_filter
 from quorate.execute.seccomp import ALLOW, EPERM, KILL_PROCESS, MACHINES, packed, program
 
 OWN_PID = 4242
@@ -33,9 +34,10 @@ DENIED = {
 }  # fmt: skip
 
 
-def verdict(name: str, number: int, *args: int, audit: int | None = None) -> int:
+def verdict(name: str, number: int, *args: int, audit: int | None = None, code: bytes = b"") -> int:
+    """What the filter `code` answers. By default, it is the filter of a worker."""
     machine = MACHINES[name]
-    code = packed(program(machine, OWN_PID))
+    code = code or packed(program(machine, OWN_PID))
     steps = [struct.unpack_from("=HBBI", code, at) for at in range(0, len(code), 8)]
     words = (*args, *[0] * (6 - len(args)))
     data = struct.pack("<IIQ6Q", number, machine.audit if audit is None else audit, 0, *words)
@@ -49,6 +51,8 @@ def verdict(name: str, number: int, *args: int, audit: int | None = None) -> int
             at += if_true if accumulator == value else if_false
         elif operation == 0x45:
             at += if_true if accumulator & value else if_false
+        elif operation == 0x54:
+            accumulator &= value
         elif operation == 0x06:
             return value
         else:
@@ -117,3 +121,30 @@ def test_every_path_ends_and_jumps_stay_inside(machine):
         if step.code != 0x06:
             assert at + 1 + max(step.if_true, step.if_false) < len(steps)
     assert steps[-1].code == 0x06
+
+
+def in_sandbox(machine: str, call: str, *args: int) -> int:
+    """What the wider filter of native scripts and containers answers."""
+    return verdict(machine, DENIED[machine][call], *args, code=jail_filter(machine))
+
+
+def test_the_sandbox_allows_only_local_sockets(machine):
+    unix, inet, inet6, netlink, packet, vsock = 1, 2, 10, 16, 17, 40
+    assert in_sandbox(machine, "socket", unix) == ALLOW
+    for family in (inet, inet6, netlink, packet, vsock):
+        assert in_sandbox(machine, "socket", family) == EPERM, family
+
+
+def test_the_sandbox_allows_new_processes_but_no_new_namespaces(machine):
+    sigchld = 17
+    namespaces = {"mount": 17, "cgroup": 25, "uts": 26, "ipc": 27, "user": 28, "pid": 29, "net": 30}
+    assert in_sandbox(machine, "clone", sigchld) == ALLOW
+    for name, bit in namespaces.items():
+        assert in_sandbox(machine, "clone", sigchld | 1 << bit) == EPERM, name
+
+
+def test_the_sandbox_lacks_the_calls_that_manage_the_machine_or_reach_into_other_processes(machine):
+    enosys = EPERM & ~0xFFFF | errno.ENOSYS
+    managing = ("mount", "chroot", "unshare", "setns", "clone3", "bpf", "perf_event_open", "io_uring_setup", "keyctl")
+    for call in (*managing, "ptrace", "process_vm_readv", "process_vm_writev", "userfaultfd", "memfd_create", "shmget"):
+        assert in_sandbox(machine, call) == enosys, call

@@ -894,7 +894,6 @@ def test_a_simulated_part_that_is_not_named_is_caught_by_step_14() -> None:
 
 
 @pytest.mark.parametrize(("step", "cheat"), TABLE, ids=[f"{step}-{cheat.__name__}" for step, cheat in TABLE])
-@pytest.mark.slow
 def test_a_forgery_is_caught_by_its_step(forge: Forge, receipts: Receipts, step: int, cheat: Cheat) -> None:
     report = check(cheat(forge, receipts), network=forge.town.network)
     assert (report.outcome, report.step) == ("invalid", step), report.line

@@ -1,0 +1,52 @@
+"""A result is refused if its script has looked for a file that is on the user's machine and was not sent.
+`tests/e2e/scripts/test_lookups.py` makes such records with real scripts."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+
+from quorate.client.array_elements import Element
+from quorate.client.draft_origin import Origin, Unsent
+from quorate.client.drafting.request import RunRequest
+from quorate.client.drafting.unsent_files import RunAgain, send_unsent
+from quorate.client.run_record_check import RunRecord
+from quorate.errors import UnsentFiles
+from quorate.model.workspace import NO_WORKSPACE
+
+RATES = "data/rates.csv"
+
+
+@pytest.fixture(autouse=True)
+def working_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path(RATES).parent.mkdir()
+    Path(RATES).write_text("1.5\n")
+
+
+def record_of(kind: str, text: str, sent: tuple[str, ...] = ()) -> RunRecord:
+    origin = Origin(folder=os.getcwdb(), sent=sent, read_ns=0, script="report.py")
+    return RunRecord(origin, [Element(0, "success", 0, b"", record=f"{kind}\0{text}\0".encode())])
+
+
+@pytest.mark.parametrize(("kind", "text"), [("missing", RATES), ("listed", "data/*"), ("globbed", "data/*.csv")])
+def test_a_result_is_refused_if_the_script_looked_for_a_file_that_was_not_sent(kind: str, text: str) -> None:
+    with pytest.raises(UnsentFiles, match=f"report.py looked for {RATES}.*--file {RATES}"):
+        record_of(kind, text).require_complete(None)
+    record_of(kind, text, sent=(RATES,)).require_complete(None)
+
+
+def test_a_file_that_the_user_lacks_too_is_not_missed() -> None:
+    record_of("missing", "data/other.csv").require_complete(None)
+
+
+def test_a_file_is_not_sent_on_the_word_of_the_providers_alone() -> None:
+    unsent = [Unsent(RATES, RATES)]
+    with pytest.raises(UnsentFiles, match="named only by the providers"):
+        send_unsent(RunRequest(program="report.py", needed="send"), NO_WORKSPACE, "report.py", unsent)
+    naming_it = RunRequest(program="report.py", arguments=[RATES], needed="send")
+    with pytest.raises(RunAgain) as again:
+        send_unsent(naming_it, NO_WORKSPACE, "report.py", unsent)
+    assert again.value.request.files == [RATES]
