@@ -3,17 +3,19 @@
 import asyncio
 import contextlib
 import hashlib
+import shutil
 import zipfile
 from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from tests.support.runtimes import copy_runtime, needs_runtime
+from tests.support.runtimes import SHELF, copy_runtime, needs_runtime
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import DiskFull, InvalidField, UnreadableFile, UnsupportedMachine, WorldError
+from quorate.execute.packages.file_store import PackageFiles
 from quorate.execute.runtimes.install import SELF_TEST_OUTPUT, Installer
-from quorate.execute.runtimes.published import PinnedWheel, PublishedRuntime, runtime_named
+from quorate.execute.runtimes.published import OriginalModule, PinnedWheel, PublishedRuntime, runtime_named
 from quorate.execute.runtimes.store import RuntimeStore
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 
@@ -93,6 +95,31 @@ async def test_a_file_that_is_not_the_pinned_one_is_refused(shelf: RuntimeStore,
     with pytest.raises(WorldError, match=r"the download is cut off or altered.*--from"):
         await add(shelf, known)
     assert not shelf.has(known)
+
+
+async def test_the_makers_own_module_needs_no_wheel_now_or_for_a_repair(shelf: RuntimeStore, wheel: Path) -> None:
+    known, original = tiny(wheel), wheel.with_name("tiny.wasm")
+    module = zipfile.ZipFile(wheel).read(original.name)
+    wheel.unlink()
+    pin = OriginalModule(original.name, "its makers", hashlib.sha256(module).digest(), len(module))
+    known = known._replace(original=pin)
+    original.write_bytes(module[:-1] + b"?")
+    with pytest.raises(InvalidField, match=r"is altered.*get tiny\.wasm from its makers"):
+        await add(shelf, known, original)
+    original.write_bytes(module)
+    assert await add(shelf, known, original) == ["compiling"]
+    shutil.rmtree(shelf.folder / known.name)
+    assert await add(shelf, known) == ["compiling"]
+    assert shelf.has(known)
+    await Installer(shelf, known, print).remove()
+    assert not list(shelf.packages_folder.iterdir())
+
+
+def test_the_wheel_of_python_small_holds_the_makers_file() -> None:
+    known = needs_runtime("python-small")
+    wheel = PackageFiles(SHELF.packages_folder).path(bytes.fromhex(known.wheel.sha256))
+    module = zipfile.ZipFile(wheel).read(known.wheel.module)
+    assert (hashlib.sha256(module).digest(), len(module)) == (known.original.sha256, known.original.size_bytes)
 
 
 async def test_memory_and_disk_are_checked_before_the_download(shelf: RuntimeStore, wheel: Path) -> None:

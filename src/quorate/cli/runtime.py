@@ -57,7 +57,8 @@ def add(
         native (CPython with any wheel; the kernel is the only wall around others' code), or in WebAssembly python (with
         numpy, pandas, scipy and scikit-learn) or python-small (the standard library).
     wheel
-        Take the runtime's package from this file, and download nothing. For native, the folder of its packages.
+        Take the runtime's package from this file, and download nothing. For python-small, the makers' own
+        python-3.12.0.wasm is accepted too. For native, name the folder of its packages.
     """
     from quorate.client.package_download import from_peers
     from quorate.execute.native.install import add_native

@@ -20,7 +20,7 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import DiskFull, UnsupportedMachine, WorldError
 from quorate.execute.engine import COMMAND, OUTPUT_BYTES_MAX, Limits, Task
 from quorate.execute.packages.cache import FolderCache
-from quorate.execute.packages.file_store import PackageFiles, PackageSource, entry_name
+from quorate.execute.packages.file_store import LocalFile, PackageFiles, PackageSource, entry_name
 from quorate.execute.pool.compiler import CompileFailed, compile_module
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
@@ -69,12 +69,15 @@ class Installer:
         self._parts = parts_of(known.runtime)
         self._files = PackageFiles(runtimes.packages_folder, is_permanent=True)
         self._wheel = Wheel(known.wheel.file_name, bytes.fromhex(known.wheel.sha256), known.wheel.size_bytes)
+        self._original = LocalFile(**known.original._asdict()) if known.original else None
 
-    async def add(self, wheel: Path | None, free_memory_bytes: int, elsewhere: PackageSource | None = None) -> None:
-        """Makes what is missing or damaged, and runs the self-test. Without `wheel`, the package is downloaded. It is
-        kept for peers, and none of its Python code runs. Raises a UserError for a wrong file, and a WorldError."""
-        if wheel is not None:
-            await self._files.add(self._wheel, wheel)
+    async def add(self, source: Path | None, free_memory_bytes: int, elsewhere: PackageSource | None = None) -> None:
+        """Makes what is missing or damaged, and runs the self-test. `source` is the runtime's wheel, or the module as
+        its makers publish it. Without either, the wheel is downloaded. The file is kept, and none of its Python code
+        runs. Raises a UserError for a wrong file, and a WorldError."""
+        if source is not None:
+            is_module = source.suffix == ".wasm"
+            await self._files.add(self._original if self._original and is_module else self._wheel, source)
         async with self._alone():
             store = self._store()
             missing = {name for name, part in self._parts.items() if opened(store, {name: part}) is None}
@@ -83,10 +86,9 @@ class Installer:
             if CODE in missing:
                 self._require_room(free_memory_bytes)
             if missing - {IMAGE}:
-                archive = await self._archive(elsewhere)
-                self._unpack(archive, store)
+                module = await self._read_original() or await self._unpack_wheel(store, elsewhere)
                 if CODE in missing:
-                    await self._compile(self._member(archive, self._known.wheel.module, CODE), store)
+                    await self._compile(module, store)
             if IMAGE in missing:
                 await self._make_image(store)
             await self._self_test(store)
@@ -94,7 +96,8 @@ class Installer:
     async def remove(self) -> bool:
         """Returns False if nothing of the runtime was there. Scripts that run now keep their open files."""
         async with self._alone():
-            FolderCache(self._runtimes.packages_folder).discard(entry_name(self._wheel.sha256))
+            for sha256 in self._known.file_hashes:
+                FolderCache(self._runtimes.packages_folder).discard(entry_name(sha256))
             if not self._folder.exists():
                 return False
             (self._folder / KEY_FILE).unlink(missing_ok=True)
@@ -149,6 +152,18 @@ class Installer:
                 limit=f"{needed // MIB} MiB for {known.name}",
                 fix="make room, or name another folder in QUORATE_RUNTIMES",
             )
+
+    async def _read_original(self) -> bytes | None:
+        """Returns the makers' module, if the user has brought it. Such a runtime has no further parts."""
+        module = await self._files.read(self._original) if self._original else None
+        assert module is None or blob_digest(module) == self._parts[CODE].digest, "published.toml pins another module"
+        return module
+
+    async def _unpack_wheel(self, store: ArtefactStore, elsewhere: PackageSource | None) -> bytes:
+        """Stores the licences and the library of the wheel, and returns its module."""
+        archive = await self._archive(elsewhere)
+        self._unpack(archive, store)
+        return self._member(archive, self._known.wheel.module, CODE)
 
     async def _archive(self, elsewhere: PackageSource | None) -> zipfile.ZipFile:
         pin = self._known.wheel

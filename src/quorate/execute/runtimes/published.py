@@ -37,6 +37,15 @@ class PinnedWheel(NamedTuple):
         return f"{self.package.replace('-', '_')}-{self.version}-py3-none-any.whl"
 
 
+class OriginalModule(NamedTuple):
+    """The WebAssembly module of a runtime as its makers publish it. No package index has this file."""
+
+    file_name: str
+    origin: str
+    sha256: bytes
+    size_bytes: int
+
+
 class PublishedRuntime(NamedTuple):
     """A job names `program`, whose bytes are `description`. A script can import the top-level `modules`. `packages` has
     the version of each package by its normalised name. `earlier` has what earlier releases called by this name, the
@@ -54,6 +63,13 @@ class PublishedRuntime(NamedTuple):
     earlier: tuple[PublishedRuntime, ...] = ()
     for_chunks: PublishedRuntime | None = None
     runs_chunks: bool = False
+    original: OriginalModule | None = None
+
+    @property
+    def file_hashes(self) -> tuple[bytes, ...]:
+        """The SHA-256 of each file from which the runtime can be installed."""
+        wheel = bytes.fromhex(self.wheel.sha256)
+        return (wheel, self.original.sha256) if self.original else (wheel,)
 
     @property
     def editions(self) -> tuple[PublishedRuntime, ...]:
@@ -146,4 +162,9 @@ def _read(name: str, row: dict[str, Any], runs_chunks: bool = False) -> Publishe
         compile_time=row["compile_time"],
         for_chunks=None if runs_chunks else _read(name, row, runs_chunks=True),
         runs_chunks=runs_chunks,
+        original=_read_original(row["original"]) if "original" in row else None,
     )
+
+
+def _read_original(row: dict[str, Any]) -> OriginalModule:
+    return OriginalModule(**row | {"sha256": bytes.fromhex(row["sha256"])})
