@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -82,10 +83,14 @@ def test_the_demo_shows_the_whole_path_in_a_minute(folder: Path) -> None:
     assert is_clean(folder)
 
 
-def test_without_a_jail_the_demo_names_its_other_runtime(folder: Path) -> None:
-    without = environment(folder) | {"QUORATE_NATIVE": "", "PATH": str(folder)}
-    done = subprocess.run(DEMO, capture_output=True, text=True, timeout=120, env=without, check=True)
+def test_without_user_namespaces_the_demo_runs_in_webassembly_and_names_the_fix(folder: Path) -> None:
+    if not shutil.which("bwrap"):
+        pytest.skip("needs the package bubblewrap")
+    forbidding = ["bwrap", "--dev-bind", "/", "/", "--unshare-user", "--disable-userns", "--uid", "1000"]
+    variables = environment(folder) | {"QUORATE_NATIVE": ""}
+    done = subprocess.run([*forbidding, *DEMO], capture_output=True, text=True, timeout=120, env=variables, check=True)
     assert "will run in python-small, because native cannot run here" in done.stdout
+    assert re.search("user namespaces are .*; fix: ", done.stdout)
     assert NORTH in done.stdout
 
 

@@ -8,7 +8,7 @@ import hashlib
 import os
 import shutil
 import zipfile
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from quorate.errors import UnreadableFile, UnsupportedMachine, cause_and_fix
@@ -19,19 +19,30 @@ from quorate.execute.native.wheel_trees import PLAIN, TOOLS, TREE, link_trees, n
 from quorate.execute.packages.cache import CacheRecord, for_each, in_thread
 from quorate.execute.packages.file_store import PackageFiles, PackageSource, PinnedPackage, entry_name
 from quorate.execute.runtimes.published import published
+from quorate.execute.sandbox.bubblewrap_program import PINNED_ENTRY, PINNED_PACKAGES, fault_of_system_bubblewrap
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.units import MIB
 
 ROOT_RECORD = CacheRecord(320 * MIB, is_permanent=True)
+BUBBLEWRAP_RECORD = CacheRecord(MIB, is_permanent=True)
 CHECKSUM = "checksum"
 
 
 async def install_root(store: NativeStore, note: Callable[[str], None], elsewhere: PackageSource | None = None) -> None:
-    """Does nothing if the root is there, and does not turn the lane on. Raises a WorldError."""
+    """Installs the root, and bubblewrap if the system has none that fits. Does nothing if they are there, and does not
+    turn the lane on. Raises a WorldError."""
     _require_machine()
     with contextlib.ExitStack() as held, store.cache.typed_faults():
+        if (fault := fault_of_system_bubblewrap()) and not (store.folder / PINNED_ENTRY).exists():
+            note(f"{fault}, so Quorate takes the build of conda-forge")
+            await _download(store, PINNED_PACKAGES, held, elsewhere)
+            await store.cache.make(PINNED_ENTRY, held, functools.partial(_fill_bubblewrap, store))
         if not store.has_root():
-            await _download(store, note, held, elsewhere)
+            if size_bytes := sum(one.size_bytes for one in _packages() if not store.files.path(one.sha256).exists()):
+                note(
+                    f"downloading Python {PYTHON_VERSION} and its system libraries ({max(1, size_bytes / 1e6):.0f} MB)"
+                )
+            await _download(store, _packages(), held, elsewhere)
             note("unpacking it, once")
             await store.cache.make(store.root.name, held, functools.partial(_fill, store))
 
@@ -46,7 +57,9 @@ async def add_native(
     with store.cache.typed_faults():
         if source is not None:
             await _copy_packages(store, source)
-        if store.root.exists() and not await in_thread(lambda: _is_intact(store.root)):
+        if not await in_thread(lambda: _is_intact(store.folder / PINNED_ENTRY, TREE)):
+            store.cache.discard(PINNED_ENTRY)
+        if store.root.exists() and not await in_thread(lambda: _is_intact(store.root, TREE, PLAIN)):
             note("the runtime is damaged, so it is made again")
             for name, record in store.cache.records().items():
                 if store.root.name in record.needs:
@@ -63,7 +76,7 @@ async def add_native(
 
 def remove_native(store: NativeStore) -> bool:
     """Returns False if nothing of it was there. Scripts that run now keep their files."""
-    of_other_runtimes = {entry_name(bytes.fromhex(known.wheel.sha256)) for known in published()}
+    of_other_runtimes = {entry_name(sha256) for known in published() for sha256 in known.file_hashes}
     with store.cache.typed_faults():
         names = store.cache.records().keys() - of_other_runtimes
         for name in sorted(names, key=lambda name: name != store.root.name):
@@ -89,22 +102,31 @@ def _packages() -> list[PinnedPackage]:
 async def _copy_packages(store: NativeStore, source: Path) -> None:
     """The folder has the files under their own names, or is the store of another machine."""
     files = PackageFiles(store.folder, is_permanent=True)
-    for package in _packages():
+    for package in [*_packages(), *(PINNED_PACKAGES if fault_of_system_bubblewrap() else ())]:
         places = (PackageFiles(source).path(package.sha256), source / package.file_name)
         found = next(filter(os.path.exists, places), None)
         if found is None:
             fix = "name a copy of the folder runtimes/native of a machine that has the runtime"
+            if package in PINNED_PACKAGES:
+                fix = "install bubblewrap 0.8 or newer, or add that package of conda-forge to the folder"
             raise UnreadableFile(f"{source} lacks {package.file_name}", field="from", fix=fix)
         await files.add(package, found)
 
 
 async def _download(
-    store: NativeStore, note: Callable[[str], None], held: contextlib.ExitStack, elsewhere: PackageSource | None
+    store: NativeStore, packages: Sequence[PinnedPackage], held: contextlib.ExitStack, elsewhere: PackageSource | None
 ) -> None:
     files = PackageFiles(store.folder, is_permanent=True)
-    if size_bytes := sum(one.size_bytes for one in _packages() if not files.path(one.sha256).exists()):
-        note(f"downloading Python {PYTHON_VERSION} and its system libraries ({max(1, size_bytes / 1e6):.0f} MB)")
-    await for_each(_packages(), lambda package: files.hold(package, held, elsewhere), at_once=6)
+    await for_each(packages, lambda package: files.hold(package, held, elsewhere), at_once=6)
+
+
+async def _fill_bubblewrap(store: NativeStore, draft: Path) -> CacheRecord:
+    await store.cache.reserve(draft, BUBBLEWRAP_RECORD, "bubblewrap")
+    for package in PINNED_PACKAGES:
+        conda_unpack.unpack(store.files.path(package.sha256), draft / TREE)
+    _normalise_tree(draft / TREE)
+    (draft / CHECKSUM).write_text(tree_digest(draft / TREE))
+    return BUBBLEWRAP_RECORD
 
 
 async def _fill(store: NativeStore, draft: Path) -> CacheRecord:
@@ -123,7 +145,11 @@ def _unpack(files: PackageFiles, draft: Path) -> None:
     for wheel in tool_wheels():
         with zipfile.ZipFile(files.path(wheel.sha256)) as archive:
             archive.extractall(draft / PLAIN / TOOLS)
-    for path in (draft / PLAIN, *(draft / PLAIN).rglob("*")):
+    _normalise_tree(draft / PLAIN)
+
+
+def _normalise_tree(top: Path) -> None:
+    for path in (top, *top.rglob("*")):
         normalise(path, 0o755 if path.lstat().st_mode & 0o100 else 0o644)
 
 
@@ -139,9 +165,9 @@ def _merge(draft: Path, changed: Path) -> None:
     (draft / CHECKSUM).write_text(tree_digest(draft / TREE, draft / PLAIN))
 
 
-def _is_intact(root: Path) -> bool:
+def _is_intact(entry: Path, *trees: str) -> bool:
     with contextlib.suppress(OSError):
-        return (root / CHECKSUM).read_bytes() == tree_digest(root / TREE, root / PLAIN).encode()
+        return (entry / CHECKSUM).read_bytes() == tree_digest(*(entry / tree for tree in trees)).encode()
     return False
 
 

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import shutil
-from pathlib import Path
-
 from quorate.errors import QuorateError
 from quorate.execute.engine import Limits
 from quorate.execute.native.command import LINKS, PYTHON
 from quorate.execute.native.program import NO_WHEELS, entry
 from quorate.execute.native.store import NativeStore
 from quorate.execute.pins.pinning import pinned
+from quorate.execute.sandbox.bubblewrap_program import find_bubblewrap
 from quorate.execute.sandbox.command import JailCommand
 from quorate.execute.sandbox.selftest import probe_walls
 from quorate.execute.sandbox.supervisors import JailSupervisors
@@ -57,7 +55,7 @@ async def self_test(store: NativeStore, supervisors: JailSupervisors) -> str:
 async def self_test_once(store: NativeStore) -> str:
     """For a client: a pass holds until the machine restarts, or its bubblewrap changes."""
     note = pass_note("native")
-    tested = circumstances((), map(Path, filter(None, [shutil.which("bwrap")])), store.root, entry())
+    tested = circumstances((), [store.folder / find_bubblewrap(store.folder)], store.root, entry())
     if has_passed(note, tested):
         return ""
     with JailSupervisors() as supervisors:

@@ -47,7 +47,7 @@ def start(program: str, command: JailCommand, status: int, stdin: int | None = N
     groups = (*_options(command, files), ("--seccomp", calls, "--json-status-fd", status))
     options = _in_memory("".join(f"{word}\0" for group in groups for word in group).encode())
     return subprocess.Popen(
-        [program, "--args", str(options), "--", *launcher, *command.argv],
+        [scratch.BASE / program, "--args", str(options), "--", *launcher, *command.argv],
         stdin=_in_memory(command.stdin) if stdin is None else stdin,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,

@@ -13,6 +13,10 @@ from pathlib import Path
 from quorate.execute.wasm.machine_code import forbids_execution
 
 APPARMOR = "AppArmor refuses user namespaces to this Python; fix: add the profile that quorate doctor prints"
+REFUSED = (
+    "user namespaces are refused here, as in most containers; "
+    "fix: run Quorate on the host, or start the container with the options in docs/guides/machines/hosting.md"
+)
 PROFILE = "/etc/apparmor.d/quorate"
 SWITCHES = {"user.max_user_namespaces": 15_000, "kernel.unprivileged_userns_clone": 1}
 """Settings of the kernel that forbid user namespaces while they are 0, each with a value that allows them."""
@@ -20,9 +24,8 @@ TRIAL = ("unshare", "--map-root-user", "--pid", "--fork", "--mount-proc", "true"
 
 
 def lack_of_jail(folder: Path, variable: str) -> str:
-    """Why no jail can run programs from `folder`, with the fix, or an empty text. `variable` chooses that folder."""
-    if not shutil.which("bwrap"):
-        return "bubblewrap is not installed; fix: apt install bubblewrap"
+    """Why the kernel lets no jail run programs from `folder`, with the fix, or an empty text. `variable` chooses that
+    folder."""
     existing = next(filter(os.path.exists, (folder, *folder.absolute().parents)))
     if forbids_execution(existing):
         return f"{existing} is mounted noexec; fix: mount it with exec, or choose another {variable}"
@@ -38,7 +41,7 @@ def lack_of_namespaces(proc: Path = Path("/proc")) -> str:
     if is_restricted and _text(proc / "self/attr/apparmor/current") == "unconfined":
         return APPARMOR
     if shutil.which(TRIAL[0]) and subprocess.run(TRIAL, capture_output=True, check=False).returncode:
-        return "user namespaces are refused here, as in most containers; fix: run Quorate on the host"
+        return REFUSED
     return ""
 
 

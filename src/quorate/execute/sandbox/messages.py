@@ -16,7 +16,7 @@ class UnpackImage(Frame, frozen=True):
 
 
 class RunCommand(Frame, frozen=True):
-    """`cpu_per_mille` is the share of each of its cores."""
+    """The path `bubblewrap` is absolute, or relative to the base folder. `cpu_per_mille` is the share of each core."""
 
     command: JailCommand
     bubblewrap: str

@@ -16,10 +16,19 @@ from quorate.model.units import MIB
 
 SHELL = "/bin/sh"
 RUNTIME = "/runtime"
+BOUNDING_SET = "??????[02468ace]000000000"
+"""A shell pattern for a bounding set without the capabilities 0 to 36, in hexadecimal.
+
+Bubblewrap drops only the capabilities that its kernel headers named when it was compiled, and conda-forge compiles
+with headers that end at 36. The newer ones grant nothing: the bounding set only limits what `execve` may add to the
+permitted set, and with `no_new_privs` it adds nothing (capabilities(7)). The four sets that do grant must be empty.
+"""
 SCRIPT = """
 exec > walls
 has() {{ while read -r line; do case $line in $2) return 0;; esac; done < "/proc/self/$1"; return 1; }}
-has status 'Uid:?{user}*' && has status 'CapBnd:?0000000000000000' && echo unprivileged
+empty() {{ has status "Cap$1:?0000000000000000"; }}
+has status 'Uid:?{user}*' && empty Prm && empty Eff && empty Inh && empty Amb &&
+    has status 'CapBnd:?{bounding_set}' && echo unprivileged
 has status 'NoNewPrivs:?1' && echo no_new_privs
 has limits 'Max processes* {processes} *' && echo rlimits
 has status 'Seccomp:?2' && echo seccomp
@@ -37,7 +46,10 @@ async def probe_walls(supervisors: JailSupervisors, base: Path, *, is_image: boo
     """Sets the `layers` of the supervisors, and returns what is wrong or an empty text. `base` is an image with the
     shell, or else it is mounted as a runtime would be. Raises as `JailSupervisors.ask` does."""
     network = os.stat("/proc/self/ns/net").st_ino
-    script = SCRIPT.format(user=GUEST_ID, processes=PROCESSES_MAX, network=network, root="/" if is_image else RUNTIME)
+    root = "/" if is_image else RUNTIME
+    script = SCRIPT.format(
+        user=GUEST_ID, bounding_set=BOUNDING_SET, processes=PROCESSES_MAX, network=network, root=root
+    )
     # Without a network of its own, all sockets of the machine count as its memory. It must still name that wall.
     argv, limits = (SHELL, "-c", script), Limits(fuel=10**11, memory_bytes=2048 * MIB)
     if is_image:

@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import logging
 import os
-import shutil
 import socket
 from collections.abc import Callable
 from functools import cached_property
@@ -22,6 +21,7 @@ from quorate.execute.cpu_share import WHOLE_CORE
 from quorate.execute.engine import Execution, Glimpse
 from quorate.execute.pool import task_frames
 from quorate.execute.sandbox import cgroups, messages
+from quorate.execute.sandbox.bubblewrap_program import find_bubblewrap
 from quorate.execute.sandbox.command import JailCommand
 from quorate.model.trap import RunStatus
 
@@ -82,7 +82,9 @@ class JailSupervisors:
             was_held = news.was_held
             watch(news.glimpse)
 
-        order = messages.RunCommand(command, shutil.which("bwrap") or "bwrap", self._cpu_per_mille)
+        # The base folder of an image holds a stranger's files, so no program in it may build the jail.
+        program = find_bubblewrap(None if command.image else base)
+        order = messages.RunCommand(command, program, self._cpu_per_mille)
         try:
             async with asyncio.timeout(command.limits.run_ms / 1000):
                 return (await self.ask(base, order, messages.CommandEnded, on_news, group)).execution

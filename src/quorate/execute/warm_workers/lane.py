@@ -6,7 +6,6 @@ from __future__ import annotations
 import contextlib
 import functools
 import io
-import shutil
 import zipfile
 from collections.abc import Sequence
 from pathlib import Path
@@ -20,6 +19,7 @@ from quorate.execute.engine import FUEL_MAX, MEMORY_BYTES_MAX, Limits
 from quorate.execute.native import command, host_requirements
 from quorate.execute.native.store import NativeStore
 from quorate.execute.pins.pinning import pinned
+from quorate.execute.sandbox.bubblewrap_program import find_bubblewrap
 from quorate.execute.sandbox.command import JailCommand, JailMount
 from quorate.execute.sandbox.messages import RunCommand
 from quorate.execute.sandbox.supervisors import JailSupervisors
@@ -42,8 +42,9 @@ SOURCES = (
 
 def start_in_lane(template: Template, jailed: JailCommand, answers: Any) -> Any:
     """Returns the first frame of the command. Raises UnsupportedMachine or OSError."""
-    child = template.start(SUPERVISOR, ENVIRONMENT_DEFAULT, str(NativeStore().folder))
-    order = RunCommand(jailed, shutil.which("bwrap") or "bwrap", WHOLE_CORE)
+    base = NativeStore().folder
+    order = RunCommand(jailed, find_bubblewrap(base), WHOLE_CORE)
+    child = template.start(SUPERVISOR, ENVIRONMENT_DEFAULT, str(base))
     try:
         answer = child.ask_blocking(order, answers | frames.Unfit, LIMITS.run_ms / 1000)
     except (ConnectionError, TimeoutError):

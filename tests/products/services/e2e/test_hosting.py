@@ -6,6 +6,7 @@ and bubblewrap plays the part of the kubelet.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import json
 import os
@@ -20,12 +21,15 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.support.native import STORE, native_visible
 from tests.support.network import children, until
 from tests.support.repository import ROOT
 from tests.support.sites import COMMAND_S, answer, homes, invitation, unused_address
 
 from quorate import Job, connect
 from quorate.execute.machine_report import machine_report
+from quorate.execute.packages.file_store import PackageFiles
+from quorate.execute.sandbox.bubblewrap_program import PINNED_PACKAGES
 from quorate.model.codec import decode
 from quorate.model.offer import Offer
 from quorate.node.deployment import control
@@ -187,3 +191,20 @@ def test_a_pod_joins_once_and_serves_again_without_the_invitation(
     with hosted([*walls, *rights, *config["Entrypoint"]], home) as first:
         probe = container["readinessProbe"]["exec"]["command"]
         assert "its offer stands" in output("nsenter", f"--target={first}", "--mount", "--pid", *rights, *probe)
+    offer_native_scripts(walls, rights, founder.parent / "data", user)
+
+
+def offer_native_scripts(walls: list[str], rights: list[str], data: Path, user: int) -> None:
+    """The image has no bubblewrap. Like a container engine, `walls` masks parts of /proc, unless told otherwise."""
+    with native_visible():
+        for package in PINNED_PACKAGES:
+            asyncio.run(PackageFiles(STORE.folder, is_permanent=True).fetch(package))
+    (data / "runtimes" / "native").mkdir(parents=True)
+    output("cp", "-a", STORE.root, data / "runtimes" / "native")  # unpacking it again would take long
+    output("chown", "-R", f"{user}:{user}", data / "runtimes")
+    walls = [*walls, "--ro-bind", os.devnull, shutil.which("bwrap"), "--ro-bind", str(STORE.folder), "/data/packages"]
+    add = [*rights, "quorate", "runtime", "add", "native", "--from", "/data/packages"]
+    refused = subprocess.run([*walls, *add], capture_output=True, text=True, timeout=COMMAND_S)
+    assert "start the container with the options in docs/guides/machines/hosting.md" in refused.stderr
+    unmasked = ["unshare", "--mount", "sh", "-c", 'mount -t proc proc /proc && exec "$@"', "sh"]
+    assert "ready, self-test as published" in output(*walls, *unmasked, *add)

@@ -1,0 +1,86 @@
+"""Chooses the bubblewrap program that builds the jails: the system's, or else a pinned build from conda-forge.
+
+`quorate.execute.native.install` puts the pinned build into the folder of the native runtime.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import re
+import shutil
+import stat
+import subprocess
+from functools import cache
+from pathlib import Path
+
+from quorate.errors import UnsupportedMachine
+from quorate.execute.packages.conda import CondaPackage
+
+VERSION_MIN = (0, 8)
+"""The first version with `--disable-userns`."""
+VERSION_TIMEOUT_S = 30
+PINNED_PACKAGES = (
+    CondaPackage(
+        subdir="linux-64",
+        file_name="bubblewrap-0.11.1-h008f793_0.conda",
+        sha256=bytes.fromhex("63cba44b69dc6c5685d393b9a9354c775519f9dc5cbf3429e1c5a31350479133"),
+        size_bytes=51_188,
+    ),
+    CondaPackage(
+        subdir="linux-64",
+        file_name="libcap-2.77-hd0affe5_1.conda",
+        sha256=bytes.fromhex("37c41b1024d0c75da76822e3c079aabaf121618a32fe05e53a897b35a88008fc"),
+        size_bytes=124_432,
+    ),
+)
+PINNED_ENTRY = "bubblewrap-" + hashlib.sha256(b"".join(package.sha256 for package in PINNED_PACKAGES)).hexdigest()[:32]
+"""The name of the pinned build in the cache of the native runtime."""
+PINNED_PROGRAM = f"{PINNED_ENTRY}/usr/bin/bwrap"
+
+
+def find_bubblewrap(store: Path | None) -> str:
+    """Return the path of the program. Raises UnsupportedMachine.
+
+    `store` is the folder of the native runtime, if that is the base folder of the jail. The path of the pinned build
+    is relative to it, because a supervisor may be another user who reaches that folder only through its own mount.
+    """
+    fault = fault_of_system_bubblewrap()
+    if not fault:
+        return os.path.abspath(shutil.which("bwrap") or "bwrap")
+    if store is None:
+        raise UnsupportedMachine(fault, fix="apt install bubblewrap")
+    if os.path.exists(store / PINNED_PROGRAM):
+        return PINNED_PROGRAM
+    raise UnsupportedMachine(fault, field="runtime", fix="quorate runtime add native, which downloads one")
+
+
+def fault_of_system_bubblewrap() -> str:
+    """Return why the `bwrap` on the PATH cannot build the jails, or an empty string if it can."""
+    program = shutil.which("bwrap")
+    if program is None:
+        return "bubblewrap is not installed"
+    status = os.stat(program)
+    if status.st_mode & stat.S_ISUID:
+        return f"{program} is setuid, and such a bubblewrap cannot forbid user namespaces inside a jail"
+    version = _read_version(program, status.st_ctime_ns)
+    if version is not None and version < VERSION_MIN:  # the self-test judges a program that names no version
+        return f"{program} is bubblewrap {_dotted(version)}, but {_dotted(VERSION_MIN)} or newer is needed"
+    return ""
+
+
+@cache
+def _read_version(program: str, changed_ns: int) -> tuple[int, ...] | None:
+    """Ask the program for its version. `changed_ns` makes a running node ask again after an upgrade."""
+    try:
+        answer = subprocess.run(
+            [program, "--version"], stdin=subprocess.DEVNULL, capture_output=True, timeout=VERSION_TIMEOUT_S
+        )
+    except (OSError, subprocess.TimeoutExpired):
+        return None
+    found = re.match(rb"bubblewrap (\d+(?:\.\d+)+)", answer.stdout)
+    return tuple(map(int, found[1].split(b"."))) if found else None
+
+
+def _dotted(version: tuple[int, ...]) -> str:
+    return ".".join(map(str, version))
