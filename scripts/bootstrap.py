@@ -10,12 +10,14 @@ interrupted run is simply repeated. What goes wrong is said in one line; pip's o
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import hashlib
 import importlib.util
 import json
 import os
 import platform
+import re
 import subprocess
 import sys
 import time
@@ -35,20 +37,26 @@ PYTHON_MIN = (3, 11)
 PIP_PYTHON_OPTION = (22, 3)  # the first pip that can install into another environment
 APT_ADVICE = "on Debian or Ubuntu: apt-get install python3-venv"
 PIP_SETTINGS_IN_THE_WAY = {"PIP_USER", "PIP_TARGET", "PIP_PREFIX", "PIP_ROOT", "PIP_REQUIRE_VIRTUALENV"}
-CAUSES = (  # what pip says, and what it means; the first match wins
-    ("No space left on device", "the disk is full"),
-    ("DO NOT MATCH THE HASHES", "a downloaded file does not match its hash in the lock file"),
-    ("Temporary failure in name resolution", "there is no network"),
-    ("Name or service not known", "there is no network"),
-    ("Network is unreachable", "there is no network"),
-    ("NewConnectionError", "the package index cannot be reached"),
-    ("ConnectTimeoutError", "the package index cannot be reached"),
-    ("ReadTimeoutError", "the package index is too slow"),
-    ("ProxyError", "the proxy does not let pip through"),
-    ("SSLError", "the certificate of the package index is not trusted"),
-    ("Permission denied", "a file cannot be written"),
-    ("No matching distribution found", "a package has no ready-made file for this machine and Python"),
-)
+NO_NETWORK = ("there is no network", "connect this machine, or name a mirror in PIP_INDEX_URL")
+NO_INDEX = ("the package index cannot be reached", "check the network and `pip config list`")
+CAUSES = {  # a pattern for what pip says, with the cause and the fix; the first match wins
+    "No space left on device": ("the disk is full", "make room"),
+    "IncompleteRead|incomplete-download|Connection broken": ("a download was cut off", "check the network"),
+    "DO NOT MATCH THE HASHES": (
+        "a downloaded file does not match its hash in the lock file, so it is cut off or altered",
+        "check the network and the mirror, remove the cached copy with `pip cache purge`",
+    ),
+    "Temporary failure in name resolution|Name or service not known|Network is unreachable": NO_NETWORK,
+    "ProxyError": ("the proxy does not let pip through", "check the variable https_proxy"),
+    "NewConnectionError|ConnectTimeoutError": NO_INDEX,
+    "ReadTimeoutError": ("the package index is too slow", "raise PIP_DEFAULT_TIMEOUT"),
+    "SSLError": ("the certificate of the package index is not trusted", "name its authority in PIP_CERT"),
+    r"Errno (13|30)\b": ("a file cannot be written", "use a writable copy of this folder and a writable TMPDIR"),
+    "No matching distribution found": (
+        "the package index has no ready-made file of a locked package for this machine and Python",
+        "check `pip config list` for a missing or outdated index, or choose another Python with PYTHON=PATH",
+    ),
+}
 
 
 class SetupError(Exception):
@@ -85,6 +93,14 @@ def check_machine() -> None:
         say("macOS is untested; without Landlock and seccomp there is no provider and no demo here, only the client")
     elif sys.platform != "linux":
         raise SetupError(f"{sys.platform} is not supported; on Windows use WSL 2")
+
+
+def check_folder() -> None:
+    """Refuse a folder from which the kernel would load neither the `quorate` command nor a compiled package."""
+    if os.statvfs(ROOT).f_flag & getattr(os, "ST_NOEXEC", 0):
+        raise SetupError(
+            f"{ROOT} is mounted noexec; fix: mount it with exec, or move this folder to another file system"
+        )
 
 
 def host_version() -> str:
@@ -209,12 +225,14 @@ def install(pip: list[str], what: str, *arguments: str) -> None:
         log.seek(0)
         words = log.read()
     if code != 0:
-        cause = next((meaning for sign, meaning in CAUSES if sign in words), "pip failed")
-        raise SetupError(f"{cause}; pip's own words are in .venv/{LOG.name}")
+        known = (advice for pattern, advice in CAUSES.items() if re.search(pattern, words))
+        cause, fix = next(known, ("pip failed", "read its log"))
+        raise SetupError(f"{cause}; fix: {fix}, and run this again (pip's log is .venv/{LOG.name})")
 
 
 def set_up(level: str) -> None:
     """Install `level`, unless it is there already."""
+    check_folder()
     if is_done(level):
         return
     check_machine()
@@ -244,11 +262,11 @@ def main(arguments: list[str]) -> int:
     except SetupError as error:
         complain(str(error))
         return 1
-    except PermissionError as error:
-        complain(f"{error.filename} cannot be written; use a copy of this folder that you own")
-        return 1
     except OSError as error:
-        complain(f"{error.strerror or error}: {error.filename or ROOT}")
+        if error.errno in (errno.EACCES, errno.EPERM, errno.EROFS):
+            complain(f"{error.filename} cannot be written; fix: use a writable copy of this folder that you own")
+        else:
+            complain(f"{error.strerror or error}: {error.filename or ROOT}")
         return 1
     except KeyboardInterrupt:
         complain("interrupted; run it again to go on")

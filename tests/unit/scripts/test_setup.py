@@ -9,15 +9,17 @@ import base64
 import hashlib
 import importlib.util
 import os
+import re
 import shutil
 import subprocess
 import sys
 import venv
 import zipfile
 from pathlib import Path
-from types import ModuleType
+from types import ModuleType, SimpleNamespace
 
 import pytest
+from tests.support.loopback_index import loopback_index
 from tests.support.patience import HUNG_S
 from tests.support.repository import ROOT
 
@@ -183,10 +185,28 @@ def test_an_index_out_of_reach_is_one_line(checkout: Path, monkeypatch: pytest.M
     monkeypatch.setenv("PIP_INDEX_URL", "http://127.0.0.1:9/simple")
     done = make(checkout, "setup")
     assert done.returncode != 0
-    assert lines_of_setup(done)[-1] == (
-        "setup: the package index cannot be reached; pip's own words are in .venv/setup.log"
-    )
+    assert lines_of_setup(done)[-1].startswith("setup: the package index cannot be reached; fix: check the network")
     assert "Traceback" not in done.stdout + done.stderr
+
+
+@pytest.mark.usefixtures("borrowed_pip")
+@pytest.mark.slow
+def test_a_half_finished_download_is_one_line_and_the_next_try_succeeds(checkout: Path) -> None:
+    (wheel,) = checkout.parent.glob("wheels/*.whl")
+    with loopback_index() as index:
+        index.files[wheel.name] = wheel.read_bytes()
+        index.halved.add(wheel.name)
+        assert re.search("cut off.*; fix: check the network", lines_of_setup(make(checkout, "setup"))[-1])
+        index.halved.clear()
+        assert make(checkout, "setup").returncode == 0
+
+
+def test_a_folder_that_is_mounted_noexec_is_one_line(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(os, "statvfs", lambda path: SimpleNamespace(f_flag=os.ST_NOEXEC))
+    assert load_bootstrap().main(["base"]) == 1
+    assert capsys.readouterr().err.startswith(f"setup: {ROOT} is mounted noexec; fix: mount it with exec")
 
 
 def path_with(folder: Path, python: str | None) -> str:
