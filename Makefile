@@ -1,7 +1,7 @@
 # Every target prepares .venv by itself; nothing but python3 (3.11 to 3.14) and make is needed.
 # ARGS="..." is handed on: make test ARGS="-k receipt", make demo ARGS="--json"
 .POSIX:
-.PHONY: help setup demo test test-slow check bench sim vectors docs guests shim proofs prover accelerator lock clean
+.PHONY: help setup demo test test-slow mutations check bench sim vectors docs guests shim proofs prover accelerator lock clean
 
 PYTHON_IN_VENV = .venv/bin/python
 
@@ -10,6 +10,7 @@ help:
 	@echo 'make demo     a Python script over a CSV file as a private job, up to its verified receipt'
 	@echo 'make test     the quick tests; ARGS=tests/products/services runs all tests below a path'
 	@echo 'make test-slow  all other tests; QUORATE_LONG=1 takes the large samples'
+	@echo 'make mutations  break promises on purpose, and see that tests notice; ARGS="--draw 10" takes ten'
 	@echo 'make check    style, types and import directions'
 	@echo 'make sim      whole networks on virtual time, with faults'
 	@echo 'make bench    measure, and write bench/RESULTS.md'
@@ -38,6 +39,10 @@ test-slow:
 	@sh scripts/setup guests
 	@$(PYTHON_IN_VENV) scripts/run_tests.py --slow
 
+mutations:
+	@sh scripts/setup guests
+	@$(PYTHON_IN_VENV) -m tests.mutations $(ARGS)
+
 check:
 	@sh scripts/setup dev
 	$(PYTHON_IN_VENV) -m ruff check .
@@ -63,7 +68,7 @@ docs:
 	$(PYTHON_IN_VENV) docs/generate_reference.py
 	$(PYTHON_IN_VENV) -m tests.world.adversaries
 	$(PYTHON_IN_VENV) -m tests.world.thieves
-	@$(PYTHON_IN_VENV) -m pytest tests/docs $(ARGS)
+	@$(PYTHON_IN_VENV) -m pytest tests/docs --all-pages $(ARGS)
 
 guests:
 	@sh scripts/setup guests

@@ -3,7 +3,7 @@
     run_tests.py                  the quick tests: those that are not marked `slow`
     run_tests.py --slow           all others
     run_tests.py PATH ...         all tests below these paths
-    run_tests.py --second-chance  the tests of real processes that failed last, one at a time
+    run_tests.py --second-chance  the tests that failed last, if tests/flaky.toml lists all of them
     run_tests.py ARGUMENT ...     one plain run of pytest, if any argument is no path
 
 Each file belongs to one of three runs of pytest:
@@ -25,6 +25,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -41,6 +42,8 @@ RUNS = {
     "alone": PYTEST,
 }
 CACHE = ROOT / ".pytest_cache"
+FLAKY_TESTS = ROOT / "tests" / "flaky.toml"
+FLAKY_TESTS_MAX = 5
 FAILED = 1
 """What pytest returns when it ran and a test failed; anything higher means that it could not run."""
 
@@ -113,16 +116,24 @@ def forget_failures() -> None:
         path.unlink()
 
 
+def read_flaky_tests() -> set[str]:
+    """Return the tests that may run a second time. Ends the program if the list is too long or lacks a cause."""
+    causes = tomllib.loads(FLAKY_TESTS.read_text(encoding="utf-8"))
+    if len(causes) > FLAKY_TESTS_MAX or not all(causes.values()):
+        sys.exit(f"{FLAKY_TESTS.name} may list at most {FLAKY_TESTS_MAX} tests, each with its suspected cause")
+    return set(causes)
+
+
 def second_chance() -> int:
-    """Status of another run of the tests that failed, or 1 when one of them has no real clock to blame."""
+    """Run the failed tests again, and return the status. Returns 1 at once unless all of them are listed as flaky."""
     failed = sorted(test for path in failure_lists() for test in json.loads(path.read_text()))
-    without = [test for test in failed if "::" not in test or run_of(Path(test.partition("::")[0])) == "computing"]
-    if without or not failed:
-        print(f"no second chance: no load explains {', '.join(without) or 'a run without a failed test'}", flush=True)
+    flaky = read_flaky_tests()
+    unlisted = [test for test in failed if test not in flaky and test.partition("[")[0] not in flaky]
+    if unlisted or not failed:
+        reason = f"{FLAKY_TESTS.name} does not list {', '.join(unlisted)}" if unlisted else "no test has failed"
+        print(f"no second chance: {reason}", flush=True)
         return FAILED
-    # Without their parameters: some are drawn anew in each run. Not so the guides, which take minutes together.
-    functions = dict.fromkeys(test if test.startswith("tests/docs/") else test.partition("[")[0] for test in failed)
-    return subprocess.run([*PYTEST, *functions]).returncode
+    return subprocess.run([*PYTEST, *failed]).returncode
 
 
 def prepare() -> None:

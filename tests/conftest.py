@@ -64,6 +64,7 @@ MAKES_OWN = ("MAKEFLAGS", "MAKELEVEL", "MFLAGS", "MAKEOVERRIDES")
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--rewrite", action="store_true", help="write the transcripts in tests/transcripts anew")
+    parser.addoption("--all-pages", action="store_true", help="run every page of the documentation, and record passes")
     parser.addoption("--reverse", action="store_true", help="run the last test first; none may depend on the order")
 
 

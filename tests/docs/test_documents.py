@@ -1,7 +1,7 @@
 """Every command and every Python example that a document shows is run, and does what is shown.
 
 A document is a Markdown file of the repository that holds such blocks. Commands that this very test run is part of
-are run by `.ci/run` instead.
+are run by `.ci/run` instead. A run takes the changed pages and a few others; see `tests/support/page_selection.py`.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from contextlib import nullcontext, suppress
 from pathlib import Path
 
 import pytest
+from tests.support import page_selection
 from tests.support.documents import (
     Block,
     DocumentError,
@@ -29,7 +30,9 @@ from tests.support.documents import (
     run_python,
 )
 from tests.support.images import require_containers
+from tests.support.long_mode import FRESH, LARGE
 from tests.support.native import native_visible
+from tests.support.page_selection import record_pass, select_pages, text_of_example
 from tests.support.repository import ROOT, name_of, repository_files
 from tests.support.runtimes import runtimes_visible
 from tests.support.sites import homes
@@ -96,11 +99,23 @@ def environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[dic
         control.down(tmp_path / "q", purge=True)
 
 
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    if metafunc.function is test_document:
+        pages = [path for path in DOCUMENTS if runnable(path)]
+        takes_all = LARGE or metafunc.config.getoption("--all-pages")
+        metafunc.parametrize("path", pages if takes_all else select_pages(pages, FRESH), ids=name_of)
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("path", [path for path in DOCUMENTS if runnable(path)], ids=name_of)
 @pytest.mark.timeout(900)
-def test_document(path: Path, checkout: Path, environment: dict[str, str], monkeypatch: pytest.MonkeyPatch) -> None:
-    pages = "\n".join(page.read_text(encoding="utf-8") for page in pages_of(path))
+def test_document(
+    path: Path,
+    checkout: Path,
+    environment: dict[str, str],
+    monkeypatch: pytest.MonkeyPatch,
+    pytestconfig: pytest.Config,
+) -> None:
+    pages = text_of_example(path)
     if re.search(r"^\$ .*--containers", pages, re.MULTILINE):
         require_containers()
     if ".onnx" in pages:
@@ -115,6 +130,25 @@ def test_document(path: Path, checkout: Path, environment: dict[str, str], monke
     with visible(*{*added} - {"native"}) if added else nullcontext():
         ran = run_document(path, checkout, dict(os.environ), RUN_BY_CI)
     assert [text for text in shown if text not in RUN_BY_CI] == ran
+    if pytestconfig.getoption("--all-pages"):
+        record_pass(path)
+
+
+def test_every_changed_page_runs_and_the_others_take_turns(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(page_selection, "ROOT", tmp_path)
+    monkeypatch.setattr(page_selection, "RECORD", tmp_path / "passed.json")
+    pages = [tmp_path / f"{number}.md" for number in range(30)]
+    for page in pages:
+        page.write_text("The example continues in [Next](next.md).\n" if page == pages[0] else page.name)
+    (tmp_path / "next.md").write_text("before")
+    assert select_pages(pages, 1) == pages, "a page that has never passed counts as changed"
+    for page in pages:
+        record_pass(page)
+    assert len(select_pages(pages, 1)) == page_selection.DRAWN_PAGES
+    assert {page for seed in range(100) for page in select_pages(pages, seed)} == set(pages)
+    (tmp_path / "next.md").write_text("after")
+    pages[7].write_text("edited")
+    assert all({pages[0], pages[7]} <= set(select_pages(pages, seed)) for seed in range(10))
 
 
 @pytest.mark.parametrize("path", DOCUMENTS, ids=name_of)

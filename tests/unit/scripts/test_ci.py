@@ -15,7 +15,7 @@ from tests.support.repository import ROOT
 
 GOOD = "===== 7 passed in 2.10s ====="
 MAKE = """#!/bin/sh
-[ "${1%-slow}" = test ] || { [ ! -e faults ] && exit 0; cat faults; exit 2; }
+[ "${1%-slow}" = test ] || { [ ! -e "$1.faults" ] && exit 0; cat "$1.faults"; exit 2; }
 echo "$*" >>runs
 n=$(wc -l <runs)
 cat "$n.txt"
@@ -39,6 +39,8 @@ def ci(folder: Path, *runs: tuple[int, str]) -> subprocess.CompletedProcess[str]
         (folder / idle).chmod(0o755)
     shutil.copy(ROOT / ".ci" / "run", folder / ".ci")
     (folder / ".ci" / "packages").write_text("dpkg\n")  # which is there wherever packages are looked up
+    (folder / ".ci" / "bare").write_text('#!/bin/sh\nshift\nexec "$@" bare\n')
+    (folder / ".ci" / "bare").chmod(0o755)
     (folder / "scripts" / "setup").write_text("")
     for number, (status, text) in enumerate(runs, 1):
         (folder / f"{number}.txt").write_text(text + "\n")
@@ -54,16 +56,22 @@ def ci(folder: Path, *runs: tuple[int, str]) -> subprocess.CompletedProcess[str]
 
 def test_the_last_line_is_pytests(tmp_path: Path) -> None:
     done = ci(tmp_path, (0, "===== 90 passed in 9.00s ====="), (0, GOOD))
-    assert (tmp_path / "runs").read_text().splitlines() == ["test", "test-slow"]
+    assert (tmp_path / "runs").read_text().splitlines() == ["test bare", "test-slow"]
     assert done.returncode == 0, done.stderr
     assert done.stdout.splitlines()[-1] == GOOD
     assert "FAILED" not in done.stdout
 
 
-def test_checks_that_fail_beside_other_steps_end_the_run(tmp_path: Path) -> None:
-    (tmp_path / "faults").write_text("a wrong type\n")
-    done = ci(tmp_path, (0, GOOD))
-    assert (done.returncode, done.stdout.splitlines()[-1]) == (1, "a wrong type")
+@pytest.mark.parametrize("target", ["check", "mutations"])
+def test_a_failed_check_or_an_unnoticed_mutation_ends_the_run(tmp_path: Path, target: str) -> None:
+    (tmp_path / f"{target}.faults").write_text("a fault\n")
+    done = ci(tmp_path, (0, GOOD), (0, GOOD))
+    assert (bool(done.returncode), done.stdout.splitlines()[-1]) == (True, "a fault")
+
+
+def test_the_quick_tests_get_no_second_chance(tmp_path: Path) -> None:
+    assert ci(tmp_path, (1, LATE), (0, GOOD), (0, GOOD)).returncode != 0
+    assert (tmp_path / "runs").read_text() == "test bare\n"
 
 
 def test_what_failed_at_first_is_said_again_at_the_end(tmp_path: Path) -> None:
@@ -81,14 +89,14 @@ def test_what_failed_at_first_is_said_again_at_the_end(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("status", [124, 137])
 def test_a_run_that_was_stopped_gets_no_second_chance(tmp_path: Path, status: int) -> None:
-    done = ci(tmp_path, (status, LATE), (0, "===== 1 passed in 0.30s ====="))
+    done = ci(tmp_path, (0, GOOD), (status, LATE), (0, "===== 1 passed in 0.30s ====="))
     assert done.returncode != 0
     assert "the tests were stopped" in done.stderr
 
 
 def test_what_fails_twice_fails(tmp_path: Path) -> None:
     failing = (1, f"{LATE}\n===== 1 failed in 2.10s =====")
-    assert ci(tmp_path, failing, failing, (0, GOOD)).returncode != 0
+    assert ci(tmp_path, (0, GOOD), failing, failing, (0, GOOD)).returncode != 0
 
 
 @pytest.mark.parametrize("word", ["skipped", "deselected"])

@@ -28,6 +28,7 @@ def test_meets_the_other_run():
 """
 ALONE = "pytestmark = [\n    pytest.mark.slow,\n    pytest.mark.alone,\n]\n"
 PLANTED = {
+    "tests/flaky.toml": '"tests/e2e/test_busy.py::test_clock" = "It waits on a real clock."',
     "tests/unit/test_sums.py": "def test_one(): ...\ndef test_two(): ...\ndef test_wrong(): assert False\n",
     "tests/unit/test_beside.py": MEETS.format("computing", "waiting"),
     "tests/e2e/test_network.py": "import pytest\ndef test_three(): ...\n@pytest.mark.slow\ndef test_long(): ...\n",
@@ -71,7 +72,7 @@ def test_every_test_runs_once_and_one_failure_fails_the_whole(tmp_path: Path) ->
     assert "too late" in done.stdout, "the report of the second run is shown"
     again = run(tmp_path, "--second-chance")
     assert again.returncode == 1
-    assert "no load explains tests/unit/test_sums.py::test_wrong" in again.stdout
+    assert "does not list tests/e2e/test_kills.py::test_clock, tests/unit/test_sums.py::test_wrong" in again.stdout
 
 
 def test_the_slow_tests_are_all_that_the_quick_run_leaves_out(tmp_path: Path) -> None:
@@ -96,13 +97,27 @@ def test_workers_that_die_while_they_collect_fail_the_whole(tmp_path: Path) -> N
     assert run(tmp_path, "tests/world").returncode > 1
 
 
-def test_what_waits_on_a_clock_gets_a_second_chance(tmp_path: Path) -> None:
+def test_a_listed_test_gets_a_second_chance(tmp_path: Path) -> None:
     checkout(tmp_path)
     (tmp_path / "tests" / "e2e" / "test_busy.py").write_text(TOO_BUSY_ONCE)
     assert run(tmp_path, "tests/e2e").returncode == 1
     again = run(tmp_path, "--second-chance")
     assert again.returncode == 0, again.stdout + again.stderr
     assert re.fullmatch(r"=+ 1 passed in [\d.]+s( \([\d:]+\))? =+", again.stdout.splitlines()[-1])
+
+
+@pytest.mark.parametrize("causes", [["load"] * 6, [""]], ids=["six tests", "no cause"])
+def test_the_list_of_flaky_tests_is_short_and_names_causes(tmp_path: Path, causes: list[str]) -> None:
+    checkout(tmp_path)
+    lines = [f'test_{number} = "{cause}"' for number, cause in enumerate(causes)]
+    (tmp_path / "tests" / "flaky.toml").write_text("\n".join(lines))
+    assert "at most 5 tests, each with its suspected cause" in run(tmp_path, "--second-chance").stderr
+
+
+def test_each_flaky_test_exists() -> None:
+    for test in runpy.run_path(str(ROOT / SCRIPT))["read_flaky_tests"]():
+        file, _, function = test.partition("[")[0].partition("::")
+        assert f"def {function}(" in (ROOT / file).read_text()
 
 
 def test_arguments_make_one_plain_run(tmp_path: Path) -> None:
