@@ -1,4 +1,4 @@
-"""What release 0.2.0 wrote gets the verdict that 0.2.0 gave, whatever people are told today."""
+"""What a release wrote gets the verdict that this release gave, whatever people are told today."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from hashlib import sha256
 from pathlib import Path
 
 import pytest
+from tests.releases.surface.compare import RELEASES
 from tests.support.frozen_receipts import RELEASE, changed_verdicts
 from tests.support.local_evm import local_evm
 from tests.support.repository import ROOT
@@ -20,14 +21,21 @@ from quorate.verify.methods import METHODS
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
+WRITTEN = {
+    "0.2.0": "75b300fd619a51d1625d1c23bcf692b3767bf602290b862625639f8f60cfd51d",
+    "0.3.0": "3cb3f85f639ba8118b5980d981b7bd188bbc2847c051f6bc1e32ba9678954e16",
+}
+"""For each release, a digest of the files that it wrote."""
 SENT = ("constructor", "calldata")
 
 
-def test_the_files_are_those_that_the_release_wrote() -> None:
+@pytest.mark.parametrize("release", WRITTEN)
+def test_the_files_are_those_that_the_release_wrote(release: str) -> None:
+    top = RELEASES / release
     folders = ("receipts", "service_receipts", "verified", "evm")
-    paths = sorted(path for name in folders for path in (RELEASE / name).iterdir() if path.suffix != ".md")
-    listed = "".join(f"{path.relative_to(RELEASE)} {sha256(path.read_bytes()).hexdigest()}\n" for path in paths)
-    assert sha256(listed.encode()).hexdigest() == "75b300fd619a51d1625d1c23bcf692b3767bf602290b862625639f8f60cfd51d"
+    paths = sorted(path for name in folders for path in (top / name).iterdir() if path.suffix != ".md")
+    listed = "".join(f"{path.relative_to(top)} {sha256(path.read_bytes()).hexdigest()}\n" for path in paths)
+    assert sha256(listed.encode()).hexdigest() == WRITTEN[release]
 
 
 def test_the_sentences_of_protocol_9_never_change() -> None:
@@ -41,8 +49,9 @@ def test_no_tier_kind_or_method_puts_its_own_words_into_a_receipt() -> None:
     assert due | {f"proof.{name}.penalty" for name in METHODS} <= OF_DIALS.keys()
 
 
-def test_every_verdict_stands(tmp_path: Path) -> None:
-    assert changed_verdicts(tmp_path) == []
+@pytest.mark.parametrize("release", WRITTEN)
+def test_every_verdict_stands(release: str, tmp_path: Path) -> None:
+    assert changed_verdicts(tmp_path, RELEASES / release) == []
 
 
 def test_every_verdict_stands_if_all_other_english_is_reworded(tmp_path: Path) -> None:
@@ -55,12 +64,15 @@ def test_every_verdict_stands_if_all_other_english_is_reworded(tmp_path: Path) -
     assert set(found["carried"]).isdisjoint(found["shown"])
 
 
-def test_the_contract_of_today_takes_what_the_release_wrote_for_an_evm() -> None:
-    paid, refuted, validators = (
-        {key: bytes.fromhex(text[2:]) for key, text in json.loads(path.read_text()).items() if key in SENT}
-        for path in sorted((RELEASE / "evm").iterdir())
-    )
+def sent_to_an_evm(path: Path) -> dict[str, bytes]:
+    return {key: bytes.fromhex(text[2:]) for key, text in json.loads(path.read_text()).items() if key in SENT}
+
+
+def test_the_contract_of_today_takes_what_the_releases_wrote_for_an_evm() -> None:
+    paid, refuted, validators = map(sent_to_an_evm, sorted((RELEASE / "evm").iterdir()))
     with local_evm() as evm:
+        for each in map(sent_to_an_evm, RELEASES.glob("*/evm/paid.json")):
+            assert evm.accepts(evm.deploy(each["constructor"]), each["calldata"])
         contract, other = evm.deploy(paid["constructor"]), evm.deploy(validators["constructor"])
         assert [evm.accepts(contract, one["calldata"]) for one in (paid, validators)] == [True, False]
         assert evm.accepts(other, validators["calldata"])

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.releases.frozen_homes import lost, shifted_clock, unpack
 from tests.support.commands import quorate
 from tests.support.contract_replay import need
 from tests.support.guests import REVERSE
@@ -49,24 +50,10 @@ def sites() -> Iterator[Path]:
         yield folder
 
 
-def unpack(name: str, folder: Path) -> None:
-    subprocess.run(["tar", "-xf", FROZEN / name, "--no-same-owner", "-C", folder], check=True)
-
-
 def readdress(sites: Path, address: str) -> None:
     """As an operator whose ports are taken."""
     for path in (*sites.glob("*/*/config.json"), *sites.glob("*/*/addresses.json")):
         path.write_text(path.read_text().replace(FOUNDER, address[:-1]))
-
-
-def lost(old: Any, new: Any) -> Any:
-    """What `old` has and `new` lacks or has otherwise. None if nothing."""
-    if isinstance(old, dict) and isinstance(new, dict):
-        found = {key: lost(value, new[key]) if key in new else "gone" for key, value in old.items()}
-        return {key: value for key, value in found.items() if value is not None} or None
-    if isinstance(old, list) and isinstance(new, list):
-        return [one for one in old if all(lost(one, other) is not None for other in new)] or None
-    return None if old == new else (old, new)
 
 
 def require_as_said(home: Path, said: dict[str, Any], left_out: tuple[str, ...] = ()) -> None:
@@ -110,7 +97,7 @@ def require_migrated(home: Path, *start: str) -> None:
 
 
 def test_the_home_of_a_local_network(sites: Path) -> None:
-    unpack("local.tar.xz", sites)
+    unpack(FROZEN / "local.tar.xz", sites)
     home = sites / "local"
     before = (home / "sequencer" / "store.db").read_bytes()
     require_migrated(home, "localnet", "up")
@@ -127,10 +114,8 @@ def test_five_machines_that_were_off_for_400_days_and_a_backup_of_all_their_foun
     sites: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     need("cc")
-    flags = ("-shared", "-fPIC", f"-DSECONDS={400 * 86_400}")
-    subprocess.run(["cc", *flags, HERE / "later_day.c", "-o", sites / "later.so"], check=True)
-    monkeypatch.setenv("LD_PRELOAD", str(sites / "later.so"))
-    unpack("founder.tar.xz", sites)
+    monkeypatch.setenv("LD_PRELOAD", shifted_clock(400 * 86_400, sites))
+    unpack(FROZEN / "founder.tar.xz", sites)
     readdress(sites, unused_address())
     for name in ("founder", *PROVIDERS):
         require_migrated(sites / name, "node", "start")
@@ -152,7 +137,7 @@ def test_five_machines_that_were_off_for_400_days_and_a_backup_of_all_their_foun
 
 
 def test_the_backup(sites: Path) -> None:
-    unpack("founder.tar.xz", sites)
+    unpack(FROZEN / "founder.tar.xz", sites)
     (home := sites / "new").mkdir(0o700)
     for name in ("authority.key", "sequencer"):
         (sites / "founder" / name).rename(home / name)

@@ -13,6 +13,7 @@ import pytest
 from cyclopts import App, Parameter
 from tests.releases.surface import commands, names, replay, routes
 from tests.releases.surface.compare import RELEASES, contradicted, frozen, lost
+from tests.support.cometbft import require_engine
 from tests.support.repository import ROOT
 
 from quorate.api.graphql.schema import schema_text
@@ -20,7 +21,9 @@ from quorate.api.openapi import document
 
 pytestmark = pytest.mark.processes
 
-FROZEN = ("0.1.0", "0.2.0")
+SHARING_A_REPLAY = (("0.1.0",), ("0.2.0", "0.3.0"))
+"""The last release of a group has all command lines of the others, in their order. So only its lines are run."""
+FROZEN = tuple(release for group in SHARING_A_REPLAY for release in group)
 STEPS = ("run ", "step ")
 
 
@@ -43,17 +46,34 @@ def test_no_name_flag_or_route_is_lost(release: str) -> None:
     require_kept(release, before, {*names.lines_for(before), *commands_and_routes()})
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("release", FROZEN)
-def test_its_command_lines_end_and_print_as_they_did(release: str) -> None:
-    before, now = [line for line in frozen(release) if line.startswith(STEPS)], set()
+def command_lines(release: str) -> dict[str, str]:
+    """Returns the command line of each step by its number."""
+    return dict(line.split(" ", 2)[1:] for line in frozen(release) if line.startswith("run "))
+
+
+def replayed(release: str) -> list[tuple[str, int, list[Any]]]:
+    """Runs the steps of a release, and returns each line with its exit code and its JSON."""
+    before, ran = frozen(release), []
     with replay.session(ROOT) as session:
-        for step in (line for line in before if line.startswith("run ")):
-            _, number, line = step.split(" ", 2)
+        for number, line in command_lines(release).items():
             code, documents, said = session.run(line)
             assert f"step {number} exits with {code}" in before, f"{line}: {documents or said}"
-            now |= {step, *replay.lines(number, code, documents)}
-    require_kept(release, before, now)
+            ran.append((line, code, documents))
+    return ran
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("releases", SHARING_A_REPLAY, ids=" and ".join)
+def test_its_command_lines_end_and_print_as_they_did(releases: tuple[str, ...]) -> None:
+    if any("network found" in line for line in command_lines(releases[-1]).values()):
+        require_engine()
+    ran = replayed(releases[-1])
+    for release in releases:
+        remaining, now = iter(ran), set()
+        for number, line in command_lines(release).items():
+            code, documents = next((code, documents) for text, code, documents in remaining if text == line)
+            now |= {f"run {number} {line}", *replay.lines(number, code, documents)}
+        require_kept(release, [line for line in frozen(release) if line.startswith(STEPS)], now)
 
 
 def test_every_frozen_surface_is_checked_and_only_the_first_has_contradictions() -> None:

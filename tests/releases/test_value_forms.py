@@ -1,4 +1,4 @@
-"""Each value of protocol 9 has the form that release 0.2.0 published, but for later fields."""
+"""Each value of a released protocol has the form that its release published, but for later fields."""
 
 from __future__ import annotations
 
@@ -18,20 +18,25 @@ from quorate.verify.methods import METHODS
 
 pytestmark = pytest.mark.processes
 
-RELEASED = json.loads(lzma.decompress((Path(__file__).parent / "0.2.0" / "values.json.xz").read_bytes()))
+PROTOCOLS = {"0.2.0": 9, "0.3.0": 10}
+"""The newest protocol of each release."""
 
 
-def in_protocol_9(described: dict[str, Any]) -> dict[str, Any]:
+def in_protocol(protocol: int, described: dict[str, Any]) -> dict[str, Any]:
     """Without the sentences, which may be reworded."""
-    fields = {name: form for name, form in described["fields"].items() if "since" not in form}
+    fields = {name: form for name, form in described["fields"].items() if form.get("since", 0) <= protocol}
     return {"noun": described.get("noun"), "size_max": described.get("size_max"), "fields": fields}
 
 
-def test_no_field_was_removed_or_retyped_and_none_added_without_its_protocol() -> None:
+@pytest.mark.parametrize(("release", "protocol"), PROTOCOLS.items())
+def test_no_field_was_removed_or_retyped_and_none_added_without_its_protocol(release: str, protocol: int) -> None:
     """A wider bound or a further word counts too: a ledger would take what it has refused in an old block."""
+    released = json.loads(lzma.decompress((Path(__file__).parent / release / "values.json.xz").read_bytes()))
     today = whole_description(value_types())["types"]
-    changed = [name for name, was in RELEASED.items() if in_protocol_9(today[name]) != in_protocol_9(was)]
-    assert (len(RELEASED) > 200, changed) == (True, [])
+    changed = [
+        name for name, was in released.items() if in_protocol(protocol, today[name]) != in_protocol(protocol, was)
+    ]
+    assert (len(released) > 200, changed) == (True, [])
 
 
 def test_the_kinds_tiers_and_methods_are_those_that_each_release_can_check() -> None:

@@ -1,6 +1,6 @@
 """Freezes the public surface of a release. In today's checkout, with the Python that has the release installed:
 
-    RELEASE/.venv/bin/python -m tests.releases.surface RELEASE 0.3.0
+    RELEASE/.venv/bin/python -m tests.releases.surface RELEASE 0.4.0
 
 RELEASE is a checkout of the release. A surface that is frozen already is never written again.
 """

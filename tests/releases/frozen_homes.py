@@ -1,0 +1,92 @@
+"""Opens the frozen homes of a release: unpacks them, sets the clock, runs commands, and compares their answers.
+
+As a program, it runs the commands that it reads from standard input, so that each does not need a Python of its own.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import io
+import json
+import os
+import shlex
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from tests.support.repository import ROOT
+
+
+def unpack(archive: Path, folder: Path) -> None:
+    subprocess.run(["tar", "-xf", archive, "--no-same-owner", "-C", folder], check=True)
+
+
+def shifted_clock(seconds: int, folder: Path) -> str:
+    """Builds a library for LD_PRELOAD that adds `seconds` to the clock of a process, and returns its path."""
+    source, library = Path(__file__).with_name("later_day.c"), folder / "later.so"
+    subprocess.run(["cc", "-shared", "-fPIC", f"-DSECONDS={seconds}", source, "-o", library], check=True)
+    return str(library)
+
+
+def lost(old: Any, new: Any) -> Any:
+    """Returns what `old` has and `new` lacks or has with another value, or None if there is nothing."""
+    if isinstance(old, dict) and isinstance(new, dict):
+        found = {key: lost(value, new[key]) if key in new else "gone" for key, value in old.items()}
+        return {key: value for key, value in found.items() if value is not None} or None
+    if isinstance(old, list) and isinstance(new, list):
+        return [one for one in old if all(lost(one, other) is not None for other in new)] or None
+    return None if old == new else (old, new)
+
+
+class Commands:
+    """Runs commands with --json for the homes in one folder."""
+
+    def __init__(self, process: subprocess.Popen[str], folder: Path) -> None:
+        self._process = process
+        self.folder = folder
+
+    def attempt(self, home: str, line: str) -> tuple[int, Any]:
+        """Returns the exit code and the answer."""
+        assert self._process.stdin is not None
+        assert self._process.stdout is not None
+        print(json.dumps([str(self.folder / home), line]), file=self._process.stdin, flush=True)
+        code, printed = json.loads(self._process.stdout.readline())
+        return code, json.loads(printed)
+
+    def ask(self, home: str, line: str) -> Any:
+        """Returns the answer of a command that must succeed."""
+        code, answer = self.attempt(home, line)
+        assert code == 0, (line, answer)
+        return answer
+
+
+@contextlib.contextmanager
+def commands_in(folder: Path) -> Iterator[Commands]:
+    """The commands have the environment that this process has now, and work in `folder / "files"`."""
+    (folder / "files").mkdir(exist_ok=True)
+    command = [sys.executable, "-m", __name__, str(folder / "files")]
+    with subprocess.Popen(command, cwd=ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            yield Commands(process, folder)
+        finally:
+            process.kill()
+
+
+def serve_commands() -> None:
+    from quorate.cli.main import main
+
+    os.chdir(sys.argv[1])
+    for request in sys.stdin:
+        os.environ["QUORATE_HOME"], line = json.loads(request)
+        os.environ.pop("QUORATE_AS", None)
+        printed = io.TextIOWrapper(io.BytesIO(), write_through=True)
+        with contextlib.redirect_stdout(printed):
+            code = main([*shlex.split(line), "--json"])
+        printed.seek(0)
+        print(json.dumps([code, printed.read()]), flush=True)
+
+
+if __name__ == "__main__":
+    serve_commands()

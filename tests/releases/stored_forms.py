@@ -1,0 +1,138 @@
+"""The forms of the rows and files that hold state. Specimens show only the states that a network was in when it was
+stopped, so the forms are frozen too. To freeze those of a release, run this in today's checkout:
+
+    RELEASE/.venv/bin/python -m tests.releases.stored_forms > tests/releases/VERSION/stored_forms.txt
+
+The keys of the tables never change. If a class moves or gets another name, change the value.
+"""
+
+from __future__ import annotations
+
+import pkgutil
+from collections.abc import Iterator
+from typing import Any
+
+from msgspec import inspect
+
+from quorate.model.codec import Part, Value
+
+ROWS = {
+    "asking": "market.asks.buyer:AskState",
+    "bidding": "market.asks.bidder:Bidding",
+    "booking": "node.roles.provider.selling.reservations:Booked",
+    "calendar": "node.retention.expiry_index:CalendarPage",
+    "call": "products.clauses.witness.approver:_Call",
+    "case": "products.clauses.rules.case_state:CaseState",
+    "channel_debt": "node.roles.provider.selling.channels:EndedDebt",
+    "clock_mark": "node.roles.ledger.clock_guard:_Mark",
+    "cosigned": "model.witness_views:CosignedNote",
+    "count_hour": "node.roles.requester.job_counters:Sums",
+    "data_set": "node.data_set_store:ShelvedSet",
+    "event": "products.clauses.agent.event_intake:SeenEvent",
+    "experience": "node.roles.requester.buying.local_reputation:_Saved",
+    "friends": "market.friends:Circle",
+    "grant": "node.access.grants:_SavedGrant",
+    "invitation": "node.roles.authority.rules:Grant",
+    "job": "jobs.requester.state:JobState",
+    "kept_service": "products.services.node.host.service_host:_Seated",
+    "lease": "jobs.member.state:LeaseState",
+    "offered_snapshot": "node.roles.validator.app_hash:CommittedState",
+    "own_answer": "node.roles.provider.selling.bids:_Kept",
+    "payer_channel": "market.channel:ChannelState",
+    "possible_heads": "products.contracts.node.state_retention:PossibleHeads",
+    "refused_newcomer": "node.roles.authority.role:_Refused",
+    "reservation": "node.roles.requester.buying.reservations:Reservation",
+    "spot_record": "node.roles.requester.buying.spot_checks:_Record",
+    "tenant": "access.tenants:Tenant",
+    "tenant_day": "node.access.tenant_usage:_Day",
+    "text": "products.clauses.agent.text_store:KeptText",
+    "ticket_terms": "model.ticket:TicketTerms",
+    "token": "access.tenants:SavedToken",
+}
+"""Each row of these kinds is one packed value of the class. An ended state machine has the kind `ended_KIND`."""
+OTHERS = {
+    "access log": "node.access.log:_Line",
+    "archive": "node.retention.archive:Volume",
+    "fork of a log": "products.clauses.witness.log_mirror:Fork",
+    "ledger marks": "node.roles.ledger.block_store:Marks",
+    "tariff": "node.roles.provider.selling.prices:_Saved",
+    "service history": "products.services.node.host.history:_Outline",
+    "service lost terms": "products.services.node.host.lost_terms:_LastLost",
+    "service replication": "products.services.node.host.replication:_Saved",
+    "client/data": "client.keyring:DataKeys",
+    "client/maps": "client.functions.map_journal:JournalEntry",
+    "client/models": "client.keyring:KeptModel",
+    "client/notes": "products.anonymity.client.notes.files:OwnNote",
+    "client/origins": "client.draft_origin:Origin",
+    "client/places": "client.keyring:KeptPlaces",
+    "client/plans": "client.keyring:KeptPlan",
+    "client/proposals job": "products.shares.client.owners.gather:_KeptJob",
+    "client/proposals joined": "products.shares.client.owners.join:_KeptJoin",
+    "client/proposals keys": "products.shares.client.owners.gather:_KeptKeys",
+    "client/splits": "client.models.split_files:KeptSplit",
+    "client/tickets": "products.anonymity.client.tickets.wallet:Ticket",
+    "client/tickets order": "products.anonymity.client.tickets.wallet:TicketOrder",
+    "config.json": "node.config:NodeConfig",
+    "error.json": "node.deployment.processes:LastError",
+    "functions": "model.offer:FunctionOffer",
+    "inversions": "execute.models.split.worker_messages:Recovery",
+    "localnet.json": "node.deployment.processes:Process",
+    "opening": "client.proofs.openings:_OpeningFile",
+}
+"""Files, and rows that are compressed, sealed, or share their kind with others."""
+
+
+def class_named(name: str) -> Any:
+    return pkgutil.resolve_name(f"quorate.{name}")
+
+
+def lines() -> set[str]:
+    """One fact on each line, as in a surface: today's code may add facts, and may lose none."""
+    tables = ROWS | OTHERS
+    return {line for key, name in tables.items() for line in form_lines(f"{key}: ", class_named(name))}
+
+
+def form_lines(at: str, form: Any) -> Iterator[str]:
+    return _lines(at, inspect.type_info(form), ())
+
+
+def _lines(at: str, form: inspect.Type, above: tuple[type, ...]) -> Iterator[str]:
+    match form:
+        case inspect.Metadata():
+            yield from _lines(at, form.type, above)
+        case inspect.UnionType():
+            for member in form.types:
+                yield from _lines(at, member, above)
+        case inspect.StructType() | inspect.NamedTupleType() | inspect.DataclassType():
+            yield from _record_lines(at, form, above)
+        case inspect.LiteralType():
+            yield from (f"{at} may be {value!r}" for value in form.values)
+        case inspect.EnumType():
+            yield from (f"{at} may be {member.value!r}" for member in form.cls)
+        case inspect.CollectionType():
+            yield from _lines(f"{at}[]", form.item_type, above)
+        case inspect.TupleType():
+            for place, item in enumerate(form.item_types):
+                yield from _lines(f"{at}[{place} of {len(form.item_types)}]", item, above)
+        case inspect.DictType():
+            yield from _lines(f"{at}{{key}}", form.key_type, above)
+            yield from _lines(f"{at}{{}}", form.value_type, above)
+        case _:
+            yield f"{at} may be {type(form).__name__.removesuffix('Type').lower()}"
+
+
+def _record_lines(at: str, form: Any, above: tuple[type, ...]) -> Iterator[str]:
+    if tag := getattr(form, "tag", None):
+        at = f"{at}<{tag}>"
+    if form.cls in above or (above and issubclass(form.cls, Value | Part)):
+        yield f"{at} may be a record"  # its lines are above, or `values.json.xz` has its form
+        return
+    is_array = isinstance(form, inspect.NamedTupleType) or getattr(form, "array_like", False)
+    fields = {f"#{place}" if is_array else field.encode_name: field for place, field in enumerate(form.fields)}
+    yield f"{at} needs [{' '.join(name for name, field in fields.items() if field.required)}]"
+    for name, field in fields.items():
+        yield from _lines(f"{at}.{name}", field.type, (*above, form.cls))
+
+
+if __name__ == "__main__":
+    print("\n".join(sorted(lines())))

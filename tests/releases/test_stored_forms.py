@@ -1,0 +1,33 @@
+"""Today's code can read each row and file in every form that a release may have stored."""
+
+from __future__ import annotations
+
+from typing import Any, Literal
+
+import msgspec
+import pytest
+from tests.releases import stored_forms
+from tests.releases.surface.compare import RELEASES, lost
+
+
+@pytest.mark.parametrize("release", sorted(path.parent.name for path in RELEASES.glob("*/stored_forms.txt")))
+def test_no_stored_field_is_lost_and_no_new_one_is_required(release: str) -> None:
+    frozen = (RELEASES / release / "stored_forms.txt").read_text(encoding="utf-8").splitlines()
+    assert lost(frozen, stored_forms.lines()) == []
+
+
+@pytest.mark.parametrize(
+    ("later_fields", "is_kept"),
+    [
+        ([("paid", int | None), ("stage", Literal["open", "closed", "void"]), ("note", str, "")], True),
+        ([("paid", int), ("stage", Literal["open", "closed"]), ("note", str)], False),
+        ([("paid_micro", int, 0), ("stage", Literal["open", "closed"], "open")], False),
+        ([("paid", str), ("stage", Literal["open", "closed"])], False),
+        ([("paid", int), ("stage", Literal["open"])], False),
+    ],
+    ids=["wider", "new required field", "renamed", "retyped", "narrowed"],
+)
+def test_a_form_may_only_take_more(later_fields: list[Any], is_kept: bool) -> None:
+    first = msgspec.defstruct("Row", [("paid", int), ("stage", Literal["open", "closed"])])
+    later = msgspec.defstruct("Renamed", later_fields)
+    assert (not lost(stored_forms.form_lines("row", first), stored_forms.form_lines("row", later))) == is_kept

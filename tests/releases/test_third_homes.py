@@ -1,0 +1,234 @@
+"""The homes and the backup that release 0.3.0 wrote say what they said then, and the work in them goes on."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import re
+import socket
+import sqlite3
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+from tests.releases import stored_forms
+from tests.releases.frozen_homes import Commands, commands_in, lost, shifted_clock, unpack
+from tests.support.book import read_book
+from tests.support.cometbft import require_engine
+from tests.support.contract_replay import need
+from tests.support.network import until
+from tests.support.runtimes import runtimes_visible
+from tests.support.sites import COMMAND_S, answer, homes, unused_address
+
+from quorate.node.config import load_genesis
+from quorate.node.home_format import TODAY, format_of
+
+pytestmark = [pytest.mark.slow, pytest.mark.processes]
+
+FROZEN = Path(__file__).parent / "0.3.0" / "home"
+LEDGERS = {"local": "local/sequencer", "migrated": "migrated/sequencer", "founders": "north/validator"}
+SAID = {network: json.loads((FROZEN / f"{network}.json").read_text()) for network in LEDGERS}
+HOMES_THEN = re.compile("/tmp/specimen-home/(?!files/)")
+API_ADDRESS = "127.0.30.9:10300"
+PAUSE_S = 120
+"""A local network starts again this long after it was stopped, on whatever day the test runs. By then the job that was
+running has timed out, but no result, ticket or journal of a map has expired."""
+MOVING = {
+    "service show": {"url", "leader", "term", "balance_micro", "spent_today_micro", "history_bytes", "messages"},
+    "audit check": {"entries", "anchored"},
+    "audit search": {"total"},
+    "channel list": {"stage", "drawn_micro", "ends_ms"},
+    "contract state": {"epoch", "members"},
+    "credential issuer": {"status_list"},
+    "function list": {"package", "build"},
+    "ledger status": {"height", "reached"},
+    "network members": {"state", "release", "protocol"},
+    "network governors": {"proposals"},
+}
+"""These fields change with time or with the release. The open proposals are checked in the ledger instead."""
+WORDING = {"notes", "line", "what", "how", "tolerance"}
+"""These fields hold text for people, which is not frozen."""
+PARTS_OF_THE_MAP = 5
+
+
+@pytest.fixture
+def sites() -> Iterator[Path]:
+    with homes() as folder:
+        yield folder
+
+
+def without(item: Any, names: set[str]) -> Any:
+    if isinstance(item, dict):
+        return {key: without(value, names) for key, value in item.items() if key not in names}
+    return [without(one, names) for one in item] if isinstance(item, list) else item
+
+
+def require_as_said(commands: Commands, said: dict[str, Any]) -> None:
+    answers = json.loads(HOMES_THEN.sub(f"{commands.folder}/", json.dumps(said["answers"])))
+    losses = {}
+    for asked, old in answers.items():
+        home, line = asked.split(": ")
+        moving = MOVING.get(" ".join(line.split()[:2]), set())
+        losses[asked] = lost(without(old, moving | WORDING), commands.ask(home, line))
+    assert {asked: loss for asked, loss in losses.items() if loss} == {}
+
+
+def require_valid_receipts(commands: Commands, home: str, jobs: list[str]) -> None:
+    for job in jobs:
+        commands.ask(home, f"receipt {job} --out {job}.json")
+        assert commands.ask(home, f"verify {job}.json")["outcome"] == "valid"
+
+
+@pytest.mark.parametrize("network", LEDGERS)
+def test_each_row_keeps_its_content_when_it_is_read_and_written_again(network: str, tmp_path: Path) -> None:
+    unpack(FROZEN / f"{network}.tar.xz", tmp_path)
+    forms = {kind: stored_forms.class_named(name) for kind, name in stored_forms.ROWS.items()}
+    seen = set()
+    for path in tmp_path.rglob("store.db"):
+        with contextlib.closing(sqlite3.connect(path)) as store:
+            rows = store.execute("SELECT kind, value FROM rows").fetchall()
+        for kind, row in rows:
+            if form := forms.get(kind.removeprefix("ended_")):
+                again = msgspec.msgpack.encode(msgspec.msgpack.decode(row, type=form))
+                assert lost(msgspec.msgpack.decode(row), msgspec.msgpack.decode(again)) is None, (path, kind)
+                seen.add(kind)
+    assert {"ended_job", "ended_lease"} <= seen
+
+
+@pytest.mark.parametrize("network", LEDGERS)
+def test_each_block_leads_to_the_state_that_the_release_signed(network: str, tmp_path: Path) -> None:
+    unpack(FROZEN / f"{network}.tar.xz", tmp_path)
+    ledger = tmp_path / LEDGERS[network]
+    book = read_book(ledger / "store.db", load_genesis(ledger.parent))
+    for job in SAID[network]["jobs"]:
+        (result,) = (old for asked, old in SAID[network]["answers"].items() if asked.endswith(f": result {job}"))
+        assert sum(book.paid(job).values()) == result["paid_micro"]
+    if network == "founders":
+        proposals = SAID[network]["answers"]["north: network governors"]["proposals"]
+        open_now = [(one.number, len(one.approvers), one.until_ms) for one in book.state.proposals]
+        assert open_now == [(one["number"], len(one["approved_by"]), one["expires_ms"]) for one in proposals]
+
+
+@contextlib.contextmanager
+def restarted(network: str, service: str, sites: Path) -> Iterator[Commands]:
+    """Starts a local network with the clock that it would have had after a short pause."""
+    need("cc")
+    unpack(FROZEN / f"{network}.tar.xz", sites)
+    address = unused_address()  # as an operator whose port is taken
+    for path in (*sites.glob("*/node/config.json"), *sites.glob("*/client/door.json")):
+        path.write_text(path.read_text().replace(API_ADDRESS, address))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("LD_PRELOAD", shifted_clock(SAID[network]["stopped_s"] + PAUSE_S - int(time.time()), sites))
+        patch.setenv("TZ", "UTC")
+        patch.setenv("QUORATE_HOME", str(sites / network))
+        with commands_in(sites) as commands:
+            commands.ask(network, "localnet up")
+            until(lambda: commands.attempt(network, "case list")[0] == 0, COMMAND_S, 0.5)  # the agent starts later
+            until(lambda: commands.ask(network, f"service show {service}")["state"] == "running", COMMAND_S, 0.5)
+            yield commands
+
+
+@pytest.fixture(scope="class")
+def commands() -> Iterator[Commands]:
+    """Compares the answers of the local network with those of the release, before any test adds to it."""
+    with runtimes_visible("python", "python-small"), homes() as sites, restarted("local", "notes", sites) as made:
+        require_as_said(made, SAID["local"])
+        yield made
+
+
+class TestLocalNetwork:
+    """These tests share one start of the network, and its clock ends with them."""
+
+    def test_the_receipts_of_its_jobs_are_valid(self, commands: Commands) -> None:
+        require_valid_receipts(commands, "local", SAID["local"]["jobs"])
+
+    def test_the_unfinished_map_goes_on_and_pays_no_part_twice(self, commands: Commands) -> None:
+        before = {job["job"] for job in commands.ask("local", "list")["jobs"]}
+        folder = commands.folder / "files"
+        printed = subprocess.check_output([sys.executable, "squares.py"], cwd=folder, timeout=COMMAND_S)
+        done, paid_parts = json.loads(printed), SAID["local"]["parts"]
+        assert done["results"] == [number * number for number in range(10)]
+        assert done["jobs"][: len(paid_parts)] == paid_parts, "the journal of the map was not recognised"
+        new_jobs = {job["job"] for job in commands.ask("local", "list")["jobs"]} - before
+        assert len(new_jobs) == PARTS_OF_THE_MAP - len(paid_parts)
+
+    def test_the_job_that_was_running_ends(self, commands: Commands) -> None:
+        job = SAID["local"]["running"]
+        until(lambda: commands.attempt("local", f"status {job}")[1].get("settled"), COMMAND_S, 0.5)
+
+    def test_the_service_of_edition_2_has_its_database_and_its_files(self, commands: Commands) -> None:
+        assert commands.ask("local", "service send notes third")["body"] == ">fst first second third"
+
+    def test_the_keyed_cover_pays_for_another_place_and_not_again_for_the_same(self, commands: Commands) -> None:
+        folder = commands.folder / "files"
+        event = json.loads((folder / "rain.json").read_text())
+        follow = [sys.executable, "-m", "quorate", "witness", "follow", "--clause", "flood.toml", "--as", "auditor"]
+        with subprocess.Popen(follow, cwd=folder) as witness:
+            try:
+                for place, state in (("Kara", "done"), ("Lome", "paid")):
+                    later = event | {"id": place, "data": {"mm": 200, "place": place}}
+                    (folder / f"{place}.json").write_text(json.dumps(later))
+                    case = commands.ask("local", f"event send {place}.json --as office")["effects"][0]["case"]
+                    ended = until(lambda case=case: ended_case(commands, case), COMMAND_S, 0.5)
+                    assert ended["state"] == state, ended
+            finally:
+                witness.terminate()
+        assert commands.ask("local", "cover show cover")["paid_micro"] == event["data"]["mm"] + 200
+
+
+def ended_case(commands: Commands, case: str) -> Any:
+    shown = commands.ask("local", f"case show {case}")
+    return shown if shown["ended_ms"] else None
+
+
+def test_the_home_that_was_migrated_from_release_0_2_0(sites: Path) -> None:
+    said = SAID["migrated"]
+    with restarted("migrated", "book", sites) as commands:
+        require_as_said(commands, said)
+        require_valid_receipts(commands, "migrated", said["jobs"])
+        assert commands.ask("migrated", "service send book fourth")["body"] == "00000004"
+    assert format_of(sites / "migrated").number == TODAY.number
+    assert (sites / "migrated" / "copy-of-0.2.0" / "sequencer" / "store.db").exists()
+
+
+def reserve_addresses_of_founders(held: socket.socket) -> bool:
+    """The ledger names their addresses, so two runs of the test on one machine must take turns."""
+    with contextlib.suppress(OSError):
+        held.bind(("127.0.30.1", 10299))
+        return True
+    return False
+
+
+@pytest.fixture
+def founders(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+    monkeypatch.setenv("QUORATE_COMETBFT", str(require_engine()))
+    with socket.socket() as held:
+        until(lambda: reserve_addresses_of_founders(held), COMMAND_S, 0.5)
+        with homes() as sites:
+            unpack(FROZEN / "founders.tar.xz", sites)
+            yield sites
+
+
+def test_three_of_four_founders_go_on_and_the_fourth_comes_back_from_its_backup(founders: Path) -> None:
+    """CometBFT reads the clock without the C library, so this network starts on the real day."""
+    said = SAID["founders"]
+    north = founders / "north"
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda name: answer(founders / name, "node", "start"), ("east", "south", "west")))
+    lost_machine = north.rename(founders / "lost")
+    north.mkdir(0o700)
+    (lost_machine / "authority.key").rename(north / "authority.key")
+    with commands_in(founders) as commands:
+        commands.ask("north", f"node restore {FROZEN / 'north.zip'} --old-node-is-gone")
+        until(lambda: commands.attempt("north", "account")[0] == 0, COMMAND_S, 0.5)
+        require_as_said(commands, said)
+        require_valid_receipts(commands, "north", said["jobs"])
+        number = commands.ask("north", "network pay 9000 --to north-1")["number"]
+        states = [commands.ask(name, f"network approve {number}")["state"] for name in ("east", "south")]
+        assert states == ["waiting", "done"]
