@@ -11,6 +11,7 @@ import sqlite3
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 from tests.support.commands import is_refused
@@ -26,6 +27,7 @@ import quorate
 from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.python.unsupported_calls import advice_for
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
+from quorate.client.functions import call_batch
 from quorate.client.local_run import run_here
 from quorate.client.result_files import save_files
 from quorate.errors import InvalidField, RunTimeout
@@ -126,7 +128,10 @@ def test_a_retry_keeps_what_has_succeeded() -> None:
     def variable(name):
         return os.environ[name]
 
-    assert variable.submit_map("AB").retry(env={"A": "second", "B": "second"}).results() == ["first", "second"]
+    calls = variable.submit_map("AB")
+    with patch.object(call_batch, "MapParts", wraps=call_batch.MapParts) as started:
+        assert calls.retry(env={"A": "second", "B": "second"}).results() == ["first", "second"]
+    assert list(started.call_args.args[1]) == [1], "only the call that failed runs again"
 
 
 def test_a_table_chooses_its_runtime_and_comes_back_the_same() -> None:

@@ -36,6 +36,14 @@ def test_only_new_and_changed_files_come_back():
     assert list(guest.files().items()) == [("b.é", b"new"), ("b/moved", b"old"), ("longer", b"older")]
 
 
+def test_a_write_goes_on_where_the_last_one_ended():
+    guest = CallingGuest({"a": b"......"})
+    number = guest.open("a", 0, BOTH)
+    for part in (b"ab", b"cd"):
+        guest.write(number, part)
+    assert guest.files() == {"a": b"abcd.."}
+
+
 def test_a_change_in_the_middle_of_a_large_file_keeps_the_rest():
     old = bytes(range(251)) * 10_000
     guest = CallingGuest({"large": old})

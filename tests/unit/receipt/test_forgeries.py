@@ -6,7 +6,7 @@ step meets them by accident. At the end every single leaf of a receipt is altere
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import msgspec
@@ -932,6 +932,24 @@ def test_every_signed_statement_is_verified(town: Town, receipts: Receipts) -> N
         found = signed_inside(msgspec.to_builtins(receipt, builtin_types=(bytes,)))
         report = check(receipt, network=town.network)
         assert report.steps[3].sentence.startswith(f"{found} statements")
+
+
+def with_one_false_signature(plain: Any) -> Iterator[Any]:
+    """A copy of a plain value for each signed statement in it, in which that statement has another salt."""
+    if isinstance(plain, dict) and plain.get("type") == "signed":
+        yield plain | {"salt": bytes(byte ^ 1 for byte in plain["salt"])}
+    elif isinstance(plain, dict):
+        for name, item in plain.items():
+            yield from (plain | {name: other} for other in with_one_false_signature(item))
+    elif isinstance(plain, (list, tuple)):
+        for at, item in enumerate(plain):
+            yield from ([*plain[:at], other, *plain[at + 1 :]] for other in with_one_false_signature(item))
+
+
+def test_a_false_signature_is_caught_by_step_3_wherever_it_stands(town: Town, receipts: Receipts) -> None:
+    plain = msgspec.to_builtins(receipts["private"], builtin_types=(bytes,))
+    forgeries = [msgspec.convert(other, Receipt) for other in with_one_false_signature(plain)]
+    assert [check(forged, network=town.network).step for forged in forgeries] == [3] * signed_inside(plain)
 
 
 HARMLESS = ("acks",)
