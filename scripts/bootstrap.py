@@ -35,6 +35,11 @@ LEVELS = {
 }
 PYTHON_MIN = (3, 11)
 PIP_PYTHON_OPTION = (22, 3)  # the first pip that can install into another environment
+RARELY_IMPORTED = (
+    r"site-packages/(.*/)?(tests|ray|moto|pandas|scipy|sklearn|pyarrow|playwright|schemathesis|huggingface_hub|openai"
+    r"|ziglang|mypy)/"
+)
+"""Large packages of which only a small part is imported, and never by a worker. Python compiles that part on demand."""
 APT_ADVICE = "on Debian or Ubuntu: apt-get install python3-venv"
 PIP_SETTINGS_IN_THE_WAY = {"PIP_USER", "PIP_TARGET", "PIP_PREFIX", "PIP_ROOT", "PIP_REQUIRE_VIRTUALENV"}
 NO_NETWORK = ("there is no network", "connect this machine, or name a mirror in PIP_INDEX_URL")
@@ -230,6 +235,16 @@ def install(pip: list[str], what: str, *arguments: str) -> None:
         raise SetupError(f"{cause}; fix: {fix}, and run this again (pip's log is .venv/{LOG.name})")
 
 
+def compile_bytecode() -> None:
+    """Compile the packages and this checkout on all cores; pip would use one.
+
+    Jailed workers write no bytecode, so each of them would otherwise compile what it imports.
+    """
+    command = [str(VENV / "bin" / "python"), "-m", "compileall", "-qq", "-j0", "-x", RARELY_IMPORTED, "lib", "../src"]
+    with LOG.open("a") as log:  # some packages carry files that are not valid Python
+        subprocess.run(command, cwd=VENV, stdout=log, stderr=log, check=False)
+
+
 def set_up(level: str) -> None:
     """Install `level`, unless it is there already."""
     check_folder()
@@ -242,10 +257,9 @@ def set_up(level: str) -> None:
     for name in LEVELS[level]:
         count = sum("==" in line for line in (ROOT / name).read_text().splitlines())
         what = f"installing {count} packages from {name}"
-        install(pip, what, "--require-hashes", "--only-binary", ":all:", "--requirement", name)
+        install(pip, what, "--no-compile", "--require-hashes", "--only-binary", ":all:", "--requirement", name)
     install(pip, "installing quorate", "--no-deps", "--no-build-isolation", "--editable", ".")
-    # pip compiles every package but an editable one. With PYTHONDONTWRITEBYTECODE each process would compile it again.
-    subprocess.run([str(VENV / "bin" / "python"), "-m", "compileall", "-qq", str(ROOT / "src")], check=False)
+    compile_bytecode()
     STAMP.write_text(json.dumps({"place": str(ROOT), level: digest_of_inputs(level)}))
     say(f"done in {time.monotonic() - started:.0f} s; the command is .venv/bin/quorate")
 
