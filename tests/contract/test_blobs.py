@@ -87,7 +87,9 @@ def server() -> Iterator[S3Server]:
         yield started
 
 
-@pytest.fixture(params=["memory", "files", "files+memory", "files+sqlite", "files+s3"])
+@pytest.fixture(
+    params=["memory", "files", "files+memory", "files+sqlite", pytest.param("files+s3", marks=pytest.mark.slow)]
+)
 async def shelf(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Shelf]:
     if request.param == "files+s3":
         opened = CopiedShelf(request.getfixturevalue("server").bucket(os.urandom(8).hex()), tmp_path)

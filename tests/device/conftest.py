@@ -36,7 +36,7 @@ def wasm(tmp_path_factory) -> Wasm:
     return Wasm(tmp_path_factory.mktemp("wasm"))
 
 
-@pytest.fixture(scope="session", params=["native", pytest.param("wasm", marks=pytest.mark.slow)])
+@pytest.fixture(scope="session", params=["native", "wasm"])
 def engine(request) -> Engine:
     return request.getfixturevalue(request.param)
 

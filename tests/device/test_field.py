@@ -8,6 +8,8 @@ import random
 import pytest
 from tests.device.engines import Native
 
+pytestmark = pytest.mark.slow
+
 P = 2**255 - 19
 FIRST_BITS = [-(-51 * i // 2) for i in range(10)]
 UNIT = [int(1.01 * 2 ** (25 - i % 2)) for i in range(10)]
@@ -29,7 +31,6 @@ def is_tight(limbs: Limbs) -> bool:
     return all(abs(limb) <= unit for limb, unit in zip(limbs, UNIT, strict=True))
 
 
-@pytest.mark.slow
 def test_products_and_squares_at_the_limits(native: Native) -> None:
     draw = random.Random(1)
     for _ in range(2000):

@@ -5,8 +5,11 @@ from __future__ import annotations
 import hashlib
 import random
 
+import pytest
 from blake3 import blake3
 from tests.device.engines import Engine
+
+pytestmark = pytest.mark.slow
 
 PATTERN = bytes(i % 251 for i in range(102_400))
 """The input of the official vectors of BLAKE3."""

@@ -12,6 +12,8 @@ from tests.device.conftest import need
 from tests.device.engines import DEVICE, built, make
 from tests.support.patience import HUNG_S
 
+pytestmark = pytest.mark.slow
+
 LINE = re.compile(r"case (\d+) kind (\d) size (\d+) (right|wrong) (\d+)")
 RV32_TEXT_BYTES_MAX = 14 * 1024
 """Of the whole image: the cryptography with the test program around it. The interpreter needs the rest of 32 KB."""
@@ -56,7 +58,6 @@ def expect_all_right(output: str, cases: list[Case]) -> None:
     assert f"cases {len(cases)} wrong 0" in output
 
 
-@pytest.mark.slow
 def test_all_cases_are_right_and_the_sanitizers_are_silent(host: Path, tmp_path: Path, cases: list[Case]) -> None:
     done = run_host(host, written(tmp_path, file_of(cases)))
     assert done.returncode == 0, done.stdout[-2000:] + done.stderr
@@ -108,7 +109,6 @@ def emulated(target: str, build: Path, folder: Path, cases: list[Case]) -> subpr
     return make(target, build, f"CASES={written(folder, file_of(cases))}")
 
 
-@pytest.mark.slow
 def test_an_emulated_riscv_core_agrees(rv32: Path, tmp_path: Path, cases: list[Case]) -> None:
     done = emulated("run-rv32", rv32, tmp_path, cases)
     assert done.returncode == 0, done.stdout[-2000:] + done.stderr
@@ -119,7 +119,6 @@ def test_an_emulated_riscv_core_agrees(rv32: Path, tmp_path: Path, cases: list[C
         assert instructions <= limits.get(kind, INSTRUCTIONS_MAX.get((kind, size), instructions)), (kind, size)
 
 
-@pytest.mark.slow
 def test_an_emulated_cortex_m4_agrees(cortex_m4: Path, tmp_path: Path, cases: list[Case]) -> None:
     done = emulated("run-cortex-m4", cortex_m4, tmp_path, cases)
     assert done.returncode == 0, done.stdout[-2000:] + done.stderr
@@ -142,7 +141,6 @@ def test_the_riscv_image_is_small_and_calls_nothing_else(rv32: Path) -> None:
 
 
 @pytest.mark.parametrize("blake3", ["", "-DQUORATE_BLAKE3_UNROLLED"])
-@pytest.mark.slow
 def test_both_forms_of_blake3_give_the_same(tmp_path: Path, cases: list[Case], blake3: str) -> None:
     need("make", "cc")
     built("host", tmp_path, f"BLAKE3={blake3}")

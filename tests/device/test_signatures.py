@@ -16,6 +16,8 @@ from tests.support.vrf_prover import sign
 from quorate.crypto.edwards25519 import COFACTOR, L, P, decode_any
 from quorate.crypto.zip215 import verify_zip215
 
+pytestmark = pytest.mark.slow
+
 OFF_THE_CURVE = (2).to_bytes(32, "little")
 """No point has y = 2."""
 

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import random
 
+import pytest
 from tests.device.engines import Engine
 from tests.support.bytecode_vectors.verifying import small_order
 from tests.support.vrf_prover import forge, prove, public_key
 
 from quorate.crypto.edwards25519 import L, decode_canonical
 from quorate.crypto.vrf import verify_vrf
+
+pytestmark = pytest.mark.slow
 
 
 def test_proofs_of_the_rfc(engine: Engine, official) -> None:

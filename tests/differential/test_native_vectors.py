@@ -15,6 +15,8 @@ from quorate.language.flat_call_encoding import NeedsRoom, decode_answer
 from quorate.language.host import Call, Context
 from quorate.language.state import ContractState
 
+pytestmark = pytest.mark.slow
+
 CONTEXT = Context.of(b"\xaa" * 16, b"\xbb" * 16)
 
 
@@ -26,7 +28,6 @@ def program(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return build / "replay1"
 
 
-@pytest.mark.slow
 def test_every_vector_is_answered_as_expected(program: Path, tmp_path: Path) -> None:
     requests = replay.requests()
     assert len(requests) > 1000
@@ -51,7 +52,6 @@ def test_random_contracts_meet_no_sanitizer(program: Path, tmp_path: Path) -> No
         assert seen_by(lambda _, data=answer.data: decode_answer(data), one) == expected
 
 
-@pytest.mark.slow
 def test_a_journal_with_little_room_drops_what_is_no_longer_needed(tmp_path: Path) -> None:
     """96 KiB are written full several times over."""
     replay.need("make", "cc")
@@ -102,7 +102,6 @@ def test_a_state_that_is_not_in_its_one_form_does_not_start(program: Path, tmp_p
     assert dict(zip(["sound", *BAD_STATES], verdicts, strict=True)) == {"sound": 0} | dict.fromkeys(BAD_STATES, 7)
 
 
-@pytest.mark.slow
 def test_a_run_without_room_is_no_outcome(tmp_path: Path) -> None:
     """For its cells, its memory, the entries it is given, and what it writes."""
     replay.need("make", "cc")

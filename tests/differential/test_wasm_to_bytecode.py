@@ -175,6 +175,7 @@ static TABLE: [u16; 6] = [3, 1, 4, 1, 5, 900];
 CALLS = list(product(range(6), (0, -1, 5, 2**31 - 1)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("level", ["-O0", "-O2"])
 def test_what_a_c_compiler_writes_agrees(level, tmp_path):
     pytest.importorskip("ziglang")

@@ -23,7 +23,13 @@ def test_the_variables_are_those_of_the_source() -> None:
     assert set(VARIABLE.findall((generate_reference.FOLDER / "variables.md").read_text())) == read
 
 
-@pytest.mark.parametrize("path", [*generate_reference.PACKAGES, *generate_reference.DEEP_PATHS])
+@pytest.mark.parametrize(
+    "path",
+    [
+        pytest.param(path, marks=[pytest.mark.slow] if "onnx" in path else [])
+        for path in (*generate_reference.PACKAGES, *generate_reference.DEEP_PATHS)
+    ],
+)
 def test_a_public_path_imports(path: str) -> None:
     if "onnx" in path:
         importlib.import_module("tests.support.onnx_models")  # skips without the extra

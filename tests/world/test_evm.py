@@ -66,6 +66,7 @@ async def settled(world: World, given: bytes = b"abc", *, private: bool = False)
     return job
 
 
+@pytest.mark.slow
 def test_the_contract_wants_more_than_two_thirds_of_the_power_each_signer_once(evm: LocalEvm) -> None:
     contract = evm.deploy(arguments(KEYS))
     assert evm.accepts(contract, calldata_of(JOB, SAID, signed(3, 0, 1)))
@@ -88,6 +89,7 @@ def test_the_contract_wants_more_than_two_thirds_of_the_power_each_signer_once(e
     assert [evm.send(None, arguments(keys)) for keys in ([], [KEYS[0]] * 2)] == [None, None]
 
 
+@pytest.mark.slow
 def test_the_signatures_hold_for_no_other_field_job_or_network(evm: LocalEvm) -> None:
     contract, signatures = evm.deploy(arguments(KEYS)), signed(0, 1, 2)
     for name in SAID.__struct_fields__:
@@ -104,6 +106,7 @@ def test_the_signatures_hold_for_no_other_field_job_or_network(evm: LocalEvm) ->
     assert evm.accepts(contract, calldata_of(JOB, SAID, signatures))
 
 
+@pytest.mark.slow
 def test_we_take_a_signature_exactly_if_the_evm_does(evm: LocalEvm) -> None:
     contract, last_bytes = evm.deploy(arguments(KEYS, (1,))), set()
     for height in range(8):
@@ -117,6 +120,7 @@ def test_we_take_a_signature_exactly_if_the_evm_does(evm: LocalEvm) -> None:
     assert not is_evm_signature(bytes(64), digest, good)
 
 
+@pytest.mark.slow
 def test_the_files_of_a_job_pass_until_its_refutation_is_brought(evm: LocalEvm, tmp_path: Path) -> None:
     async def story(world: World) -> None:
         victim, accuser = world.customers

@@ -7,6 +7,8 @@ from tests.support.scripts import output_of, run_script, write
 
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 
+pytestmark = pytest.mark.slow
+
 both = pytest.mark.parametrize("runtime", ["python-small", "python"])
 
 

@@ -34,7 +34,7 @@ from quorate.attestation.families import verify
 from quorate.attestation.policy import EvidencePolicy
 from quorate.model.attestation import Attestation
 
-pytestmark = pytest.mark.filterwarnings("error")
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("error")]
 LATER = "2026-12-01"
 WRONG_LEAVES = ("snp/test-vcek-invalid-legacy.der", "snp/test-vcek-invalid-new.der")
 GPU_ROOT = "nvidia/verifier_device_root.pem"
@@ -153,7 +153,6 @@ SOUND = {
 
 
 @pytest.mark.parametrize("name", SOUND)
-@pytest.mark.slow
 def test_single_changed_bits_are_all_refused(name: str) -> None:
     """A plain run changes 1,020 bits in all, and the full run 3,000."""
     evidence, policy, chance = SOUND[name].evidence(), SOUND[name].policy("debug", SGX_STATUS), random.Random(FRESH)

@@ -27,6 +27,7 @@ def test_the_scripts_of_the_readme_are_here() -> None:
     assert sorted(re.findall(r"^\| `(\w+)\.py` \|", (BENCH / "README.md").read_text(), re.MULTILINE)) == SCRIPTS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", SCRIPTS)
 def test_every_script_finds_what_it_imports(load, name: str) -> None:
     try:

@@ -19,6 +19,7 @@ from quorate.node.deployment.joint_network import found_together, make_card, rea
 from quorate.node.deployment.new_network import TREASURY_MICRO
 
 
+@pytest.mark.slow
 def test_equal_cards_give_one_network_of_equals_and_bad_ones_none() -> None:
     require_engine()
     with homes() as folder:

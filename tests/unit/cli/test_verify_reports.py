@@ -36,6 +36,7 @@ def simulated(tmp_path: Path) -> list[str]:
     return ["verify", str(tmp_path / "report"), *certificates, f"--at={moment(NOW_MS)}"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("sample", "line"),
     [
@@ -56,17 +57,20 @@ def test_it_looks_at_the_file(run: Cli, sample: Sample, line: str) -> None:
     assert ("\nnot checked " in done.out) == ("\nadvisories " in done.out) == (done.code == 0)
 
 
+@pytest.mark.slow
 def test_without_a_time_old_evidence_is_refused(run: Cli) -> None:
     assert json.loads(run("verify", *files.TDX.arguments(), "--json").out)["error"] == "StaleEvidence"
     assert json.loads(run("verify", *files.MILAN_VLEK.arguments(), "--json").out)["error"] == "ExpiredEvidence"
 
 
+@pytest.mark.slow
 def test_a_certificate_of_amd_puts_no_warning_on_the_screen(run: Cli) -> None:
     command = [sys.executable, "-W", "always", "-m", "quorate", "verify", *files.MILAN.arguments(), "--at", THEN]
     done = subprocess.run(command, capture_output=True, text=True)
     assert (done.returncode, done.stderr) == (0, "")
 
 
+@pytest.mark.slow
 def test_allowed_debug_mode_stands_in_the_first_line(run: Cli) -> None:
     done = run("verify", *files.MILAN_DEBUG.arguments(), "--at", THEN, "--allow", "debug")
     assert "DEBUG mode" in done.out.splitlines()[0]
@@ -113,6 +117,7 @@ def test_the_file_of_rules_refuses_a_family_at_once(run: Cli, simulated: list[st
     assert run(*simulated, *ALLOW).out.startswith("refused (BrokenFamily): sim-enclave is refused")
 
 
+@pytest.mark.slow
 def test_python_gets_the_measurement_or_the_error(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("QUORATE_HOME", str(tmp_path))
     report, certificates = genuine(files.MILAN.report), [genuine(name) for name in files.MILAN.certificates]

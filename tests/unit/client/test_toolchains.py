@@ -22,6 +22,7 @@ def written(folder, files):
     return folder
 
 
+@pytest.mark.slow
 def test_a_go_package_is_built_without_the_names_of_the_users_folders(tmp_path):
     need_go()
     files = {

@@ -98,12 +98,14 @@ def downloaded_bytes(target, folder=None):
     return sum(counts)
 
 
+@pytest.mark.slow
 def test_a_file_is_downloaded_once(hub, tmp_path):
     assert downloaded_bytes(tmp_path) == len(WEIGHTS)
     hub.status = 0
     assert downloaded_bytes(tmp_path) == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("status", "content", "words"),
     [
@@ -124,6 +126,7 @@ def test_a_bad_download_is_named_and_does_not_harm_the_next(hub, tmp_path, statu
     assert downloaded_bytes(tmp_path) == len(WEIGHTS)
 
 
+@pytest.mark.slow
 def test_a_full_disk_shows_before_the_download(hub, monkeypatch):
     monkeypatch.setattr(shutil, "disk_usage", lambda path: SimpleNamespace(free=0))
     with pytest.raises(DiskFull, match=r"which has 0 MiB; fix: .*HF_HUB_CACHE"):

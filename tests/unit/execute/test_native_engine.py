@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import os
 import shutil
 import tempfile
@@ -38,13 +39,21 @@ def task_with_data(asked):
     return msgspec.structs.replace(task, workspace=msgspec.structs.replace(task.workspace, data=(data,)), blocks=block)
 
 
-async def until(holds):
-    async with asyncio.timeout(120):
-        while not holds():
-            await asyncio.sleep(0.05)
+@pytest.fixture
+def until(caplog):
+    """Waits for a condition. Fails at once if an error is logged, because the engine tries again only much later."""
+
+    async def wait(holds):
+        async with asyncio.timeout(120):
+            while not holds():
+                if errors := [record.getMessage() for record in caplog.records if record.levelno >= logging.ERROR]:
+                    pytest.fail("; ".join(errors))
+                await asyncio.sleep(0.05)
+
+    return wait
 
 
-async def test_data_is_opened_once_for_runs_in_a_row_and_then_removed(tmp_path):
+async def test_data_is_opened_once_for_runs_in_a_row_and_then_removed(tmp_path, until):
     asked, opened = [], OpenedData(tmp_path)
     for _ in range(2):
         async with opened.folder_of(task_with_data(asked)) as folder:
@@ -64,7 +73,8 @@ async def test_a_start_removes_the_data_of_a_crash_and_not_that_of_another_provi
     assert os.listdir(tmp_path) == []
 
 
-async def test_strangers_scripts_run_only_while_the_operator_has_the_lane_on(tmp_path):
+@pytest.mark.slow
+async def test_strangers_scripts_run_only_while_the_operator_has_the_lane_on(tmp_path, until):
     class WithOwnSwitch(NativeStore):
         switch = tmp_path / "on"
 
@@ -84,6 +94,7 @@ async def test_strangers_scripts_run_only_while_the_operator_has_the_lane_on(tmp
             await engine.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("careless", "fault"),
     [("--share-net", "no_network"), ("--setenv PYTHON_CPU_COUNT 7", "the test of machine gave 7")],
@@ -112,10 +123,12 @@ def test_a_member_refuses_an_option_that_the_jail_would_ignore():
         kind_of(program).task(b"job", core, Guest((Module(program.digest, description),), (b"",), {}))
 
 
+@pytest.mark.slow
 def test_a_link_in_the_place_of_the_working_folder_is_not_followed():
     done = run_native("import os; open('new', 'w'); os.rename('/.job', '/other'); os.symlink('other', '/.job')")
     assert (done.status, done.files) == ("success", ())
 
 
+@pytest.mark.slow
 def test_the_root_has_the_library_with_which_pillow_lays_out_text():
     assert run_native("import ctypes; ctypes.CDLL('libfribidi.so.0').fribidi_shape").status == "success"

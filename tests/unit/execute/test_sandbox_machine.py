@@ -8,7 +8,6 @@ import shlex
 from pathlib import Path
 
 import pytest
-import ziglang
 
 from quorate.errors import UnsupportedMachine
 from quorate.execute.sandbox import cgroups
@@ -18,8 +17,10 @@ from quorate.execute.sandbox.syscall_filter import allowed_calls
 RESTRICTED = {"sys/kernel/apparmor_restrict_unprivileged_userns": "1"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("machine", "folder"), [("x86_64", "x86"), ("aarch64", "aarch64")])
 def test_each_call_has_the_number_of_the_kernel_s_headers(machine: str, folder: str) -> None:
+    ziglang = pytest.importorskip("ziglang")
     header = Path(ziglang.__path__[0], f"lib/libc/include/{folder}-linux-any/asm/unistd_64.h").read_text()
     numbers = {name: int(number) for name, number in re.findall(r"__NR_(\w+) (\d+)", header)}
     assert allowed_calls(machine) == {name: numbers[name] for name in allowed_calls("x86_64") if name in numbers}

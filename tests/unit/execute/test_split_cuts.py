@@ -21,6 +21,8 @@ from quorate.execute.models.split.tails import tail_input
 from quorate.execute.models.split.worker_messages import CutModelAt, Recovery
 from quorate.execute.models.tokenizer import TextReader
 
+pytestmark = pytest.mark.slow
+
 OWN_TEXTS = files("quorate.client.split").joinpath("samples.txt").read_bytes()
 NOISE = gaussian_noise.deviation(64_000) / gaussian_noise.GRID
 DICE = np.random.default_rng(1)
@@ -112,7 +114,6 @@ def test_the_image_network_equals_the_whole_and_the_middle_does_most_of_the_work
 
 
 @pytest.mark.parametrize(("name", "data"), [("shapes", "images"), ("sounds", "sounds")])
-@pytest.mark.slow
 def test_the_examples_have_learnt_their_task(name: str, data: str) -> None:
     given, kinds = TRAIN[data](300, np.random.default_rng(2))
     model = ModelSession(example(name).read_bytes())
@@ -124,14 +125,12 @@ def test_the_examples_have_learnt_their_task(name: str, data: str) -> None:
     ("name", "places", "samples", "least"),
     [("topics", (0, 3), b"", 95), ("sounds", None, "sounds.npy", 35), ("shapes", None, "shapes.npy", 90)],
 )
-@pytest.mark.slow
 def test_the_attack_reads_early_layers(name: str, places: Any, samples: Any, least: int) -> None:
     found = cut(name, places, 0, samples).recovery()
     assert found.samples
     assert found.percent >= least
 
 
-@pytest.mark.slow
 def test_an_attack_that_finds_nothing_without_noise_proves_nothing() -> None:
     assert cut("shapes", (3, 4)).recovery() == Recovery(100, 0)
     assert cut("shapes", (3, 4), 0, "shapes.npy").recovery().samples == 200, "real samples find what ours miss"
@@ -167,7 +166,6 @@ def test_a_raw_first_layer_gives_the_input_back() -> None:
     assert explained(layers.steps[-1].output) < 0.1
 
 
-@pytest.mark.slow
 def test_a_real_encoder_equals_the_whole_and_gives_its_words_away() -> None:
     parts, whole = cut("encoder", (1, 5)), example("encoder").read_bytes()
     outline = outline_of_model(parsed_model(whole))

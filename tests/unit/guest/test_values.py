@@ -89,6 +89,7 @@ def test_changed_bytes_raise_only_value_errors() -> None:
     damage(pack(PLAIN), 1000)
 
 
+@pytest.mark.slow
 def test_arrays_keep_dtype_and_shape() -> None:
     np, _ = libraries()
     arrays = [np.arange(6, dtype="i4").reshape(2, 3).T, np.array(["a", "ßc"]), np.array([{"a": 1}, [2], None], object)]
@@ -99,6 +100,7 @@ def test_arrays_keep_dtype_and_shape() -> None:
         pack(np.zeros(1, np.longdouble))
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore")
 def test_tables_keep_columns_and_index() -> None:
     np, pd = libraries()
@@ -118,6 +120,7 @@ def test_tables_keep_columns_and_index() -> None:
     damage(pack([table, grouped]), 100)
 
 
+@pytest.mark.slow
 def test_hostile_arrays_and_tables_are_refused() -> None:
     np, pd = libraries()
     for data in (
@@ -132,6 +135,7 @@ def test_hostile_arrays_and_tables_are_refused() -> None:
             unpack(data)
 
 
+@pytest.mark.slow
 def test_a_few_bytes_are_not_written_out_to_terabytes() -> None:
     np, pd = libraries()
     huge, codes = pd.RangeIndex(10**15), np.zeros(1, "i1")

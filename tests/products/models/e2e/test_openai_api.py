@@ -11,6 +11,8 @@ import pytest
 
 import quorate
 
+pytestmark = pytest.mark.slow
+
 openai = pytest.importorskip("openai")
 np = pytest.importorskip("numpy")
 QUESTION = [{"role": "developer", "content": "Be brief."}, {"role": "user", "content": "Tell a story of a river."}]

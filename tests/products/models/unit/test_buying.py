@@ -20,6 +20,8 @@ from quorate.products.models.client.tasks import plan_of
 from quorate.products.models.client.tasks.plan import mono_wav
 from quorate.products.models.client.terms import Terms, draft_of
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(
     ("name", "allow", "meant"),

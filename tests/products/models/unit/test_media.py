@@ -23,6 +23,8 @@ from quorate.products.models.client.openai_api.responses import json_response
 from quorate.products.models.client.tasks import plan_of
 from quorate.products.models.client.tasks.plan import mono_wav
 
+pytestmark = pytest.mark.slow
+
 FORMATS = [
     *(("wav", f"pcm_{kind}", 44100) for kind in ("u8", "s16le", "s24le", "s32le", "f32le", "f64le")),
     ("wav", "pcm_mulaw", 8000),

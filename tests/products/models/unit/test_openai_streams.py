@@ -8,6 +8,8 @@ import pytest
 from quorate.products.models.client.media.encoder import FORMATS, RATE, SoundEncoder
 from quorate.products.models.client.openai_api.chat import settled
 
+pytestmark = pytest.mark.slow
+
 av = pytest.importorskip("av")
 np = pytest.importorskip("numpy")
 

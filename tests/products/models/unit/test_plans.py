@@ -27,6 +27,7 @@ def cli(capfd, monkeypatch, tmp_path):
     return cli_for(capfd, monkeypatch, tmp_path / "home")
 
 
+@pytest.mark.slow
 def test_transcripts_are_joined_on_the_clock_of_the_sound():
     plan = plan_of(catalogue()["whisper-tiny"], mono_wav([bytes(32000 * 80)], 16000), ["format=json"], 30)
     heard = render(Transcript("en", 999, (Segment(1, 2, " Yes."),)), "json").encode()

@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
 VISITS = """
 from quorate.products.services.guest import for_django
 for_django.application("inn.wsgi:application")

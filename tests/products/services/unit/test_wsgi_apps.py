@@ -112,6 +112,7 @@ async def test_the_guest_book_keeps_its_lines_and_two_machines_agree(runner: Jai
     await other.close()
 
 
+@pytest.mark.slow
 async def test_each_failure_has_its_sentence_and_leaves_no_trace(runner: JailedApps, many: Path) -> None:
     failures = {
         "1 / 0": "failed with ZeroDivisionError",
@@ -144,6 +145,7 @@ async def test_each_failure_has_its_sentence_and_leaves_no_trace(runner: JailedA
         assert await runner.run(release, NO_STATE, [probe], pieces) == [clean]
 
 
+@pytest.mark.slow
 async def test_a_message_has_its_own_randomness_time_and_number(runner: JailedApps, many: Path) -> None:
     release, pieces, _ = packed(many, OPTIONS, edition=1)
     draws = b"f'{random.random()} {secrets.token_hex()} {uuid.uuid4()}'"
@@ -158,6 +160,7 @@ async def test_a_message_has_its_own_randomness_time_and_number(runner: JailedAp
     assert [item.name for item in listing_of(pieces, end.state.folder)] == ["a", "note"]
 
 
+@pytest.mark.slow
 async def test_an_app_hashes_a_password_as_native_python_does(runner: JailedApps, many: Path) -> None:
     release, pieces, _ = packed(many, OPTIONS, edition=1)
     cases = [("sha256", b"pw", b"salt", 100, None), ("sha1", b"p" * 99, b"", 1, 45), ("sha512", b"", b"s", 2, 9)]
@@ -166,6 +169,7 @@ async def test_an_app_hashes_a_password_as_native_python_does(runner: JailedApps
     assert end.reply.body.decode() == str([hashlib.pbkdf2_hmac(*case) for case in cases])
 
 
+@pytest.mark.slow
 async def test_an_app_that_uses_its_files_on_import_sees_the_present_state(runner: JailedApps, tmp_path: Path) -> None:
     (tmp_path / "app.py").write_text(ORDINARY)
     (tmp_path / "schema.sql").write_text("CREATE TABLE IF NOT EXISTS rows (a);")
@@ -176,6 +180,7 @@ async def test_an_app_that_uses_its_files_on_import_sees_the_present_state(runne
     assert [item.name for item in listing_of(pieces, ends[-1].state.folder)] == ["a.db", "notes.json"]
 
 
+@pytest.mark.slow
 async def test_an_app_that_does_not_import_names_its_line(runner: JailedApps, tmp_path: Path) -> None:
     (tmp_path / "app.py").write_text("import os\napp = os.environ['SECRET']\n")
     release, pieces, _ = packed(tmp_path, edition=1)

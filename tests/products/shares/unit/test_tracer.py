@@ -179,6 +179,7 @@ def test_a_small_weight_of_a_large_number_keeps_its_precision() -> None:
     assert abs(by_three(qs.program(function).trace(x)) - function(x)) < 1e-4
 
 
+@pytest.mark.slow
 def test_what_comes_from_pandas_is_secret_and_gets_the_stated_places() -> None:
     frame = pytest.importorskip("pandas").DataFrame({"n": [1, 2], "part": [1 / 3, 2 / 3]})
     program = qs.program(lambda t: [(frame.n * t.n.values).sum(), qs.sum(t * 3, 1)[0]])
