@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import time
 from collections.abc import Mapping
 
@@ -25,6 +26,7 @@ from quorate.errors import InvalidField, QuorateError
 from quorate.model.addresses import NodeAddress, parse_endpoint
 from quorate.model.units import NodeId
 
+_LOG = logging.getLogger(__name__)
 _GATHER_S = 0.05
 _REST_S, _REST_S_A_MEMBER = 0.5, 0.05
 """A session stands at least this long, so that messages get through while many nodes join."""
@@ -33,6 +35,9 @@ REDIAL_S = 600.0
 """One member's absence reopens the session only once in this time. It can name a new address whenever it likes."""
 MEET_S = 30.0
 """If a new member is not seen in this time, the one dial may have failed. One more session repeats it."""
+SPLIT_S = 10.0
+"""If a peer's tokens have gone and it is connected again for this long without any, the session is opened again."""
+_SPLIT_POLL_S = 2.0
 
 
 class DirectRoutes(Routes):
@@ -53,6 +58,7 @@ class DirectRoutes(Routes):
         await self._open(0, self._options(), self.settings.listen.lower())
         self.spawn(self._keep_fresh())
         self.spawn(self._locate())
+        self.spawn(self._repair_splits())
 
     def put(self, peer: NodeId, channel: Channel, frame: bytes) -> None:
         self._seals.put(peer, channel, frame)
@@ -167,6 +173,26 @@ class DirectRoutes(Routes):
             await asyncio.sleep(_GATHER_S)
             await self._reopen(self._options, self.settings.listen.lower())
             await asyncio.sleep(_REST_S + _REST_S_A_MEMBER * len(self.settings.members))
+
+    async def _repair_splits(self) -> None:
+        """Opens the session again if a peer has reconnected, but its tokens stay away.
+
+        Two nodes that dial each other have two connections. After an outage of about one lease, this node may have lost
+        both while the peer still trusts one. Zenoh then adds the next connection to the peer's old transport, so the
+        peer never declares its tokens and inboxes again (eclipse-zenoh/zenoh#2806). Only a new session ends that."""
+        linked_since: dict[NodeId, float] = {}
+        while True:
+            await asyncio.sleep(_SPLIT_POLL_S)
+            is_any_lost = not all(self._tokens.values())
+            links = await self._sessions[0].links() if is_any_lost and self._sessions else {}
+            now = time.monotonic()
+            split = [node for node, words in self._tokens.items() if not words and node in links and self.admits(node)]
+            linked_since = {node: linked_since.get(node, now) for node in split}
+            for node, since in linked_since.items():
+                if now > since + SPLIT_S and node not in self._redial_at:
+                    _LOG.warning("%s is connected but not announced, so the session is opened again", node.hex()[:8])
+                    self._redial_at[node] = now + REDIAL_S
+                    self.renew()
 
     async def _locate(self) -> None:
         """A peer that listens on all of its addresses is remembered under the one that its link has."""
