@@ -7,12 +7,14 @@ import asyncio
 
 import pytest
 from tests.world.computers import Computer
+from tests.world.weather import FAIR, Weather
 from tests.world.world import World, play
 
 from quorate.errors import ClockSkew, PolicyRefused
 from quorate.model.transaction import WithdrawOffer
 from quorate.model.units import DAY_MS, HOUR_MS
 from quorate.node.health import condition_of, confirm_clock
+from quorate.node.transactions import RESEND_MS
 from quorate.ports import KernelTime
 
 LEAP_MS = 2 * DAY_MS
@@ -102,6 +104,28 @@ def test_a_node_that_starts_under_a_held_ledger_is_never_ready(delay_ms: int) ->
         await start(world, "p00", "p01", "p02")
 
     play(story, providers=3, longest_s=3 * DAY_MS / 1000)
+
+
+def test_a_held_ledger_that_stalls_is_not_taken_for_ready() -> None:
+    """`quorate node start` succeeds at the first moment in which the node waits for nothing."""
+    stall_s = 4 * RESEND_MS / 1000
+
+    async def story(world: World) -> None:
+        ledger = world.computers["sequencer"]
+        await set_clock(ledger, LEAP_MS, restart=False)
+        world.wire.change(Weather(drop_per_mille=1000))
+        await asyncio.sleep(stall_s)
+        assert waits_for(world).startswith(HELD)
+
+        # The notice that ends the trouble is lost too. Any later answer of the ledger replaces it.
+        ledger.clock.ahead_ms = 0
+        await asyncio.sleep(2)
+        assert not ledger.role.clock_guard.trouble
+        world.wire.change(FAIR)
+        await world.customers[0].account()
+        assert waits_for(world) == ""
+
+    play(story, providers=1)
 
 
 def test_machines_that_wake_together_go_on() -> None:

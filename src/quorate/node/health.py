@@ -6,7 +6,7 @@ import time
 
 from quorate.crypto.checkpoints import faults_tolerated, tolerance
 from quorate.errors import LedgerHalted, PolicyRefused, QuorateError
-from quorate.jobs.ledger_refusals import is_about_clock, not_now
+from quorate.jobs.ledger_refusals import not_now
 from quorate.model.views import LedgerView, NodeView, ValidatorView
 from quorate.node.loop_turn import in_turn
 from quorate.node.node import Node
@@ -63,8 +63,8 @@ def metrics_of(node: Node) -> str:
 def _awaited(node: Node) -> str:
     if node.disk.lack:
         return f"room: {node.disk.lack}"
-    if is_about_clock(node.transactions.lack):
-        return f"the ledger: {node.transactions.lack}"
+    if trouble := node.transactions.clock_trouble:
+        return f"the ledger: {trouble}"
     reached = filter(None, map(node.members.get, node.peers() | {node.node_id}))
     if not any(one.role in ("sequencer", "validator") for one in reached):
         return "a connection to the ledger"
@@ -89,7 +89,7 @@ async def confirm_clock(node: Node) -> None:
 
 
 def ledger_of(node: Node) -> LedgerView:
-    halted = node.transactions.lack if is_about_clock(node.transactions.lack) else ""
+    halted = node.transactions.clock_trouble
     if not node.genesis.validators:
         return LedgerView(
             "sequencer", 0, (), 0, "One sequencer orders this ledger, and everybody trusts it.", halted, 0

@@ -514,6 +514,7 @@ class Node:
                 self.attempt(sender, partial(counter, received), turn)
             else:
                 self.dispatch(received, turn)
+        self.transactions.note_envelope(sender)
 
     def dispatch(self, message: Message, turn: Turn) -> None:
         for reader in self._readers.get(message.type_tag, ()):

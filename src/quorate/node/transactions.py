@@ -11,13 +11,13 @@ import msgspec
 from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.crypto.digests import body_digest
 from quorate.errors import QuorateError
-from quorate.jobs.ledger_refusals import not_now
+from quorate.jobs.ledger_refusals import is_about_clock, not_now
 from quorate.messaging.envelopes import EnvelopeCodec, Message, Outgoing
 from quorate.model.codec import Value, decode, encode
 from quorate.model.effects import Post
 from quorate.model.signed_statements import Proven, Signed, quoted
 from quorate.model.transaction import NOT_NOW, Answer, Cancel, Equivocation, Settle
-from quorate.model.units import Digest, Millis
+from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.evidence_store import EvidenceStore
 from quorate.node.loop_turn import Asker, PendingPost, Turn
 from quorate.node.outbox import Outbox
@@ -29,6 +29,9 @@ log = logging.getLogger("quorate.node")
 
 RESEND_MS = 1_500
 QUEUED_MS, RESEND_MS_MAX = 30, 15_000
+SILENT_LEDGER_MS = 15_000
+"""How long a notice about the ledger's clock is reported if the ledger says nothing more. By then, the transport has
+given up a peer that stands still."""
 
 
 class Pending(NamedTuple):
@@ -62,11 +65,28 @@ class Transactions:
         self._now = now
         self._again = again
         self._lack, self._lack_ms = "", Millis(0)
+        self._has_notice = False
+        """Whether the envelope that is being read has a `not_now` with a cause."""
+        self._had_notice = False
+        """The same for the last envelope of the ledger."""
 
     @property
     def lack(self) -> str:
         """Why the ledger takes no new work, or an empty text."""
         return self._lack if self._now() < self._lack_ms + 2 * self._patience_ms() else ""
+
+    @property
+    def clock_trouble(self) -> str:
+        """What is wrong with the ledger's clock, or an empty text. Unlike `lack`, it outlasts a stall of the ledger or
+        of this node: silence does not show that the clock has been set."""
+        is_last_word = self._had_notice and self._now() < self._lack_ms + SILENT_LEDGER_MS
+        return self._lack if (self.lack or is_last_word) and is_about_clock(self._lack) else ""
+
+    def note_envelope(self, sender: NodeId) -> None:
+        """Call this after reading an envelope. A ledger with a wrong clock repeats its notice whenever it speaks."""
+        if self._lack and self._chain.speaks(sender):
+            self._had_notice = self._has_notice
+            self._has_notice = False
 
     def require_room(self) -> None:
         """Raises DiskFull or ClockSkew while the ledger takes no new work."""
@@ -146,6 +166,7 @@ class Transactions:
         if answer.status == NOT_NOW:
             # Treat the transaction as unanswered, so that it is sent again.
             self._lack, self._lack_ms = answer.detail, self._now()
+            self._has_notice = bool(answer.detail)
             return
         if answer.account != self._envelope_codec.identity.node_id:
             return  # a validator can sign the same bytes itself, and have their refusal sent here
