@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from tests.support import guests
+from tests.support import guests, patched_process
 from tests.support.network import Network, children
 
 from quorate import Job, Quorate
@@ -16,9 +16,15 @@ NODES = 1
 JOBS = 1_000
 AT_ONCE = 100
 """The allocator keeps the memory of the longest queue, and a queue of all jobs is longer on a busy machine."""
+FEW_STAMPS = (
+    "quorate.messaging.batch_signatures:VERIFIED_MAX=128",
+    "quorate.messaging.batch_signatures:OWN_MAX=64",
+    "quorate.crypto.batch:REMEMBERED_STAMPS_MAX=64",
+)
+"""A provider keeps up to 10 MiB of stamps, one for each signed batch. How many batches the jobs make depends on the
+load of the machine, so caches of the usual size would fill sometimes before the measurement and sometimes during it."""
 PROVIDER_KIB_MAX = 6 * 1024
-"""Caches of decoded values and verified stamps fill up in the first thousands of jobs; ten bytes a job would not show,
-ten kilobytes a job do."""
+"""The other caches fill up in the first thousands of jobs; ten bytes a job would not show, ten kilobytes a job do."""
 WORKERS_KIB_MAX = 1024
 
 
@@ -56,12 +62,16 @@ def run(client: Quorate, count: int) -> None:
 
 @pytest.mark.slow
 def test_a_thousand_jobs_leave_no_growth(network: Network, client: Quorate) -> None:
+    network.kill("provider-1")
+    network.respawn("provider-1", (patched_process.ENTRY, *FEW_STAMPS))
+    network.await_standing()
     run(client, JOBS)
     slots = client.providers().providers[0].slots
     shared_before = set(Path("/dev/shm").iterdir())
     before = size(network, "provider-1")
     run(client, JOBS)
     after = size(network, "provider-1")
+    print(f"{before} grew to {after}")
     assert after.provider_kib - before.provider_kib < PROVIDER_KIB_MAX
     assert after.largest_worker_kib - before.largest_worker_kib < WORKERS_KIB_MAX
     assert after.open_files <= before.open_files + 2
