@@ -170,6 +170,11 @@ def test_a_list_has_one_form_and_stays_inside(paths: list[str]) -> None:
         listed_files("".join(f"{'0' * 64}  {path}\n" for path in paths).encode())
 
 
+def test_a_list_that_is_not_utf_8_is_refused() -> None:
+    with pytest.raises(BadText):
+        listed_files(b"0" * 64 + b"  \xff\n")
+
+
 def test_offers_and_receipts_name_the_list(run: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "prefix", os.getcwd())
     assert own_build() == hashlib.sha256(TEXT).digest()
