@@ -2,7 +2,7 @@
 
 python -m tests.mutations [ROW ...] [--draw COUNT]
 
-Without arguments, every mutation of tests/mutations/table.toml is tried, which takes about half an hour. Everything
+Without arguments, every mutation of tests/mutations/table.toml is tried, which takes about 15 minutes. Everything
 happens in a copy of the checkout. The exit code is 1 if a mutation was not noticed, or if the test that noticed it also
 fails without it.
 """
