@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import json
 import secrets
 import subprocess
 import sys
@@ -15,6 +16,7 @@ from msgspec.structs import replace
 from tests.support.commands import quorate
 from tests.support.guests import REVERSE, private
 from tests.support.network import until
+from tests.support.ports import free_ports
 from tests.support.repository import ROOT
 from tests.support.sites import COMMAND_S, answer, homes, unused_address
 
@@ -31,22 +33,35 @@ from quorate.node.wiring import build
 pytestmark = pytest.mark.slow
 
 HEAD = """
-import os, pathlib, sys, ray
-# Without this file in its home, Ray asks the metadata servers of clouds where it runs.
-os.environ["HOME"] = sys.argv[1]
-pathlib.Path(sys.argv[1], "ray_bootstrap_config.yaml").write_text("{}")
-found = ray.init("local", num_cpus=2, num_gpus=0, include_dashboard=False, object_store_memory=80 << 20,
-                 _memory=16 << 30, _temp_dir=sys.argv[1], log_to_driver=False,
-                 _node_ip_address="127.0.0.1", dashboard_host="127.0.0.1")
-pathlib.Path(sys.argv[1], "address").write_text(found.address_info["gcs_address"])
+import json, os, pathlib, sys
+folder, ports = pathlib.Path(sys.argv[1]), json.loads(sys.argv[2])
+# Without this file in its home, Ray asks the metadata servers of clouds where it runs. It also asks them about TPUs.
+os.environ["HOME"] = str(folder)
+(folder / "ray_bootstrap_config.yaml").write_text("{}")
+import ray
+from ray._private.node import Node
+from ray._private.parameter import RayParams
+# Ray waits for the port of its agent's HTTP server even if it is given. -1 says that there is no such server.
+session, node_id = folder / f"session_{os.getpid()}", ray.NodeID.from_random().hex()
+session.mkdir()
+(session / f"dashboard_agent_listen_port_{node_id}").write_text("-1")
+os.environ["RAY_OVERRIDE_NODE_ID_FOR_TESTING"] = node_id
+given = RayParams(num_cpus=2, num_gpus=0, resources={"TPU": 0}, memory=16 << 30, object_store_memory=80 << 20,
+                  include_dashboard=False, temp_dir=str(folder), session_name=session.name, min_worker_port=0,
+                  max_worker_port=0, node_ip_address="127.0.0.1", dashboard_host="127.0.0.1", **ports)
+(folder / "address").write_text(Node(given, head=True).gcs_address)
 sys.stdin.read()
 """
+AGENT_PORTS = ("metrics_agent_port", "metrics_export_port", "dashboard_agent_listen_port", "runtime_env_agent_port")
+"""If its agents choose these ports, Ray aborts unless they have started within 15 s (ray-project/ray#65983). The head
+does not use `ray.init`, because that cannot be given them."""
 SETTINGS = {
     "RAY_USAGE_STATS_ENABLED": "0",
     "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0",  # also on Linux, this keeps Ray on loopback
     "RAY_AUTH_MODE": "token",
     "RAY_AUTH_TOKEN": secrets.token_hex(32),
     # A busy machine must not look like a broken one.
+    "RAY_worker_niceness": "0",  # with Ray's 15, other tests starve an actor and its guest
     "RAY_memory_monitor_refresh_ms": "0",
     "RAY_health_check_failure_threshold": "100",
     "RAY_raylet_start_wait_time_s": "240",
@@ -65,7 +80,9 @@ def cluster() -> Iterator[str]:
         address = folder / "address"
         address.touch()
         for _ in range(3):  # some limits of Ray's own start cannot be raised
-            with subprocess.Popen([sys.executable, "-c", HEAD, folder], stdin=subprocess.PIPE) as head:
+            ports = dict(zip(AGENT_PORTS, free_ports(len(AGENT_PORTS)), strict=True))
+            command = [sys.executable, "-c", HEAD, folder, json.dumps(ports)]
+            with subprocess.Popen(command, stdin=subprocess.PIPE) as head:
                 until(lambda: address.read_text() or head.poll() is not None, 2 * COMMAND_S, 0.2)
                 if address.read_text():
                     yield address.read_text()
@@ -77,7 +94,9 @@ def test_guests_are_jailed_can_be_cancelled_and_fail_with_their_actor(cluster: s
     subprocess.run([sys.executable, "-m", "tests.support.ray_story", cluster], cwd=ROOT, check=True, timeout=600)
 
 
-def test_a_job_runs_there_and_everybody_is_told_what_that_weakens(cluster: str) -> None:
+def test_a_job_runs_there_and_everybody_is_told_what_that_weakens(
+    cluster: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     with pytest.raises(WorldError, match="nobody answers"):
         Extras(ray=unused_address()).check("provider")
     with homes() as sites:
@@ -85,8 +104,9 @@ def test_a_job_runs_there_and_everybody_is_told_what_that_weakens(cluster: str) 
         line = answer(a, "network", "create", "--listen", unused_address())["invitation"]
         answer(b, "node", "join", line, "--ray", cluster, "--no-start")
         save_config(replace(load_config(b / "node/config.json"), slots=1))
-        started = quorate(b, "node", "start", timeout_s=COMMAND_S)
-        assert started.returncode == 0 or "in time" in started.stderr, started.stderr
+        # A provider answers only when its actor runs, and a start that takes too long stops the provider again.
+        monkeypatch.setattr(control, "START_TIMEOUT_S", COMMAND_S)
+        control.start(b)
         until(lambda: (view := control.node_view(b)) and ON_RAY in view.capabilities, COMMAND_S, 0.2)
         until(lambda: (view := control.node_view(a)) and view.offers and view.peers >= 2, COMMAND_S, 0.2)
         assert RAY_WEAKENS in quorate(b, "node", "status", timeout_s=COMMAND_S).stdout
