@@ -57,12 +57,13 @@ def lan() -> Iterator[Lan]:
 
 
 class Buyer:
-    """Sends `quorate run` again and again. A run may fail only while its own node is `away`."""
+    """Sends `quorate run` again and again while it is `busy`. A run may fail only while its own node is `away`."""
 
     def __init__(self, host: Host) -> None:
         self.host, self.right, self.absences, self.cut_short = host, 0, 0, 0
         self.answer = subprocess.check_output([sys.executable, "sums.py"], cwd=host.home.parent, text=True)
         self._stop = threading.Event()
+        self._is_busy = False
 
     @contextlib.contextmanager
     def working(self) -> Iterator[None]:
@@ -76,6 +77,8 @@ class Buyer:
 
     def _run(self) -> None:
         while not self._stop.wait(0.5):
+            if not self._is_busy:
+                continue
             absences = self.absences
             done = self.host.tries("run", "sums.py", "--file", "sales.csv")
             if done.returncode == 0:
@@ -86,6 +89,13 @@ class Buyer:
                 self.cut_short += 1
 
     @contextlib.contextmanager
+    def busy(self) -> Iterator[None]:
+        """Runs overlap each change of the network. Between changes, they would only take processor time."""
+        self._is_busy = True
+        yield
+        self._is_busy = False
+
+    @contextlib.contextmanager
     def away(self) -> Iterator[None]:
         self.absences += 1
         yield
@@ -94,7 +104,8 @@ class Buyer:
     def goes_on(self) -> None:
         """Waits for the right answer of a run that has begun after this call."""
         wanted = self.right + 2
-        until(lambda: self.right >= wanted or (self._loop.done() and self._loop.result()), PATIENCE_S, 0.1)
+        with self.busy():
+            until(lambda: self.right >= wanted or (self._loop.done() and self._loop.result()), PATIENCE_S, 0.1)
 
 
 class Network:
@@ -118,14 +129,18 @@ class Network:
         assert int(self.founder.asks("service", "send", "book", "more")["body"]) == self.steps
 
     def install(self, host: Host, python: str) -> str:
-        """What its start prints."""
-        with self.buyer.away() if host is self.founder else contextlib.nullcontext():
+        """Restarts the host with another release, checks that everything still works, and returns what it printed."""
+        printed = self.restart(host, python)
+        self.serves()
+        return printed
+
+    def restart(self, host: Host, python: str) -> str:
+        with self.buyer.busy(), self.buyer.away() if host is self.founder else contextlib.nullcontext():
             host.python = python
             host.quorate("node", "stop")
             done = host.tries("node", "start")
             assert done.returncode == 0, done.stderr
             await_providers(self.founder, *(one.name for one in self.providers))
-        self.serves()
         return done.stdout + done.stderr
 
     def releases(self) -> dict[str, str | None]:
@@ -133,7 +148,8 @@ class Network:
 
     def upgrade(self) -> int:
         """Returns the height."""
-        done = self.founder.asks("network", "upgrade")
+        with self.buyer.busy():
+            done = self.founder.asks("network", "upgrade")
         assert (done["before"], done["protocol"]) == (9, 10)
         assert set(self.releases().values()) == {quorate.__version__}
         self.serves()
@@ -214,8 +230,11 @@ def test_four_validators(lan: Lan, older: str) -> None:
     until(lambda: founder.asks("ledger", "status")["faults_tolerated"] == 1, PATIENCE_S, 1)
     network = Network(founder, providers)
     with network.buyer.working():
-        for host in (b, founder, *providers, c):
+        for host in (b, founder):
             network.install(host, sys.executable)
+        for host in providers:  # the test above checks every mixture of old and new providers
+            network.restart(host, sys.executable)
+        network.install(c, sys.executable)
         is_refused(founder.tries("network", "upgrade"), "OtherVersion", "d runs 0.2.0")
         network.install(d, sys.executable)
         height = network.upgrade()
