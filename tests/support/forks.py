@@ -1,4 +1,4 @@
-"""Starts the processes of test networks as forks of one process that has imported their code already (ADR 0083).
+"""Starts the processes of test networks as forks of one process that has imported their code already.
 
 Importing is most of what the start of a node costs. A fork has the arguments, folder, environment, log and session that
 `processes.spawn` gives. But all forks share one salt of Python's hashes, their self-test writes to less memory and
