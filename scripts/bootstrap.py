@@ -42,8 +42,6 @@ RARELY_IMPORTED = (
 """Large packages of which only a small part is imported, and never by a worker. Python compiles that part on demand."""
 APT_ADVICE = "on Debian or Ubuntu: apt-get install python3-venv"
 PIP_SETTINGS_IN_THE_WAY = {"PIP_USER", "PIP_TARGET", "PIP_PREFIX", "PIP_ROOT", "PIP_REQUIRE_VIRTUALENV"}
-NO_NETWORK = ("there is no network", "connect this machine, or name a mirror in PIP_INDEX_URL")
-NO_INDEX = ("the package index cannot be reached", "check the network and `pip config list`")
 CAUSES = {  # a pattern for what pip says, with the cause and the fix; the first match wins
     "No space left on device": ("the disk is full", "make room"),
     "IncompleteRead|incomplete-download|Connection broken": ("a download was cut off", "check the network"),
@@ -51,9 +49,15 @@ CAUSES = {  # a pattern for what pip says, with the cause and the fix; the first
         "a downloaded file does not match its hash in the lock file, so it is cut off or altered",
         "check the network and the mirror, remove the cached copy with `pip cache purge`",
     ),
-    "Temporary failure in name resolution|Name or service not known|Network is unreachable": NO_NETWORK,
+    "Temporary failure in name resolution|Name or service not known|Network is unreachable": (
+        "there is no network",
+        "connect this machine, or name a mirror in PIP_INDEX_URL",
+    ),
     "ProxyError": ("the proxy does not let pip through", "check the variable https_proxy"),
-    "NewConnectionError|ConnectTimeoutError": NO_INDEX,
+    "NewConnectionError|ConnectTimeoutError": (
+        "the package index cannot be reached",
+        "check the network and `pip config list`",
+    ),
     "ReadTimeoutError": ("the package index is too slow", "raise PIP_DEFAULT_TIMEOUT"),
     "SSLError": ("the certificate of the package index is not trusted", "name its authority in PIP_CERT"),
     r"Errno (13|30)\b": ("a file cannot be written", "use a writable copy of this folder and a writable TMPDIR"),

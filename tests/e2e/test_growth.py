@@ -71,7 +71,6 @@ def test_a_thousand_jobs_leave_no_growth(network: Network, client: Quorate) -> N
     before = size(network, "provider-1")
     run(client, JOBS)
     after = size(network, "provider-1")
-    print(f"{before} grew to {after}")
     assert after.provider_kib - before.provider_kib < PROVIDER_KIB_MAX
     assert after.largest_worker_kib - before.largest_worker_kib < WORKERS_KIB_MAX
     assert after.open_files <= before.open_files + 2

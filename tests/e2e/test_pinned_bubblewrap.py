@@ -9,19 +9,23 @@ from pathlib import Path
 
 import pytest
 from tests.support.loopback_index import loopback_index
+from tests.support.meshes import until
 from tests.support.native import STORE, native_task, native_visible
 
 from quorate.errors import WorldError
-from quorate.execute.native.engine import NativeScripts
+from quorate.execute.cpu_share import WHOLE_CORE
+from quorate.execute.native.engine import NativeScripts, OfferedScripts
 from quorate.execute.native.install import add_native, install_root
 from quorate.execute.native.selftest import self_test
 from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.file_store import PackageFiles
-from quorate.execute.sandbox.bubblewrap_program import PINNED_PACKAGES, PINNED_PROGRAM
+from quorate.execute.sandbox.bubblewrap_program import PINNED_ENTRY, PINNED_PACKAGES, PINNED_PROGRAM
 from quorate.execute.sandbox.supervisors import JailSupervisors
+from quorate.node.package_transfer import lend_runtime_package
 
 pytestmark = pytest.mark.slow
 
+MISSING = "bubblewrap is not installed; fix: quorate runtime add native"
 RAISES_CAPABILITIES = """
 import ctypes, os, struct
 libc = ctypes.CDLL(None)
@@ -71,7 +75,7 @@ async def fault_of(store):
 
 
 async def test_it_is_downloaded_once_and_passes_the_self_test(store, index):
-    assert "bubblewrap is not installed; fix: quorate runtime add native" in await fault_of(store)
+    assert MISSING in await fault_of(store)
     notes = []
     await install_root(store, notes.append)
     await install_root(store, notes.append)
@@ -98,9 +102,36 @@ async def test_a_half_finished_download_and_a_damaged_copy_are_repaired(store, i
     index.halved.clear()
     await install_root(store, print)
     (store.folder / PINNED_PROGRAM).write_bytes(b"\x7fELF")
-    assert await fault_of(store)
+    assert "repairs a damaged copy" in await fault_of(store)
     await add_native(store, print, None)
     assert store.is_turned_on()
+    (store.folder / PINNED_PROGRAM).unlink()
+    assert not store.is_installed()
+    await install_root(store, print)
+    assert store.is_installed()
+
+
+async def test_without_an_index_a_peer_lends_it(store, index):
+    async def peer(sha256, size_bytes, target):
+        content = await lend_runtime_package(STORE.files, bytes(32), sha256, 0, size_bytes)
+        return bool(content and target.write_bytes(content))
+
+    index.files.clear()
+    await install_root(store, print, peer)
+    assert store.is_installed()
+
+
+async def test_a_running_provider_offers_scripts_only_while_it_has_bubblewrap(store):
+    provider = OfferedScripts(store, 1, WHOLE_CORE, is_local=True)
+    await provider.start()
+    try:
+        assert (provider.capabilities, provider.lack) == ((), MISSING)
+        await install_root(store, print)
+        await until(lambda: provider.capabilities, 120)
+        store.cache.discard(PINNED_ENTRY)
+        await until(lambda: not provider.capabilities, 120)
+    finally:
+        await provider.close()
 
 
 @pytest.mark.parametrize("capability", ["CAP_SYS_ADMIN", "CAP_BPF"])

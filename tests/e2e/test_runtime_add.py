@@ -14,8 +14,9 @@ from tests.support.runtimes import SHELF, copy_runtime, needs_runtime
 from quorate.crypto.digests import blob_digest
 from quorate.errors import DiskFull, InvalidField, UnreadableFile, UnsupportedMachine, WorldError
 from quorate.execute.packages.file_store import PackageFiles
+from quorate.execute.packages.original_file import OriginalFile
 from quorate.execute.runtimes.install import SELF_TEST_OUTPUT, Installer
-from quorate.execute.runtimes.published import OriginalModule, PinnedWheel, PublishedRuntime, runtime_named
+from quorate.execute.runtimes.published import PinnedWheel, PublishedRuntime, runtime_named
 from quorate.execute.runtimes.store import RuntimeStore
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 
@@ -101,18 +102,24 @@ async def test_the_makers_own_module_needs_no_wheel_now_or_for_a_repair(shelf: R
     known, original = tiny(wheel), wheel.with_name("tiny.wasm")
     module = zipfile.ZipFile(wheel).read(original.name)
     wheel.unlink()
-    pin = OriginalModule(original.name, "its makers", hashlib.sha256(module).digest(), len(module))
+    pin = OriginalFile(original.name, "its makers", hashlib.sha256(module).digest(), len(module))
     known = known._replace(original=pin)
     original.write_bytes(module[:-1] + b"?")
     with pytest.raises(InvalidField, match=r"is altered.*get tiny\.wasm from its makers"):
         await add(shelf, known, original)
     original.write_bytes(module)
-    assert await add(shelf, known, original) == ["compiling"]
+    assert await add(shelf, known, original.rename(original.with_name("renamed"))) == ["compiling"]
     shutil.rmtree(shelf.folder / known.name)
     assert await add(shelf, known) == ["compiling"]
     assert shelf.has(known)
     await Installer(shelf, known, print).remove()
     assert not list(shelf.packages_folder.iterdir())
+
+    async def peer(sha256: bytes, size_bytes: int, target: Path) -> bool:
+        return sha256 == pin.sha256 and bool(target.write_bytes(module))
+
+    await Installer(shelf, known, print).add(None, PLENTY, peer)
+    assert shelf.has(known)
 
 
 def test_the_wheel_of_python_small_holds_the_makers_file() -> None:

@@ -103,8 +103,8 @@ class NetworkLanes:
 
         if not is_local(str(self._submitter.home)):
             return ""
-        had_root = NativeStore().has_root()
-        if (lack := await prepare_machine(note)) or had_root:
+        was_installed = NativeStore().is_installed()
+        if (lack := await prepare_machine(note)) or was_installed:
             return lack
         until = time.monotonic() + OFFERED_WITHIN_S
         while time.monotonic() < until:

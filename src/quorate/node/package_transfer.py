@@ -14,9 +14,10 @@ from functools import cache
 from typing import IO, Any
 
 from quorate.errors import UnknownBlob
-from quorate.execute.native.rootfs import root_packages, tool_wheels
-from quorate.execute.packages.file_store import PackageFiles, PinnedPackage
+from quorate.execute.native.rootfs import required_packages
+from quorate.execute.packages.file_store import PackageFiles, PinnedFile
 from quorate.execute.runtimes.published import published
+from quorate.execute.sandbox.bubblewrap_program import PINNED_PACKAGES
 from quorate.model.units import Digest, NodeId
 from quorate.node.blob_fetcher import Fetcher
 from quorate.node.node import Node
@@ -89,9 +90,10 @@ async def runtime_package_from_peers(node: Node, sha256: bytes) -> bytes:
 
 @cache
 def _runtime_sizes() -> dict[bytes, int]:
-    native: list[PinnedPackage] = [*root_packages(), *tool_wheels()]
+    files: list[PinnedFile] = [*required_packages(), *PINNED_PACKAGES]
+    files += [known.original for known in published() if known.original]
     sizes = {bytes.fromhex(known.wheel.sha256): known.wheel.size_bytes for known in published()}
-    return sizes | {package.sha256: package.size_bytes for package in native}
+    return sizes | {file.sha256: file.size_bytes for file in files}
 
 
 class _ArrivingFile:

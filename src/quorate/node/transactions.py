@@ -65,9 +65,9 @@ class Transactions:
         self._now = now
         self._again = again
         self._lack, self._lack_ms = "", Millis(0)
-        self._has_notice = False
+        self._notice_in_this_envelope = False
         """Whether the envelope that is being read has a `not_now` with a cause."""
-        self._had_notice = False
+        self._notice_in_last_envelope = False
         """The same for the last envelope of the ledger."""
 
     @property
@@ -79,14 +79,15 @@ class Transactions:
     def clock_trouble(self) -> str:
         """What is wrong with the ledger's clock, or an empty text. Unlike `lack`, it outlasts a stall of the ledger or
         of this node: silence does not show that the clock has been set."""
-        is_last_word = self._had_notice and self._now() < self._lack_ms + SILENT_LEDGER_MS
+        is_last_word = self._notice_in_last_envelope and self._now() < self._lack_ms + SILENT_LEDGER_MS
         return self._lack if (self.lack or is_last_word) and is_about_clock(self._lack) else ""
 
     def note_envelope(self, sender: NodeId) -> None:
-        """Call this after reading an envelope. A ledger with a wrong clock repeats its notice whenever it speaks."""
+        """Records whether the envelope that was just read had a notice. A ledger with a wrong clock repeats its notice
+        whenever it speaks, so an envelope without one shows that the clock has been set."""
         if self._lack and self._chain.speaks(sender):
-            self._had_notice = self._has_notice
-            self._has_notice = False
+            self._notice_in_last_envelope = self._notice_in_this_envelope
+            self._notice_in_this_envelope = False
 
     def require_room(self) -> None:
         """Raises DiskFull or ClockSkew while the ledger takes no new work."""
@@ -166,7 +167,7 @@ class Transactions:
         if answer.status == NOT_NOW:
             # Treat the transaction as unanswered, so that it is sent again.
             self._lack, self._lack_ms = answer.detail, self._now()
-            self._has_notice = bool(answer.detail)
+            self._notice_in_this_envelope = bool(answer.detail)
             return
         if answer.account != self._envelope_codec.identity.node_id:
             return  # a validator can sign the same bytes itself, and have their refusal sent here

@@ -149,7 +149,7 @@ async def _try_native(narrator: Narrator) -> str:
 
     store = NativeStore()
     try:
-        if not store.has_root():
+        if not store.is_installed():
             narrator.step("Python for the providers")
             await install_root(store, narrator.line)
             narrator.line(f"it stays in {store.folder}")

@@ -16,6 +16,7 @@ from quorate.execute.native.data_sets import OpenedData
 from quorate.execute.native.program import entry, lock_of
 from quorate.execute.native.selftest import self_test
 from quorate.execute.native.store import NativeStore
+from quorate.execute.sandbox.bubblewrap_program import fault_of_system_bubblewrap
 from quorate.execute.sandbox.command import JailMount
 from quorate.execute.sandbox.engine import SandboxEngine
 from quorate.model.program import NATIVE
@@ -101,6 +102,9 @@ class OfferedScripts(NativeScripts):
         if not (self.store.has_root() and (self._is_local or self.store.is_turned_on())):
             self.capabilities = ()
             self.lack = "the native lane is not turned on; fix: quorate runtime add native"
+        elif not self.store.has_bubblewrap():
+            self.capabilities = ()
+            self.lack = f"{fault_of_system_bubblewrap()}; fix: quorate runtime add native"
         elif not self.capabilities:
             lack = host_requirements.lack() or await self_test(self.store, self.supervisors)
             self.supervisors.close()

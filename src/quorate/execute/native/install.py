@@ -11,9 +11,9 @@ import zipfile
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from quorate.errors import UnreadableFile, UnsupportedMachine, cause_and_fix
+from quorate.errors import UnreadableFile, UnsupportedMachine, WorldError, cause_and_fix
 from quorate.execute.native import conda_unpack, host_requirements
-from quorate.execute.native.rootfs import PYTHON_VERSION, root_packages, tool_wheels
+from quorate.execute.native.rootfs import PYTHON_VERSION, required_packages, root_packages, tool_wheels
 from quorate.execute.native.store import NativeStore
 from quorate.execute.native.wheel_trees import PLAIN, TOOLS, TREE, link_trees, normalise, prepare
 from quorate.execute.packages.cache import CacheRecord, for_each, in_thread
@@ -33,16 +33,14 @@ async def install_root(store: NativeStore, note: Callable[[str], None], elsewher
     turn the lane on. Raises a WorldError."""
     _require_machine()
     with contextlib.ExitStack() as held, store.cache.typed_faults():
-        if (fault := fault_of_system_bubblewrap()) and not (store.folder / PINNED_ENTRY).exists():
-            note(f"{fault}, so Quorate takes the build of conda-forge")
+        if not store.has_bubblewrap():
+            note(f"{fault_of_system_bubblewrap()}, so Quorate takes the build of conda-forge")
             await _download(store, PINNED_PACKAGES, held, elsewhere)
+            if (store.folder / PINNED_ENTRY).exists() and not store.has_bubblewrap():  # it has lost its program
+                store.cache.discard(PINNED_ENTRY)
             await store.cache.make(PINNED_ENTRY, held, functools.partial(_fill_bubblewrap, store))
         if not store.has_root():
-            if size_bytes := sum(one.size_bytes for one in _packages() if not store.files.path(one.sha256).exists()):
-                note(
-                    f"downloading Python {PYTHON_VERSION} and its system libraries ({max(1, size_bytes / 1e6):.0f} MB)"
-                )
-            await _download(store, _packages(), held, elsewhere)
+            await _download_root(store, note, held, elsewhere)
             note("unpacking it, once")
             await store.cache.make(store.root.name, held, functools.partial(_fill, store))
 
@@ -95,22 +93,34 @@ def tree_digest(*folders: Path) -> str:
     return digest.hexdigest()
 
 
-def _packages() -> list[PinnedPackage]:
-    return [*tool_wheels(), *root_packages()]
-
-
 async def _copy_packages(store: NativeStore, source: Path) -> None:
     """The folder has the files under their own names, or is the store of another machine."""
     files = PackageFiles(store.folder, is_permanent=True)
-    for package in [*_packages(), *(PINNED_PACKAGES if fault_of_system_bubblewrap() else ())]:
+    for package in [*required_packages(), *PINNED_PACKAGES]:
         places = (PackageFiles(source).path(package.sha256), source / package.file_name)
         found = next(filter(os.path.exists, places), None)
-        if found is None:
+        if found is not None:
+            await files.add(package, found)
+        elif package not in PINNED_PACKAGES:
             fix = "name a copy of the folder runtimes/native of a machine that has the runtime"
-            if package in PINNED_PACKAGES:
-                fix = "install bubblewrap 0.8 or newer, or add that package of conda-forge to the folder"
             raise UnreadableFile(f"{source} lacks {package.file_name}", field="from", fix=fix)
-        await files.add(package, found)
+        elif not store.has_bubblewrap():
+            names = " and ".join(one.file_name for one in PINNED_PACKAGES)
+            fix = f"install bubblewrap 0.8 or newer, or add {names} from the folder linux-64 of conda-forge"
+            raise UnreadableFile(f"{source} lacks {package.file_name}", field="from", fix=fix)
+
+
+async def _download_root(
+    store: NativeStore, note: Callable[[str], None], held: contextlib.ExitStack, elsewhere: PackageSource | None
+) -> None:
+    size_bytes = sum(one.size_bytes for one in required_packages() if not store.files.path(one.sha256).exists())
+    if size_bytes:
+        note(f"downloading Python {PYTHON_VERSION} and its system libraries ({max(1, size_bytes / 1e6):.0f} MB)")
+    await _download(store, required_packages(), held, elsewhere)
+    if size_bytes:
+        # This machine may not need them, but one that installs from this store or from this peer may.
+        with contextlib.suppress(WorldError):
+            await _download(store, PINNED_PACKAGES, held, elsewhere)
 
 
 async def _download(

@@ -23,6 +23,11 @@ def root_digest() -> bytes:
     return hashlib.sha256(b"%d\n" % RECIPE + PINS.read_bytes() + REWRITER.read_bytes()).digest()
 
 
+def required_packages() -> list[Wheel | CondaPackage]:
+    """All files from which the root is made."""
+    return [*tool_wheels(), *root_packages()]
+
+
 def root_packages() -> list[CondaPackage]:
     return [CondaPackage(path.parent.name, path.name, sha256, size) for path, sha256, size in _pinned("packages")]
 

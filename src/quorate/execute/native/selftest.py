@@ -55,7 +55,8 @@ async def self_test(store: NativeStore, supervisors: JailSupervisors) -> str:
 async def self_test_once(store: NativeStore) -> str:
     """For a client: a pass holds until the machine restarts, or its bubblewrap changes."""
     note = pass_note("native")
-    tested = circumstances((), [store.folder / find_bubblewrap(store.folder)], store.root, entry())
+    bubblewrap = store.folder / find_bubblewrap(store.folder)  # the system's path is absolute, and stays as it is
+    tested = circumstances((), [bubblewrap], store.root, entry())
     if has_passed(note, tested):
         return ""
     with JailSupervisors() as supervisors:

@@ -1,9 +1,10 @@
 """The files of the native runtime, which all providers of a user share. Each is an entry of one cache:
 
-    root-DIGEST    the interpreter and the system libraries
-    file-SHA256    a package as it was downloaded
-    wheel-DIGEST   a wheel, unpacked and prepared
-    env-DIGEST     the /usr of a job: hard links into the root and its wheels
+    root-DIGEST      the interpreter and the system libraries
+    file-SHA256      a package as it was downloaded
+    wheel-DIGEST     a wheel, unpacked and prepared
+    env-DIGEST       the /usr of a job: hard links into the root and its wheels
+    bubblewrap-HASH  the program that builds the jails, if the system has none that fits
 
 Each DIGEST covers the root's, so two versions of Quorate can share the folder.
 """
@@ -26,6 +27,7 @@ from quorate.execute.native.wheel_trees import TREE, link_trees, prepare
 from quorate.execute.packages.cache import CacheRecord, FolderCache, for_each, in_thread
 from quorate.execute.packages.file_store import PackageFiles, PackageSource
 from quorate.execute.runtimes.store import RuntimeStore
+from quorate.execute.sandbox.bubblewrap_program import PINNED_PROGRAM, fault_of_system_bubblewrap
 from quorate.execute.sandbox.command import JailMount
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.units import MIB
@@ -53,6 +55,13 @@ class NativeStore:
 
     def has_root(self) -> bool:
         return os.path.isdir(self.root / TREE)
+
+    def has_bubblewrap(self) -> bool:
+        return os.path.exists(self.folder / PINNED_PROGRAM) or not fault_of_system_bubblewrap()
+
+    def is_installed(self) -> bool:
+        """Whether all that a script needs is there."""
+        return self.has_root() and self.has_bubblewrap()
 
     def is_turned_on(self) -> bool:
         return os.path.exists(self.switch)

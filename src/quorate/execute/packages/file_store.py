@@ -9,25 +9,16 @@ import shutil
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import NamedTuple
 
 from quorate.errors import InvalidField, UnreadableFile, WorldError
 from quorate.execute.packages import conda, pip
 from quorate.execute.packages.cache import CacheRecord, FolderCache, in_thread
 from quorate.execute.packages.conda import CondaPackage
+from quorate.execute.packages.original_file import OriginalFile
 from quorate.model.wheel_lock import Wheel
 
-
-class LocalFile(NamedTuple):
-    """A file that no index has, so the user brings it. `origin` says where it is published."""
-
-    file_name: str
-    sha256: bytes
-    size_bytes: int
-    origin: str
-
-
 PinnedPackage = Wheel | CondaPackage
+PinnedFile = PinnedPackage | OriginalFile
 PackageSource = Callable[[bytes, int, Path], Awaitable[bool]]
 """Writes the file with this SHA-256 and size to the path. Returns False if it has none. It need not be trusted."""
 CONTENT, PUBLIC = "package", "public"
@@ -59,7 +50,7 @@ class PackageFiles:
         """Whether the file came from an index, or belongs to a runtime."""
         return self.path(sha256).with_name(PUBLIC).exists()
 
-    async def add(self, package: PinnedPackage | LocalFile, source: Path) -> None:
+    async def add(self, package: PinnedFile, source: Path) -> None:
         """Keeps a copy of a local file. Raises a UserError if it is not that package."""
         await in_thread(lambda: check_file(package, source))
         with contextlib.ExitStack() as held:
@@ -69,10 +60,11 @@ class PackageFiles:
                     await in_thread(lambda: shutil.copyfile(source, draft / CONTENT))
                     await self._keep(package, draft / CONTENT, held, is_public=False)
 
-    async def read(self, file: LocalFile) -> bytes | None:
-        """The content of a file that was added, or None if it is absent or damaged."""
+    async def read(self, file: OriginalFile, elsewhere: PackageSource | None = None) -> bytes | None:
+        """Returns the content from the cache or from `elsewhere`, or None if neither has it intact."""
         with contextlib.ExitStack() as held:
-            return self.path(file.sha256).read_bytes() if await self._hold_intact(file, held) else None
+            is_there = await self._hold_intact(file, held) or await self._borrow(file, held, elsewhere)
+            return self.path(file.sha256).read_bytes() if is_there else None
 
     async def fetch(self, package: PinnedPackage, elsewhere: PackageSource | None = None) -> Path:
         """Asks the cache, this machine's index, and then `elsewhere`. Raises a QuorateError that names the file."""
@@ -110,9 +102,7 @@ class PackageFiles:
             kept = [await self._keep(one, draft / one.file_name, held, is_public=True) for one in missing]
             return "" if all(kept) else "the download is cut off or altered, or has another name"
 
-    async def _borrow(
-        self, package: PinnedPackage, held: contextlib.ExitStack, elsewhere: PackageSource | None
-    ) -> bool:
+    async def _borrow(self, package: PinnedFile, held: contextlib.ExitStack, elsewhere: PackageSource | None) -> bool:
         if elsewhere is None:
             return False
         # Nobody waits for this draft: a requester may stall, or may be a node that shares this cache.
@@ -121,7 +111,7 @@ class PackageFiles:
             has_come = await elsewhere(package.sha256, package.size_bytes, draft / CONTENT)
             return has_come and await self._keep(package, draft / CONTENT, held, is_public=False)
 
-    async def _hold_intact(self, package: PinnedPackage | LocalFile, held: contextlib.ExitStack) -> bool:
+    async def _hold_intact(self, package: PinnedFile, held: contextlib.ExitStack) -> bool:
         with self._cache.typed_faults():
             if not self._cache.hold(entry_name(package.sha256), held):
                 return False
@@ -130,9 +120,7 @@ class PackageFiles:
             self._cache.discard(entry_name(package.sha256))
             return False
 
-    async def _keep(
-        self, package: PinnedPackage | LocalFile, source: Path, held: contextlib.ExitStack, is_public: bool
-    ) -> bool:
+    async def _keep(self, package: PinnedFile, source: Path, held: contextlib.ExitStack, is_public: bool) -> bool:
         async def fill(draft: Path) -> CacheRecord:
             source.rename(draft / CONTENT).chmod(0o644)
             if is_public or self._is_permanent:
@@ -144,7 +132,7 @@ class PackageFiles:
             await self._cache.make(entry_name(package.sha256), held, fill)
         return is_right
 
-    async def _reserve(self, draft: Path, size_bytes: int, package: PinnedPackage | LocalFile) -> None:
+    async def _reserve(self, draft: Path, size_bytes: int, package: PinnedFile) -> None:
         await self._cache.reserve(draft, CacheRecord(size_bytes, is_permanent=self._is_permanent), package.file_name)
 
     def _not_fetched(self, package: PinnedPackage, why: str) -> WorldError:
@@ -158,10 +146,10 @@ class PackageFiles:
         return WorldError(message, field="runtime" if self._is_permanent else "", fix=fix)
 
 
-def check_file(package: PinnedPackage | LocalFile, path: Path) -> None:
+def check_file(package: PinnedFile, path: Path) -> None:
     """Raises UnreadableFile, or InvalidField unless the file is exactly that package."""
     fix = f"get it with: {_by_hand(package)}" if isinstance(package, Wheel) else "copy it again"
-    if isinstance(package, LocalFile):
+    if isinstance(package, OriginalFile):
         fix = f"get {package.file_name} from {package.origin}"
     try:
         with path.open("rb") as file:

@@ -20,7 +20,7 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import DiskFull, UnsupportedMachine, WorldError
 from quorate.execute.engine import COMMAND, OUTPUT_BYTES_MAX, Limits, Task
 from quorate.execute.packages.cache import FolderCache
-from quorate.execute.packages.file_store import LocalFile, PackageFiles, PackageSource, entry_name
+from quorate.execute.packages.file_store import PackageFiles, PackageSource, PinnedFile, entry_name
 from quorate.execute.pool.compiler import CompileFailed, compile_module
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
@@ -69,15 +69,13 @@ class Installer:
         self._parts = parts_of(known.runtime)
         self._files = PackageFiles(runtimes.packages_folder, is_permanent=True)
         self._wheel = Wheel(known.wheel.file_name, bytes.fromhex(known.wheel.sha256), known.wheel.size_bytes)
-        self._original = LocalFile(**known.original._asdict()) if known.original else None
 
     async def add(self, source: Path | None, free_memory_bytes: int, elsewhere: PackageSource | None = None) -> None:
         """Makes what is missing or damaged, and runs the self-test. `source` is the runtime's wheel, or the module as
         its makers publish it. Without either, the wheel is downloaded. The file is kept, and none of its Python code
         runs. Raises a UserError for a wrong file, and a WorldError."""
         if source is not None:
-            is_module = source.suffix == ".wasm"
-            await self._files.add(self._original if self._original and is_module else self._wheel, source)
+            await self._files.add(self._pin_for(source), source)
         async with self._alone():
             store = self._store()
             missing = {name for name, part in self._parts.items() if opened(store, {name: part}) is None}
@@ -86,7 +84,7 @@ class Installer:
             if CODE in missing:
                 self._require_room(free_memory_bytes)
             if missing - {IMAGE}:
-                module = await self._read_original() or await self._unpack_wheel(store, elsewhere)
+                module = await self._obtain_module(store, elsewhere)
                 if CODE in missing:
                     await self._compile(module, store)
             if IMAGE in missing:
@@ -153,17 +151,32 @@ class Installer:
                 fix="make room, or name another folder in QUORATE_RUNTIMES",
             )
 
-    async def _read_original(self) -> bytes | None:
-        """Returns the makers' module, if the user has brought it. Such a runtime has no further parts."""
-        module = await self._files.read(self._original) if self._original else None
-        assert module is None or blob_digest(module) == self._parts[CODE].digest, "published.toml pins another module"
-        return module
+    def _pin_for(self, source: Path) -> PinnedFile:
+        """Returns the file that `source` is meant to be. Its hash is checked later."""
+        original = self._known.original
+        if original is None:
+            return self._wheel
+        has_its_size = source.is_file() and source.stat().st_size == original.size_bytes
+        return original if has_its_size or source.suffix == ".wasm" else self._wheel
 
-    async def _unpack_wheel(self, store: ArtefactStore, elsewhere: PackageSource | None) -> bytes:
-        """Stores the licences and the library of the wheel, and returns its module."""
-        archive = await self._archive(elsewhere)
+    async def _obtain_module(self, store: ArtefactStore, elsewhere: PackageSource | None) -> bytes:
+        """Returns the WebAssembly module. If it comes from the wheel, the wheel's other parts are stored too."""
+        if module := await self._read_original(None):
+            return module
+        try:
+            archive = await self._archive(elsewhere)
+        except WorldError:
+            if module := await self._read_original(elsewhere):
+                return module
+            raise
         self._unpack(archive, store)
         return self._member(archive, self._known.wheel.module, CODE)
+
+    async def _read_original(self, elsewhere: PackageSource | None) -> bytes | None:
+        original = self._known.original
+        module = await self._files.read(original, elsewhere) if original else None
+        assert module is None or blob_digest(module) == self._parts[CODE].digest, "published.toml pins another module"
+        return module
 
     async def _archive(self, elsewhere: PackageSource | None) -> zipfile.ZipFile:
         pin = self._known.wheel

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField
+from quorate.execute.packages.original_file import OriginalFile
 from quorate.model.codec import encode
 from quorate.model.program import GIVEN, RUNTIME, Program
 from quorate.model.runtime import Runtime
@@ -37,19 +38,11 @@ class PinnedWheel(NamedTuple):
         return f"{self.package.replace('-', '_')}-{self.version}-py3-none-any.whl"
 
 
-class OriginalModule(NamedTuple):
-    """The WebAssembly module of a runtime as its makers publish it. No package index has this file."""
-
-    file_name: str
-    origin: str
-    sha256: bytes
-    size_bytes: int
-
-
 class PublishedRuntime(NamedTuple):
     """A job names `program`, whose bytes are `description`. A script can import the top-level `modules`. `packages` has
     the version of each package by its normalised name. `earlier` has what earlier releases called by this name, the
-    newest first. `for_chunks` is the same runtime as another program, which also `runs_chunks` of calls."""
+    newest first. `for_chunks` is the same runtime as another program, which also `runs_chunks` of calls.
+    `original` is the makers' own module, if the wheel only mirrors it."""
 
     runtime: Runtime
     description: bytes
@@ -63,7 +56,7 @@ class PublishedRuntime(NamedTuple):
     earlier: tuple[PublishedRuntime, ...] = ()
     for_chunks: PublishedRuntime | None = None
     runs_chunks: bool = False
-    original: OriginalModule | None = None
+    original: OriginalFile | None = None
 
     @property
     def file_hashes(self) -> tuple[bytes, ...]:
@@ -166,5 +159,5 @@ def _read(name: str, row: dict[str, Any], runs_chunks: bool = False) -> Publishe
     )
 
 
-def _read_original(row: dict[str, Any]) -> OriginalModule:
-    return OriginalModule(**row | {"sha256": bytes.fromhex(row["sha256"])})
+def _read_original(row: dict[str, Any]) -> OriginalFile:
+    return OriginalFile(**row | {"sha256": bytes.fromhex(row["sha256"])})

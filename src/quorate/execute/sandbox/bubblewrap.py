@@ -39,8 +39,8 @@ NOT_STARTED = b"bwrap: execvp "
 
 
 def start(program: str, command: JailCommand, status: int, stdin: int | None = None) -> subprocess.Popen[bytes]:
-    """Bubblewrap writes `exit-code` to the descriptor `status`, if the command has run. The descriptor `stdin`
-    replaces the input of the command."""
+    """Starts bubblewrap, whose path `program` is absolute or relative to the base folder. It writes `exit-code` to the
+    descriptor `status`, if the command has run. The descriptor `stdin` replaces the input of the command."""
     calls = _in_memory(jail_filter(jail.machine_name()))
     launcher = LAUNCHER if jail.machine_name() == "x86_64" else {}
     files = {path: _in_memory(content) for path, content in (command.system_files | launcher).items()}

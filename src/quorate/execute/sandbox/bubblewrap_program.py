@@ -49,7 +49,9 @@ def find_bubblewrap(store: Path | None) -> str:
     if not fault:
         return os.path.abspath(shutil.which("bwrap") or "bwrap")
     if store is None:
-        raise UnsupportedMachine(fault, fix="apt install bubblewrap")
+        raise UnsupportedMachine(
+            fault, fix="install version 0.8 or newer without setuid, as with apt install bubblewrap"
+        )
     if os.path.exists(store / PINNED_PROGRAM):
         return PINNED_PROGRAM
     raise UnsupportedMachine(fault, field="runtime", fix="quorate runtime add native, which downloads one")

@@ -19,6 +19,7 @@ from quorate.execute.cpu_share import CpuAccount
 from quorate.execute.engine import Execution, Glimpse, Limits, Tail
 from quorate.execute.frames import READ_BYTES
 from quorate.execute.sandbox import bubblewrap, scratch
+from quorate.execute.sandbox.bubblewrap_program import PINNED_PROGRAM
 from quorate.execute.sandbox.messages import JailNews, RunCommand
 from quorate.execute.sandbox.usage import JailUsage, processes, threads_started
 from quorate.model.claim import FUEL_PER_CPU_MS
@@ -43,6 +44,7 @@ DEFIANCE_MS = 1_000
 """A program can wake itself with a timer. It is ended once it has computed this long during one rest."""
 HELD_ONE_IN = 10
 PASSES = 4
+REPAIR = "quorate runtime add native, which repairs a damaged copy"
 
 
 class JailShare:
@@ -126,13 +128,18 @@ class _Written:
 class _Jail:
     def __init__(self, order: RunCommand) -> None:
         self._command, self._limits = order.command, order.command.limits
+        self._bubblewrap = order.bubblewrap
         self.usage = JailUsage(self._limits.memory_bytes)
         self._share = JailShare(self._limits.cpu_cores * order.cpu_per_mille)
         status, theirs = os.pipe()
         try:
             self._process = bubblewrap.start(order.bubblewrap, order.command, theirs)
-        except (FileNotFoundError, PermissionError) as fault:
+        except OSError as fault:
+            if fault.errno not in (errno.ENOENT, errno.EACCES, errno.ENOEXEC):
+                raise
             fix = "install it outside /tmp, where every user can run it"
+            if order.bubblewrap == PINNED_PROGRAM:
+                fix = REPAIR
             raise UnsupportedMachine(f"bubblewrap does not start: {fault.strerror}", fix=fix) from None
         os.close(theirs)
         assert self._process.stdout is not None
@@ -224,6 +231,8 @@ class _Jail:
         # If bubblewrap was killed, the log may be the guest's.
         said = self._log.kept[:200].decode(errors="replace") if self._process.returncode == 1 else "it was killed"
         fix = "install bubblewrap 0.8 or newer, and allow user namespaces"
+        if self._bubblewrap == PINNED_PROGRAM:
+            fix = f"allow user namespaces, and run {REPAIR}"
         raise UnsupportedMachine(f"bubblewrap failed: {said.strip()}", fix=fix)
 
     def _exceeded(self) -> RunStatus | None:
