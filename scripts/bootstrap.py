@@ -18,6 +18,7 @@ import json
 import os
 import platform
 import re
+import shutil
 import subprocess
 import sys
 import time
@@ -34,6 +35,7 @@ LEVELS = {
     "guests": ["requirements-dev.lock", "requirements-shares.lock", "requirements-guests.lock"],
 }
 PYTHON_MIN = (3, 11)
+VENV_BYTES_MIN = 32 << 20  # an empty environment with pip
 PIP_PYTHON_OPTION = (22, 3)  # the first pip that can install into another environment
 RARELY_IMPORTED = (
     r"site-packages/(.*/)?(tests|ray|moto|pandas|scipy|sklearn|pyarrow|playwright|schemathesis|huggingface_hub|openai"
@@ -58,9 +60,14 @@ CAUSES = {  # a pattern for what pip says, with the cause and the fix; the first
         "the package index cannot be reached",
         "check the network and `pip config list`",
     ),
+    r"too many 5\d\d error responses|HTTP error 5\d\d": ("the package index answers with an error", "wait for it"),
     "ReadTimeoutError": ("the package index is too slow", "raise PIP_DEFAULT_TIMEOUT"),
     "SSLError": ("the certificate of the package index is not trusted", "name its authority in PIP_CERT"),
     r"Errno (13|30)\b": ("a file cannot be written", "use a writable copy of this folder and a writable TMPDIR"),
+    "from versions: none": (
+        "the package index does not answer, or has no ready-made file of a locked package for this machine",
+        "check that the index in `pip config list` works",
+    ),
     "No matching distribution found": (
         "the package index has no ready-made file of a locked package for this machine and Python",
         "check `pip config list` for a missing or outdated index, or choose another Python with PYTHON=PATH",
@@ -203,6 +210,8 @@ def make_environment() -> list[str]:
         try:
             venv.create(VENV, with_pip=has_ensurepip, clear=True, symlinks=True)
         except subprocess.CalledProcessError:
+            if shutil.disk_usage(ROOT).free < VENV_BYTES_MIN:
+                raise SetupError(f"the disk of {ROOT} is full; fix: make room, and run this again") from None
             raise SetupError(f"this Python cannot make a virtual environment; {APT_ADVICE}") from None
     return its_own_pip if has_ensurepip else [sys.executable, "-m", "pip", "--python", str(python)]
 

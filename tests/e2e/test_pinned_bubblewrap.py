@@ -1,6 +1,7 @@
 """A machine without a usable bubblewrap runs native scripts with the pinned build of conda-forge."""
 
 import asyncio
+import errno
 import os
 import shutil
 import subprocess
@@ -97,7 +98,7 @@ async def test_what_stays_in_its_bounding_set_grants_nothing(store):
 
 async def test_a_half_finished_download_and_a_damaged_copy_are_repaired(store, index):
     index.halved.add(PINNED_PACKAGES[0].file_name)
-    with pytest.raises(WorldError, match=r"bubblewrap-.* was not fetched.*; fix: try again"):
+    with pytest.raises(WorldError, match=r"bubblewrap-.* was not fetched: the download was cut off; fix: try again"):
         await add_native(store, print, None)
     index.halved.clear()
     await install_root(store, print)
@@ -107,6 +108,18 @@ async def test_a_half_finished_download_and_a_damaged_copy_are_repaired(store, i
     assert store.is_turned_on()
     (store.folder / PINNED_PROGRAM).unlink()
     assert not store.is_installed()
+    await install_root(store, print)
+    assert store.is_installed()
+
+
+async def test_a_cache_that_cannot_be_written_is_one_line_and_the_next_try_succeeds(store, monkeypatch):
+    def refuse(*arguments, **options):
+        raise OSError(errno.EROFS, os.strerror(errno.EROFS))
+
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "mkdir", refuse)  # root writes to a folder whatever its mode
+        with pytest.raises(WorldError, match=r"Read-only file system; fix: .*QUORATE_RUNTIMES"):
+            await install_root(store, print)
     await install_root(store, print)
     assert store.is_installed()
 
@@ -128,8 +141,14 @@ async def test_a_running_provider_offers_scripts_only_while_it_has_bubblewrap(st
         assert (provider.capabilities, provider.lack) == ((), MISSING)
         await install_root(store, print)
         await until(lambda: provider.capabilities, 120)
-        store.cache.discard(PINNED_ENTRY)
+        aside = (store.folder / PINNED_ENTRY).rename(store.folder / "aside")
         await until(lambda: not provider.capabilities, 120)
+        aside.rename(store.folder / PINNED_ENTRY)
+        await until(lambda: provider.capabilities, 120)
+        (store.folder / PINNED_PROGRAM).write_bytes(b"\x7fELF")
+        assert (await provider.run(native_task("print(1)"))).status == "worker_death"
+        await until(lambda: not provider.capabilities, 120)
+        assert "repairs a damaged copy" in provider.lack
     finally:
         await provider.close()
 

@@ -137,10 +137,14 @@ def _plain_native() -> dict[str, Any]:
     from quorate.execute.packages.cache import counted_bytes, limit_bytes
 
     store = NativeStore()
+    if store.is_installed():
+        state = "ready" if store.is_turned_on() else "only for you"
+    else:
+        state = "incomplete" if store.has_root() else "not installed"
     return {
         "name": NATIVE,
         "version": PYTHON_VERSION,
-        "state": "ready" if store.is_turned_on() else "only for you" if store.has_root() else "not installed",
+        "state": state,
         "digest": root_digest().hex(),
         "contents": "any wheel",
         "packages": dict(package.file_name.rsplit("-", 2)[:2] for package in root_packages()),

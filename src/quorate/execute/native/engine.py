@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 import logging
 from contextlib import AsyncExitStack
+from pathlib import Path
 
 import msgspec
 
+from quorate.errors import WorldError
 from quorate.execute.cpu_share import WHOLE_CORE
 from quorate.execute.engine import Batch, Execution, RunEnd, Task
 from quorate.execute.native import host_requirements
@@ -17,7 +19,7 @@ from quorate.execute.native.program import entry, lock_of
 from quorate.execute.native.selftest import self_test
 from quorate.execute.native.store import NativeStore
 from quorate.execute.sandbox.bubblewrap_program import fault_of_system_bubblewrap
-from quorate.execute.sandbox.command import JailMount
+from quorate.execute.sandbox.command import JailCommand, JailMount
 from quorate.execute.sandbox.engine import SandboxEngine
 from quorate.model.program import NATIVE
 from quorate.model.trap import FAILURES, RunStatus
@@ -79,6 +81,7 @@ class OfferedScripts(NativeScripts):
         super().__init__(store, slots, cpu_per_mille)
         self.capabilities: tuple[str, ...] = ()
         self._is_local = is_local
+        self._has_jail_failed = False
         self._watching: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
@@ -91,6 +94,13 @@ class OfferedScripts(NativeScripts):
             self._watching.cancel()
             await asyncio.wait([self._watching])
         await super().close()
+
+    async def _run_command(self, task: Task, base: Path, command: JailCommand) -> Execution:
+        try:
+            return await super()._run_command(task, base, command)
+        except (WorldError, OSError):
+            self._has_jail_failed = True  # the next poll repeats the self-test, which decides whether the offer stays
+            raise
 
     async def _watch(self, pause_s: float) -> None:
         while True:
@@ -105,13 +115,15 @@ class OfferedScripts(NativeScripts):
         elif not self.store.has_bubblewrap():
             self.capabilities = ()
             self.lack = f"{fault_of_system_bubblewrap()}; fix: quorate runtime add native"
-        elif not self.capabilities:
+        elif not self.capabilities or self._has_jail_failed:
+            self._has_jail_failed = False
             lack = host_requirements.lack() or await self_test(self.store, self.supervisors)
             self.supervisors.close()
             if lack and lack != self.lack:
                 log.error("the native lane is not offered: %s", lack)
             self.lack = lack
             if lack:
+                self.capabilities = ()
                 return RETRY_S
             self.capabilities = tuple(f"{NATIVE}:{entry(maker)}" for maker in sorted({"", host_requirements.maker()}))
         return POLL_S

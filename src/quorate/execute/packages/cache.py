@@ -115,9 +115,11 @@ class FolderCache:
         try:
             yield
         except OSError as fault:
-            error = DiskFull if fault.errno in DISK_FULL_CODES else WorldError
-            fix = "mend that, or name another folder in QUORATE_RUNTIMES"
-            raise error(f"{self.folder}: {fault.strerror}", field="runtime", fix=fix) from None
+            message = f"{self.folder}: {fault.strerror}"
+            if fault.errno in DISK_FULL_CODES:
+                raise DiskFull(message, field="runtime", fix=DISK_FIX) from None
+            fix = "make that folder writable for you, or name another one in QUORATE_RUNTIMES"
+            raise WorldError(message, field="runtime", fix=fix) from None
 
     async def _new_folder(self, path: Path) -> int:
         self.folder.parent.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -48,4 +48,6 @@ async def download(package: CondaPackage, folder: Path) -> str:
         finally:
             coming.cancel()
     fault = str(coming.exception() or "")
+    if "error decoding response body" in fault:
+        return "the download was cut off"
     return NO_ANSWER if fault.startswith("Request failed") else fault.partition(" for url")[0][:160]

@@ -139,7 +139,8 @@ class PackageFiles:
         message = f"{package.file_name} was not fetched: {why}"
         fix = "try again, lock the packages again, or let the operator check `pip config list`"
         if isinstance(package, CondaPackage):
-            fix = f"try again, name a mirror of conda-forge in {conda.MIRROR_VARIABLE}, or add --from FOLDER"
+            mirror = f"name a mirror of conda-forge in {conda.MIRROR_VARIABLE}"
+            fix = f"try again, {mirror}, or run `quorate runtime add native --from FOLDER`"
         elif self._is_permanent:
             message = f"pip did not get {package.package} {package.version}: {why}"
             fix = f"try again, or run `{_by_hand(package)}` elsewhere and add --from PATH"
