@@ -44,6 +44,7 @@ RUNS = {
 CACHE = ROOT / ".pytest_cache"
 FLAKY_TESTS = ROOT / "tests" / "flaky.toml"
 FLAKY_TESTS_MAX = 5
+UNFINISHED = 3
 FAILED = 1
 """What pytest returns when it ran and a test failed; anything higher means that it could not run."""
 
@@ -87,7 +88,12 @@ def run_all(commands: dict[str, list[str]], folder: Path) -> int:
         first = subprocess.run(computing)
         follow(beside, folder / "report")
     status = worst(first.returncode, beside.returncode)
-    return status if status > FAILED else worst(status, subprocess.run(alone).returncode)
+    if status <= FAILED:
+        status = worst(status, subprocess.run(alone).returncode)
+    # A run that died can have any status, but it has not added its line to the totals.
+    totals = folder / "totals"
+    finished = len(totals.read_text().splitlines()) if totals.exists() else 0
+    return status if finished == len(commands) else worst(status, UNFINISHED)
 
 
 def worst(*statuses: int) -> int:

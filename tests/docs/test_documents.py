@@ -32,7 +32,7 @@ from tests.support.documents import (
 from tests.support.images import require_containers
 from tests.support.long_mode import FRESH, LARGE
 from tests.support.native import native_visible
-from tests.support.page_selection import record_pass, select_pages, text_of_example
+from tests.support.page_selection import record_result, select_pages, text_of_example
 from tests.support.repository import ROOT, name_of, repository_files
 from tests.support.runtimes import runtimes_visible
 from tests.support.sites import homes
@@ -115,6 +115,9 @@ def test_document(
     monkeypatch: pytest.MonkeyPatch,
     pytestconfig: pytest.Config,
 ) -> None:
+    is_recorded = pytestconfig.getoption("--all-pages")
+    if is_recorded:
+        record_result(path, has_passed=False)
     pages = text_of_example(path)
     if re.search(r"^\$ .*--containers", pages, re.MULTILINE):
         require_containers()
@@ -130,8 +133,8 @@ def test_document(
     with visible(*{*added} - {"native"}) if added else nullcontext():
         ran = run_document(path, checkout, dict(os.environ), RUN_BY_CI)
     assert [text for text in shown if text not in RUN_BY_CI] == ran
-    if pytestconfig.getoption("--all-pages"):
-        record_pass(path)
+    if is_recorded:
+        record_result(path, has_passed=True)
 
 
 def test_every_changed_page_runs_and_the_others_take_turns(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -143,12 +146,13 @@ def test_every_changed_page_runs_and_the_others_take_turns(tmp_path: Path, monke
     (tmp_path / "next.md").write_text("before")
     assert select_pages(pages, 1) == pages, "a page that has never passed counts as changed"
     for page in pages:
-        record_pass(page)
+        record_result(page, has_passed=True)
     assert len(select_pages(pages, 1)) == page_selection.DRAWN_PAGES
     assert {page for seed in range(100) for page in select_pages(pages, seed)} == set(pages)
     (tmp_path / "next.md").write_text("after")
     pages[7].write_text("edited")
-    assert all({pages[0], pages[7]} <= set(select_pages(pages, seed)) for seed in range(10))
+    record_result(pages[9], has_passed=False)
+    assert all({pages[0], pages[7], pages[9]} <= set(select_pages(pages, seed)) for seed in range(10))
 
 
 @pytest.mark.parametrize("path", DOCUMENTS, ids=name_of)

@@ -12,6 +12,7 @@ import pkgutil
 from collections.abc import Iterator
 from typing import Any
 
+import msgspec
 from msgspec import inspect
 
 from quorate.model.codec import Part, Value
@@ -132,6 +133,11 @@ def _record_lines(at: str, form: Any, above: tuple[type, ...]) -> Iterator[str]:
     yield f"{at} needs [{' '.join(name for name, field in fields.items() if field.required)}]"
     for name, field in fields.items():
         yield from _lines(f"{at}.{name}", field.type, (*above, form.cls))
+        default = field.default if field.default_factory is msgspec.NODEFAULT else field.default_factory()
+        # A default gives the meaning of an old row that lacks the field. A record may grow, and has lines of its own.
+        is_record = isinstance(default, msgspec.Struct) or hasattr(default, "_fields")
+        if default is not msgspec.NODEFAULT and not is_record:
+            yield f"{at}.{name} defaults to {msgspec.json.encode(default, order='sorted').decode()}"
 
 
 if __name__ == "__main__":

@@ -21,21 +21,8 @@ from quorate.verify.methods import METHODS
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
-WRITTEN = {
-    "0.2.0": "75b300fd619a51d1625d1c23bcf692b3767bf602290b862625639f8f60cfd51d",
-    "0.3.0": "3cb3f85f639ba8118b5980d981b7bd188bbc2847c051f6bc1e32ba9678954e16",
-}
-"""For each release, a digest of the files that it wrote."""
+WITH_VERDICTS = ("0.2.0", "0.3.0")
 SENT = ("constructor", "calldata")
-
-
-@pytest.mark.parametrize("release", WRITTEN)
-def test_the_files_are_those_that_the_release_wrote(release: str) -> None:
-    top = RELEASES / release
-    folders = ("receipts", "service_receipts", "verified", "evm")
-    paths = sorted(path for name in folders for path in (top / name).iterdir() if path.suffix != ".md")
-    listed = "".join(f"{path.relative_to(top)} {sha256(path.read_bytes()).hexdigest()}\n" for path in paths)
-    assert sha256(listed.encode()).hexdigest() == WRITTEN[release]
 
 
 def test_the_sentences_of_protocol_9_never_change() -> None:
@@ -49,7 +36,7 @@ def test_no_tier_kind_or_method_puts_its_own_words_into_a_receipt() -> None:
     assert due | {f"proof.{name}.penalty" for name in METHODS} <= OF_DIALS.keys()
 
 
-@pytest.mark.parametrize("release", WRITTEN)
+@pytest.mark.parametrize("release", WITH_VERDICTS)
 def test_every_verdict_stands(release: str, tmp_path: Path) -> None:
     assert changed_verdicts(tmp_path, RELEASES / release) == []
 

@@ -31,3 +31,9 @@ def test_a_form_may_only_take_more(later_fields: list[Any], is_kept: bool) -> No
     first = msgspec.defstruct("Row", [("paid", int), ("stage", Literal["open", "closed"])])
     later = msgspec.defstruct("Renamed", later_fields)
     assert (not lost(stored_forms.form_lines("row", first), stored_forms.form_lines("row", later))) == is_kept
+
+
+def test_a_default_may_not_change() -> None:
+    first, later = (msgspec.defstruct("Row", [("is_native", bool, default)]) for default in (False, True))
+    changed = lost(stored_forms.form_lines("row", first), stored_forms.form_lines("row", later))
+    assert changed == ["row.is_native defaults to false"]

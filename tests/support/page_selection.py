@@ -23,9 +23,11 @@ def select_pages(pages: list[Path], seed: int) -> list[Path]:
     return [page for page in pages if page in drawn or page not in unchanged]
 
 
-def record_pass(page: Path) -> None:
+def record_result(page: Path, has_passed: bool) -> None:
     passed = {name: digest for name, digest in _read_record().items() if (ROOT / name).exists()}
-    passed[_name_of(page)] = _digest_of(page)
+    passed.pop(_name_of(page), None)
+    if has_passed:
+        passed[_name_of(page)] = _digest_of(page)
     RECORD.write_text(json.dumps(passed, indent=0, sort_keys=True) + "\n")
 
 

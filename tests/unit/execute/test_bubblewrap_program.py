@@ -24,7 +24,7 @@ def store(tmp_path, monkeypatch):
         ("0.8.0", 0o755, ""),
         ("0.11.1", 0o755, ""),
         ("1.0", 0o755, ""),
-        ("0.6.1", 0o755, "is bubblewrap 0.6.1, but 0.8 or newer is needed"),
+        ("0.7.0", 0o755, "is bubblewrap 0.7.0, but 0.8 or newer is needed"),
         ("0.8.0", 0o4755, "is setuid"),
     ],
 )

@@ -5,12 +5,13 @@ from __future__ import annotations
 import os
 import re
 import shlex
+import subprocess
 from pathlib import Path
 
 import pytest
 
 from quorate.errors import UnsupportedMachine
-from quorate.execute.sandbox import cgroups
+from quorate.execute.sandbox import cgroups, selftest
 from quorate.execute.sandbox.host_requirements import apparmor_cure, lack_of_namespaces
 from quorate.execute.sandbox.syscall_filter import allowed_calls
 
@@ -40,6 +41,32 @@ def test_refused_user_namespaces_are_named(files: dict[str, str], words: str, tm
         (tmp_path / name).parent.mkdir(parents=True)
         (tmp_path / name).write_text(text + "\n")
     assert re.search(words, lack_of_namespaces(tmp_path))
+
+
+UNPRIVILEGED = {"Uid": "1000\t1000\t1000\t1000", "NoNewPrivs": "1"} | {
+    f"Cap{name}": "0" * 16 for name in ("Inh", "Prm", "Eff", "Bnd", "Amb")
+}
+
+
+@pytest.mark.parametrize(
+    ("changed", "missing"),
+    [
+        ({}, None),
+        ({"CapBnd": f"{0b1111 << 37:016x}"}, None),
+        ({"CapBnd": f"{1 << 36:016x}"}, "unprivileged"),
+        ({"CapBnd": f"{1:016x}"}, "unprivileged"),
+        *(({f"Cap{name}": f"{1 << 39:016x}"}, "unprivileged") for name in ("Inh", "Prm", "Eff", "Amb")),
+        ({"Uid": "0\t0\t0\t0"}, "unprivileged"),
+        ({"NoNewPrivs": "0"}, "no_new_privs"),
+    ],
+    ids=str,
+)
+def test_the_self_test_reads_each_privilege(changed: dict[str, str], missing: str | None, tmp_path: Path) -> None:
+    (tmp_path / "status").write_text("".join(f"{name}:\t{value}\n" for name, value in (UNPRIVILEGED | changed).items()))
+    script = selftest.SCRIPT.format(user=1000, bounding_set=selftest.BOUNDING_SET, processes=1, network=1, root=".")
+    subprocess.run(["sh", "-c", script.replace("/proc/self/", "./")], cwd=tmp_path, capture_output=True, check=False)
+    walls = {"unprivileged", "no_new_privs"}
+    assert walls & set((tmp_path / "walls").read_text().split()) == walls - {missing}
 
 
 def test_the_profile_names_the_file_that_the_kernel_executes() -> None:

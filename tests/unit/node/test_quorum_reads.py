@@ -33,9 +33,9 @@ CHECKPOINT = made(Checkpoint, network=value_digest(GENESIS), size=1, root=digest
 class Listener:
     """The quorum reads of a node. `heard` has the messages, and the changes of members, that they have passed on."""
 
-    def __init__(self) -> None:
+    def __init__(self, history: ValidatorHistory | None = None) -> None:
         self.heard: list[bytes] = []
-        node = Mock(genesis=GENESIS, validator_history=ValidatorHistory(GENESIS), now=lambda: 0)
+        node = Mock(genesis=GENESIS, validator_history=history or ValidatorHistory(GENESIS), now=lambda: 0)
         node.envelope_codec.verify = WORLD.signatures.verify
         node.dispatch = lambda message, turn: self.heard.append(message.body)
         node.members.believe = lambda events, sender, turn: self.heard.extend(events)
@@ -65,6 +65,18 @@ def test_a_repetition_an_outsider_or_another_message_is_no_second_validator(said
     listener.receive(SECOND, said(SECOND, b"other"))
     assert listener.heard == []
     listener.receive(SECOND, said(SECOND))
+    assert len(listener.heard) == 1
+
+
+def test_a_founder_who_began_alone_cannot_pass_an_event_of_that_era_alone() -> None:
+    history = ValidatorHistory(GENESIS)
+    four = history.newest
+    alone = replace(four, seats=tuple(seat for seat in four.seats if seat.account == FIRST.node_id))
+    history._eras = [alone, replace(four, era=1)]
+    listener = Listener(history)
+    listener.receive(FIRST, event(FIRST))
+    assert listener.heard == []
+    listener.receive(SECOND, event(SECOND))
     assert len(listener.heard) == 1
 
 

@@ -90,6 +90,15 @@ def test_a_run_that_is_killed_fails_the_whole_without_a_second_chance(tmp_path: 
     assert run(tmp_path, "--second-chance").returncode == 1
 
 
+@pytest.mark.parametrize("status", [0, 1])
+def test_a_run_that_ends_early_gets_no_second_chance_either(tmp_path: Path, status: int) -> None:
+    checkout(tmp_path)
+    (tmp_path / "tests/e2e/test_busy.py").write_text(TOO_BUSY_ONCE)
+    (tmp_path / "tests/e2e/test_limits.py").write_text(f"import os, pytest\n{ALONE}def test_it(): os._exit({status})\n")
+    assert run(tmp_path, "tests/e2e").returncode > 1
+    assert run(tmp_path, "--second-chance").returncode == 1
+
+
 def test_workers_that_die_while_they_collect_fail_the_whole(tmp_path: Path) -> None:
     """xdist then reports that there are no tests."""
     checkout(tmp_path)
