@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import shutil
 import subprocess
 import sys
@@ -37,7 +36,9 @@ pytestmark = [
     pytest.mark.slow,
 ]
 
-SCRIPT = 'import pandas\nprint(pandas.read_csv("sales.csv").groupby("region").amount.sum().round(2).to_csv())\n'
+SCRIPT = 'import csv\nprint(round(sum(float(row["amount"]) for row in csv.DictReader(open("sales.csv"))), 2))\n'
+"""The buyer sends this dozens of times, because it costs much less than the script with pandas."""
+WITH_PANDAS = 'import pandas\nprint(pandas.read_csv("sales.csv").groupby("region").amount.sum().round(2).to_csv())\n'
 
 
 @pytest.fixture(scope="module")
@@ -47,8 +48,9 @@ def older(tmp_path_factory: pytest.TempPathFactory) -> str:
 
 @pytest.fixture
 def lan() -> Iterator[Lan]:
-    with runtimes_visible("python"), bridged() as made:
+    with runtimes_visible("python", "python-small"), bridged() as made:
         (made.folder / "sums.py").write_text(SCRIPT)
+        (made.folder / "regions.py").write_text(WITH_PANDAS)
         shutil.copy(ROOT / "examples/sales/sales.csv", made.folder)
         try:
             yield made
@@ -80,7 +82,7 @@ class Buyer:
             if not self._is_busy:
                 continue
             absences = self.absences
-            done = self.host.tries("run", "sums.py", "--file", "sales.csv")
+            done = self.host.tries("run", "sums.py", "--file", "sales.csv", "--runtime", "python-small")
             if done.returncode == 0:
                 assert done.stdout == self.answer
                 self.right += 1
@@ -196,8 +198,9 @@ def founded(lan: Lan, python: str, *options: str) -> tuple[Host, list[Host]]:
 def test_five_hosts_under_a_sequencer(lan: Lan, older: str) -> None:
     founder, (p, q, r, s) = founded(lan, older)
     network = Network(founder, [p, q, r, s])
-    job = json.loads(founder.quorate("run", "sums.py", "--file", "sales.csv", "--json"))["job"]
-    founder.quorate("receipt", job, "--out", "before.json")
+    with_pandas = ("run", "regions.py", "--file", "sales.csv")
+    regions = subprocess.check_output([sys.executable, "regions.py"], cwd=lan.folder, text=True)
+    founder.quorate("receipt", founder.asks(*with_pandas)["job"], "--out", "before.json")
     with network.buyer.working():
         network.serves()
         assert "migrated" in network.install(p, sys.executable)
@@ -205,10 +208,13 @@ def test_five_hosts_under_a_sequencer(lan: Lan, older: str) -> None:
         network.serves()  # the new command, at the old node
         is_refused(founder.tries("network", "upgrade"), "OtherVersion", "quorate node stop")
         network.install(founder, sys.executable)
+        assert founder.quorate(*with_pandas) == regions, "the new client, with old and new providers"
         assert [network.releases()[name] for name in "pq"] == [quorate.__version__, None]
         is_refused(founder.tries("network", "upgrade"), "OtherVersion", "q runs 0.2.0", "s runs 0.2.0")
         network.install(founder, older)  # the way back, with all that has happened since
-        for host in (q, r, founder, s):
+        network.install(q, sys.executable)
+        assert founder.quorate(*with_pandas) == regions, "the old client, with two old and two new providers"
+        for host in (r, founder, s):
             network.install(host, sys.executable)
         height = network.upgrade()
         network.install(founder, sys.executable)  # its ledger has blocks of both protocols

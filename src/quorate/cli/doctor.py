@@ -209,7 +209,7 @@ def native_facts() -> dict[str, Any]:
         lack = lack or foreground.run(lambda: self_test(store, supervisors))
     return {
         "state": _state(not lack),
-        "detail": lack or ("turned on" if store.is_turned_on() else f"turned off; {add} turns it on"),
+        "detail": lack or ("turned on" if store.is_turned_on() else f"only for you; {add} offers it to others"),
         "layers": supervisors.layers,
         "cure": apparmor_cure() if lack_of_namespaces() == APPARMOR else [],
     }

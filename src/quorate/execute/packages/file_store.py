@@ -160,7 +160,7 @@ def check_file(package: PinnedFile, path: Path) -> None:
         raise UnreadableFile(f"{path}: {fault.strerror}", field="from", fix=fix) from None
     if size != package.size_bytes:
         what = "is cut off or of another version" if size < package.size_bytes else "is of another version"
-        limit = f"{package.size_bytes:,} bytes"
+        limit = f"{package.file_name} has {package.size_bytes:,} bytes"
         raise InvalidField(f"{path} has {size:,} bytes: it {what}", field="from", limit=limit, fix=fix)
     if found != package.sha256:
         message = f"{path} is altered: its SHA-256 begins with {found.hex()[:16]}"
