@@ -14,6 +14,7 @@ import time
 from collections.abc import Iterator
 from contextlib import nullcontext, suppress
 from pathlib import Path
+from typing import Any
 
 import pytest
 from tests.support import page_selection
@@ -32,7 +33,7 @@ from tests.support.documents import (
 from tests.support.images import require_containers
 from tests.support.long_mode import FRESH, LARGE
 from tests.support.native import native_visible
-from tests.support.page_selection import record_result, select_pages, text_of_example
+from tests.support.page_selection import is_due, record_result, select_pages, takes_turns, text_of_example
 from tests.support.repository import ROOT, name_of, repository_files
 from tests.support.runtimes import runtimes_visible
 from tests.support.sites import homes
@@ -153,6 +154,41 @@ def test_every_changed_page_runs_and_the_others_take_turns(tmp_path: Path, monke
     pages[7].write_text("edited")
     record_result(pages[9], has_passed=False)
     assert all({pages[0], pages[7], pages[9]} <= set(select_pages(pages, seed)) for seed in range(10))
+
+
+def test_a_page_with_a_test_of_its_own_takes_turns_too(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def run_page(is_right: bool) -> None:
+        assert is_right
+
+    def collected(*options: str) -> Any:
+        monkeypatch.setattr(sys, "argv", ["pytest", *options])
+        return takes_turns(page)(run_page)
+
+    monkeypatch.setattr(page_selection, "ROOT", tmp_path)
+    monkeypatch.setattr(page_selection, "RECORD", tmp_path / "passed.json")
+    monkeypatch.setattr(page_selection, "LARGE", False)
+    page = written(tmp_path, "before")
+    collected("--all-pages")(is_right=True)
+    seeds = {is_due(page, seed): seed for seed in range(100)}
+    monkeypatch.setattr(page_selection, "FRESH", seeds[True])
+    assert collected() is run_page
+    monkeypatch.setattr(page_selection, "FRESH", seeds[False])
+    assert (collected(), collected("a.py::run_page")) == (None, run_page)
+    page.write_text("after")
+    assert collected() is run_page
+    page.write_text("before")
+    with pytest.raises(AssertionError):
+        collected("--all-pages")(is_right=False)
+    assert collected() is run_page
+
+
+def test_make_docs_names_every_test_that_takes_turns() -> None:
+    taking_turns = {
+        f"{name_of(path)}::{test}"
+        for path in (ROOT / "tests").rglob("test_*.py")
+        for test in re.findall(r"^@takes_turns.*\ndef (\w+)", path.read_text(encoding="utf-8"), re.MULTILINE)
+    }
+    assert set(re.findall(r"tests/\S+::\w+", (ROOT / "Makefile").read_text())) == taking_turns
 
 
 @pytest.mark.parametrize("path", DOCUMENTS, ids=name_of)

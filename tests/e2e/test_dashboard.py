@@ -18,6 +18,7 @@ from typing import Any
 
 import httpx2
 import pytest
+import pytest_asyncio
 from msgspec.structs import replace
 from tests.support import guests
 from tests.support.apps import COUNTER
@@ -46,6 +47,11 @@ SCRIPT = "</pre><script>alert(1)</script>"
 HOSTILE = f"{SCRIPT}\x1b]52;c;x\x07\u202e{'w' * 300}\n".encode()
 ORDER = {"privacy": "sealed", "proof": "quorum", "replication": "3", "fuel": "2e9"}
 FILES = {"program": ("reverse.wasm", guests.REVERSE.read_bytes()), "input": ("in.txt", b"stressed")}
+AUDITED_PAGES = 5
+"""In a small sample, Axe looks at so many pages of the menu and of finished jobs. The browser opens all of them."""
+STATES = ["submit", "job-running", "node-gone"]
+AUDITED_STATES = STATES if LARGE else [STATES[FRESH % len(STATES)]]
+"""Likewise for the pages that only a story reaches."""
 
 
 @pytest.fixture(scope="module")
@@ -454,35 +460,48 @@ def test_a_service_is_paid_stopped_and_rolled_back(board: Dashboard, client: Quo
 # In a browser
 
 
-@pytest.fixture
-async def tab(board: Dashboard) -> AsyncIterator[Any]:
-    """A tab that has opened the printed address. No page may break the content policy or ask another server."""
+in_the_browser = pytest.mark.asyncio(loop_scope="module")
+"""The tests share one browser, and so its event loop."""
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def browser() -> AsyncIterator[Any]:
     api = pytest.importorskip("playwright.async_api", reason="playwright comes with make guests")
     if not (chromium := shutil.which("chromium")):
         pytest.skip("chromium is not installed")
-    faults: list[str] = []
     async with api.async_playwright() as playwright:
-        browser = await playwright.chromium.launch(executable_path=chromium, args=["--disable-gpu"])
-        page = await browser.new_page(reduced_motion="reduce")
-        page.set_default_timeout(1000 * PATIENCE_S)
-        page.on("console", lambda said: "Failed to load resource" in said.text or faults.append(said.text))
-        page.on("pageerror", lambda error: faults.append(str(error)))
-        page.on("request", lambda asked: asked.url.startswith(board.url) or faults.append(asked.url))
-        page.on("dialog", lambda box: box.accept() if box.type == "confirm" else faults.append(box.message))
-        await page.goto(board.new_address(), wait_until="commit")
-        await page.wait_for_selector("[data-page=network]")
-        await page.wait_for_load_state()
-        yield page
-        await browser.close()
+        launched = await playwright.chromium.launch(executable_path=chromium, args=["--disable-gpu"])
+        yield launched
+        await launched.close()
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def tab(board: Dashboard, browser: Any) -> AsyncIterator[Any]:
+    """A tab with cookies and storage of its own, which has opened the printed address. No page may break the content
+    policy or ask another server."""
+    faults: list[str] = []
+    page = await browser.new_page(reduced_motion="reduce")
+    page.set_default_timeout(1000 * PATIENCE_S)
+    page.on("console", lambda said: "Failed to load resource" in said.text or faults.append(said.text))
+    page.on("pageerror", lambda error: faults.append(str(error)))
+    page.on("request", lambda asked: asked.url.startswith(board.url) or faults.append(asked.url))
+    page.on("dialog", lambda box: box.accept() if box.type == "confirm" else faults.append(box.message))
+    await page.goto(board.new_address(), wait_until="commit")
+    await page.wait_for_selector("[data-page=network]")
+    await page.wait_for_load_state()
+    yield page
+    await page.close()
     assert faults == []
 
 
-async def examine(tab: Any, name: str) -> None:
+async def examine(tab: Any, name: str, *, is_audited: bool = True) -> None:
     """Axe finds nothing, and nothing scrolls sideways, at both widths and in both colours. A small sample has each
-    width in one colour, and Axe looks at one of the two. The seed chooses both."""
+    width in one colour, and Axe looks at one of the two. The seed chooses both. Unless `is_audited`, it checks only
+    the layout."""
     from axe_playwright_python.base import AXE_SCRIPT
 
-    await tab.evaluate(f"() => {{ {AXE_SCRIPT} }}")
+    if is_audited:
+        await tab.evaluate(f"() => {{ {AXE_SCRIPT} }}")
     one, other = ("light", "dark") if FRESH % 2 else ("dark", "light")
     views = (1280, one, False), (390, other, False), (1280, other, True), (390, one, True)
     for width, colours, only in views if LARGE or "QUORATE_SHOTS" in os.environ else views[:2]:
@@ -496,7 +515,7 @@ async def examine(tab: Any, name: str) -> None:
         assert 0 < min(edges) < max(edges) <= width, "each tab is on the screen"
         if width == 1280:
             assert await tab.evaluate("document.querySelector('nav').offsetHeight") < 60, "the menu has one line"
-        if not LARGE and width != Random(f"{FRESH} {name}").choice((1280, 390)):
+        if not is_audited or (not LARGE and width != Random(f"{FRESH} {name}").choice((1280, 390))):
             continue
         options = {"resultTypes": ["violations"], "preload": False} | ({"runOnly": ["cat.color"]} if only else {})
         options["rules"] = {"color-contrast-enhanced": {"enabled": False}}  # as by default
@@ -530,6 +549,7 @@ def test_a_proved_job_from_the_prompt_to_its_page(
         assert said in words(board.http.post("/submit/quote", data=order | {"privacy": privacy}, files=files).text)
 
 
+@in_the_browser
 async def test_every_page_is_accessible(
     board: Dashboard, jobs: dict[str, str], on_shares: str, counter: tuple[str, str], service: str, tab: Any
 ) -> None:
@@ -538,12 +558,14 @@ async def test_every_page_is_accessible(
     paths |= {"verify": f"verify?job={jobs['done']}", "contracts": f"contracts?contract={counter[0]}"}
     paths |= {f"job-{name}": f"jobs/{job}" for name, job in {**jobs, "shares": on_shares}.items()}
     paths["service"] = service.lstrip("/")
+    audited = paths if LARGE else Random(FRESH).sample(sorted(paths), AUDITED_PAGES)
     for name, path in paths.items():
         assert (await tab.goto(f"{board.url}/{path}")).ok
         await tab.wait_for_selector("main:not([data-page=frame])")
-        await examine(tab, name)
+        await examine(tab, name, is_audited=name in audited)
 
 
+@in_the_browser
 async def test_the_price_follows_the_dials_and_the_job_goes_on_by_itself(board: Dashboard, tab: Any) -> None:
     await tab.goto(f"{board.url}/submit")
     await tab.set_input_files("[name=input]", {"name": "in.txt", "mimeType": "text/plain", "buffer": b"drawer"})
@@ -554,7 +576,7 @@ async def test_the_price_follows_the_dials_and_the_job_goes_on_by_itself(board: 
     assert await tab.eval_on_selector(
         "#tiers table", "table => table.offsetWidth < table.closest('#tiers').offsetWidth"
     )
-    await examine(tab, "submit")
+    await examine(tab, "submit", is_audited="submit" in AUDITED_STATES)
     await tab.press("[value=trust]", "Space")
     await tab.wait_for_selector("#send:enabled")
     assert int(await tab.input_value("[name=agreed]")) < of_a_quorum
@@ -567,11 +589,12 @@ async def test_the_price_follows_the_dials_and_the_job_goes_on_by_itself(board: 
     assert (await (await saving.value).path()).read_bytes() == b"reward"
 
 
+@in_the_browser
 async def test_a_list_changes_under_the_keyboard(board: Dashboard, client: Quorate, tab: Any) -> None:
     job = await asyncio.to_thread(endless, client)
     await tab.goto(f"{board.url}/jobs/{job}")
     await tab.wait_for_selector("#log:has-text('at work')")
-    await examine(tab, "job-running")
+    await examine(tab, "job-running", is_audited="job-running" in AUDITED_STATES)
     assert "endless" in board.read("/", "running")
     await tab.goto(f"{board.url}/jobs")
     await tab.fill("#filter [name=text]", "half a wo")
@@ -584,6 +607,7 @@ async def test_a_list_changes_under_the_keyboard(board: Dashboard, client: Quora
     await tab.wait_for_selector(f"#j{job}:has-text('cancelled')")
 
 
+@in_the_browser
 async def test_a_page_outlasts_its_node(board: Dashboard, network: Network, jobs: dict[str, str], tab: Any) -> None:
     await tab.goto(f"{board.url}/jobs/{jobs['done']}")
     shown = await tab.inner_text("#output")
@@ -592,7 +616,7 @@ async def test_a_page_outlasts_its_node(board: Dashboard, network: Network, jobs
         await tab.wait_for_selector("#trouble:has-text('Your node does not answer')")
         assert re.match(r"What you see is \d+ (s|min) old", await tab.inner_text("#age"))
         assert await tab.inner_text("#output") == shown
-        await examine(tab, "node-gone")
+        await examine(tab, "node-gone", is_audited="node-gone" in AUDITED_STATES)
     finally:
         await asyncio.to_thread(network.respawn, "node")
     await tab.wait_for_selector("body:not(.stale)")

@@ -16,6 +16,7 @@ from tests.support.data_sets import PEEK, peek
 from tests.support.documents import blocks, run_document
 from tests.support.long_mode import FRESH, long_mode_only, sample
 from tests.support.network import QUICK_REFUNDS, running, until
+from tests.support.page_selection import takes_turns
 from tests.support.repository import ROOT
 from tests.support.runtimes import runtimes_visible
 from tests.support.served_counter import serve_counter
@@ -109,13 +110,17 @@ def test_the_activations_of_a_split_job_are_not_given_as_its_answer() -> None:
         assert "--- PASS" in run(f"{GO_TEST} -tags live -v -run TestASplitJob .", **given)
 
 
+def test_the_readme_shows_the_example() -> None:
+    (shown,) = (block.text for block in blocks((SDK / "README.md").read_text()) if block.kind == "go")
+    assert shown in (SDK / "example/main.go").read_text().replace("\n\t", "\n")
+
+
+@takes_turns(SDK / "README.md")
 def test_the_readme_word_for_word(monkeypatch: pytest.MonkeyPatch) -> None:
     """Go keeps its settings and its caches, although the home is new."""
     for name in ("GOENV", "GOPATH", "GOCACHE", "GOMODCACHE"):
         monkeypatch.setenv(name, run(f"go env {name}").strip())
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
-    (shown,) = (block.text for block in blocks((SDK / "README.md").read_text()) if block.kind == "go")
-    assert shown in (SDK / "example/main.go").read_text().replace("\n\t", "\n")
     with runtimes_visible("python-small"), homes() as home:
         monkeypatch.setenv("XDG_CONFIG_HOME", os.environ.get("XDG_CONFIG_HOME") or str(Path.home() / ".config"))
         run_document(

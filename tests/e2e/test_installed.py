@@ -14,6 +14,7 @@ from typing import NamedTuple
 import pytest
 from tests.support import documents
 from tests.support.environments import environment, variables
+from tests.support.page_selection import takes_turns
 from tests.support.repository import ROOT
 from tests.support.runtimes import SHELF, needs_runtime
 
@@ -78,6 +79,7 @@ def test_the_demo_runs(installed: Installed) -> None:
 
 
 @pytest.mark.timeout(900)
+@takes_turns(ROOT / "docs/guides/start/first-job.md")
 def test_every_example_of_the_readme_runs(installed: Installed) -> None:
     needs_runtime("python-small")
     shutil.copytree(ROOT / "docs" / "guides", installed.folder / "docs" / "guides")

@@ -17,7 +17,7 @@ import pytest
 from graphql import build_client_schema, get_introspection_query, get_named_type
 from tests.support.commands import quorate
 from tests.support.handlers import ECHO
-from tests.support.long_mode import sample
+from tests.support.long_mode import FRESH, LARGE, sample
 from tests.support.network import until
 from tests.support.sites import answer, homes, invitation, unused_address
 
@@ -269,15 +269,18 @@ def test_a_running_node_refuses_another_door(site: Site) -> None:
 
 @pytest.mark.spoils
 def test_generated_requests_meet_nothing_undocumented(site: Site) -> None:
+    """A small sample has all verbs of jobs, and the third of the others that the seed chooses."""
     pytest.importorskip("schemathesis", reason="make guests installs schemathesis")
     from tests.support.generated_requests import Prober
 
     roles = {name: site.tokens[name] for name in ("stranger", "north-viewer", "north-manager", "south-submitter")}
     start_agent(site.home)  # or the node would answer its verbs with 503
     prober = Prober(site.url, roles, list(site.jobs.values()))
-    prober.probe(sample(2, large=4))
+    others = [verb.name for verb in ENDPOINTS if not verb.path.startswith("/v1/jobs") and "{job}" not in verb.path]
+    left_out = set() if LARGE else set(others) - set(others[FRESH % 3 :: 3])
+    prober.probe(sample(2, large=4), left_out)
     assert not prober.faults, "\n".join(prober.faults[:10])
-    assert set(prober.statuses) == {verb.name for verb in ENDPOINTS}
+    assert set(prober.statuses) == {verb.name for verb in ENDPOINTS} - left_out
     assert prober.statuses["receipt"] >= {200, 401, 404}
     for name, read in prober.read.items():
         assert [job in read for job in site.jobs.values()] == [name.startswith(tenant) for tenant in site.jobs]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
 import re
@@ -18,8 +19,9 @@ from tests.support import plan_vectors, published_receipts, typescript
 from tests.support.data_sets import PEEK, peek
 from tests.support.documents import blocks, run_document
 from tests.support.guests import GUESTS, REVERSE, TALKER, private, talk
-from tests.support.long_mode import FRESH, long_mode_only, sample
+from tests.support.long_mode import FRESH, LARGE, long_mode_only, sample
 from tests.support.network import Network, running, until
+from tests.support.page_selection import takes_turns
 from tests.support.repository import ROOT, repository_files
 from tests.support.runtimes import runtimes_visible
 from tests.support.served_counter import serve_counter
@@ -29,12 +31,14 @@ from tests.world.test_proofs_demanded import proved_receipt
 from wasmtime import wat2wasm
 
 import quorate
+from quorate.client.tenant_join import join_tenant
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity, verify
 from quorate.crypto.wrapping import SealKey, unwrap
 from quorate.execute.contract_declaration import contract_of
 from quorate.execute.kinds.contract import CALLED, CALLED_WASM
 from quorate.language.assembler import assemble
+from quorate.model.access_views import Quotas
 from quorate.model.codec import decode, encode
 from quorate.model.job import JobCore
 from quorate.node.config import TcpListener, api_url
@@ -80,11 +84,11 @@ def owner(network: Network) -> Given:
     return with_a_job(network.home)
 
 
-def joined(network: Network, name: str, *quotas: str) -> Path:
+def joined(network: Network, name: str, **terms: Any) -> Path:
     """The home of a person in a new tenant."""
-    command(network.home, "tenant", "add", name, *quotas)
-    invited = command(network.home, "tenant", "invite", name, "--role", "submitter")
-    command(network.home / name, "tenant", "join", invited["invitation"])
+    with quorate.connect(network.home) as client:
+        client.access.add_tenant(name, **terms)
+        asyncio.run(join_tenant(client.access.invite(name, "submitter").invitation, network.home / name))
     return network.home / name
 
 
@@ -98,7 +102,10 @@ def at_the_door(network: Network, given: Given) -> Given:
 
 
 @pytest.mark.parametrize("name", ["values", "receipts", "answers", "sealing", "releases"])
-def test_offline(name: str) -> None:
+def test_offline(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A small sample has every valid value, and a fifth of the refused ones of each type."""
+    if not LARGE:
+        monkeypatch.setenv("REFUSED_PART", f"{FRESH % 5}/5")
     assert run("node", "--test", "--test-reporter=dot", f"test/{name}.test.js").startswith(".....")
 
 
@@ -143,9 +150,10 @@ def test_a_job_that_names_no_proof_gets_the_largest_vote_that_fits(network: Netw
     assert in_node("stories", "usualVote", {"home": network.home, "program": PROGRAM}) == [[4, 3], [3, 3], [1, 1]]
 
 
-@pytest.mark.parametrize("terms", [("poor", "--credits", "300000"), ("capped", "--spend-day", "250000")])
-def test_the_usual_vote_yields_to_balance_and_quota(network: Network, terms: tuple[str, ...]) -> None:
-    assert in_node("stories", "isVoted", {"home": joined(network, *terms), "program": PROGRAM}) is False
+@pytest.mark.parametrize("name", ["poor", "capped"])
+def test_the_usual_vote_yields_to_balance_and_quota(network: Network, name: str) -> None:
+    terms = {"credits_micro": 300_000} if name == "poor" else {"quotas": Quotas(spend_day_micro=250_000)}
+    assert in_node("stories", "isVoted", {"home": joined(network, name, **terms), "program": PROGRAM}) is False
 
 
 def test_a_data_set_is_sent_read_and_removed(network: Network) -> None:
@@ -210,7 +218,7 @@ def test_lost_answers_make_no_second_job(network: Network, tenant: Given) -> Non
 
 
 def test_a_client_pauses_when_the_node_asks_for_it(network: Network) -> None:
-    assert in_node("stories", "tooFast", {"home": joined(network, "slow", "--rate", "5")}) == []
+    assert in_node("stories", "tooFast", {"home": joined(network, "slow", quotas=Quotas(rate=5))}) == []
 
 
 def test_a_key_without_a_role_is_told_so(network: Network, owner: Given) -> None:
@@ -273,6 +281,15 @@ def test_a_python_script_with_files_and_a_log_over_tls(tmp_path: Path) -> None:
             in_node("stories", "script", {"home": home})
 
 
+def scripts_of_the_readme() -> list[str]:
+    return [block.text for block in blocks((SDK / "README.md").read_text()) if block.kind == "js"]
+
+
+def test_the_readme_shows_the_example() -> None:
+    assert scripts_of_the_readme()[0].strip() == (SDK / "example/sales.mjs").read_text().strip()
+
+
+@takes_turns(SDK / "README.md")
 def test_the_readme_word_for_word_with_the_packed_package(monkeypatch: pytest.MonkeyPatch) -> None:
     """npm keeps its settings and its cache, although the home is new."""
     for name in ("userconfig", "cache"):
@@ -280,8 +297,6 @@ def test_the_readme_word_for_word_with_the_packed_package(monkeypatch: pytest.Mo
     monkeypatch.setenv("npm_config_prefer_offline", "true")
     monkeypatch.setenv("npm_config_audit", "false")
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
-    scripts = [block.text for block in blocks((SDK / "README.md").read_text()) if block.kind == "js"]
-    assert scripts[0].strip() == (SDK / "example/sales.mjs").read_text().strip()
     with runtimes_visible("python-small"), homes() as home:
         monkeypatch.setenv("HOME", str(home))
         monkeypatch.setenv("QUORATE_HOME", str(home / "q"))
@@ -289,7 +304,7 @@ def test_the_readme_word_for_word_with_the_packed_package(monkeypatch: pytest.Mo
         shutil.copytree(SDK, checkout / "sdk/typescript", ignore=shutil.ignore_patterns("node_modules", "dist"))
         run_document(SDK / "README.md", checkout, os.environ, frozenset({down}))
         for name in ("all.mjs", "all.mts"):
-            (folder / name).write_text("\n".join(scripts))
+            (folder / name).write_text("\n".join(scripts_of_the_readme()))
         said = run("node", "all.mjs", folder=folder)
         assert re.search(r"\[ 'one', 'two' \]\ntrue\npaid 110, left \d+\njob: ", said)
         types = ("--types", "node", "--typeRoots", SDK / "node_modules/@types")

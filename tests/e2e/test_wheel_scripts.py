@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 from tests.support.commands import quorate
 from tests.support.emulated import IS_EMULATED, emulated, qemu_version
-from tests.support.long_mode import LARGE
+from tests.support.long_mode import FRESH, LARGE
 from tests.support.native import STORE, native_visible
 from tests.support.network import Network, running
 
@@ -25,8 +25,10 @@ from quorate.execute.native.program import lock_of
 pytestmark = pytest.mark.slow
 
 FOLDER = Path(__file__).parents[1] / "support/wheel_scripts"
-CHEAP = ["numpy_unseeded", "pillow_thumbnails", "polars_groups"]
-NAMES = sorted(path.stem for path in FOLDER.glob("*.py")) if LARGE else CHEAP
+CHEAP = ["numpy_unseeded", "pillow_thumbnails"]
+DRAWN = ["polars_groups"] if random.Random(f"{FRESH} polars").randrange(4) == 0 else []
+"""It costs four times as much as the cheap ones together, so one run in four takes it."""
+NAMES = sorted(path.stem for path in FOLDER.glob("*.py")) if LARGE else CHEAP + DRAWN
 GATHERING = ["numpy_spectrum", "pandas_groups"]
 """They use numpy's argsort. qemu 7.2 ignores the indices of a gather instruction if they are in ymm4."""
 FRACTION = re.compile(r" *(-?\d+\.\d+(?:e[-+]\d+)?) *")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from itertools import cycle
 from typing import Any
 
@@ -36,7 +36,8 @@ class Prober:
         self.read = defaultdict[str, str](str)
         self.faults: list[str] = []
 
-    def probe(self, examples: int) -> None:
+    def probe(self, examples: int, left_out: Collection[str]) -> None:
+        """`left_out` names the verbs that get no request."""
         fixed = settings(
             max_examples=examples,
             derandomize=True,
@@ -51,6 +52,8 @@ class Prober:
             for operation in (found.ok() for found in schema.get_all_operations()):
                 raw, cases = operation.definition.raw, []
                 if "servers" in raw:  # of `quorate api`
+                    continue
+                if raw["operationId"] in left_out:
                     continue
                 for mode in ("positive", "negative")[: 1 + _can_be_wrong(raw)]:
                     cases += _drawn(fixed, operation.as_strategy(generation_mode=schemathesis.GenerationMode(mode)))

@@ -2,18 +2,26 @@
 
 All pages together take many minutes. So a run takes each page that has changed since it last passed under `make docs`,
 and draws a few of the others with the seed of the run. `make docs` runs them all, and records their digests.
+A page that has a test of its own, such as the README of an SDK, takes its turns through `takes_turns`.
 """
 
+import functools
 import hashlib
 import json
 import random
+import sys
+from collections.abc import Callable
 from pathlib import Path
 
 from tests.support.documents import pages_of
+from tests.support.long_mode import FRESH, LARGE
 from tests.support.repository import ROOT
 
 RECORD = ROOT / "tests" / "docs" / "passed.json"
 DRAWN_PAGES = 6
+RUNS_PER_TURN = 6
+"""An unchanged page that has a test of its own is drawn in one of so many runs."""
+Test = Callable[..., None]
 
 
 def select_pages(pages: list[Path], seed: int) -> list[Path]:
@@ -21,6 +29,33 @@ def select_pages(pages: list[Path], seed: int) -> list[Path]:
     unchanged = [page for page in pages if passed.get(_name_of(page)) == _digest_of(page)]
     drawn = random.Random(seed).sample(unchanged, min(DRAWN_PAGES, len(unchanged)))
     return [page for page in pages if page in drawn or page not in unchanged]
+
+
+def is_due(page: Path, seed: int) -> bool:
+    """Whether a page that has a test of its own has changed or is drawn."""
+    name = _name_of(page)
+    return _read_record().get(name) != _digest_of(page) or random.Random(f"{seed} {name}").randrange(RUNS_PER_TURN) == 0
+
+
+def takes_turns(page: Path) -> Callable[[Test], Test | None]:
+    """The function that runs `page` is a test only if the page is due, all pages run, or the command line names it.
+
+    List it in the target `docs` of the Makefile. It reads `sys.argv`, because the choice is made on import.
+    """
+
+    def choose(test: Test) -> Test | None:
+        @functools.wraps(test)
+        def recorded(**fixtures: object) -> None:
+            record_result(page, has_passed=False)
+            test(**fixtures)
+            record_result(page, has_passed=True)
+
+        if "--all-pages" in sys.argv:
+            return recorded
+        is_named = any(test.__name__ in word for word in sys.argv)
+        return test if LARGE or is_named or is_due(page, FRESH) else None
+
+    return choose
 
 
 def record_result(page: Path, has_passed: bool) -> None:

@@ -9,6 +9,9 @@ import { ROOT, bytes, edited, vector } from "./files.js";
 
 Error.stackTraceLimit = 0; // the stacks of so many errors would take most of the time
 
+// With REFUSED_PART=2/5, only every fifth refused value is tried, from index 2 on.
+const [part, parts] = (process.env.REFUSED_PART ?? "0/1").split("/").map(Number);
+
 for (const [type, { noun }] of Object.entries(DESCRIPTION.types).filter(([, { noun }]) => noun)) {
   test(`the vectors of ${noun}`, () => {
     const [{ valid, refused, refused_of }, form] = [vector(`values/${noun}.json`), { form: "map", type }];
@@ -20,7 +23,7 @@ for (const [type, { noun }] of Object.entries(DESCRIPTION.types).filter(([, { no
     }
     const base = bytes(valid.find(({ name }) => name === refused_of).bytes);
     assert.ok(refused.length);
-    for (const { fault, edits } of refused)
+    for (const { fault, edits } of refused.filter((_, at) => at % parts === part))
       assert.throws(() => decode(noun, edited(base, edits, "hex")), MalformedBytes, fault);
   });
 }
