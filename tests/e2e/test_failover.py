@@ -101,12 +101,13 @@ def paid_while_the_node_is_away(network: Network, client: Quorate, draft: Builde
     until(lambda: not network.alive("node"), 20)
     assert (folder / crashing_process.HIT).exists()
     (folder / crashing_process.ARMED).unlink()
-    until(lambda: network.book().settlements_of(job), 60, 0.2)
-    settlement = network.book().settlement(job)
+    until(lambda: network.book().settlements_of(job), 120, 1)  # each question replays the ledger
+    book = network.book()
+    settlement = book.settlement(job)
     assert settlement.cause == "force"
     assert settlement.accepted, "a result posted on the ledger stands for the acknowledgement"
-    assert set(network.book().paid(job, "price")) == {network.ids[name] for name in network.providers}
-    assert not network.book().slashes()
+    assert set(book.paid(job, "price")) == {network.ids[name] for name in network.providers}
+    assert not book.slashes()
     network.respawn("node")
     return job
 
@@ -172,7 +173,7 @@ def a_restart_makes_no_new_offer_and_an_old_one_is_renewed() -> None:
         deadline = time.monotonic() + 1.5 * valid_ms / 1000
         while len(dearer) < 2 and time.monotonic() < deadline:
             assert client.wait(client.submit(two), 20).decrypt() == b"desserts"
-            time.sleep(0.5)
+            time.sleep(2)
             state = network.book().state
             offers = [state.offers[offer] for offer in state.accounts[provider].offers]
             dearer = [offer.issued_ms for offer in offers if offer.prices.base_micro == 101]

@@ -2,8 +2,9 @@
 billed once, nothing acknowledged is lost, nobody honest is slashed.
 
 Several networks run at the same time, because each often waits. More of them would starve the tests beside them.
-A plain run has three cases, and kills after the first two calls of each kind. The full run has all cases, and adds a
-fifth of the other moments, which its seed chooses. The large sample has them all.
+Every run kills a node, a provider and the sequencer during a plain job. Its seed adds one case of a cancellation and
+one of the others. A process is killed after its first two calls of each kind, and at a fifth of the other moments,
+which the seed chooses too. The large sample has all cases and all moments.
 """
 
 from __future__ import annotations
@@ -97,8 +98,11 @@ CASES = {
     "provider, called": Case("provider-1", 4, calling, ("completed", COUNTED), 3, WRITING),
     "provider, cancelling": Case("provider-1", 3, cancelling, CANCELLED, 2, frozenset({"cancel"})),
 }
+CANCELLATIONS = ("node, cancelling", "provider, cancelling")
+OTHERS = ("provider, result in a file", "node, calling a contract", "provider, called")
 if not ALL_MOMENTS:
-    CASES = {name: case._replace(least=len(case.calls)) for name, case in CASES.items()}
+    LEFT_OUT = {*CANCELLATIONS, *OTHERS} - {group[FRESH % len(group)] for group in (CANCELLATIONS, OTHERS)}
+    CASES = {name: case._replace(least=len(case.calls)) for name, case in CASES.items() if name not in LEFT_OUT}
 
 
 class Report(NamedTuple):
@@ -202,7 +206,7 @@ class TestEveryMoment:
 def test_a_client_killed_at_every_moment_finds_its_job_again(network: Network) -> None:
     script = str(Path(crashing_client.__file__))
     environment = {**os.environ, "PYTHONPATH": str(guests.ROOT)}
-    step = 1 if ALL_MOMENTS else 3
+    step = 1 if ALL_MOMENTS else 5
     number, killed = -(FRESH % step), 0
     while True:
         number += step

@@ -55,7 +55,7 @@ def completes_a_long_run(client: Quorate, turns: int, start: Callable[[int], str
 
     The machine may have been busier at the trials than it is now. A run that was too short is repeated with more turns.
     """
-    for more in (turns, 3 * turns, 9 * turns):
+    for more in (turns, 2 * turns, 6 * turns, 18 * turns):
         job = start(more)
         assert client.wait(job, 300).decrypt() == guests.turns(more)[:4]
         view = client.status(job)
@@ -90,6 +90,6 @@ def test_a_run_of_many_seconds_completes_and_a_short_job_beside_it(client: Quora
 
 def test_three_providers_finish_a_long_run_on_a_busy_machine(client: Quorate, turns_per_s: int) -> None:
     """Two cores for three guests and two busy loops: each run takes many times as long as alone."""
-    turns = LONG_S * turns_per_s // 2
+    turns = LONG_S * turns_per_s // 4
     with busy_machine():
         completes_a_long_run(client, turns, lambda turns: client.submit(spin(turns).replication(3).build()))

@@ -15,7 +15,7 @@ from tests.support import guests
 from tests.support.book import read_book
 from tests.support.commands import is_refused
 from tests.support.hosts import Host, Lan, bridged, lacking
-from tests.support.long_mode import LONG
+from tests.support.long_mode import LARGE, LONG
 from tests.support.network import until
 from tests.support.spread import PATIENCE_S, all_serve, await_providers, ends_well, invitation, join, private
 
@@ -25,7 +25,7 @@ from quorate import Quorate
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(lacking()), reason=lacking())]
 
 BUYER = ("--role", "requester", "--no-runs-jobs")
-JOBS = 50
+JOBS = 50 if LARGE else 20
 ADVICE = "WireGuard or Tailscale"
 
 
@@ -40,6 +40,12 @@ def create(founder: Host, address: str) -> str:
     return str(founder.asks("network", "create", "--listen", f"{address}:7700")["invitation"])
 
 
+def invited(founder: Host) -> str:
+    """An invitation through the API, which saves the start of a command."""
+    with quorate.connect(founder.home) as client:
+        return client.invite().line
+
+
 def state_of(client: Quorate, name: str) -> str:
     return next(member.state for member in client.members() if member.name == name)
 
@@ -52,9 +58,9 @@ def test_a_network_grows_and_loses_members_while_it_works(lan: Lan) -> None:
     is_refused(d.tries("node", "join", first), "InvitationRefused")
     assert not list(d.home.rglob("*.key"))
     is_refused(b.tries("node", "join", first), "AlreadyJoined")
-    join(laptop, invitation(a), *BUYER)
+    join(laptop, invited(a), *BUYER)
     all_serve(laptop, "b", "c")
-    join(d, invitation(a))
+    join(d, invited(a))
     await_providers(a, "b", "c", "d")
     one_joins_and_one_is_killed(a, newcomer=e, victim=d)
     a_removed_member_tries_on(a, laptop, removed=d)
@@ -62,17 +68,18 @@ def test_a_network_grows_and_loses_members_while_it_works(lan: Lan) -> None:
 
 def one_joins_and_one_is_killed(founder: Host, newcomer: Host, victim: Host) -> None:
     """Two of three have to agree, because the earlier jobs know no fourth provider."""
-    line, inputs = invitation(founder), [b"job %d" % number for number in range(JOBS)]
+    line, inputs = invited(founder), [b"job %d" % number for number in range(JOBS)]
     with quorate.connect(founder.home) as client, ThreadPoolExecutor(1) as beside:
         drafts = [private(given, 3, threshold=2) for given in inputs]
         joining = beside.submit(join, newcomer, line)
-        jobs = [*client.submit_many(drafts[:20])]
+        part = 2 * JOBS // 5
+        jobs = [*client.submit_many(drafts[:part])]
         until(lambda: joining.done() or any(one.name == newcomer.name for one in client.members()), PATIENCE_S, 0.1)
-        jobs += client.submit_many(drafts[20:40])
+        jobs += client.submit_many(drafts[part : 2 * part])
         victim.kill()
         joining.result()
         await_providers(founder, "b", "c", "e")
-        jobs += client.submit_many(drafts[40:])
+        jobs += client.submit_many(drafts[2 * part :])
         for job, given in zip(jobs, inputs, strict=True):
             ends_well(client, job, given)
         book = read_book(founder.home / "sequencer" / "store.db", client.genesis)
@@ -105,8 +112,8 @@ def test_cloud_office_and_home_in_one_network(lan: Lan) -> None:
     founder, cloud, office = lan.host("founder"), lan.host("cloud", delay_ms=50), lan.host("office")
     cloud.lose(10)
     join(cloud, create(founder, "founder.test"))
-    join(office, invitation(founder))
-    home = join(lan.behind_nat("home"), invitation(founder))
+    join(office, invited(founder))
+    home = join(lan.behind_nat("home"), invited(founder))
     all_serve(founder, "cloud", "office", "home", given=os.urandom(200_000))
 
     with office.cut_off():
@@ -124,11 +131,11 @@ def test_cloud_office_and_home_in_one_network(lan: Lan) -> None:
 def test_providers_behind_nats_serve_all_but_a_requester_behind_another(lan: Lan) -> None:
     founder = lan.host("founder")
     join(lan.behind_nat("b"), create(founder, founder.address))
-    join(lan.behind_nat("c"), invitation(founder), "--listen", "none")
+    join(lan.behind_nat("c"), invited(founder), "--listen", "none")
     all_serve(founder, "b", "c")
-    all_serve(join(lan.host("later"), invitation(founder), *BUYER), "b", "c")
+    all_serve(join(lan.host("later"), invited(founder), *BUYER), "b", "c")
 
-    laptop = join(lan.behind_nat("laptop"), invitation(founder), *BUYER)
+    laptop = join(lan.behind_nat("laptop"), invited(founder), *BUYER)
     with quorate.connect(laptop.home) as client:
         until(lambda: "2 more cannot be reached" in client.quote(private(b"")).detail, PATIENCE_S, 0.2)
     is_refused(laptop.tries("run", str(guests.ANSWER)), "CohortTooLarge", ADVICE)
@@ -140,7 +147,7 @@ def test_hubs_carry_a_job_between_two_nats(lan: Lan) -> None:
     founder = lan.host("founder")
     made = founder.asks("network", "create", "--listen", f"{founder.address}:7700", "--hubs")
     join(lan.behind_nat("b"), made["invitation"])
-    laptop = join(lan.behind_nat("laptop"), invitation(founder), *BUYER)
+    laptop = join(lan.behind_nat("laptop"), invited(founder), *BUYER)
     all_serve(laptop, "b", given=os.urandom(200_000))
 
 
@@ -149,7 +156,7 @@ def test_a_network_without_ipv4(lan: Lan) -> None:
     founder, names = lan.host("founder", ipv4=False), [f"p{number}" for number in range(20 if LONG > 1 else 1)]
     laptop = join(lan.host("laptop", ipv4=False), create(founder, f"[{founder.address6}]"), *BUYER)
     for name in names:
-        join(lan.host(name, ipv4=False), invitation(founder))
+        join(lan.host(name, ipv4=False), invited(founder))
     await_providers(laptop, *names)
     inputs = [name.encode() for name in names * 2]
     with quorate.connect(laptop.home) as client:

@@ -208,14 +208,15 @@ def test_an_unassigned_voter_counts_for_nothing(
     for _ in range(20):
         view = ended(client, slow)
         votes = voted.read_text().split() if voted.exists() else []
-        if network.book().agreement_of(view.job).hex() in votes:
+        book = network.book()
+        if book.agreement_of(view.job).hex() in votes:
             break
     else:
         raise AssertionError(f"it voted in none of these jobs: {votes}")
     assert ROGUE not in network.drawn(view)
     assert view.state == "completed"
-    assert network.ids[ROGUE] not in network.book().paid(view.job)
-    assert {network.name_of(node) for node in network.book().paid(view.job, "price")} == set(network.drawn(view))
+    assert network.ids[ROGUE] not in book.paid(view.job)
+    assert {network.name_of(node) for node in book.paid(view.job, "price")} == set(network.drawn(view))
 
 
 def test_a_false_failure_is_outvoted(network: Network, client: Quorate, set_ways: Callable[..., None]) -> None:
@@ -287,10 +288,10 @@ def test_equivocation_costs_the_bond(network: Network, client: Quorate, set_ways
     stake = network.book().stake_micro(network.ids[ROGUE])
     set_ways("equivocation")
     view = drawn_first(network, client, private().build(), ROGUE)
-    until(lambda: network.book().slashes(), 10)
-    (slash,) = network.book().slashes()
+    book = until(lambda: (now := network.book()).slashes() and now, 10)
+    (slash,) = book.slashes()
     assert slash.source == network.ids[ROGUE]
-    assert network.book().stake_micro(network.ids[ROGUE]) == stake - slash.amount_micro
+    assert book.stake_micro(network.ids[ROGUE]) == stake - slash.amount_micro
     assert slash.amount_micro == network.genesis.bond_micro
     assert view.state in ("completed", "rejected")
     until(lambda: client.network().standing_offers == NODES - 1, 10)

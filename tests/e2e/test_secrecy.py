@@ -7,12 +7,12 @@ client's is read after the job. The same search finds a public job's bytes, so t
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import pytest
 from tests.support import guests
-from tests.support.capture import read_wire_log, shared_windows
+from tests.support.capture import WINDOW_BYTES, read_wire_log, shared_windows
 from tests.support.network import Network
 from tests.support.secrets_of import secrets_under
 
@@ -22,6 +22,7 @@ pytestmark = pytest.mark.slow
 
 WIRE_LOG = True
 INPUT_BYTES = 4096
+PIECE_BYTES, WORD_BYTES = 4096, 4
 
 
 def fold(data: bytes) -> bytes:
@@ -51,8 +52,35 @@ def contents(path: Path) -> bytes:
         return b""  # it was there a moment ago
 
 
+def pieces_near(secrets: list[bytes], places: list[bytes]) -> Iterator[bytes]:
+    """The pieces of `places` that could hold a window of a secret. Every window covers one aligned word, and it is
+    ten times cheaper to look only at those. The pieces overlap, so each window lies whole in one of them."""
+    shifted = (secret[shift:] for secret in secrets for shift in range(WORD_BYTES))
+    wanted = {word for data in shifted for word in words_of(data)}
+    for place in places:
+        for at in range(0, len(place), PIECE_BYTES):
+            piece = place[at : at + PIECE_BYTES + WINDOW_BYTES]
+            if not wanted.isdisjoint(words_of(piece)):
+                yield piece
+
+
+def words_of(data: bytes) -> Iterable[int]:
+    return memoryview(data)[: len(data) // WORD_BYTES * WORD_BYTES].cast("I")
+
+
 def windows_in(secrets: Iterable[bytes], places: list[bytes]) -> int:
-    return sum(len(shared_windows(secret, places)) for secret in secrets)
+    sought = list(secrets)
+    pieces = set(pieces_near(sought, places))
+    return sum(len(shared_windows(secret, pieces)) for secret in sought)
+
+
+@pytest.mark.parametrize("size", [PIECE_BYTES + 1, 2 * PIECE_BYTES])
+def test_the_search_finds_one_window_wherever_it_lies(size: int) -> None:
+    secret = bytes(range(1, 17))
+    for offset in range(len(secret) - WINDOW_BYTES + 1):
+        window = secret[offset : offset + WINDOW_BYTES]
+        for at in (*range(WORD_BYTES), *range(PIECE_BYTES - WINDOW_BYTES, PIECE_BYTES + WINDOW_BYTES)):
+            assert windows_in([secret], [(bytes(at) + window).ljust(size, b"\0")]) == 1
 
 
 @pytest.fixture(scope="module")
@@ -79,10 +107,11 @@ def test_the_same_search_finds_a_public_job(network: Network, client: Quorate) -
     data = os.urandom(INPUT_BYTES)
     client.wait(client.submit(guests.public(guests.FOLD, data)), 30)
     every = INPUT_BYTES - 7
-    assert len(shared_windows(data, on_the_wire(network))) == every
-    assert len(shared_windows(data, in_files(network))) > every - 64, "pages of a store cut some"
-    assert len(shared_windows(fold(data), on_the_wire(network))) == 57
-    assert len(shared_windows(fold(data), in_files(network))) == 57
+    sent, files = on_the_wire(network), in_files(network)
+    assert windows_in([data], sent) == every
+    assert windows_in([data], files) > every - 64, "pages of a store cut some"
+    assert windows_in([fold(data)], sent) == 57
+    assert windows_in([fold(data)], files) == 57
 
 
 def test_members_receive_the_input_from_the_node_as_ciphertext_only(

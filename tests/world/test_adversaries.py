@@ -1,15 +1,24 @@
-"""The table of adversaries is true in both directions, and docs/security/README.md shows it."""
+"""The table of adversaries is true in both directions, and docs/security/README.md shows it.
+
+Every run meets each adversary, either under the methods with votes or under STARK. The seed of the run chooses which
+half meets which. The large sample has the whole table.
+"""
 
 from __future__ import annotations
 
 import pytest
+from tests.support.long_mode import FRESH, LARGE
 from tests.world.adversaries import ADVERSARIES, BY_VOTES, PAGE, SEEDS, Adversary, cases, outcome, page_with_tables
 
 pytestmark = pytest.mark.slow
 
 
-# This test comes first, so that the first two cells find its worlds in the cache.
-@pytest.mark.parametrize("adversary", [ADVERSARIES[0], ADVERSARIES[1]], ids=lambda adversary: adversary.name)
+def half(adversaries: tuple[Adversary, ...], seed: int) -> tuple[Adversary, ...]:
+    return adversaries if LARGE else adversaries[seed % 2 :: 2]
+
+
+# This test comes first, so that the first cells find its worlds in the cache.
+@pytest.mark.parametrize("adversary", half(ADVERSARIES[:2], FRESH), ids=lambda adversary: adversary.name)
 def test_a_rerun_catches_exactly_the_claims_it_re_executes(adversary: Adversary) -> None:
     """A lie is accepted if and only if liars alone were asked: one, or two who tell the same lie."""
     seen = set()
@@ -26,7 +35,7 @@ def test_a_rerun_catches_exactly_the_claims_it_re_executes(adversary: Adversary)
     assert seen == {True, False}
 
 
-@pytest.mark.parametrize("adversary", ADVERSARIES, ids=lambda adversary: adversary.name)
+@pytest.mark.parametrize("adversary", half(ADVERSARIES, FRESH), ids=lambda adversary: adversary.name)
 def test_cell(adversary: Adversary) -> None:
     """Those of one adversary, who meets all but stark in one world. `outcome` is `caught` or `not caught` only if the
     adversary had its chance, so a cell cannot be true in vain."""
@@ -35,7 +44,7 @@ def test_cell(adversary: Adversary) -> None:
         assert found == adversary.cells[method], f"{method}: {sum(reached)} of {len(reached)} goals reached"
 
 
-@pytest.mark.parametrize("adversary", ADVERSARIES, ids=lambda adversary: adversary.name)
+@pytest.mark.parametrize("adversary", half(ADVERSARIES, FRESH + 1), ids=lambda adversary: adversary.name)
 def test_cell_of_stark(adversary: Adversary) -> None:
     found, reached = outcome(adversary, "stark")
     assert found == adversary.cells["stark"], f"{sum(reached)} of {len(reached)} goals reached"

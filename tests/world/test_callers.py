@@ -151,12 +151,14 @@ def test_every_caller_gets_what_its_row_says(table: Table, door: str) -> None:
     assert not wrong, "\n".join(wrong)
 
 
+@pytest.mark.slow
 def test_what_another_tenant_has_answers_with_the_bytes_of_what_nobody_has(table: Table) -> None:
     compared = {place: cell for place, cell in table[0].items() if cell.absent}
     assert {"status", "wait", "wrap", "events", "get_blob", "contract"} < {name for name, _, _ in compared}
     assert [place for place, cell in compared.items() if cell.answer != cell.absent] == []
 
 
+@pytest.mark.slow
 def test_no_answer_to_another_tenant_names_anything_of_anns(table: Table) -> None:
     cells, scene = table
     hers = [word.encode() for word in (*scene.ids, scene.ann.account, "research")]

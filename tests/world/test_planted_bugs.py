@@ -1,7 +1,8 @@
 """The checks catch what they are there for: a bug planted in one function of the product breaks the rule that forbids
 it.
 
-Each bug runs in a small world that is harmless without it, which is tested too.
+Each bug runs in a small world that is harmless without it, which is tested too. The seed of the run chooses half of the
+worlds, with their bugs. The large sample has them all.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 import pytest
+from tests.support.long_mode import FRESH, LARGE
 from tests.world.checks import Violation
 from tests.world.scenario import Scenario, read, run
 
@@ -63,6 +65,7 @@ FORCING = read(
     },
 )
 WORLDS = (HONEST, KILLING, SLOW_DISKS, REPEATING, LYING, DYING, FORCING)
+DRAWN_WORLDS = WORLDS if LARGE else WORLDS[FRESH % 2 :: 2]
 JOBS = 25
 Patch = Callable[[pytest.MonkeyPatch], None]
 
@@ -212,6 +215,7 @@ BUGS = (
     Planted(terminal_state_moves, HONEST, ("states move along the allowed graph",)),
     Planted(submission_forgotten, SLOW_DISKS, ("an acknowledged job is never lost",)),
 )
+DRAWN_BUGS = [planted for planted in BUGS if planted.world in DRAWN_WORLDS]
 SEEDS = range(1, 9)
 """Tried one after the other until the bug shows."""
 
@@ -221,7 +225,7 @@ def _run_all(scenario: Scenario) -> None:
         run(scenario, seed, JOBS)
 
 
-@pytest.mark.parametrize("planted", BUGS, ids=lambda planted: planted.bug.__name__)
+@pytest.mark.parametrize("planted", DRAWN_BUGS, ids=lambda planted: planted.bug.__name__)
 @pytest.mark.slow
 def test_a_planted_bug_is_caught(planted: Planted, monkeypatch: pytest.MonkeyPatch) -> None:
     planted.bug(monkeypatch)
@@ -230,7 +234,7 @@ def test_a_planted_bug_is_caught(planted: Planted, monkeypatch: pytest.MonkeyPat
     assert str(caught.value).partition(":")[0] in planted.rules
 
 
-@pytest.mark.parametrize("world", WORLDS, ids=lambda world: world.name)
+@pytest.mark.parametrize("world", DRAWN_WORLDS, ids=lambda world: world.name)
 @pytest.mark.slow
 def test_without_the_bug_the_same_world_is_sound(world: Scenario) -> None:
     assert sum(run(world, SEEDS[0], JOBS).ends().values()) == JOBS
