@@ -103,9 +103,3 @@ def test_a_call_gets_the_proof_that_it_names_or_is_refused(network: Network) -> 
     assert told["results"] == [8]
     assert client.status(told["job"]).agreed >= 3
     assert "run by 4 providers" in done.stderr
-
-
-def test_doctor_names_the_simulated_parts(network: Network) -> None:
-    told = json.loads(quorate(network.home, "doctor", "--json", timeout_s=300).stdout)
-    is_simulated = any(row["state"] == "simulated" for row in told["privacy"])
-    assert told["simulated_parts"] == (["sim-enclave"] if is_simulated else [])

@@ -11,12 +11,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.releases.frozen_homes import lost, shifted_clock, unpack
+from tests.releases.frozen_homes import Commands, commands_in, lost, shifted_clock, unpack
 from tests.support.commands import quorate
 from tests.support.contract_replay import need
 from tests.support.guests import REVERSE
 from tests.support.network import until
-from tests.support.sites import COMMAND_S, answer, homes, unused_address
+from tests.support.sites import COMMAND_S, homes, unused_address
 
 from quorate import __version__
 from quorate.node.deployment.backup import lacks_of, restore_backup
@@ -50,35 +50,52 @@ def sites() -> Iterator[Path]:
         yield folder
 
 
+@pytest.fixture
+def commands(sites: Path) -> Iterator[Commands]:
+    with commands_in(sites) as made:
+        yield made
+
+
+@pytest.fixture
+def later_commands(sites: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Commands]:
+    """For these commands, and for all other processes of the test, it is 400 days later."""
+    need("cc")
+    monkeypatch.setenv("LD_PRELOAD", shifted_clock(400 * 86_400, sites))
+    with commands_in(sites) as made:
+        yield made
+
+
 def readdress(sites: Path, address: str) -> None:
     """As an operator whose ports are taken."""
     for path in (*sites.glob("*/*/config.json"), *sites.glob("*/*/addresses.json")):
         path.write_text(path.read_text().replace(FOUNDER, address[:-1]))
 
 
-def require_as_said(home: Path, said: dict[str, Any], left_out: tuple[str, ...] = ()) -> None:
+def require_as_said(commands: Commands, name: str, said: dict[str, Any], left_out: tuple[str, ...] = ()) -> None:
+    home = commands.folder / name
     if "case" not in left_out:
-        until(lambda: quorate(home, "case", "list").returncode == 0, COMMAND_S, 0.5)  # the supervisor starts the agent
+        until(lambda: commands.attempt(name, "case list")[0] == 0, COMMAND_S, 0.5)  # the supervisor starts the agent
     if "service" not in left_out:
-        until(lambda: answer(home, "service", "show", "book")["state"] == "running", COMMAND_S, 0.5)
+        until(lambda: commands.ask(name, "service show book")["state"] == "running", COMMAND_S, 0.5)
     answers = json.loads(re.sub("/tmp/specimen-home/(local|founder)", str(home), json.dumps(said["answers"])))
     losses = {}
     for command, old in answers.items():
         if not command.startswith(left_out):
             moving = MOVING.get(" ".join(command.split()[:2]), ())
             kept = {key: value for key, value in old.items() if key not in moving}
-            losses[command] = lost(kept, answer(home, *command.split()))
+            losses[command] = lost(kept, commands.ask(name, command))
     assert not any(losses.values()), json.dumps({command: loss for command, loss in losses.items() if loss})
     for job in said["jobs"]:
-        answer(home, "receipt", job, "--out", str(receipt := home.with_name(f"{home.name}-{job[:8]}.json")))
-        assert quorate(home, "verify", str(receipt)).stdout.startswith("valid")
+        commands.ask(name, f"receipt {job} --out {name}-{job}.json")
+        assert commands.ask(name, f"verify {name}-{job}.json")["outcome"] == "valid"
 
 
-def require_going_on(home: Path, said: dict[str, Any]) -> None:
+def require_going_on(commands: Commands, name: str, said: dict[str, Any]) -> None:
+    home = commands.folder / name
     (word := home.with_name("word.txt")).write_text("retal")
     assert "later" in succeeds(home, "run", str(REVERSE), "--input", str(word)).stdout
     assert "results   43\n" in succeeds(home, "contract", "call", said["contract"], "add", "--arg", "amount=1").stdout
-    assert answer(home, "service", "send", "book", "third")["body"] == "00000003"
+    assert commands.ask(name, "service send book third")["body"] == "00000003"
     refused = quorate(home, "run", str(REVERSE), "--input", str(word), "--label", "purpose=betting")
     assert (refused.returncode != 0, "no betting" in refused.stderr) == (True, True), refused
 
@@ -96,47 +113,45 @@ def require_migrated(home: Path, *start: str) -> None:
     assert format_of(home) == TODAY
 
 
-def test_the_home_of_a_local_network(sites: Path) -> None:
+def test_the_home_of_a_local_network(sites: Path, commands: Commands) -> None:
     unpack(FROZEN / "local.tar.xz", sites)
     home = sites / "local"
     before = (home / "sequencer" / "store.db").read_bytes()
     require_migrated(home, "localnet", "up")
-    require_as_said(home, SAID["local"])
-    require_going_on(home, SAID["local"])
+    require_as_said(commands, "local", SAID["local"])
+    require_going_on(commands, "local", SAID["local"])
     note = SAID["local"]["answers"]["note list"]["notes"][0]["name"]
-    succeeds(home, "account", "send", "2000000", "--to", "provider-1")
-    succeeds(home, "note", "add", "--of", "provider-1")  # a note is spent only in a crowd of two accounts
-    succeeds(home, "note", "spend", note, "--to", "provider-2")
+    commands.ask("local", "account send 2000000 --to provider-1")
+    commands.ask("local", "note add --of provider-1")  # a note is spent only in a crowd of two accounts
+    commands.ask("local", f"note spend {note} --to provider-2")
     assert (home / "copy-of-0.2.0" / "sequencer" / "store.db").read_bytes() == before
 
 
 def test_five_machines_that_were_off_for_400_days_and_a_backup_of_all_their_founder_has(
-    sites: Path, monkeypatch: pytest.MonkeyPatch
+    sites: Path, later_commands: Commands
 ) -> None:
-    need("cc")
-    monkeypatch.setenv("LD_PRELOAD", shifted_clock(400 * 86_400, sites))
     unpack(FROZEN / "founder.tar.xz", sites)
     readdress(sites, unused_address())
     for name in ("founder", *PROVIDERS):
         require_migrated(sites / name, "node", "start")
     home, new, file = sites / "founder", sites / "new", sites / "backup.zip"
-    require_as_said(home, SAID["founder"])
+    require_as_said(later_commands, "founder", SAID["founder"])
 
-    succeeds(home, "node", "backup", str(file))
+    later_commands.ask("founder", f"node backup {file}")
     files = {path.relative_to(home).as_posix() for path in home.rglob("*") if path.is_file()}
     with zipfile.ZipFile(file) as archive:
         assert [name for name in files - {*archive.namelist()} if not NOT_IN_A_BACKUP.fullmatch(name)] == []
-    succeeds(home, "node", "stop")
+    later_commands.ask("founder", "node stop")
     new.mkdir(0o700)
     for name in ("authority.key", "sequencer"):
         (home / name).rename(new / name)
     assert "lacks" not in succeeds(new, "node", "restore", str(file)).stderr
-    require_as_said(new, SAID["founder"])
+    require_as_said(later_commands, "new", SAID["founder"])
     assert (new / "agents/main/log/checkpoint").read_bytes() == (home / "agents/main/log/checkpoint").read_bytes()
-    require_going_on(new, SAID["founder"])
+    require_going_on(later_commands, "new", SAID["founder"])
 
 
-def test_the_backup(sites: Path) -> None:
+def test_the_backup(sites: Path, commands: Commands) -> None:
     unpack(FROZEN / "founder.tar.xz", sites)
     (home := sites / "new").mkdir(0o700)
     for name in ("authority.key", "sequencer"):
@@ -145,5 +160,5 @@ def test_the_backup(sites: Path) -> None:
     assert format_of(home) == TODAY
     assert lacks_of(FROZEN / "founder.zip").startswith("release 0.2.0 wrote this backup, so it lacks agents")
     readdress(sites, unused_address())
-    succeeds(home, "node", "start")
-    require_as_said(home, SAID["founder"], left_out=(*OF_AGENT, "service"))
+    commands.ask("new", "node start")
+    require_as_said(commands, "new", SAID["founder"], left_out=(*OF_AGENT, "service"))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import subprocess
 import sys
 from collections.abc import Iterable
+from contextlib import nullcontext
 from functools import cache
 from pathlib import Path
 from typing import Annotated, Any, Literal
@@ -13,7 +14,9 @@ import pytest
 from cyclopts import App, Parameter
 from tests.releases.surface import commands, names, replay, routes
 from tests.releases.surface.compare import RELEASES, contradicted, frozen, lost
+from tests.releases.surface.forks import forked_quorate
 from tests.support.cometbft import require_engine
+from tests.support.long_mode import LARGE
 from tests.support.repository import ROOT
 
 from quorate.api.graphql.schema import schema_text
@@ -21,8 +24,10 @@ from quorate.api.openapi import document
 
 pytestmark = pytest.mark.processes
 
-SHARING_A_REPLAY = (("0.1.0",), ("0.2.0", "0.3.0"))
-"""The last release of a group has all command lines of the others, in their order. So only its lines are run."""
+SHARING_A_REPLAY = (("0.1.0",), ("0.2.0", "0.3.0")) if LARGE else (("0.1.0", "0.2.0", "0.3.0"),)
+"""The last release of a group has the command lines of the others, in their order. So only its lines are run."""
+WITHOUT_A_DOOR = "quorate localnet up --nodes 4 --json"
+"""Only release 0.1.0 has this line. If that release shares a replay, the line runs in a home of its own."""
 FROZEN = tuple(release for group in SHARING_A_REPLAY for release in group)
 STEPS = ("run ", "step ")
 
@@ -51,11 +56,18 @@ def command_lines(release: str) -> dict[str, str]:
     return dict(line.split(" ", 2)[1:] for line in frozen(release) if line.startswith("run "))
 
 
-def replayed(release: str) -> list[tuple[str, int, list[Any]]]:
-    """Runs the steps of a release, and returns each line with its exit code and its JSON."""
+def replayed(release: str, only: str = "") -> list[tuple[str, int, list[Any]]]:
+    """Runs the steps of a release, or `only` one line, and returns each line with its exit code and its JSON.
+
+    The long mode starts a Python for each command.
+    """
     before, ran = frozen(release), []
-    with replay.session(ROOT) as session:
-        for number, line in command_lines(release).items():
+    steps = {number: line for number, line in command_lines(release).items() if only in ("", line)}
+    with (
+        nullcontext(":") if LARGE or only else forked_quorate() as definitions,
+        replay.session(ROOT, definitions) as session,
+    ):
+        for number, line in steps.items():
             code, documents, said = session.run(line)
             assert f"step {number} exits with {code}" in before, f"{line}: {documents or said}"
             ran.append((line, code, documents))
@@ -71,7 +83,9 @@ def test_its_command_lines_end_and_print_as_they_did(releases: tuple[str, ...]) 
     for release in releases:
         remaining, now = iter(ran), set()
         for number, line in command_lines(release).items():
-            code, documents = next((code, documents) for text, code, documents in remaining if text == line)
+            is_apart = line == WITHOUT_A_DOOR and release != releases[-1]
+            results = replayed(release, only=line) if is_apart else remaining
+            code, documents = next((code, documents) for text, code, documents in results if text == line)
             now |= {f"run {number} {line}", *replay.lines(number, code, documents)}
         require_kept(release, [line for line in frozen(release) if line.startswith(STEPS)], now)
 

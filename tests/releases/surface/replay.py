@@ -54,8 +54,9 @@ class Session:
 
 
 @contextmanager
-def session(tree: Path) -> Iterator[Session]:
-    """The command is that of this Python. The examples and contracts are those of `tree`."""
+def session(tree: Path, definitions: str = ":") -> Iterator[Session]:
+    """The command is that of this Python. The examples and contracts are those of `tree`. The shell first
+    runs `definitions`."""
     with tempfile.TemporaryDirectory(prefix="q-", dir="/tmp") as name:  # short enough for sockets
         folder = Path(name)
         (folder / "work").mkdir()
@@ -69,7 +70,7 @@ def session(tree: Path) -> Iterator[Session]:
         }
         try:
             with Shell(folder / "work", environment) as shell:
-                shell.run(PRELUDE)
+                shell.run(f"{PRELUDE}\n{definitions}")
                 yield Session(shell, folder)
         finally:
             with Shell(folder, environment) as shell:

@@ -11,10 +11,12 @@ import shlex
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
+from functools import cache
 from pathlib import Path
 
 import pytest
 from cyclopts import App
+from tests.support.long_mode import FRESH, LARGE
 from tests.support.patience import HUNG_S
 from tests.support.terminal import Cli, Done, cli_for
 
@@ -318,14 +320,23 @@ def on_a_terminal(*arguments: str, **changes: str) -> str:
     return shown.decode()
 
 
+@cache
+def doctor_on_a_terminal(columns: int, *, colour: bool) -> str:
+    """Two tests read each report, and making one takes seconds."""
+    return on_a_terminal("doctor", COLUMNS=str(columns), **({} if colour else {"NO_COLOR": "1"}))
+
+
 @pytest.mark.slow
 def test_colour_is_for_terminals_that_want_it() -> None:
-    assert "\x1b[32m" in on_a_terminal("doctor")
-    assert "\x1b[32m" not in on_a_terminal("doctor", NO_COLOR="1")
+    assert "\x1b[32m" in doctor_on_a_terminal(80, colour=True)
+    assert "\x1b[32m" not in doctor_on_a_terminal(40, colour=False)
     assert "\x1b" not in quorate("doctor", FORCE_COLOR="").stdout
 
 
-@pytest.mark.parametrize("shell", ["zsh", "fish"])
+SHELLS = ["zsh", "fish"]
+
+
+@pytest.mark.parametrize("shell", SHELLS if LARGE else [SHELLS[FRESH % len(SHELLS)]])
 @pytest.mark.slow
 def test_completion_knows_commands_and_options_also_as_json(run: Cli, shell: str) -> None:
     told = json.loads(run("completion", shell, "--json").out)
@@ -350,7 +361,7 @@ def test_the_bash_completion_completes(run: Cli, tmp_path: Path) -> None:
 @pytest.mark.parametrize("columns", [40, 80])
 @pytest.mark.slow
 def test_a_table_breaks_no_word_on_a_narrow_terminal(columns: int) -> None:
-    told = re.sub("\x1b\\[[0-9]*m", "", on_a_terminal("doctor", COLUMNS=str(columns)))
+    told = re.sub("\x1b\\[[0-9]*m", "", doctor_on_a_terminal(columns, colour=LARGE or columns == 80))
     assert max(len(line) for line in told.splitlines() if "/" not in line) <= columns
     for word in ("unprivileged", "not_dumpable", "parent_death", "privileges", "bytecode:contract"):
         assert word in told

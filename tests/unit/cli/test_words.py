@@ -197,23 +197,25 @@ def test_doctor_names_every_layer_and_counts_every_feature(run: Cli) -> None:
     for word in ("landlock", "seccomp", "rlimits", "wasmtime", "socket path", "sealed", "quorum"):
         assert word in done.out
     assert f"{len(rows)} features: " in done.out
+    assert "too long" not in done.err
     told = json.loads(run("doctor", "--json").out.partition('{\n  "error"')[0])
     assert len(told["features"]) == len(rows)
     assert told["can_execute"] == (done.code == 0)
     assert {row["state"] for row in told["self_test"]} == {"real"}
     assert told["guest_memory_bytes"] > 0
-    whole = run("doctor", "--all").out
-    assert all(row["id"] in whole for row in told["features"][:3])
+    is_simulated = any(row["state"] == "simulated" for row in told["privacy"])
+    assert told["simulated_parts"] == (["sim-enclave"] if is_simulated else []), "programs of release 0.1.0 read this"
 
 
 @pytest.mark.slow
 def test_doctor_refuses_a_machine_that_lacks_what_policy_demands(run: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("quorate.execute.jail.layers", dict)
-    done = run("doctor")
+    done = run("doctor", "--all")
     assert done.code == 68
     assert done.err.startswith("quorate: error: doctor: jobs cannot run here: ")
     assert "self-test" in done.out.lower()
     told = json.loads(run("doctor", "--json").out.partition('{\n  "error"')[0])
+    assert all(row["id"] in done.out for row in told["features"][:3]), "--all lists the features"
     assert told["self_test_failed"]
     for row in (*told["self_test"], *told["privacy"], *told["proof"]):
         assert row["state"] == "absent", "nothing is said to work that was not seen to"
@@ -248,7 +250,6 @@ def test_a_socket_path_that_does_not_fit_is_told(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_doctor_says_what_to_do_about_a_home_that_is_too_deep(run: Cli) -> None:
-    assert "too long" not in run("doctor").err
     assert "too long for a socket; choose a shorter QUORATE_HOME" in run("doctor", "--home", "/tmp/" + "q" * 100).err
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import base64
 import hashlib
 import importlib.util
+import json
 import os
 import re
 import shutil
@@ -15,10 +16,12 @@ import subprocess
 import sys
 import venv
 import zipfile
+from collections.abc import Callable
 from pathlib import Path
 from types import ModuleType, SimpleNamespace
 
 import pytest
+from tests.support.long_mode import FRESH, LARGE
 from tests.support.loopback_index import loopback_index
 from tests.support.patience import HUNG_S
 from tests.support.repository import ROOT
@@ -51,8 +54,8 @@ def build_editable(folder, config_settings=None, metadata_directory=None):
 '''
 
 
-def load_bootstrap() -> ModuleType:
-    spec = importlib.util.spec_from_file_location("bootstrap", ROOT / "scripts" / "bootstrap.py")
+def load_bootstrap(root: Path = ROOT) -> ModuleType:
+    spec = importlib.util.spec_from_file_location("bootstrap", root / "scripts" / "bootstrap.py")
     assert spec is not None
     assert spec.loader is not None
     module = importlib.util.module_from_spec(spec)
@@ -150,20 +153,41 @@ def test_a_level_holds_the_lower_ones(checkout: Path) -> None:
     assert (refused.returncode, len(lines_of_setup(refused))) == (2, 1)
 
 
-@pytest.mark.usefixtures("borrowed_pip")
-@pytest.mark.slow
-def test_a_moved_or_broken_environment_is_made_again(checkout: Path) -> None:
-    assert make(checkout, "setup").returncode == 0
-    moved = checkout.rename(checkout.with_name("moved here"))
-    assert any("making .venv" in line for line in lines_of_setup(make(moved, "setup")))
-    assert str(moved) in (moved / ".venv" / "bin" / "quorate").read_text()
+def moved(checkout: Path) -> Path:
+    return checkout.rename(checkout.with_name("moved here"))
 
-    python = moved / ".venv" / "bin" / "python"
+
+def broken(checkout: Path) -> Path:
+    python = checkout / ".venv" / "bin" / "python"
     python.unlink()
     python.symlink_to("/nowhere/python3")
-    again = make(moved, "setup")
+    return checkout
+
+
+DAMAGES = [moved, broken]
+
+
+@pytest.mark.parametrize("damage", DAMAGES)
+def test_a_moved_or_broken_environment_is_not_kept(checkout: Path, damage: Callable[[Path], Path]) -> None:
+    venv.create(checkout / ".venv", symlinks=True)
+    (checkout / ".venv" / "bin" / "quorate").touch()
+    before = load_bootstrap(checkout)
+    before.STAMP.write_text(json.dumps({"place": str(before.ROOT), "base": before.digest_of_inputs("base")}))
+    assert before.is_done("base")
+    after = load_bootstrap(damage(checkout))
+    assert (after.is_done("base"), after.keeps_environment()) == (False, False)
+
+
+@pytest.mark.parametrize("damage", DAMAGES if LARGE else [DAMAGES[FRESH % len(DAMAGES)]])
+@pytest.mark.usefixtures("borrowed_pip")
+@pytest.mark.slow
+def test_a_moved_or_broken_environment_is_made_again(checkout: Path, damage: Callable[[Path], Path]) -> None:
+    assert make(checkout, "setup").returncode == 0
+    folder = damage(checkout)
+    again = make(folder, "setup")
     assert again.returncode == 0
     assert any("making .venv" in line for line in lines_of_setup(again))
+    assert str(folder) in (folder / ".venv" / "bin" / "quorate").read_text()
 
 
 @pytest.mark.usefixtures("borrowed_pip")
