@@ -186,7 +186,7 @@ def test_make_docs_names_every_test_that_takes_turns() -> None:
     taking_turns = {
         f"{name_of(path)}::{test}"
         for path in (ROOT / "tests").rglob("test_*.py")
-        for test in re.findall(r"^@takes_turns.*\ndef (\w+)", path.read_text(encoding="utf-8"), re.MULTILINE)
+        for test in re.findall(r"^@takes_turns.*\n(?:@.*\n)*def (\w+)", path.read_text(encoding="utf-8"), re.MULTILINE)
     }
     assert set(re.findall(r"tests/\S+::\w+", (ROOT / "Makefile").read_text())) == taking_turns
 

@@ -78,8 +78,8 @@ def test_the_demo_runs(installed: Installed) -> None:
     assert "north       5   5148.65" in done.stdout
 
 
-@pytest.mark.timeout(900)
 @takes_turns(ROOT / "docs/guides/start/first-job.md")
+@pytest.mark.timeout(900)
 def test_every_example_of_the_readme_runs(installed: Installed) -> None:
     needs_runtime("python-small")
     shutil.copytree(ROOT / "docs" / "guides", installed.folder / "docs" / "guides")
