@@ -15,10 +15,11 @@ from typing import Any
 
 from quorate.api.error_codes import TABLE
 from quorate.attestation import simulated, snp
-from quorate.client.drafting.python.starter import Start, mention_of, packed_sources, starter_file
+from quorate.client.drafting.python.starter import Start, mention_of, starter_file
 from quorate.errors import QuorateError
 from quorate.execute.kinds import KINDS
 from quorate.execute.runtimes.published import published
+from quorate.execute.starter_packing import packed_sources
 from quorate.execute.wasm.wasi.abi import CALL_NEEDS
 from quorate.guest.starter import RECORD
 from quorate.model import contract

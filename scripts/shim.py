@@ -23,7 +23,7 @@ WITHOUT_LIBC = [
     *(f"-isystem{HEADERS / name}" for name in ("x86_64-linux-musl", "generic-musl", "x86-linux-any", "any-linux-any")),
 ]
 BUILDS = {
-    "pins/shim.bin": [*PRELOADED, *PINS, *SHIM_SOURCES],
+    "pins/shim-2.bin": [*PRELOADED, *PINS, *SHIM_SOURCES],
     "pins/loader.bin": [
         *WITHOUT_LIBC,
         *PINS,

@@ -26,8 +26,16 @@ from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import QUORUM, AskedLimits
 from quorate.client.drafting.input_sources import is_contract
-from quorate.client.drafting.python.script_lanes import refuse_native_options
-from quorate.client.drafting.request_to_job import RunRequest, builder_of, is_function, is_model, refuse_script_options
+from quorate.client.drafting.request_to_job import (
+    RunRequest,
+    builder_of,
+    is_function,
+    is_model,
+    refuse_script_options,
+    refuse_step_options,
+)
+from quorate.client.drafting.script_lanes import refuse_native_options
+from quorate.client.drafting.version_options import VersionOptions, version_options
 from quorate.errors import ContradictoryOptions, InvalidField, UserError
 from quorate.execute.wasm.compile_limits import inspect
 from quorate.model.demands import allowed_parts, operators_named
@@ -213,6 +221,8 @@ def request_of(options: JobOptions, words: Sequence[str]) -> RunRequest:
         readers=readers,
         command_with=confirmation.command_with,
         seed=options.seed,
+        then=[_text("then", command) for command in options.then],
+        versions=_versions(options, program),
         note=FewNotes(),
         inputs=_inputs(options),
     )
@@ -220,7 +230,12 @@ def request_of(options: JobOptions, words: Sequence[str]) -> RunRequest:
 
 def _refuse_script_options(options: JobOptions) -> None:
     refuse_script_options(_needed(options), options.seed)
+    refuse_step_options(options.then, _versions(options, "."))
     refuse_native_options(RunRequest(program="", cores=options.cores, same_processor=options.same_processor))
+
+
+def _versions(options: JobOptions, program: Path | str) -> VersionOptions:
+    return version_options(options.as_of, options.nearest_versions, options.packages_from, Path(program).parent)
 
 
 def _needed(options: JobOptions) -> Literal["ask", "send", "skip"]:

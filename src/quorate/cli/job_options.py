@@ -123,6 +123,16 @@ class JobOptions(TableOptions):
     packages and enough providers offer it)."""
     cores: Annotated[int | None, Parameter(group=WHAT)] = None
     """The cores that a native script or a container uses (default 1). With more, providers may disagree."""
+    then: Annotated[tuple[str, ...], Parameter(group=WHAT)] = ()
+    """A further step of the same job, which starts if the one before it succeeds: a script, a notebook or make. Put
+    its arguments inside the same quotes. Repeat it for each step."""
+    as_of: Annotated[str, Parameter(group=WHAT)] = ""
+    """A date such as 2019-03-01, or `commit` for that of the last git commit. What the project has not pinned gets the
+    newest version of that day."""
+    nearest_versions: Annotated[bool, Parameter(group=WHAT)] = False
+    """Accept the nearest version that a job can run in place of a pinned one that it cannot. Results may change."""
+    packages_from: Annotated[Path | None, Parameter(group=WHAT)] = None
+    """The one environment file to read, such as environment.yml (default: those of the project)."""
     container: Annotated[str, Parameter(group=WHAT)] = ""
     """A saved image (docker save, or an OCI archive). PROGRAM is then a command in it (default: the image's own).
     Without --file and --dir, the files of this folder that the command names are sealed and sent."""

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from quorate.cli import render
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, QUORUM, SMALL_QUORUM
+from quorate.client.notes import ImportantNote, ProgressNote
 from quorate.execute.kinds import kind_of
 from quorate.execute.native.rootfs import PYTHON_VERSION
 from quorate.market.amount_formatting import in_credits
@@ -42,6 +43,9 @@ class FewNotes:
         self._count = 0
 
     def __call__(self, line: str) -> None:
+        if isinstance(line, ImportantNote | ProgressNote):
+            render.note_field("note", line)
+            return
         self._count += 1
         if self._count <= NOTES_MAX + 1:
             render.note_field("note", line if self._count <= NOTES_MAX else "further notes are left out")
@@ -75,6 +79,10 @@ def announce(draft: Draft, quote: Quote) -> None:
 def announce_packages(draft: Draft) -> None:
     """Of a native script, as in: 3.13 with duckdb 1.5, xgboost 3.2 and 4 more; native."""
     if draft.lanes is None or (versions := draft.lanes.packing.packages) is None:
+        return
+    if summary := draft.lanes.packing.summary:
+        for label, line in summary:
+            render.note_field(label, line)
         return
     shown = draft.lanes.packing.named[:PACKAGES_MAX]
     parts = [f"{name} {'.'.join(versions[name].split('.')[:2])}".strip() for name in shown]

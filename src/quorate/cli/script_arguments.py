@@ -1,4 +1,4 @@
-"""Divides the words of `run`, `submit` and `quote` between Quorate and a Python script.
+"""Divides the words of `run`, `submit` and `quote` between Quorate and a script.
 
 Before the script's name an option is Quorate's, and behind `--` it is the script's. In between it is Quorate's if
 Quorate knows it, and otherwise the script's. If both know it, the user must say which is meant.
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from quorate.client.drafting.python.declared_options import DeclaredOptions
 
 _EVERYWHERE = {"--home": True, "--as": True, "--help": False, "-h": False, "--version": False}
-_PYTHON = re.compile(r"python(3(\.\d+)?)?")
+_INTERPRETER = re.compile(r"python(3(\.\d+)?)?|Rscript|bash|sh")
 _PYTHON_FLAGS = ("-u", "-B")
 """A job behaves so anyway."""
 _OTHER_KINDS = re.compile(r"--(container|wasm)(=.*)?|--privacy[= ]shares|--proof[= ]stark")
@@ -107,7 +107,7 @@ def _command(given: list[str], start: int, known: Mapping[str, bool]) -> Command
         at += len(item.words)
     rest = given[at:end] if at < end else given[end + 1 :]
     count = 0
-    if rest[1:] and _PYTHON.fullmatch(rest[0]) and not os.path.lexists(rest[0]):
+    if rest[1:] and _INTERPRETER.fullmatch(rest[0]) and not os.path.lexists(rest[0]):
         count = next((place for place, word in enumerate(rest) if place and word not in _PYTHON_FLAGS), 0)
     count += rest[count : count + 1] == ["-m"]
     if count >= len(rest) or rest[count].startswith("-"):
@@ -120,10 +120,10 @@ def _command(given: list[str], start: int, known: Mapping[str, bool]) -> Command
 
 def _is_script(program: str, items: Sequence[Phrase]) -> bool:
     from quorate.client.drafting.input_sources import is_contract
-    from quorate.client.drafting.python.entry_points import is_python
+    from quorate.client.drafting.steps.job_step import MAKE, is_step
 
     is_other = any(_OTHER_KINDS.match(" ".join(item.words)) for item in items if item.option)
-    return not is_other and is_python(program) and not is_contract(Path(program))
+    return not is_other and (program == MAKE or is_step(program)) and not is_contract(Path(program))
 
 
 def _refuse_doubts(command: Command, program: str, known: Mapping[str, bool], subcommand: str) -> None:
@@ -165,13 +165,15 @@ def _meant(option: str, known: Mapping[str, bool]) -> str:
 
 
 def _declared(program: str) -> DeclaredOptions | None:
-    """None if the script has a fault. The command then reports that."""
+    """None if the script is not in Python, or has a fault. The command then reports that."""
     from quorate.client.drafting.python.declared_options import DeclaredOptions
-    from quorate.client.drafting.python.entry_points import script_of
+    from quorate.client.drafting.python.entry_points import is_python, script_of
     from quorate.client.drafting.python.script import own_modules
     from quorate.client.drafting.python.source_analysis import PythonFile
     from quorate.errors import UserError
 
+    if not is_python(program):
+        return None
     try:
         files = [module.file for module in own_modules(script_of(program)).found.values()]
     except UserError:

@@ -16,7 +16,6 @@ import msgspec
 from quorate.client.draft import PROTECTIONS, Draft
 from quorate.client.draft_origin import Origin
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
-from quorate.client.drafting.python.starter import STARTER
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.job_forms import upload_folder
 from quorate.client.job_paths import name_of
@@ -24,6 +23,7 @@ from quorate.errors import InvalidField, PolicyRefused
 from quorate.execute.native.program import MAKERS
 from quorate.execute.native.program import entry as native_entry
 from quorate.execute.runtimes.published import runtime_of
+from quorate.execute.starter_packing import STARTER
 from quorate.model.codec import decode, encode
 from quorate.model.job import JobCore
 from quorate.model.tensors import TENSORS

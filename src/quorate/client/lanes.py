@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 from quorate.client.job_paths import JobFolders
+from quorate.execute.starter_packing import STARTER
 from quorate.model.program import Program
 from quorate.model.workspace import RunFile
 
@@ -14,8 +15,10 @@ Choices = tuple[tuple[Program, bytes], ...]
 
 
 class Packing(NamedTuple):
-    """What a lane adds to the user's files. `notes` are told only if it is chosen. A native one has the version of each
-    of its `packages`; the script has `named` some of them itself."""
+    """What a lane adds to the user's files. `name` is the name of the workspace. `notes` are told only if it is chosen.
+
+    A native one has the version of each of its `packages`; the script has `named` some of them itself. `summary` has
+    the lines that say what was chosen. `first_edition` is the same job for providers that lack the second edition."""
 
     choices: Choices
     files: tuple[RunFile, ...] = ()
@@ -24,6 +27,9 @@ class Packing(NamedTuple):
     notes: tuple[str, ...] = ()
     packages: Mapping[str, str] | None = None
     named: tuple[str, ...] = ()
+    summary: tuple[tuple[str, str], ...] = ()
+    name: str = STARTER
+    first_edition: Packing | None = None
 
 
 class ScriptLane(NamedTuple):

@@ -18,6 +18,7 @@ from quorate.client.datasets import blocks_at_node
 from quorate.client.draft import Draft
 from quorate.client.drafting.lane_choice import LaneChoice, LanePlace, open_lanes, prepare_machine
 from quorate.client.node_address import api_client_for
+from quorate.client.notes import ProgressNote
 from quorate.client.sealing import Parties, quoted_core
 from quorate.client.wall_clock import now_ms
 from quorate.errors import AboveCap, InvalidField, JobFailed, RunTimeout
@@ -150,9 +151,10 @@ async def check_here(draft: Draft, engine: str, expected: bytes | None) -> tuple
 async def _hold_wheels(engine: NativeScripts, draft: Draft, stack: AsyncExitStack) -> None:
     """Before the clock of the run starts."""
     lock = lock_of(draft.module)
-    size_mb = max(1, sum(wheel.size_bytes for wheel in lock.wheels) / 1e6)
+    size_mb = max(1, sum(package.size_bytes for package in lock.packages) / 1e6)
     note = draft.lanes.note if draft.lanes else lambda line: None
-    slow = asyncio.get_running_loop().call_later(SLOW_WHEELS_S, note, f"preparing its wheels ({size_mb:,.0f} MB), once")
+    line = ProgressNote(f"preparing its {'packages' if lock.conda else 'wheels'} ({size_mb:,.0f} MB), once")
+    slow = asyncio.get_running_loop().call_later(SLOW_WHEELS_S, note, line)
     try:
         await stack.enter_async_context(engine.store.environment(lock, engine.supervisors))
     finally:

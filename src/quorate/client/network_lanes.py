@@ -79,9 +79,11 @@ class NetworkLanes:
         order = (lanes.native, lanes.webassembly) if lanes.prefers_native else (lanes.webassembly, lanes.native)
         for lane in order[:1] if lanes.forced_by else order:
             with suppress(UserError, WorldError):
-                other = packed_draft(draft, lane.pack(), is_chosen=True)
-                if self._keyring.submitted(key, other.fingerprint):
-                    return other
+                for packing in filter(None, (lane.pack(), lane.pack().first_edition)):
+                    other = packed_draft(draft, packing, is_chosen=True)
+                    with suppress(IdempotencyConflict):
+                        if self._keyring.submitted(key, other.fingerprint):
+                            return other
         return None
 
     async def _operators(self, draft: Draft) -> set[str]:

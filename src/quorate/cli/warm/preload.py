@@ -55,10 +55,10 @@ def preload_shares() -> list[Callable[[], object]]:
 def preload() -> list[Callable[[], object]]:
     """Loads the code. Returns small chores that save each fork some work; the first command need not wait for them."""
     from quorate.api.http_forms import form_of
-    from quorate.client.drafting.python.starter import packed_sources
     from quorate.client.drafting.wasm_programs import outline_of
     from quorate.crypto import ristretto
     from quorate.execute.native.program import entry
+    from quorate.execute.starter_packing import packed_sources
     from quorate.model.codec import Value, prepare
     from quorate.model.views import JobList, JobView, LiveView, NetworkView, Quote
 

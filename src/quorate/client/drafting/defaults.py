@@ -16,18 +16,17 @@ from quorate.client.draft import Draft, ResourceLimits
 from quorate.errors import CohortTooLarge
 from quorate.execute.engine import RELEASED_ENGINE
 from quorate.execute.kinds import kind_of
+from quorate.execute.native.program import lock_of
 from quorate.market.bonds import DAILY_FEE_SHARE
 from quorate.market.outlier_filter import dear_above
 from quorate.market.pricing import MEGA_FUEL
 from quorate.model.claim import FUEL_PER_CPU_MS
-from quorate.model.codec import decode
 from quorate.model.demands import Proof
 from quorate.model.job import ARRAY_OUTPUT_BYTES_MAX, DEFAULT_LIMITS, JobLimits
 from quorate.model.program import Program
 from quorate.model.units import AMOUNT_MAX, DAY_MS, HOUR_MS, KIB, MIB, ROUNDS_MAX, MicroCredits
 from quorate.model.unreachable_advice import UNREACHABLE, out_of_reach
 from quorate.model.views import OfferLine, Quote
-from quorate.model.wheel_lock import WheelLock
 from quorate.verify.methods import method_of
 
 TRUST = Proof(method="trust", replicas=1, threshold=0, one_in=1)
@@ -95,9 +94,9 @@ class Fitted(NamedTuple):
 
 
 def wheels_ms(program: Program, module: bytes) -> int:
-    """What the transfer clock allows a provider for fetching and preparing the wheels of a program."""
-    wheels = decode(module, WheelLock).wheels if module and kind_of(program).has_wheels else ()
-    return sum(wheel.size_bytes for wheel in wheels) // WHEEL_BYTES_PER_MS
+    """What the transfer clock allows a provider for fetching and preparing the packages of a program."""
+    packages = lock_of(module).packages if module and kind_of(program).has_wheels else ()
+    return sum(package.size_bytes for package in packages) // WHEEL_BYTES_PER_MS
 
 
 def processor_ms_of_run(draft: Draft) -> int:

@@ -17,7 +17,9 @@ import msgspec
 from quorate.client.array_elements import packed, with_workspace
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import enough_operators, processor_ms_of_run, wheels_ms
+from quorate.client.drafting.version_options import UnmetPin
 from quorate.client.lanes import Choices, Packing, ScriptLane, ScriptLanes
+from quorate.client.notes import ProgressNote
 from quorate.errors import (
     BadScript,
     ContradictoryOptions,
@@ -35,7 +37,7 @@ from quorate.model.buying import STOPPABLE
 from quorate.model.codec import decode
 from quorate.model.program import GIVEN
 from quorate.model.units import ROUNDS_MAX, Millis
-from quorate.model.workspace import RunInput
+from quorate.model.workspace import PACKAGES, RunInput
 from quorate.verify.methods import method_of
 
 ADD_IT = "fix: on each provider, with your release: quorate runtime add native"
@@ -66,6 +68,15 @@ class LaneChoice:
 
     async def packing(self) -> Packing:
         """Raises a UserError or a WorldError if no lane can run the script."""
+        packing = await self._in_best_lane()
+        if packing.first_edition is None:
+            return packing
+        second = await self._count(packing.choices)
+        first = await self._count(self._lanes.native.probes)
+        is_offered = second >= min(first, enough_operators(self._place.places, first))
+        return packing if is_offered else packing.first_edition
+
+    async def _in_best_lane(self) -> Packing:
         lanes = self._lanes
         if lanes.forced_by:
             return await self._forced()
@@ -136,6 +147,8 @@ class LaneChoice:
                     return packing
         try:
             return await _pack(lanes.native)
+        except UnmetPin:
+            raise
         except (MissingPackage, BadScript, WorldError) as fault:
             self.why_not = str(fault)
             with suppress(UserError, WorldError):
@@ -197,15 +210,18 @@ def packed_draft(draft: Draft, packing: Packing, *, is_chosen: bool = False) -> 
     given = decode(draft.input, RunInput)
     dropped = {file.path for file in (*before.files, *packing.files)}
     files = [*(file for file in given.workspace.files if file.path not in dropped), *packing.files]
-    workspace = msgspec.structs.replace(given.workspace, files=tuple(sorted(files, key=lambda file: file.path)))
+    files.sort(key=lambda file: file.path)
+    workspace = msgspec.structs.replace(given.workspace, name=packing.name, files=tuple(files))
     more_ms = 0 if lanes.has_named_clock else wheels_ms(*packing.choices[0]) - wheels_ms(draft.program, draft.module)
+    added = (file.path for file in packing.files if not file.path.startswith(PACKAGES))
+    sent = (*(path for path in draft.origin.sent if path not in dropped), *added)
     return replace(
         draft,
         lanes=lanes,
         choices=packing.choices,
         dependencies=packing.dependencies,
         input=with_workspace(packed(draft.private, given.inputs), workspace, given.arguments),
-        origin=msgspec.structs.replace(draft.origin, job=packing.job, packages=packing.packages),
+        origin=msgspec.structs.replace(draft.origin, job=packing.job, packages=packing.packages, sent=sent),
         timeouts=msgspec.structs.replace(draft.timeouts, transfer_ms=Millis(draft.timeouts.transfer_ms + more_ms)),
         expires_in_ms=Millis(draft.expires_in_ms + ROUNDS_MAX * more_ms),
     ).variants[0]
@@ -221,7 +237,7 @@ async def prepare_machine(note: Callable[[str], None]) -> str:
     from quorate.execute.native.store import NativeStore
 
     try:
-        await install_root(NativeStore(), note, from_peers)
+        await install_root(NativeStore(), lambda line: note(ProgressNote(line)), from_peers)
     except (UserError, WorldError) as fault:
         return str(fault)
     return await self_test_once(NativeStore())

@@ -9,6 +9,7 @@ from typing import Literal
 
 from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.files import Named
+from quorate.client.drafting.version_options import VersionOptions
 from quorate.model.dataset import DataSet
 
 
@@ -57,4 +58,7 @@ class RunRequest:
     """Further folders that a script finds, by their paths in the job."""
     seed: int | None = None
     """Of a script: another seed gives other random numbers."""
+    then: Sequence[str] = ()
+    """The steps that run after `program` in the same job. Each is a program with its arguments, as in a shell."""
+    versions: VersionOptions = field(default_factory=VersionOptions)
     note: Callable[[str], None] = lambda line: None

@@ -20,24 +20,43 @@ import msgspec
 
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.excluded_files import Sieve
-from quorate.client.drafting.files import gathered, listed, placed
+from quorate.client.drafting.files import Named, gathered, listed, placed
 from quorate.client.drafting.input_sources import module_of, python_source
 from quorate.client.drafting.python.entry_points import is_python, script_of, start_of
-from quorate.client.drafting.python.file_needs import settled
-from quorate.client.drafting.python.host_settings import own_code, world_parts
-from quorate.client.drafting.python.script import ReadScript, Script, packed_for, read_script
-from quorate.client.drafting.python.script_lanes import Starting, choices_of, has_lanes, lanes_of, refuse_native_options
-from quorate.client.drafting.python.starter import STARTER, Start, starter_file
+from quorate.client.drafting.python.host_settings import JobSurroundings, own_code, world_parts
+from quorate.client.drafting.python.script import Script, packed_for, read_script
+from quorate.client.drafting.python.starter import starter_file
 from quorate.client.drafting.python.working_folder import folders_for, usual_folders
 from quorate.client.drafting.request import RunRequest as RunRequest
+from quorate.client.drafting.script_lanes import (
+    choices_of,
+    has_lanes,
+    lanes_of,
+    native_only_fault,
+    refuse_native_options,
+)
+from quorate.client.drafting.steps.job_step import (
+    MAKEFILES,
+    JobStep,
+    command_kind,
+    command_source,
+    command_step,
+    is_step,
+    split_command,
+)
+from quorate.client.drafting.steps.step_files import settle_files
 from quorate.client.drafting.unsent_files import origin_of, send_unsent
+from quorate.client.drafting.version_options import VersionOptions
 from quorate.client.job_paths import JobFolders
 from quorate.client.keyring import keyring_of
 from quorate.client.lanes import ScriptLanes
+from quorate.client.notes import ProgressNote
 from quorate.errors import BadScript, ContradictoryOptions, InvalidField, NotWasm
 from quorate.execute.functions.task import NAME
-from quorate.execute.runtimes.published import published
+from quorate.execute.runtimes.published import PublishedRuntime, published
+from quorate.execute.starter_packing import STARTER
 from quorate.model.dataset import DataSet
+from quorate.model.run_settings import STEPS_MAX, StepKind
 from quorate.model.workspace import RunFile, Workspace, path_fault
 from quorate.node.config import home_folder
 
@@ -50,25 +69,26 @@ PYTHONS = ("python", "python3")
 
 class Runnable(NamedTuple):
     """A builder that has its program. `name` is the program's first argument, and `files` travel with it, such as a
-    script. A `pure` program has no use for a workspace. The rest is for a script."""
+    script. A `pure` program has no use for a workspace. Scripts have `steps`. If their lane is still open, `files`
+    lacks their packages."""
 
     builder: Builder
     name: str
     files: tuple[RunFile, ...] = ()
     pure: bool = False
-    start: Start | None = None
-    parts: Mapping[str, object] = {}
-    script: Script | None = None
-    read: ReadScript | None = None
-    """Of a script whose lane is open. `files` then lacks its packages."""
+    steps: tuple[JobStep, ...] = ()
+    has_lanes: bool = False
 
 
 def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder:
     """A builder with program, input and limits. The caller may add a proof, a budget and demands. Without `runnable`,
     the name of the program says what it is. Raises a UserError."""
-    if request.runtime and not is_python(request.program):
-        raise InvalidField("only a Python script has a runtime", field="runtime", fix="leave it out")
-    if not (is_python(request.program) and not request.container and has_lanes(request)):
+    is_script = is_step(request.program, request.arguments)
+    if request.runtime and not is_script:
+        raise InvalidField("only a script has a runtime", field="runtime", fix="leave it out")
+    if request.container or not is_script:
+        refuse_step_options(request.then, request.versions)
+    if not (is_script and not request.container and has_lanes(request)):
         refuse_native_options(request)
     if request.container:
         request, runnable = _container(request)
@@ -84,16 +104,15 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
     data = _data_sets(request.data)
     sieve = Sieve(keeps_packages=request.container)
     writes = list[str]()
-    if runnable.script:
-        own = {file.path: file.content for file in runnable.files}
-        request, sieve, writes = settled(request, runnable.script, own, _paths_in(data))
+    if runnable.steps:
+        request, sieve, writes = settle_files(request, runnable.steps, _paths_in(data))
     else:
         refuse_script_options(request.needed, request.seed)
     builder, (workspace, job, lanes) = runnable.builder, _workspace(request, runnable, data, sieve)
     _note_unsent(request, workspace)
     if not runnable.pure or workspace.files or workspace.environment or workspace.data:
         builder.workspace(workspace, runnable.name)
-        script = runnable.start.script if runnable.start else ""
+        script = runnable.steps[0].path if runnable.steps else ""
         origin = origin_of(request, workspace, script, read_ns)
         sent = (*origin.sent, *filter(None, sieve.folders))
         origin = msgspec.structs.replace(
@@ -119,6 +138,14 @@ def refuse_script_options(needed: str, seed: int | None) -> None:
         raise InvalidField("only an ordinary Python script has a seed", field="seed", fix="leave it out")
 
 
+def refuse_step_options(then: Sequence[str], versions: VersionOptions) -> None:
+    """For a program that is no script."""
+    given = {"then": then, "as-of": versions.as_of, "nearest-versions": versions.nearest}
+    for name, value in (given | {"packages-from": versions.packages_from}).items():
+        if value:
+            raise InvalidField("it is for Python, R, shell scripts and make", field=name, fix="leave it out")
+
+
 def is_model(program: str | os.PathLike[str]) -> bool:
     return Path(program).suffix.lower() == MODEL_SUFFIX
 
@@ -126,7 +153,7 @@ def is_model(program: str | os.PathLike[str]) -> bool:
 def is_function(program: str | os.PathLike[str]) -> bool:
     """A plain word that names no file here. `./word` is always a file."""
     name = os.fspath(program)
-    return bool(NAME.fullmatch(name)) and name not in PYTHONS and not os.path.lexists(name)
+    return bool(NAME.fullmatch(name)) and name not in PYTHONS and not os.path.lexists(name) and not command_kind(name)
 
 
 def companions_of(request: RunRequest) -> dict[str, bytes]:
@@ -173,46 +200,47 @@ def _workspace(
     request: RunRequest, runnable: Runnable, data: tuple[DataSet, ...], sieve: Sieve
 ) -> tuple[Workspace, JobFolders, ScriptLanes | None]:
     """A script finds each folder that `sieve` has listed, even if no file lies in it."""
-    named = () if runnable.script else _arguments_in_folders(request)
+    named = () if runnable.steps else _arguments_in_folders(request)
     files = {file.path: file for file in gathered([*request.files, *named], request.folders, sieve)}
     sieve.tell(request.note)
     for file in runnable.files:
         sent = files.get(file.path, file)
         files[file.path] = file
-        if sent != file and python_source(sent.content) != file.content:
+        if sent != file and file.content not in (python_source(sent.content), command_source(sent.content)):
             fix = "give it another name: --file NAME=PATH"
             raise InvalidField(f"{file.path} would cover a file of the program", field="file", fix=fix)
     job, lanes = JobFolders(), None
-    starting = partial(_starting, runnable, tuple(files.values()), data, sieve)
-    if runnable.read:
-        lanes = lanes_of(request, runnable.read, files.values(), starting)
-    elif runnable.start:
-        job, starter = starting(request, False)
-        files[STARTER] = starter(())
+    own = tuple(files.values())
+    surroundings = partial(_surroundings, runnable.steps, own, data, sieve)
+    if runnable.has_lanes:
+        lanes = lanes_of(request, runnable.steps, own, surroundings)
+    elif runnable.steps and (start := runnable.steps[0].start):
+        around = surroundings(request, False)
+        job = around.folders
+        files[STARTER] = starter_file(start, around.place, {**around.parts, **runnable.steps[0].parts}, own)
     environment = tuple(f"{name}={value}" for name, value in sorted(request.environment.items()))
     ordered = tuple(files[path] for path in sorted(files))
-    name = STARTER if runnable.start else runnable.name
+    name = STARTER if runnable.steps else runnable.name
     return Workspace(name=name, environment=environment, files=ordered, data=data), job, lanes
 
 
-def _starting(
-    runnable: Runnable,
+def _surroundings(
+    steps: Sequence[JobStep],
     files: Sequence[RunFile],
     data: Sequence[DataSet],
     sieve: Sieve,
     request: RunRequest,
     is_native: bool,
-) -> Starting:
-    start = runnable.start
-    assert start is not None
-    paths, code = [*(file.path for file in files), *_paths_in(data)], own_code(start.script, files)
+) -> JobSurroundings:
+    paths = [*(file.path for file in files), *_paths_in(data)]
+    code = own_code(steps[0].path, files)
     job = folders_for(request, code, paths, is_native=is_native)
     empty = {*sieve.folders, *request.empty_folders} - {"", *map(os.path.dirname, paths)}
     defaults = {"HOME": job.home, "MPLCONFIGDIR": "/tmp/.matplotlib"}  # a cache must not come back
     variables = {name: value for name, value in defaults.items() if name not in request.environment}
-    place = {"folder": job.folder, "home": job.home, "empty": sorted(empty), "environment": variables}
-    parts = {**world_parts(request, code, files, is_native=is_native), **runnable.parts}
-    return job, lambda packages: starter_file(start, place, parts, (*files, *packages), is_native=is_native)
+    has_commands = any(not step.script for step in steps) or any(Path(path).name in MAKEFILES for path in paths)
+    parts = world_parts(request, code, files, is_native=is_native, has_commands=is_native and has_commands)
+    return JobSurroundings(job, sorted(empty), variables, parts)
 
 
 def _paths_in(data: Sequence[DataSet]) -> list[str]:
@@ -258,6 +286,8 @@ def _container(request: RunRequest) -> tuple[RunRequest, Runnable]:
 
 def _runnable(request: RunRequest) -> Runnable:
     path = Path(request.program)
+    if kind := command_kind(request.program, request.arguments):
+        return _steps_runnable(request, _command_step(request, kind, request.program, request.arguments), published())
     if is_function(request.program):
         return _function(request)
     if is_python(request.program):
@@ -275,7 +305,7 @@ def _function(request: RunRequest) -> Runnable:
 
 def _from_source(request: RunRequest) -> Runnable:
     path = Path(request.program)
-    slow = threading.Timer(SLOW_BUILD_S, request.note, [f"your compiler is building {path}"])
+    slow = threading.Timer(SLOW_BUILD_S, request.note, [ProgressNote(f"your compiler is building {path}")])
     slow.start()
     try:
         from quorate.client.drafting.toolchains import built
@@ -293,7 +323,8 @@ def _module(request: RunRequest) -> Runnable:
     module = module_of(path, "program")
     if path.suffix.lower() not in BY_SUFFIX and not module.startswith(b"\0asm"):
         fix = "name the program first; its data goes behind --file, and other programs need --container"
-        raise NotWasm(f"{path} is of no known kind", field="program", limit=", ".join(SUFFIXES), fix=fix)
+        limit = ", ".join((*SUFFIXES, ".R", ".Rmd", ".sh"))
+        raise NotWasm(f"{path} is of no known kind", field="program", limit=limit, fix=fix)
     from quorate.client.drafting.wasm_programs import is_command
 
     return Runnable(Builder().wasm(module), path.name, pure=not is_command(module))
@@ -301,7 +332,50 @@ def _module(request: RunRequest) -> Runnable:
 
 def python_runnable(request: RunRequest, script: Script | None = None) -> Runnable:
     """A checked script with what it imports. Without `script`, it is the program of the request."""
-    script = script or script_of(request.program, request.arguments)
+    step = _python_step(request, script or script_of(request.program, request.arguments))
+    if has_lanes(request):
+        return _steps_runnable(request, step, published())
+    if fault := native_only_fault(request, step.kind):
+        raise fault
+    assert step.read is not None
+    files, runtimes, _ = packed_for(step.read, request.runtime, request.note)
+    return _steps_runnable(request, step._replace(files=files, read=None), runtimes)
+
+
+def _steps_runnable(request: RunRequest, first: JobStep, runtimes: Sequence[PublishedRuntime]) -> Runnable:
+    """The builder has the `runtimes` until a lane is chosen."""
+    if len(request.then) >= STEPS_MAX:
+        limit, fix = f"{STEPS_MAX} steps", "start them from a shell script"
+        raise InvalidField(f"the job has {len(request.then) + 1} steps", field="then", limit=limit, fix=fix)
+    steps = (first, *(_later_step(request, command) for command in request.then))
+    files: dict[str, bytes] = {}
+    for path, content in (file for step in steps for file in step.files.items()):
+        if files.setdefault(path, content) != content:
+            fix = "start the command in a folder above both steps"
+            raise InvalidField(f"two steps have different files called {path}", field="then", fix=fix)
+    builder = Builder().any_program(*choices_of(runtimes, request.limits.memory_bytes))
+    packed = tuple(RunFile(*file) for file in files.items())
+    return Runnable(builder, first.path, packed, steps=steps, has_lanes=has_lanes(request))
+
+
+def _later_step(request: RunRequest, command: str) -> JobStep:
+    program, arguments = split_command(command)
+    if kind := command_kind(program, arguments):
+        step = _command_step(request, kind, program, arguments)
+    else:
+        step = _python_step(request, script_of(program, arguments))
+    return step._replace(arguments=(*step.arguments, *arguments))
+
+
+def _command_step(request: RunRequest, kind: StepKind, program: Named, arguments: Sequence[str]) -> JobStep:
+    if request.is_uploaded:
+        raise BadScript("a form takes only Python scripts and notebooks", field="program", fix="use quorate run")
+    if not has_lanes(request) and (fault := native_only_fault(request, kind)):
+        raise fault
+    return command_step(kind, program, arguments)
+
+
+def _python_step(request: RunRequest, script: Script) -> JobStep:
     if request.is_uploaded and script.module:
         fix = "import its modules by their names, or use quorate run"
         raise BadScript(
@@ -309,19 +383,16 @@ def python_runnable(request: RunRequest, script: Script | None = None) -> Runnab
         )
     if request.is_uploaded:  # the folder of the uploads may lie below the current one
         script = script._replace(path=Path(script.path).name, project=None, is_alone=True, is_uploaded=True)
+    script = script._replace(versions=request.versions)
     sent = [file.path for file in listed(request.files, request.folders)]
     read = read_script(script, sent, request.note)
-    if is_open := has_lanes(request):
+    if has_lanes(request):
         read.report(read.sources.problems_of(is_native=True), lambda line: None)  # no lane can run these
-        files, runtimes = read.sources.files, list(published())
-    else:
-        files, runtimes, _ = packed_for(read, request.runtime, request.note)
-    builder = Builder().any_program(*choices_of(runtimes, request.limits.memory_bytes))
     start, parts = start_of(script, read.sources.own)
-    packed = tuple(RunFile(*file) for file in files.items())
-    return Runnable(
-        builder, script.path, packed, start=start, parts=parts, script=script, read=read if is_open else None
-    )
+    kind: StepKind = "python"
+    if script.function or script.notebook or script.module:
+        kind = "function" if script.function else "notebook" if script.notebook else "module"
+    return JobStep(kind, script.path, None, read.sources.files, script=script, start=start, parts=parts, read=read)
 
 
 BY_SUFFIX: Mapping[str, Callable[[RunRequest], Runnable]] = {

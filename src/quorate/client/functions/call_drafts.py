@@ -16,12 +16,12 @@ from quorate.client.drafting.builder import ARRAY_RUN_MS, Builder
 from quorate.client.drafting.defaults import AskedLimits, enough_operators
 from quorate.client.drafting.lane_choice import open_lanes, packed_draft
 from quorate.client.drafting.python.file_needs import searched_calls
-from quorate.client.drafting.python.starter import STARTER
 from quorate.client.functions.options import FunctionOptions
 from quorate.client.local_run import in_lane_here
 from quorate.crypto.digests import blob_digest
 from quorate.errors import AboveCap, UnsentFiles
 from quorate.execute.runtimes.published import for_chunks
+from quorate.execute.starter_packing import STARTER
 from quorate.guest.chunks import pack_chunk
 from quorate.model.codec import decode
 from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX

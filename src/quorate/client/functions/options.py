@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
 from typing import Annotated
 
 import msgspec
@@ -11,6 +12,7 @@ import msgspec
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.request_to_job import RunRequest
+from quorate.client.drafting.version_options import version_options
 from quorate.client.keyring import keyring_of
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.model.buying import WAYS
@@ -40,6 +42,9 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
     cores: _Positive | None = None
     same_processor: bool = False
     seed: int | None = None
+    as_of: str = ""
+    nearest_versions: bool = False
+    packages_from: str | None = None
     memory_mib: _Positive | None = None
     fuel: _Positive | None = None
     hours: Annotated[float, msgspec.Meta(gt=0, le=10**6)] | None = None
@@ -82,6 +87,7 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
     def request(self, program: str, inputs: Sequence[bytes], note: Callable[[str], None]) -> RunRequest:
         if self.send_needed and self.skip_missing:
             raise ContradictoryOptions("given with skip_missing", field="send_needed", fix="give one of them")
+        packages_from = None if self.packages_from is None else Path(self.packages_from)
         return RunRequest(
             program=program,
             files=self.files,
@@ -93,6 +99,7 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
             cores=self.cores,
             same_processor=self.same_processor,
             seed=self.seed,
+            versions=version_options(self.as_of, self.nearest_versions, packages_from, Path(program).parent),
             public=self.public,
             limits=self.limits,
             needed="send" if self.send_needed else "skip" if self.skip_missing else "ask",

@@ -1,5 +1,5 @@
 """Turns the task of a script into the command of its jail. Results depend on all of this, so a change after a release
-needs the next `RECIPE` in root.py."""
+needs a new edition."""
 
 from __future__ import annotations
 
@@ -7,8 +7,11 @@ import msgspec
 
 from quorate.crypto.digests import digest
 from quorate.execute.engine import Task
+from quorate.execute.native.edition_starter import edition_starter, settings_of
+from quorate.execute.native.program import edition_of
 from quorate.execute.pins.pinning import pinned
 from quorate.execute.sandbox.command import JailCommand, JailMount
+from quorate.model.run_settings import SETTINGS_FILE
 
 PYTHON = "/usr/bin/python3"
 FOLDER = "/.job"
@@ -16,11 +19,13 @@ DATA = "/dev/job/data"
 """Where the files of data sets are mounted. The working folder has links to them, because the starter moves it."""
 LINKS = {"/bin": "usr/bin", "/lib": "usr/lib", "/lib64": "usr/lib64"}
 ENVIRONMENT = ("HOME=/tmp", "LANG=C.UTF-8", "PATH=/usr/bin", "PYTHONDONTWRITEBYTECODE=1")
+LOCAL_PATH = "PATH=/usr/local/bin:/usr/bin"
+"""In edition 2, the programs of the job's conda packages come first."""
 ACCOUNTS = {"/etc/passwd": b"job:x:1000:1000::/tmp:/bin/sh\n", "/etc/group": b"job:x:1000:\n"}
 
 
 def script_command(task: Task, mounts: tuple[JailMount, ...]) -> JailCommand:
-    """`mounts` bring interpreter, wheels and data sets."""
+    """`mounts` bring interpreter, packages and data sets. Raises a UserError if the settings of the job are invalid."""
     workspace = task.workspace
     data = {f"{FOLDER}/{file.path}": f"{DATA}/{file.path}" for one in workspace.data for file in one.files}
     command = JailCommand(
@@ -35,6 +40,27 @@ def script_command(task: Task, mounts: tuple[JailMount, ...]) -> JailCommand:
         links=LINKS | data,
         system_files=ACCOUNTS,
     )
+    return _first_edition(command, task) if edition_of(task.entry) == 1 else _second_edition(command, task)
+
+
+def _first_edition(command: JailCommand, task: Task) -> JailCommand:
     # The date is left out, so the same script with the same input draws the same numbers tomorrow.
     given = msgspec.msgpack.encode((command.argv, command.environment, command.stdin, command.files))
     return pinned(command, digest("native random", task.digest, given))
+
+
+def _second_edition(command: JailCommand, task: Task) -> JailCommand:
+    workspace = task.workspace
+    settings = settings_of(workspace)
+    starter = edition_starter(settings, {entry.partition("=")[0] for entry in workspace.environment})
+    own_files = (file for file in workspace.files if file.path not in (SETTINGS_FILE, starter.path))
+    command = msgspec.structs.replace(
+        command,
+        argv=(PYTHON, "--", starter.path, *task.args),
+        environment=(*ENVIRONMENT, LOCAL_PATH, *workspace.environment),
+        files=(*own_files, starter),
+        started_ms=settings.clock_ms or task.started_ms,
+    )
+    # The elements of an array differ only in their input, and they must not draw the same numbers.
+    given = msgspec.msgpack.encode((task.args, task.stdin))
+    return pinned(command, digest("native random", settings.seed, given), edition=2)

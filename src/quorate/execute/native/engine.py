@@ -15,7 +15,7 @@ from quorate.execute.engine import Batch, Execution, RunEnd, Task
 from quorate.execute.native import host_requirements
 from quorate.execute.native.command import DATA, script_command
 from quorate.execute.native.data_sets import OpenedData
-from quorate.execute.native.program import entry, lock_of
+from quorate.execute.native.program import EDITIONS, entry, lock_of
 from quorate.execute.native.selftest import self_test
 from quorate.execute.native.store import NativeStore
 from quorate.execute.sandbox.bubblewrap_program import fault_of_system_bubblewrap
@@ -125,5 +125,6 @@ class OfferedScripts(NativeScripts):
             if lack:
                 self.capabilities = ()
                 return RETRY_S
-            self.capabilities = tuple(f"{NATIVE}:{entry(maker)}" for maker in sorted({"", host_requirements.maker()}))
+            makers = sorted({"", host_requirements.maker()})
+            self.capabilities = tuple(f"{NATIVE}:{entry(maker, edition)}" for edition in EDITIONS for maker in makers)
         return POLL_S

@@ -7,7 +7,7 @@ import hashlib
 import tomllib
 from pathlib import Path
 
-from quorate.execute.packages.conda import CondaPackage
+from quorate.model.environment_lock import CondaPackage
 from quorate.model.wheel_lock import Wheel
 
 PYTHON_VERSION = "3.13"
@@ -29,7 +29,10 @@ def required_packages() -> list[Wheel | CondaPackage]:
 
 
 def root_packages() -> list[CondaPackage]:
-    return [CondaPackage(path.parent.name, path.name, sha256, size) for path, sha256, size in _pinned("packages")]
+    return [
+        CondaPackage("noarch" if path.parent.name == "noarch" else "linux-64", path.name, sha256, size)
+        for path, sha256, size in _pinned("packages")
+    ]
 
 
 def tool_wheels() -> list[Wheel]:

@@ -30,6 +30,7 @@ from quorate.execute.runtimes.store import RuntimeStore
 from quorate.execute.sandbox.bubblewrap_program import PINNED_PROGRAM, fault_of_system_bubblewrap
 from quorate.execute.sandbox.command import JailMount
 from quorate.execute.sandbox.supervisors import JailSupervisors
+from quorate.model.environment_lock import EnvironmentLock
 from quorate.model.units import MIB
 from quorate.model.wheel_lock import Wheel, WheelLock
 
@@ -69,7 +70,7 @@ class NativeStore:
     @contextlib.asynccontextmanager
     async def environment(
         self,
-        lock: WheelLock,
+        lock: WheelLock | EnvironmentLock,
         supervisors: JailSupervisors,
         elsewhere: PackageSource | None = None,
         allowance: Allowance | None = None,

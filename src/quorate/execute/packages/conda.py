@@ -7,14 +7,9 @@ import os
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
+from quorate.model.environment_lock import CondaPackage
+
 MIRROR_VARIABLE = "QUORATE_CONDA_MIRROR"
-
-
-class CondaPackage(NamedTuple):
-    subdir: str
-    file_name: str
-    sha256: bytes
-    size_bytes: int
 
 
 class _BoundedWriter(NamedTuple):

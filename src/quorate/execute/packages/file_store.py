@@ -13,8 +13,8 @@ from pathlib import Path
 from quorate.errors import InvalidField, UnreadableFile, WorldError
 from quorate.execute.packages import conda, pip
 from quorate.execute.packages.cache import CacheRecord, FolderCache, in_thread
-from quorate.execute.packages.conda import CondaPackage
 from quorate.execute.packages.original_file import OriginalFile
+from quorate.model.environment_lock import CondaPackage
 from quorate.model.wheel_lock import Wheel
 
 PinnedPackage = Wheel | CondaPackage

@@ -38,9 +38,10 @@ PROCESSOR = (
 """As in `c/processor.c`."""
 
 
-def pinned(command: JailCommand, seed: bytes) -> JailCommand:
-    """The same command with the same seed draws the same random numbers."""
-    files = {SHIM: _built("shim.bin"), "/etc/ld.so.preload": f"{SHIM}\n".encode(), SETTINGS: _settings(command, seed)}
+def pinned(command: JailCommand, seed: bytes, edition: int = 1) -> JailCommand:
+    """The same command with the same seed draws the same random numbers. Each edition has its own shim."""
+    shim = _built(f"shim-{edition}.bin")
+    files = {SHIM: shim, "/etc/ld.so.preload": f"{SHIM}\n".encode(), SETTINGS: _settings(command, seed)}
     environment: tuple[str, ...] = ENVIRONMENT + (ONE_CORE_ENVIRONMENT if command.limits.cpu_cores == 1 else ())
     if command.image:
         environment += IMAGE_ENVIRONMENT
@@ -57,10 +58,10 @@ def pinned(command: JailCommand, seed: bytes) -> JailCommand:
 
 
 @cache
-def pins_digest() -> bytes:
+def pins_digest(edition: int = 1) -> bytes:
     """Providers whose pins differ would not agree, so it is part of the runtime's name."""
     environment = ENVIRONMENT + ONE_CORE_ENVIRONMENT + IMAGE_ENVIRONMENT
-    parts = [_built("shim.bin"), _built("loader.bin"), environment, _proc_files(1, KIB)]
+    parts = [_built(f"shim-{edition}.bin"), _built("loader.bin"), environment, _proc_files(1, KIB)]
     return hashlib.sha256(msgspec.msgpack.encode(parts)).digest()
 
 

@@ -46,12 +46,14 @@ def start(settings: "dict[str, Any]") -> None:
     FOLDER = settings["folder"]
     sys.meta_path.insert(0, Loader(settings["adapted"]))
     is_worker = "usercustomize" in sys.modules  # see `native`
-    folders = [os.path.normpath(os.path.join(FOLDER, folder)) for folder in settings["folders"]]
+    steps = settings.get("steps") or [settings]  # a job that carries its starter has one step
     if is_worker:
-        sys.path += [*folders[1:], PACKAGES]
+        sys.path += [*(folder for step in steps for folder in _import_folders(step)[1:]), PACKAGES]
     else:
-        _prepare(settings)
-        sys.path[:] = dict.fromkeys([*folders, PACKAGES, *(path for path in sys.path if path.startswith("/usr/"))])
+        step = _prepare(settings, steps)
+        sys.argv[0] = step["script"]
+        installed = (path for path in sys.path if path.startswith("/usr/"))
+        sys.path[:] = dict.fromkeys([*_import_folders(step), PACKAGES, *installed])
     if IS_NATIVE and sys.stdout:
         sys.stdout.reconfigure(line_buffering=True)  # type: ignore[union-attr]
     if IS_NATIVE and os.path.isdir(DATA):
@@ -60,24 +62,29 @@ def start(settings: "dict[str, Any]") -> None:
         if name not in _ONCE:
             part(name).begin(value)
     if not is_worker:
-        _run(settings)
+        _run({**settings, **step})
 
 
-def _prepare(settings: "dict[str, Any]") -> None:
+def _import_folders(step: "dict[str, Any]") -> "list[str]":
+    return [os.path.normpath(os.path.join(FOLDER, folder)) for folder in step["folders"]]
+
+
+def _prepare(settings: "dict[str, Any]", steps: "list[dict[str, Any]]") -> "Any":
+    """Put the files in their places, and return the step that this process runs."""
+    if IS_NATIVE and os.path.isabs(sys.argv[0]):  # the job's own Python starts when the files are in place
+        return part("native").take_over(steps)
     os.rename(os.path.dirname(sys.argv[0]), PACKAGES)
-    sys.argv[0] = settings["script"]
     part("working_folder").enter(settings["home"], settings["empty"])
     os.environ.update(settings["environment"])
     for name in _ONCE:
         if name in settings["parts"]:
             part(name).begin(settings["parts"][name])
     if IS_NATIVE:
-        part("native").fork(settings["patterns"], settings["main"])
-        os.register_at_fork(after_in_child=lambda: globals().update(is_worker=True))
-    else:
-        os.remove(f"{PACKAGES}/start.py")
-        # A runtime ends so too, after it has closed the script's files and databases.
-        os._exit = lambda status, leave=os._exit: finish() or leave(status)  # type: ignore
+        return part("native").run_steps(settings, steps)
+    os.remove(f"{PACKAGES}/start.py")
+    # A runtime ends so too, after it has closed the script's files and databases.
+    os._exit = lambda status, leave=os._exit: finish() or leave(status)  # type: ignore
+    return steps[0]
 
 
 def _run(settings: "dict[str, Any]") -> None:

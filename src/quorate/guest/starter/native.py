@@ -10,8 +10,15 @@ import time
 
 from . import FOLDER, JOURNAL, PACKAGES, finish, note, part
 
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
+PYTHON_KINDS = ("python", "module", "notebook", "function")
+OWN_PYTHON = "/usr/local/bin/python3"
+"""It exists if the conda packages of the job include a Python."""
 USER_BASE = "/tmp/.python"
-STARTER = f"{USER_BASE}/lib/python{sys.version_info.major}.{sys.version_info.minor}/site-packages/usercustomize.py"
+STARTER = f"{USER_BASE}/lib/python3.13/site-packages/usercustomize.py"
 VARIABLES = {
     "PYTHONUSERBASE": USER_BASE,
     "NUMBA_CACHE_DIR": "/tmp/.numba",
@@ -26,24 +33,54 @@ so the shell records each program that it lacks."""
 ORPHANS_WAIT_STEPS, STEP_S = 1000, 0.005
 
 
-def fork(patterns: "list[str]", main: "tuple[str, ...]") -> None:
-    """Returns in the child. `patterns` are the texts with wildcards in the user's code."""
+def run_steps(settings: "dict[str, Any]", steps: "list[dict[str, Any]]") -> "dict[str, Any]":
+    """Run each step in a child process, until one fails. Only a child that is to run a step in this Python returns."""
     _follow_into_other_pythons()
     os.close(os.open(JOURNAL, os.O_CREAT))
-    part("lookups")  # both need it, so it is compiled once
+    part("lookups")  # parent and child need it, so it is compiled once
     # A script may signal its whole group.
     mask = _signal.pthread_sigmask(_signal.SIG_BLOCK, _signal.valid_signals())
-    is_chunk = main == ("quorate.calling",) and os.pread(0, 1, 0) == b"C"  # chunks.COPIES
-    child = part("chunk").fork(patterns) if is_chunk else os.fork()
-    if not child:
-        _signal.pthread_sigmask(_signal.SIG_SETMASK, mask)
-        sys.audit("job.script")  # the shim gives this process the main clock
-        return
-    code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
-    if code == 0:
+    code = 0
+    for number, step in enumerate(steps):
+        is_chunk = step["main"] == ("quorate.calling",) and os.pread(0, 1, 0) == b"C"  # chunks.COPIES
+        child = part("chunk").fork(settings["patterns"]) if is_chunk else os.fork()
+        if not child:
+            _signal.pthread_sigmask(_signal.SIG_SETMASK, mask)
+            _start_step(number, step)
+            return step
+        code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+        if code:
+            break
         _wait_for_orphans()
-    bring_back(patterns)
+    bring_back(settings["patterns"])
     os._exit(code if code >= 0 else 128 - code)
+
+
+def _start_step(number: int, step: "dict[str, Any]") -> None:
+    """Returns only if this Python runs the step. The arguments of the job are those of its first step."""
+    sys.argv[1:] = [*step.get("arguments", ()), *(() if number else sys.argv[1:])]
+    if step.get("kind", "python") not in PYTHON_KINDS:
+        part("commands").execute(step["kind"], step["script"], sys.argv[1:])
+    if os.path.exists(OWN_PYTHON):
+        # It runs the starter as its script, so it must not import it as `usercustomize` too.
+        variables = {**os.environ, "PYTHONUSERBASE": "/dev/null"}
+        os.execve(
+            OWN_PYTHON, [OWN_PYTHON, STARTER, str(number), os.environ["PYTHONUSERBASE"], *sys.argv[1:]], variables
+        )
+    _become_script()
+
+
+def take_over(steps: "list[dict[str, Any]]") -> "dict[str, Any]":
+    """Return the step that `_start_step` has handed to the job's own Python."""
+    number, os.environ["PYTHONUSERBASE"] = sys.argv[1:3]
+    del sys.argv[1:3]
+    _become_script()
+    return steps[int(number)]
+
+
+def _become_script() -> None:
+    sys.audit("job.script")  # the shim gives this process the main clock
+    os.register_at_fork(after_in_child=lambda: vars(sys.modules[__package__]).update(is_worker=True))
 
 
 def bring_back(patterns: "list[str]") -> None:

@@ -6,9 +6,10 @@ from pathlib import Path
 import pytest
 from tests.support.scripts import write
 
-from quorate.client.drafting.python.file_needs import settled
 from quorate.client.drafting.python.script import script_at
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
+from quorate.client.drafting.steps.job_step import JobStep
+from quorate.client.drafting.steps.step_files import settle_files
 from quorate.errors import InvalidField, TooLarge, UnsentFiles
 from quorate.model.workspace import FILES_MAX
 
@@ -26,7 +27,8 @@ def folder(tmp_path, monkeypatch):
 
 def request_for(source, modules=(), **given):
     write({"job.py": IMPORTS + source})
-    return settled(RunRequest(program="job.py", **given), script_at("job.py"), dict(modules), ())[0]
+    step = JobStep("python", "job.py", None, dict(modules), script=script_at("job.py"))
+    return settle_files(RunRequest(program="job.py", **given), [step], ()).request
 
 
 def taken(source, *arguments, **given):

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from quorate.client.drafting.excluded_files import Sieve, is_secret, some
-from quorate.client.drafting.file_consent import OPTIONS_MAX, Need, common_name, too_many, with_needs
+from quorate.client.drafting.file_consent import OPTIONS_MAX, Need, common_name, too_many
 from quorate.client.drafting.files import LocalFile, Named, listed, named_as, placed
 from quorate.client.drafting.python.abstract_interpreter import Scene, file_uses
 from quorate.client.drafting.python.abstract_values import ITEMS_MAX
@@ -36,25 +36,10 @@ _HIDES_ARGUMENTS = rb"(?m)^\s*(import|from) .*\b(click|typer|fire|docopt|fileinp
 _OUTPUT_OPTION = r"(?i)-o|--?(out|dest|save|target|log|report|result|export|write|to)[\w-]*"
 
 
-def settled(
-    request: RunRequest, script: Script, own: Mapping[str, bytes], in_data: Sequence[str]
-) -> tuple[RunRequest, Sieve, list[str]]:
-    """The request with the files that the script needs, and a sieve with the folders that it expects and the files
-    that its patterns do not get, and what it writes outside. `own` has the files that travel with the script, and
-    `in_data` the paths of the data sets. Raises a UserError."""
-    needs = _Needs(request, script, own, in_data)
-    if request.is_uploaded:
-        needs.require_uploads()
-        return request, Sieve(), []
-    found = list(needs.found())
-    request = with_needs(needs.request, script.function or script.module or script.path, found)
-    folders = needs.folders | (set() if request.needed == "skip" else needs.listed_folders)
-    named = {os.path.abspath(placed(each)[1]) for each in request.files} if needs.sieve.left_out else set()
-    left_out = [name for name in needs.sieve.left_out if os.path.abspath(name) not in named]
-    return request, Sieve(left_out=left_out, folders=sorted(folders)), list(needs.outside_writes())
+class ScriptNeeds:
+    """`own` has the files that are sent with the script, and `in_data` the paths of the data sets. After `found`,
+    `request` also names the files that the user has given under another path."""
 
-
-class _Needs:
     def __init__(self, request: RunRequest, script: Script, own: Mapping[str, bytes], in_data: Sequence[str]) -> None:
         self.request = request
         self.folders = set[str]()
@@ -137,6 +122,10 @@ class _Needs:
             if files and use.is_sure and self.request.needed != "skip":
                 self._has.update(file.path for file in files)
                 yield _need(place, files)
+
+    def expected_folders(self, request: RunRequest) -> set[str]:
+        """Return the folders that the job must have. `request` has the user's answer to the question about files."""
+        return self.folders | (set() if request.needed == "skip" else self.listed_folders)
 
     def _lists(self, use: PathUse, place: Target) -> bool:
         """Whether the matches of a pattern count. If the user has chosen among those that the script may pass over,

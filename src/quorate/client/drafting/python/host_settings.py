@@ -9,11 +9,13 @@ import os
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
+from typing import Any, NamedTuple
 
 from quorate.client.drafting.files import listed
 from quorate.client.drafting.python.time_zone import LOCAL_FILE, utc_zone, zone_of
 from quorate.client.drafting.python.working_folder import root_names
 from quorate.client.drafting.request import RunRequest
+from quorate.client.job_paths import JobFolders
 from quorate.errors import BadScript, InvalidField
 from quorate.model.workspace import PACKAGES, RunFile
 
@@ -58,15 +60,30 @@ _ZONE_OF_C = {
 """These ask the C library, which knows only UTC in WebAssembly."""
 
 
+class JobSurroundings(NamedTuple):
+    """What a job finds around its files. `parts` has a value for each part of the starter that needs one."""
+
+    folders: JobFolders
+    empty_folders: list[str]
+    variables: dict[str, str]
+    parts: dict[str, Any]
+
+    @property
+    def place(self) -> dict[str, object]:
+        """The settings of the working folder, for a starter that the job carries."""
+        folder, home = self.folders
+        return {"folder": folder, "home": home, "empty": self.empty_folders, "environment": self.variables}
+
+
 def own_code(script: str, files: Iterable[RunFile]) -> bytes:
     """`files` are those of the job, and `script` is the path of one."""
     return b"\n".join(file.content for file in files if file.path == script or _is_own_code(file.path))
 
 
 def world_parts(
-    request: RunRequest, code: bytes, files: Iterable[RunFile], *, is_native: bool = False
+    request: RunRequest, code: bytes, files: Iterable[RunFile], *, is_native: bool = False, has_commands: bool = False
 ) -> dict[str, object]:
-    """Raises a UserError."""
+    """A job that `has_commands` runs R, a shell or make, which may compare the times of files. Raises a UserError."""
     contents = {file.path: file.content for file in files}
     is_secret = request.public or request.anonymous
     _note_made_up(request, code)
@@ -75,7 +92,9 @@ def world_parts(
         parts["time_patterns"] = None  # after the zone, whose strftime it wraps
     if re.search(_COUNTS_CORES, code):
         parts["processor_count"] = None
-    if re.search(_READS_TIMES, code):
+    if has_commands and not is_secret and not request.is_uploaded:
+        parts["file_times"] = dict(sorted(_times_of_change(request, contents)))
+    elif re.search(_READS_TIMES, code):
         if is_secret:
             request.note("a public or anonymous job gets no times of change: each file has the time of the job there")
         elif request.is_uploaded:

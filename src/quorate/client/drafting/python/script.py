@@ -20,6 +20,7 @@ from quorate.client.drafting.python.packages.importing_script import Importer
 from quorate.client.drafting.python.packages.known import PACKAGE_OF
 from quorate.client.drafting.python.preflight_checks import ImportedModule, ScriptFault, native_problems_in, problems_in
 from quorate.client.drafting.python.source_analysis import PythonFile, Reach, syntax_of
+from quorate.client.drafting.version_options import VersionOptions
 from quorate.errors import BadScript, MissingPackage
 from quorate.execute.runtimes.published import PublishedRuntime, published, runtime_named
 from quorate.model.workspace import PACKAGES, path_fault
@@ -54,6 +55,7 @@ class Script(NamedTuple):
     """Files and modules that it runs without an import, such as tests."""
     notebook: Notebook | None = None
     is_uploaded: bool = False
+    versions: VersionOptions = VersionOptions()
 
     @property
     def lacks_starter(self) -> bool:
@@ -66,7 +68,7 @@ class Script(NamedTuple):
     @property
     def importer(self) -> Importer:
         folder = None if self.is_alone else self.folder
-        return Importer(self.path, self.whole or self.source, folder, bool(self.function))
+        return Importer(self.path, self.whole or self.source, folder, bool(self.function), versions=self.versions)
 
 
 class PackedScript(NamedTuple):

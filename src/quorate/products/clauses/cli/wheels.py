@@ -6,11 +6,13 @@ from pathlib import Path
 
 from quorate.cli import render
 from quorate.client.drafting.input_sources import content_of, python_source
-from quorate.client.drafting.python.native.packing import native_packing
+from quorate.client.drafting.python.native.job_packages import JobNeeds
+from quorate.client.drafting.python.native.packing import lock_packages
 from quorate.client.drafting.python.script import ReadScript, Script, packed_for, read_script
 from quorate.client.signed_text_files import FILE_BYTES_MAX
 from quorate.errors import BadText, MissingPackage
-from quorate.execute.native.program import lock_of
+from quorate.execute.native.rootfs import PYTHON_VERSION
+from quorate.model.wheel_lock import WheelLock
 from quorate.model.workspace import PACKAGES
 from quorate.products.clauses.cli.named_files import named_file
 from quorate.products.clauses.rules.clause import Clause, Step
@@ -50,9 +52,12 @@ def new_wheel_lists(file: Path, clause: Clause) -> dict[str, bytes]:
 
 
 def _locked(read: ReadScript) -> bytes:
-    packing = native_packing(read, render.note)
-    if packing.files:
-        package = packing.files[0].path.removeprefix(PACKAGES).partition("/")[0]
+    locked = lock_packages(JobNeeds(folder=None, steps=(read,)), render.note)
+    if locked.lock.conda:
+        fix = f"allow Python {PYTHON_VERSION} in its script block"
+        raise BadText("needs another Python than the steps of a clause can have", field=read.script.path, fix=fix)
+    if locked.files:
+        package = locked.files[0].path.removeprefix(PACKAGES).partition("/")[0]
         fix = "take it from an index, or name its files as inputs"
         raise BadText(f"needs {package}, which no signature would bind", field=read.script.path, fix=fix)
-    return wheel_list(lock_of(packing.choices[0][1]))
+    return wheel_list(WheelLock(wheels=locked.lock.wheels))

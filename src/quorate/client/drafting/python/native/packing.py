@@ -9,13 +9,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
-import msgspec
-
 from quorate.client.drafting.excluded_files import some
 from quorate.client.drafting.input_sources import content_of
 from quorate.client.drafting.python.import_paths import advice_on_own
 from quorate.client.drafting.python.native.declared_packages import DeclaredPackages
 from quorate.client.drafting.python.native.imported_packages import CARRIED_BYTES_MAX, WantedPackages
+from quorate.client.drafting.python.native.job_packages import JobNeeds, LockedPackages
 from quorate.client.drafting.python.native.locking import Locking
 from quorate.client.drafting.python.native.uv import FoundWheel, Uv
 from quorate.client.drafting.python.packages.choice import own_metadata
@@ -27,14 +26,12 @@ from quorate.client.drafting.python.packages.wheels import package_in
 from quorate.client.drafting.python.preflight_checks import ImportedModule, ScriptFault
 from quorate.client.drafting.python.script import ReadScript
 from quorate.client.drafting.python.source_analysis import Reach
-from quorate.client.lanes import Packing
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BadScript, MissingPackage, UserError
-from quorate.execute.native.program import native_program
 from quorate.execute.native.rootfs import PYTHON_VERSION
 from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
+from quorate.model.environment_lock import EnvironmentLock
 from quorate.model.program import DEPENDENCIES_MAX
-from quorate.model.wheel_lock import WheelLock
 from quorate.model.workspace import PACKAGES, RunFile
 
 _OF_OTHER_VERSIONS = """
@@ -46,30 +43,26 @@ _LACKING = frozenset(f"{_OF_OTHER_VERSIONS} {_OF_OTHER_MACHINES}".split())
 _PROVIDED = sys.stdlib_module_names - _LACKING | {"quorate", "__main__"}
 
 
-def native_packing(
-    read: ReadScript, note: Callable[[str], None], makers: Sequence[str] = ("",), modules: Sequence[str] = ()
-) -> Packing:
-    """It has one program for each of `makers`. The script may need `modules`, though it does not import them. Raises a
-    UserError, or a WorldError if the index fails."""
-    if (needs := read.sources.own.needs) > tuple(map(int, PYTHON_VERSION.split("."))):
-        what = "it has the syntax of Python {}.{}, which the runtime native lacks".format(*needs)
+def lock_packages(needs: JobNeeds, note: Callable[[str], None]) -> LockedPackages:
+    """Choose the interpreters and lock the packages of a job. Raises a UserError, or a WorldError if an index fails."""
+    read, modules = needs.steps[0], needs.modules
+    if (syntax := read.sources.own.needs) > tuple(map(int, PYTHON_VERSION.split("."))):
+        what = "it has the syntax of Python {}.{}, which the runtime native lacks".format(*syntax)
         raise BadScript(what, field=read.script.path, fix=f"write it for Python {PYTHON_VERSION}")
     read.report(read.sources.problems_of(is_native=True), note)
     wanted, wheels = _locked(read, modules, note)
     files = _carried_files(wanted, wheels, note) | read.guest_files()
     if any(one.name == "importlib" for one in read.foreign):
         files |= own_metadata(read.importer, wanted.declared.project)
-    lock = WheelLock(wheels=tuple(found.wheel for found in wheels.values()))
+    lock = EnvironmentLock(conda=(), wheels=tuple(found.wheel for found in wheels.values()))
     sent = sorted(_sent_wheels([found for found in wheels.values() if found.path], note), key=blob_digest)
-    digests = tuple(map(blob_digest, sent))
-    programs = (native_program(lock, maker) for maker in makers)
     versions = {name: package.version for name, package in wanted.carried.items()}
     versions |= {name: found.wheel.version for name, found in wheels.items()}
-    return Packing(
-        choices=tuple((msgspec.structs.replace(program, dependencies=digests), text) for program, text in programs),
+    return LockedPackages(
+        lock=lock,
         files=tuple(RunFile(PACKAGES + path, content) for path, content in files.items()),
         dependencies=tuple(sent),
-        packages=versions,
+        versions=versions,
         named=tuple(name for name in dict.fromkeys(wanted.named or wanted.extras) if name in versions),
     )
 

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.client.drafting.python.packages.environments import Environment, environments, is_from_index
+from quorate.client.drafting.version_options import VersionOptions
 from quorate.model.text_encodings import as_utf8
 
 
@@ -18,6 +19,7 @@ class Importer(NamedTuple):
     folder: Path | None
     is_running: bool = False
     own: frozenset[str] = frozenset()
+    versions: VersionOptions = VersionOptions()
 
     @property
     def has_block(self) -> bool:

@@ -8,14 +8,16 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import cache, partial
 
-from quorate.client.drafting.python.host_settings import works_against_time
+from quorate.client.drafting.python.host_settings import JobSurroundings, works_against_time
 from quorate.client.drafting.python.packages.choice import may_be_found
 from quorate.client.drafting.python.packages.known import PACKAGE_OF
 from quorate.client.drafting.python.script import ReadScript, packed_for
+from quorate.client.drafting.python.starter import starter_file
 from quorate.client.drafting.request import RunRequest
-from quorate.client.job_paths import JobFolders
+from quorate.client.drafting.steps.job_step import LANGUAGES, JobStep
 from quorate.client.lanes import Choices, Packing, ScriptLane, ScriptLanes
-from quorate.errors import ContradictoryOptions, InvalidField, UserError
+from quorate.client.notes import ProgressNote
+from quorate.errors import BadScript, ContradictoryOptions, InvalidField, UserError
 from quorate.execute.native import host_requirements
 from quorate.execute.native.program import MAKERS, NO_WHEELS, native_program
 from quorate.execute.runtimes.published import PublishedRuntime, published
@@ -23,8 +25,8 @@ from quorate.model.program import NATIVE
 from quorate.model.units import MIB
 from quorate.model.workspace import PACKAGES, RunFile
 
-Starting = tuple[JobFolders, Callable[[Sequence[RunFile]], RunFile]]
-"""The folders of a job, and what makes its starter once the files of its packages are known."""
+Surroundings = Callable[[RunRequest, bool], JobSurroundings]
+"""Is told whether the lane is native."""
 _OF_THE_JOB = ("quorate", "__main__")
 _NEEDS_SYSTEM = ("ctypes", "mmap", "subprocess")
 """WebAssembly can import these, but they can do little there."""
@@ -57,48 +59,75 @@ def choices_of(runtimes: Sequence[PublishedRuntime], memory_bytes: int | None) -
 
 
 def lanes_of(
-    request: RunRequest, read: ReadScript, files: Iterable[RunFile], starting: Callable[[RunRequest, bool], Starting]
+    request: RunRequest, steps: Sequence[JobStep], files: Sequence[RunFile], surroundings: Surroundings
 ) -> ScriptLanes:
-    """`files` are those of the job. `starting` is told whether the lane is native."""
+    """`files` are those of the job."""
     makers = MAKERS if request.same_processor else ("",)
     modules = _pickled(files)
+    first = steps[0]
+    obstacle = native_only_fault(request, first.kind)
 
-    def native(note: Callable[[str], None]) -> Packing:
-        from quorate.client.drafting.python.native.packing import native_packing  # slow to import
+    def native(around: JobSurroundings, note: Callable[[str], None]) -> Packing:
+        from quorate.client.drafting.steps.native_packing import NativeJob  # slow to import
 
-        return native_packing(read, note, makers, modules)
+        return NativeJob(request, steps, files, modules).pack(around, makers, note)
 
-    def webassembly(note: Callable[[str], None]) -> Packing:
-        packed, runtimes, _ = packed_for(read, "", note)
+    def webassembly(around: JobSurroundings, note: Callable[[str], None]) -> Packing:
+        if obstacle:
+            raise obstacle
+        assert first.read is not None
+        assert first.start is not None
+        packed, runtimes, _ = packed_for(first.read, "", note)
         packages = tuple(RunFile(*file) for file in packed.items() if file[0].startswith(PACKAGES))
-        return Packing(choices_of(runtimes, request.limits.memory_bytes), packages)
+        starter = starter_file(first.start, around.place, {**around.parts, **first.parts}, (*files, *packages))
+        return Packing(choices_of(runtimes, request.limits.memory_bytes), (*packages, starter), job=around.folders)
 
-    def lane(pack: Callable[[Callable[[str], None]], Packing], probes: Choices) -> ScriptLane:
+    def lane(pack: Callable[[JobSurroundings, Callable[[str], None]], Packing], probes: Choices) -> ScriptLane:
         notes: list[str] = []
-        start: Starting | UserError
+        around: JobSurroundings | UserError
         try:
-            start = starting(replace(request, note=notes.append), pack is native)
+            around = surroundings(replace(request, note=notes.append), pack is native)
         except UserError as fault:
-            start = fault
-        return ScriptLane(cache(partial(_started, partial(pack, notes.append), start, notes)), probes)
+            around = fault
+        return ScriptLane(cache(partial(_pack_lane, pack, around, notes, request.note)), probes)
 
     forced_by = "--runtime native" if request.runtime else "--same-processor" if request.same_processor else ""
+    is_native_better = bool(obstacle or forced_by or request.cores or modules)
     return ScriptLanes(
         native=lane(native, tuple(native_program(NO_WHEELS, maker) for maker in makers)),
         webassembly=lane(webassembly, choices_of(published()[::-1], None)),
         note=cache(partial(request.note)),  # a draft may be fitted more than once
-        prefers_native=bool(forced_by or request.cores or modules) or _prefers_native(read),
+        prefers_native=is_native_better or (first.read is not None and _prefers_native(first.read)),
         forced_by=forced_by,
         is_anonymous=request.anonymous,
     )
 
 
-def _started(pack: Callable[[], Packing], start: Starting | UserError, notes: list[str]) -> Packing:
-    if isinstance(start, UserError):
-        raise start
-    job, starter = start
-    packing = pack()
-    return packing._replace(files=(*packing.files, starter(packing.files)), job=job, notes=tuple(notes))
+def native_only_fault(request: RunRequest, kind: str) -> BadScript | None:
+    """Return the reason why WebAssembly cannot run a job whose first step is of this kind, if there is one."""
+    for field, is_given, what in (
+        ("program", kind in LANGUAGES, f"WebAssembly cannot run {LANGUAGES.get(kind)}"),
+        ("then", request.then, "a job in WebAssembly has only one step"),
+        ("as-of", request.versions.as_of, "the packages of WebAssembly have fixed versions"),
+        ("packages-from", request.versions.packages_from, "the packages of WebAssembly have fixed versions"),
+    ):
+        if is_given:
+            return BadScript(what, field=field, fix="use the runtime native")
+    return None
+
+
+def _pack_lane(
+    pack: Callable[[JobSurroundings, Callable[[str], None]], Packing],
+    around: JobSurroundings | UserError,
+    notes: list[str],
+    tell: Callable[[str], None],
+) -> Packing:
+    """The notes wait until the lane is chosen, except those that explain a delay."""
+    if isinstance(around, UserError):
+        raise around
+    packing = pack(around, lambda line: tell(line) if isinstance(line, ProgressNote) else notes.append(line))
+    first_edition = packing.first_edition and packing.first_edition._replace(notes=tuple(notes))
+    return packing._replace(notes=tuple(notes), first_edition=first_edition)
 
 
 def _prefers_native(read: ReadScript) -> bool:

@@ -1,0 +1,46 @@
+"""What the steps of a native job need, and what was locked for them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.client.drafting.python.script import ReadScript
+from quorate.client.drafting.version_options import VersionOptions
+from quorate.model.environment_lock import EnvironmentLock
+from quorate.model.workspace import RunFile
+
+
+class JobNeeds(NamedTuple):
+    """The search for the project's environment files starts in `folder`. Without it, nothing on this machine counts.
+
+    `steps` are the Python programs that the user has named, and `helpers` are other Python files of the job, which a
+    step may start. The job may import `modules` although no source names them. `r_files` has the content of each file
+    with R code by its path in the job, and `r_packages` names further R packages. Shell scripts and Makefiles of the
+    job seem to start the `programs`; that is None if the job has no such file."""
+
+    folder: Path | None
+    options: VersionOptions = VersionOptions()
+    steps: tuple[ReadScript, ...] = ()
+    helpers: tuple[ReadScript, ...] = ()
+    modules: tuple[str, ...] = ()
+    r_files: Mapping[str, bytes] = {}
+    r_packages: tuple[str, ...] = ()
+    programs: frozenset[str] | None = None
+
+
+class LockedPackages(NamedTuple):
+    """`files` are the user's own packages, and are sealed with the job. `dependencies` are local wheels, and are not.
+    `versions` has every package, and the interpreters under `python` and `r-base` if the job brings them.
+
+    `summary` has the first lines of the command's output, as in ("python", "3.8 with pandas 1.0.3 and 41 more, from
+    Pipfile.lock"). The `warnings` are about changed versions and about secrecy, so they are never left out."""
+
+    lock: EnvironmentLock
+    files: tuple[RunFile, ...] = ()
+    dependencies: tuple[bytes, ...] = ()
+    versions: Mapping[str, str] = {}
+    named: tuple[str, ...] = ()
+    summary: tuple[tuple[str, str], ...] = ()
+    warnings: tuple[str, ...] = ()

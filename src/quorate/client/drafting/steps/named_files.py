@@ -1,0 +1,138 @@
+"""Searches the text of R scripts, shell scripts, Makefiles and helper scripts for files, folders and programs.
+
+This only saves runs. What the search misses, the job records, and then it runs again with it.
+"""
+
+from __future__ import annotations
+
+import glob
+import os
+import re
+from collections.abc import Iterable, Iterator
+from itertools import islice
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.client.drafting.excluded_files import Sieve
+from quorate.client.drafting.steps.job_step import MAKEFILES, kind_of_file
+from quorate.model.text_encodings import plain_bytes
+from quorate.model.units import MIB
+from quorate.model.workspace import FILES_MAX
+
+SOURCE_BYTES_MAX = 4 * MIB
+NAMES_MAX, FOLDERS_MAX, NAME_CHARACTERS_MAX = 5_000, 32, 200
+PYTHON_SUFFIXES = (".py", ".ipynb")
+_COMMENT = re.compile(r"(?m)^[ \t]*#(?!!).*")
+_QUOTED = re.compile(r"""\\?"([^"\\\n]{1,200})\\?"|'([^'\n]{1,200})'""")
+_VARIABLE = re.compile(r"\$\(\w+\)|\$\{[^}\n]{0,80}\}|\$\w+|%")
+_WORD = re.compile(r"""[^\s"'`=<>|;&():,]+""")
+_REDIRECTION = re.compile(r"(?<!>)>(?!>) *\S+")
+_WRITES = re.compile(r"\b(f?write[\w.]*|save(RDS|fig|\.image)?|ggsave|sink|pdf|png|jpeg|tiff|svg|to_\w+) ?\(")
+_LISTS = re.compile(r"\b(list\.files|dir|dir_ls|listdir) ?\(")
+_COMMAND = re.compile(
+    r"(?m)(?:^|[|;&`]|\$\((?:shell )?|\b(?:then|do|else|time|xargs|exec) |=)[ \t@+-]*([a-zA-Z][\w.+-]*)"
+)
+_INLINE_IMPORT = re.compile(r"(?m)(?:\bpython[\d.]* +-m +|(?:^|[\"';]) *(?:import|from) +)([a-zA-Z]\w*)")
+_PROJECT_ROOT = re.compile(r"\bhere\b|rprojroot")
+
+
+class NamedFiles(NamedTuple):
+    """All are relative to the current folder, and exist. The text has the whole name of the `stated` files; the
+    `matched` ones fit a pattern, or are in a folder that it lists."""
+
+    stated: list[Path]
+    matched: list[Path]
+    folders: list[Path]
+
+
+def is_code(path: Path) -> bool:
+    return path.suffix.lower() in PYTHON_SUFFIXES or kind_of_file(path) is not None
+
+
+def text_of(content: bytes) -> str:
+    return _COMMENT.sub("", plain_bytes(content[:SOURCE_BYTES_MAX]).decode(errors="replace"))
+
+
+def files_named_in(source: Path, content: bytes) -> NamedFiles:
+    """A name may start from the current folder, from the folder of the source, or from a folder that the text names."""
+    kind, text = kind_of_file(source), text_of(content)
+    names = list(islice(dict.fromkeys(_names(text, kind)), NAMES_MAX))
+    bases = list(dict.fromkeys((Path(), Path(os.path.relpath(source.parent)))))
+    folders = _folders(bases, [name for name, _ in names])
+    found = NamedFiles([], [], [folder for folder in folders if folder.parts[:1] != ("..",)])
+    for name, use in names:
+        for base in (*bases, *folders) if use != "write" else ():
+            path = Path(os.path.normpath(base / name))
+            if os.path.isfile(path):
+                found.stated.append(path)
+            elif use == "list" and base in bases and os.path.isdir(path):
+                found.matched.extend(_matches(path, "*"))
+            elif "*" in name and base in bases and re.search(r"[^\W_]", name):
+                found.matched.extend(_matches(base, name))
+    if kind == "make":  # make lists its folder before it looks for any file there
+        found.matched.extend(_matches(bases[-1], "*"))
+    if kind in ("r", "r_markdown"):
+        found.stated.extend(filter(os.path.isfile, [Path(".Rprofile")]))
+        if _PROJECT_ROOT.search(text):
+            found.stated.extend(Path(name) for name in (*glob.glob("*.Rproj"), *glob.glob(".here")))
+    return found
+
+
+def programs_named_in(text: str) -> set[str]:
+    """Return the words that stand where a shell script or a Makefile would have the name of a program."""
+    return set(_COMMAND.findall(text))
+
+
+def modules_named_in(text: str) -> set[str]:
+    """Return the modules that a shell script or a Makefile passes to `python -m`, or imports in inline Python."""
+    return set(_INLINE_IMPORT.findall(text)) if "python" in text.lower() else set()
+
+
+def is_mentioned(path: str, text: str) -> bool:
+    """Whether the text names this source file, or a pattern for the files with its suffix."""
+    name, suffix = Path(path).name, Path(path).suffix
+    if name in MAKEFILES:
+        return bool(re.search(r"(?i)\bmake\b", text))
+    module = re.escape(path.removesuffix(".py").replace("/", "."))
+    is_module = suffix == ".py" and re.search(rf"""-m["', ]+{module}\b""", text)
+    is_matched = suffix and re.search(rf"(\*|%|\$\w+|\$\{{\w+\}}|\\){re.escape(suffix)}\b", text)
+    return name in text or bool(is_module or is_matched)
+
+
+def _names(text: str, kind: str | None) -> Iterator[tuple[str, str]]:
+    """Yield each text that may be a relative path, with what its line seems to do: read, write or list."""
+    for line in text.splitlines():
+        use = "write" if _WRITES.search(line) else "list" if _LISTS.search(line) else "read"
+        quoted = [double or single for double, single in _QUOTED.findall(line)]
+        if kind in ("shell", "make"):
+            written = [name.lstrip("> ").strip("\"'") for name in _REDIRECTION.findall(line)]
+            yield from ((name, "write") for name in _relative(written))
+            words = _WORD.findall(_VARIABLE.sub("*", _REDIRECTION.sub("", line)))
+            # In "$HERE/clean.py", the variable most likely holds one of the folders that are tried anyway.
+            words = [re.sub(r"^\*?/(?=.)", "", word) if word.startswith("*/") else word for word in words]
+            yield from ((name, "read") for name in _relative((*quoted, *words)))
+        else:
+            commands = (word for one in quoted if " " in one for word in one.split() if "." in word[1:-1])
+            yield from ((name, use) for name in _relative((*quoted, *commands)))
+
+
+def _relative(names: Iterable[str]) -> Iterator[str]:
+    return (name for name in names if 0 < len(name) <= NAME_CHARACTERS_MAX and name[0] not in "/~" and "\0" not in name)
+
+
+def _folders(bases: list[Path], names: list[str]) -> list[Path]:
+    """Return the folders that the names lead to or through, also in two parts, as in `file.path("data", "raw")`."""
+    candidates = {part: None for name in names for part in (name, os.path.dirname(name)) if part.strip("./")}
+    found: dict[Path, None] = {}
+    for starts in (bases, found):
+        for path in [Path(os.path.normpath(base / name)) for base in starts for name in candidates]:
+            is_new = len(found) < FOLDERS_MAX and path.name.strip(".") and os.path.isdir(path)
+            if is_new and Sieve().passes(path, Path(), is_folder=True):
+                found[path] = None
+    return list(found)
+
+
+def _matches(folder: Path, pattern: str) -> Iterator[Path]:
+    names = islice(glob.iglob(glob.escape(pattern).replace("[*]", "*"), root_dir=folder), FILES_MAX + 1)
+    paths = (Path(os.path.normpath(folder / name)) for name in sorted(names))
+    return (path for path in paths if os.path.isfile(path) and Sieve().passes(path, Path(), is_folder=False))

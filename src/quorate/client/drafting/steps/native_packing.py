@@ -1,0 +1,197 @@
+"""Packs the steps of a job for the runtime native: locks their packages, and makes the program and its settings."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import get_args
+
+import msgspec
+
+from quorate.client.drafting.files import listed
+from quorate.client.drafting.python.entry_points import script_of
+from quorate.client.drafting.python.host_settings import JobSurroundings
+from quorate.client.drafting.python.native.job_packages import JobNeeds, LockedPackages
+from quorate.client.drafting.python.native.packing import lock_packages
+from quorate.client.drafting.python.script import ReadScript, read_script
+from quorate.client.drafting.python.starter import file_patterns, starter_file
+from quorate.client.drafting.request import RunRequest
+from quorate.client.drafting.steps.job_step import JobStep, kind_of_file
+from quorate.client.drafting.steps.named_files import (
+    PYTHON_SUFFIXES,
+    is_mentioned,
+    modules_named_in,
+    programs_named_in,
+    text_of,
+)
+from quorate.client.job_paths import name_of
+from quorate.client.lanes import Choices, Packing
+from quorate.client.notes import ImportantNote
+from quorate.crypto.digests import blob_digest, digest
+from quorate.errors import UserError
+from quorate.execute.native.program import native_program
+from quorate.model.codec import encode
+from quorate.model.environment_lock import EnvironmentLock
+from quorate.model.run_settings import SETTINGS_FILE, FileTime, Observer, RunSettings, Step
+from quorate.model.wheel_lock import WheelLock
+from quorate.model.workspace import PACKAGES, RunFile
+
+
+class NativeJob:
+    """`files` are those of the user. The job may import `modules` although no source names them."""
+
+    def __init__(
+        self, request: RunRequest, steps: Sequence[JobStep], files: Sequence[RunFile], modules: Sequence[str]
+    ) -> None:
+        self._request = request
+        self._steps = steps
+        self._files = {file.path: file.content for file in files}
+        self._modules = modules
+
+    def pack(self, surroundings: JobSurroundings, makers: Sequence[str], note: Callable[[str], None]) -> Packing:
+        """The packing has one program for each of `makers`. Raises a UserError, or a WorldError if an index fails."""
+        needs = self._needs()
+        locked = lock_packages(needs, note)
+        for line in locked.warnings:
+            note(ImportantNote(line))
+        imported = {path: content for read in needs.helpers for path, content in read.sources.files.items()}
+        files = (*locked.files, *(RunFile(*file) for file in imported.items() if file[0] not in self._files))
+        packing = Packing(
+            choices=(),
+            files=files,
+            dependencies=locked.dependencies,
+            job=surroundings.folders,
+            packages=locked.versions,
+            named=locked.named,
+            summary=locked.summary,
+        )
+        first_edition = self._for_first_edition(packing, locked, surroundings, makers)
+        if first_edition and self._steps[0].kind == "function":  # an unfinished map of 0.3.0 must find its jobs again
+            return first_edition
+        settings = RunFile(SETTINGS_FILE, encode(self._settings(surroundings, files)))
+        return packing._replace(
+            choices=_choices(locked.lock, locked.dependencies, makers),
+            files=(*files, settings),
+            name=SETTINGS_FILE,
+            first_edition=first_edition,
+        )
+
+    def _for_first_edition(
+        self, packing: Packing, locked: LockedPackages, surroundings: JobSurroundings, makers: Sequence[str]
+    ) -> Packing | None:
+        """Return the same job for the providers of release 0.3.0, if they can run it."""
+        step, *later = self._steps
+        if later or locked.lock.conda or step.start is None:
+            return None
+        start = step.start._replace(main=("_starter.ipython_notebook",)) if step.kind == "notebook" else step.start
+        files = (*(RunFile(*file) for file in self._files.items()), *packing.files)
+        parts = {**surroundings.parts, **step.parts}
+        starter = starter_file(start, surroundings.place, parts, files, is_native=True)
+        choices = _choices(WheelLock(wheels=locked.lock.wheels), locked.dependencies, makers)
+        return packing._replace(choices=choices, files=(*packing.files, starter))
+
+    def _needs(self) -> JobNeeds:
+        first = self._steps[0]
+        sources = {path: content for step in self._steps for path, content in step.files.items()}
+        helpers = tuple(self._read_helpers(sources))
+        kinds = {path: kind_of_file(Path(name_of(path))) for path in sources}
+        kinds |= {step.path: step.kind for step in self._steps}
+        shell_texts = {path: text_of(sources[path]) for path in sources if kinds[path] in ("shell", "make")}
+        shell_text = "\n".join(shell_texts.values())
+        r_paths = [
+            path for path in sources if kinds[path] in ("r", "r_markdown") or "Rscript" in shell_texts.get(path, "")
+        ]
+        own_names = {name.removesuffix(".py") for path in self._files for name in path.split("/")}
+        return JobNeeds(
+            folder=first.script.importer.folder if first.script else first.source and first.source.resolve().parent,
+            options=self._request.versions,
+            steps=tuple(step.read for step in self._steps if step.read),
+            helpers=helpers,
+            modules=(*self._modules, *sorted(modules_named_in(shell_text) - own_names)),
+            r_files={path: sources[path] for path in r_paths},
+            programs=frozenset(programs_named_in(shell_text)) if shell_texts else None,
+        )
+
+    def _read_helpers(self, sources: dict[str, bytes]) -> Iterator[ReadScript]:
+        """Add the source files of the job that a step may start to `sources`, and yield those in Python. A folder may
+        hold many scripts, so only those count that a step names, or that one of those names."""
+        if self._request.is_uploaded or self._steps[0].kind == "function":
+            return
+        others = {path: None for path in self._files if path not in sources and _is_source(path)}
+        local = (
+            {file.path: file.source for file in listed(self._request.files, self._request.folders)} if others else {}
+        )
+        text = "\n".join([*map(text_of, sources.values()), *self._request.arguments])
+        while mentioned := [path for path in others if is_mentioned(path, text)]:
+            for path in mentioned:
+                del others[path]
+                sources[path] = self._files[path]
+                if path.lower().endswith(PYTHON_SUFFIXES) and path in local:
+                    with suppress(UserError):  # the run reports a script that cannot be read, if it starts it
+                        yield self._read_helper(path, local[path])
+            text = "\n".join(text_of(sources[path]) for path in mentioned)
+
+    def _read_helper(self, path: str, source: Path) -> ReadScript:
+        script = script_of(source)._replace(versions=self._request.versions)
+        if script.path != path:  # it has another name in the job, so the modules beside it have no place there
+            script = script._replace(path=path, project=None)
+        return read_script(script, list(self._files), lambda line: None)
+
+    def _settings(self, surroundings: JobSurroundings, packages: Sequence[RunFile]) -> RunSettings:
+        request, parts = self._request, surroundings.parts
+        steps = tuple(map(_step_value, self._steps))
+        zone_name, zone = parts.get("native_zone", ("", b""))
+        sources = {**self._files, **{file.path: file.content for file in packages}}
+        return RunSettings(
+            steps=steps,
+            seed=_seed(request, steps, self._files),
+            clock_ms=0,
+            folder=surroundings.folders.folder,
+            home=surroundings.folders.home,
+            empty_folders=tuple(surroundings.empty_folders),
+            root_names=tuple(parts.get("root_names", ())),
+            import_folders=tuple(dict.fromkeys(folder for step in self._steps for folder in _later_folders(step))),
+            preloaded_modules=tuple(name for step in self._steps if step.start for name in step.start.needs),
+            patterns=tuple(file_patterns(content for path, content in sources.items() if _is_source(path))),
+            zone_name=zone_name,
+            zone=zone,
+            file_times=tuple(FileTime(*pair) for pair in parts.get("file_times", {}).items()),
+            observers=tuple(name for name in get_args(Observer) if name in parts),
+            findings=tuple(parts["static_findings"]),
+            skips_missing=request.needed == "skip",
+        )
+
+
+def _is_source(path: str) -> bool:
+    is_code = path.lower().endswith(PYTHON_SUFFIXES) or kind_of_file(Path(name_of(path))) is not None
+    return is_code and not path.startswith(PACKAGES)
+
+
+def _step_value(step: JobStep) -> Step:
+    return Step(
+        kind=step.kind,
+        path="" if step.kind == "make" else step.path,
+        module=step.script.module if step.script and step.kind == "module" else "",
+        arguments=step.arguments,
+        import_folders=step.start.folders if step.start else (),
+    )
+
+
+def _later_folders(step: JobStep) -> Sequence[str]:
+    project = step.parts.get("project")
+    return project[0] if isinstance(project, tuple) else ()
+
+
+def _seed(request: RunRequest, steps: Sequence[Step], files: Mapping[str, bytes]) -> bytes:
+    """The same command on the same files draws the same numbers, in any folder and on any day."""
+    variables = sorted((name, os.fsencode(value)) for name, value in request.environment.items())
+    given = (str(request.seed), steps, variables, sorted((path, blob_digest(files[path])) for path in files))
+    return digest("job seed", msgspec.msgpack.encode(given))
+
+
+def _choices(lock: WheelLock | EnvironmentLock, dependencies: Sequence[bytes], makers: Sequence[str]) -> Choices:
+    digests = tuple(map(blob_digest, dependencies))
+    programs = (native_program(lock, maker) for maker in makers)
+    return tuple((msgspec.structs.replace(program, dependencies=digests), text) for program, text in programs)

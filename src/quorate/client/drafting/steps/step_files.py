@@ -1,0 +1,103 @@
+"""Finds the files that the steps of a job need, and asks once whether they may be sent."""
+
+from __future__ import annotations
+
+import os
+from collections import deque
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.client.drafting.excluded_files import Sieve
+from quorate.client.drafting.file_consent import Need, with_needs
+from quorate.client.drafting.files import LocalFile, listed, named_as, placed
+from quorate.client.drafting.python.file_needs import ScriptNeeds
+from quorate.client.drafting.python.working_folder import usual_folders
+from quorate.client.drafting.request import RunRequest
+from quorate.client.drafting.steps.job_step import JobStep
+from quorate.client.drafting.steps.named_files import SOURCE_BYTES_MAX, files_named_in, is_code
+from quorate.model.workspace import path_fault
+
+
+class SettledFiles(NamedTuple):
+    """`request` names all files that are sent. `sieve` has the folders that the steps expect, and the files that their
+    patterns do not get. `writes` has patterns for what they write outside the working folder."""
+
+    request: RunRequest
+    sieve: Sieve
+    writes: list[str]
+
+
+def settle_files(request: RunRequest, steps: Sequence[JobStep], in_data: Sequence[str]) -> SettledFiles:
+    """`in_data` has the paths of the files of the job's data sets. Raises a UserError."""
+    own = {path: content for step in steps for path, content in step.files.items()}
+    needs: list[Need] = []
+    scripts: list[ScriptNeeds] = []
+    for number, step in enumerate(steps):
+        if step.script:
+            arguments = (*step.arguments, *(() if number else request.arguments))
+            script = ScriptNeeds(replace(request, arguments=arguments), step.script, own, in_data)
+            if request.is_uploaded:
+                script.require_uploads()
+            else:
+                needs += script.found()
+                scripts.append(script)
+                request = replace(script.request, arguments=request.arguments)
+    if request.is_uploaded:
+        return SettledFiles(request, Sieve(), [])
+    search = _TextSearch(request, {*own, *in_data}, needs)
+    if any(step.read or not step.script for step in steps):  # only a native job can start other programs
+        needs += search.needs(steps)
+    request = with_needs(request, steps[0].name if len(steps) == 1 else "the job", needs)
+    folders = search.folders.union(*(script.expected_folders(request) for script in scripts))
+    left_out = [name for script in scripts for name in script.sieve.left_out]
+    named = {os.path.abspath(placed(each)[1]) for each in request.files} if left_out else set()
+    sieve = Sieve(left_out=[name for name in left_out if os.path.abspath(name) not in named], folders=sorted(folders))
+    return SettledFiles(request, sieve, [pattern for script in scripts for pattern in script.outside_writes()])
+
+
+class _TextSearch:
+    """Follows the names of files from script to script. `has` are the paths that the job has without a question."""
+
+    def __init__(self, request: RunRequest, has: Collection[str], known: Sequence[Need]) -> None:
+        self.folders = set[str]()
+        self._request = request
+        self._job = usual_folders(request)
+        self._found_by_python = [file for need in known for file in need.files]
+        self._has = {*has, *(file.path for file in self._found_by_python)}
+
+    def needs(self, steps: Sequence[JobStep]) -> Iterator[Need]:
+        commands = [step for step in steps if not step.script]
+        due = deque(step.source for step in commands if step.source)
+        is_function = any(step.kind == "function" for step in steps)
+        due += (file.source for file in self._found_by_python if is_code(file.source) and not is_function)
+        if not due:
+            return
+        self._has.update(file.path for file in listed(self._request.files, self._request.folders))
+        words = [word for step in commands for word in step.arguments]
+        words += self._request.arguments if not steps[0].script else ()
+        yield from self._needs_of(filter(os.path.isfile, (Path(word.rpartition("=")[2]) for word in words)), True)
+        searched = set(due)
+        while due:
+            source = due.popleft()
+            with source.open("rb") as file:
+                named = files_named_in(source, file.read(SOURCE_BYTES_MAX))
+            self.folders.update(path for path in map(self._path_of, named.folders) if not path_fault(path))
+            yield from self._needs_of(named.stated, is_stated=True)
+            yield from self._needs_of(named.matched, is_stated=False)
+            for path in (*named.stated, *named.matched):
+                if path not in searched and is_code(path) and os.access(path, os.R_OK):
+                    searched.add(path)
+                    due.append(path)
+
+    def _needs_of(self, sources: Iterable[Path], is_stated: bool) -> Iterator[Need]:
+        for source in sources:
+            path = self._path_of(source)
+            if path not in self._has and not path_fault(path):
+                self._has.add(path)
+                file = LocalFile(path, source, source.stat().st_size, "file")
+                yield Need(str(source), [file], [("file", named_as(path, source))], is_stated=is_stated)
+
+    def _path_of(self, source: Path) -> str:
+        return self._job.path_of(os.path.relpath(source))

@@ -1,0 +1,66 @@
+"""The options with which a user decides on the versions of a job's interpreter and packages."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.errors import InvalidField, MissingPackage, UnreadableFile
+
+GIT_S = 10
+YEARS = (2000, 2999)
+_GIVE_DATE = "give year, month and day: --as-of 2019-03-01"
+
+
+class UnmetPin(MissingPackage):
+    """A version that the project names cannot be had. No other version and no other runtime may take its place."""
+
+
+class VersionOptions(NamedTuple):
+    """`as_of` (`--as-of`) has a time zone. What the project has not pinned gets the newest version of that time.
+    With `nearest` (`--nearest-versions`), a pin that cannot be met gives way to the nearest version that a job can run.
+    `packages_from` (`--packages-from`) is the one environment file to read, in place of those that the project has."""
+
+    as_of: datetime | None = None
+    nearest: bool = False
+    packages_from: Path | None = None
+
+
+def version_options(as_of: str, nearest: bool, packages_from: Path | None, folder: Path) -> VersionOptions:
+    """Check the options as the user has typed them. `folder` is that of the program. Raises a UserError."""
+    if packages_from is not None and not os.path.isfile(packages_from):
+        fix = "name a file such as requirements.txt or environment.yml"
+        raise UnreadableFile(f"{packages_from} is not a file", field="packages-from", fix=fix)
+    moment = _moment(as_of, folder) if as_of else None
+    return VersionOptions(moment, nearest, packages_from and packages_from.absolute())
+
+
+def last_commit_time(folder: Path) -> datetime | None:
+    """Return None if the folder is in no git repository, or if git is not installed."""
+    # Without these settings, the configuration of a stranger's repository could make git start a program.
+    command = ("git", "-c", "log.showSignature=false", "--no-pager", "log", "-1", "--format=%cI")
+    try:
+        done = subprocess.run(command, cwd=folder, stdin=subprocess.DEVNULL, capture_output=True, timeout=GIT_S)
+        return datetime.fromisoformat(done.stdout.decode().strip()).astimezone(UTC)
+    except (OSError, ValueError, subprocess.TimeoutExpired):
+        return None
+
+
+def _moment(text: str, folder: Path) -> datetime:
+    """A date stands for the end of that day in UTC, so that it means the same on every machine."""
+    if text == "commit":
+        if moment := last_commit_time(folder):
+            return moment
+        raise InvalidField("git finds no commit for the program's folder", field="as-of", fix=_GIVE_DATE)
+    try:
+        moment = datetime.fromisoformat(text if re.search("[T ]", text) else f"{text}T23:59:59")
+    except ValueError:
+        raise InvalidField(f"{text[:40]!r} is not a date", field="as-of", fix=_GIVE_DATE) from None
+    if not YEARS[0] <= moment.year <= YEARS[1]:
+        limit = f"the years {YEARS[0]} to {YEARS[1]}"
+        raise InvalidField(f"{text[:40]} is out of range", field="as-of", limit=limit, fix=_GIVE_DATE)
+    return moment.astimezone(UTC) if moment.tzinfo else moment.replace(tzinfo=UTC)

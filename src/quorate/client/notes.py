@@ -1,0 +1,15 @@
+"""Notes that need special handling. Any other note is a plain `str`, which a command may delay or leave out."""
+
+from __future__ import annotations
+
+
+class ProgressNote(str):
+    """Says why the command is waiting, so it is printed at once."""
+
+    __slots__ = ()
+
+
+class ImportantNote(str):
+    """Says that a version was changed or that something is not sealed, so it is never left out."""
+
+    __slots__ = ()

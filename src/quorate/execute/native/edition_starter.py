@@ -1,0 +1,84 @@
+"""The starter of the second edition. A provider makes it from its own sources and the settings of the job."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from functools import cache
+
+import msgspec
+
+from quorate.crypto.digests import digest
+from quorate.errors import InvalidField
+from quorate.execute.starter_packing import join_starter, plain_sources
+from quorate.model.codec import decode
+from quorate.model.run_settings import SETTINGS_FILE, RunSettings, Step
+from quorate.model.workspace import RunFile, Workspace
+
+_MAIN_MODULES = {"module": "_starter.project", "notebook": "_starter.ipython_notebook", "function": "quorate.calling"}
+
+
+@cache
+def starter_digest() -> bytes:
+    """Providers with different starters would not agree, so this digest is part of the edition's name."""
+    return digest("native starter", msgspec.msgpack.encode(plain_sources(True)))
+
+
+def settings_of(workspace: Workspace) -> RunSettings:
+    """Raises InvalidField if the job has no settings, and MalformedBytes if they cannot be decoded."""
+    content = next((file.content for file in workspace.files if file.path == SETTINGS_FILE), None)
+    if content is None or workspace.name != SETTINGS_FILE:
+        raise InvalidField("the job has no settings", field="workspace", fix=f"send them as {SETTINGS_FILE}")
+    return decode(content, RunSettings)
+
+
+def edition_starter(settings: RunSettings, variables: Collection[str]) -> RunFile:
+    """`variables` has the names of the environment variables that the user has set.
+
+    The sources are not compressed: another zlib may write other bytes, and those would move the script's heap."""
+    core, modules, adapted = plain_sources(True)
+    defaults = {"HOME": settings.home, "MPLCONFIGDIR": "/tmp/.matplotlib"}  # a cache must not come back
+    return join_starter(
+        core,
+        {
+            "folder": settings.folder,
+            "home": settings.home,
+            "empty": list(settings.empty_folders),
+            "environment": {name: value for name, value in defaults.items() if name not in variables},
+            "steps": [_step_settings(step) for step in settings.steps],
+            "needs": settings.preloaded_modules,
+            "parts": _parts(settings),
+            "adapted": adapted,
+            "mentioned": adapted,
+            "sources": modules,
+            "patterns": list(settings.patterns),
+            "skips_missing": settings.skips_missing,
+        },
+    )
+
+
+def _step_settings(step: Step) -> dict[str, object]:
+    main: tuple[str, ...] = ()
+    if step.kind in _MAIN_MODULES:
+        main = (_MAIN_MODULES[step.kind], step.module) if step.kind == "module" else (_MAIN_MODULES[step.kind],)
+    return {
+        "kind": step.kind,
+        "script": step.path,
+        "folders": step.import_folders,
+        "main": main,
+        "arguments": list(step.arguments),
+    }
+
+
+def _parts(settings: RunSettings) -> dict[str, object]:
+    """Return the argument for the function `begin` of each part of the starter, in the order in which they begin."""
+    parts: dict[str, object] = {"static_findings": list(settings.findings)}
+    if settings.root_names:
+        parts["root_names"] = list(settings.root_names)
+    if settings.zone:
+        parts["native_zone"] = (settings.zone_name, settings.zone)
+    if settings.file_times:
+        parts["file_times"] = {one.path: one.modified_ns for one in settings.file_times}
+    parts |= dict.fromkeys(settings.observers)
+    if settings.import_folders:
+        parts["project"] = (list(settings.import_folders), [])
+    return parts | {"lookups": None}

@@ -1,0 +1,71 @@
+"""Joins the modules of `quorate.guest.starter` and their settings into the one file that runs in a script's place."""
+
+from __future__ import annotations
+
+import base64
+import zlib
+from collections.abc import Mapping
+from functools import cache
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.guest import starter
+from quorate.model.workspace import PACKAGES, RunFile
+
+STARTER = PACKAGES + "start.py"
+_NAME = "_starter"
+_IN_EACH_RUN = ("working_folder", "lookups")
+_IN_BOTH = (
+    *("unseeded_random", "figures", "file_times", "processor_count", "project", "system_files", "variables"),
+    *("notebook", "notebook_display"),
+    *("matplotlib_backend", "for_PIL_ImageShow", "for_locale", "for_matplotlib", "for_plotly_io"),
+    *("for_numpy_random", "for_random"),
+)
+_NATIVE = (
+    *("native", "native_zone", "data_links", "static_findings", "journal", "programs", "root_names"),
+    *("chunk", "chunk_template", "saved_files"),
+    *("for_cv2", "for_multiprocessing_connection", "for_webbrowser"),
+    *("commands",),
+)
+"""All other modules imitate what WebAssembly lacks."""
+
+
+class StarterSources(NamedTuple):
+    """`core` is the text of the first module, and `modules` has the others by name. `adapted` names the modules of
+    Python and of libraries that have an adapter."""
+
+    core: str
+    modules: dict[str, str]
+    adapted: list[str]
+
+
+@cache
+def plain_sources(is_native: bool) -> StarterSources:
+    texts = {path.stem: path.read_text("utf-8") for path in sorted(Path(starter.__file__).parent.glob("*.py"))}
+    core = texts.pop("__init__")
+    shared = (*_IN_EACH_RUN, *_IN_BOTH)
+    modules = {name: text for name, text in texts.items() if name in shared or (name in _NATIVE) == is_native}
+    adapted = [name.removeprefix("for_").replace("_", ".") for name in modules if name.startswith("for_")]
+    return StarterSources(core, modules, adapted)
+
+
+@cache
+def packed_sources(is_native: bool) -> StarterSources:
+    """Return the sources for a job that carries its starter. The modules that few runs need are compressed, and stored
+    under the empty name."""
+    core, modules, adapted = plain_sources(is_native)
+    rare = (text for pair in modules.items() if pair[0] not in _IN_EACH_RUN for text in pair)
+    packed = base64.b64encode(zlib.compress("\0".join(rare).encode())).decode()
+    return StarterSources(core, {**{name: modules[name] for name in _IN_EACH_RUN}, "": packed}, adapted)
+
+
+def join_starter(core: str, settings: Mapping[str, object]) -> RunFile:
+    """Return the file that runs `core`, and then calls its function `start` with the settings."""
+    # The script will run in this namespace, so nothing may be left in it.
+    module = f"__import__('sys').modules.setdefault({_NAME!a}, type(__import__('sys'))({_NAME!a}))"
+    lines = (
+        f"exec(compile({core!a}, {starter.OWN_FILE!a}, 'exec'), vars({module}))",
+        f"{module}.__path__ = []",
+        f"{module}.start({settings!a})",
+    )
+    return RunFile(STARTER, "\n".join(lines).encode())

@@ -1,0 +1,79 @@
+"""EnvironmentLock: the conda packages and wheels of a native job. It is the program of such a job, so it is public."""
+
+import re
+from typing import Annotated, Literal
+
+import msgspec
+
+from quorate.errors import InvalidField
+from quorate.model.codec import Part, Value
+from quorate.model.units import KIB, MIB, Bytes32, Count
+from quorate.model.wheel_lock import WHEELS_MAX, Wheel, WheelLock
+
+CONDA_PACKAGES_MAX = 1024
+CONDA_BYTES_MAX = 4096 * MIB
+PYTHON_VERSIONS = tuple(f"3.{minor}" for minor in range(6, 15))
+"""The minor versions of CPython that a job can bring, the oldest first."""
+_FILE_NAME = re.compile(r"([a-z0-9_][a-z0-9_.-]*)-([\w.+!]+)-([\w.+]+)\.(?:conda|tar\.bz2)", re.ASCII)
+
+
+class CondaPackage(Part, frozen=True):
+    """One file of a conda package. A job names no channel and no address: each provider asks its own sources."""
+
+    subdir: Literal["linux-64", "noarch"]
+    file_name: Annotated[str, msgspec.Meta(max_length=255)]
+    sha256: Bytes32
+    size_bytes: Count
+
+    def __post_init__(self) -> None:
+        """`file_name` has the form NAME-VERSION-BUILD.conda or NAME-VERSION-BUILD.tar.bz2."""
+        if not _FILE_NAME.fullmatch(self.file_name):
+            raise InvalidField(f"{self.file_name[:80]!r} is not the name of a conda package", field="file_name")
+
+    @property
+    def package(self) -> str:
+        return self.file_name.rsplit("-", 2)[0]
+
+    @property
+    def version(self) -> str:
+        return self.file_name.rsplit("-", 2)[1]
+
+
+class EnvironmentLock(Value, frozen=True, tag="environment_lock"):
+    """Every package that a job of the second native edition can use. The bytes of this value are the job's program.
+    If `conda` has the package `python`, the wheels are installed for that interpreter. Otherwise they are installed for
+    the interpreter of the edition."""
+
+    size_max = 512 * KIB
+
+    conda: Annotated[tuple[CondaPackage, ...], msgspec.Meta(max_length=CONDA_PACKAGES_MAX)]
+    wheels: Annotated[tuple[Wheel, ...], msgspec.Meta(max_length=WHEELS_MAX)]
+
+    def __post_init__(self) -> None:
+        """The wheels obey the rules of a `WheelLock`. The conda packages are sorted by package, one for each, and have
+        at most 4 GiB together. A package `python` has a version from 3.6 to 3.14."""
+        WheelLock(wheels=self.wheels)
+        names = [one.package for one in self.conda]
+        if names != sorted(set(names)):
+            raise InvalidField("not sorted by package", field="conda", fix="list each package once, in order")
+        size_bytes = sum(one.size_bytes for one in self.conda)
+        if size_bytes > CONDA_BYTES_MAX or len(names) > CONDA_PACKAGES_MAX:
+            largest = max(self.conda, key=lambda one: one.size_bytes)
+            raise InvalidField(
+                f"the job has {len(names)} conda packages with {size_bytes // MIB:,} MiB",
+                field="conda",
+                limit=f"{CONDA_PACKAGES_MAX} with {CONDA_BYTES_MAX // MIB:,} MiB",
+                fix=f"name fewer packages; the largest is {largest.package}",
+            )
+        if self.python and self.python not in PYTHON_VERSIONS:
+            limit = f"{PYTHON_VERSIONS[0]} to {PYTHON_VERSIONS[-1]}"
+            raise InvalidField(f"a job cannot run Python {self.python}", field="conda", limit=limit)
+
+    @property
+    def python(self) -> str:
+        """The minor version of the job's own Python, such as `3.8`. It is empty if the job brings none."""
+        return next((".".join(one.version.split(".")[:2]) for one in self.conda if one.package == "python"), "")
+
+    @property
+    def packages(self) -> tuple[CondaPackage | Wheel, ...]:
+        return (*self.conda, *self.wheels)
