@@ -22,7 +22,7 @@ from quorate.cli.progress import ProgressDisplay, ending, follow, transient_disp
 from quorate.cli.quote import fitted_soon, print_quote_of, unused_channel
 from quorate.cli.result_output import Destination, destination, write_result
 from quorate.cli.results import AS_USUAL
-from quorate.cli.run_summary import announce
+from quorate.cli.run_summary import announce, holding_notes, release_notes
 from quorate.client.formatting.run_endings import blame_hold
 from quorate.client.missing_file_reruns import PRICE_WAIT_S, RunAllowance
 from quorate.market.amount_formatting import in_credits
@@ -37,9 +37,10 @@ SETTLING_S = 2.0
 """How long a result waits for its payment, so that the last line can name the price."""
 
 PROGRAM_HELP = (
-    "A .py, .ipynb, .wasm, .wat, .go, .rs or .onnx file, a Python package or -m MODULE, or a function that providers "
-    "sell. Then its arguments. A Python script gets the options that Quorate does not know; all behind -- is the "
-    "program's. Or a contract, and then the name of its function. Or a model of quorate function list, or its task "
+    "A .py, .ipynb, .R, .Rmd, .sh, .wasm, .wat, .go, .rs or .onnx file, make, a Python package or -m MODULE, or a "
+    "function that providers sell. Then its arguments. A script gets the options that Quorate does not know; all "
+    "behind -- is the program's. "
+    "Or a contract, and then the name of its function. Or a model of quorate function list, or its task "
     "(transcribe, speak, translate, embed, chat, classify-image), and then its input."
 )
 HERE_HELP = "Run it on this machine, in the same runtime and jail. That needs no network and costs nothing."
@@ -70,6 +71,8 @@ REFUSALS = (
 RUN_PAGE = epilogue(
     "quorate run sales.py --file sales.csv\nquorate run words.wasm < book.txt > counts.txt\n"
     "quorate run main.go --dir notes --out results\nquorate run train.py --hours 6 -- --epochs 20\n"
+    "quorate run fit.R\nquorate run make figures\nquorate run old.ipynb --as-of commit\n"
+    'quorate run 01_clean.py --then "02_fit.R 1000" --then report.ipynb\n'
     "quorate run train.py --cores 4\nquorate run fit.py --runtime native --same-processor\n"
     "quorate run --container tool.tar -- tool in.svg\nquorate run classifier.onnx --input photo.npy\n"
     'quorate run search "river AND flood" --dir reports\n'
@@ -105,9 +108,7 @@ def run(
     output: OutputOptions = PLAIN,
 ) -> int:
     """Run a program here or on other machines, print its output, and save the files that it made."""
-    from quorate.cli.job_draft import tier_asked, with_options
-    from quorate.client.drafting.request_to_job import builder_of
-    from quorate.client.drafting.unsent_files import RunAgain
+    from quorate.cli.job_draft import tier_asked
 
     if runner := products.job_runner(tier_asked(options)):
         return runner.run(options, words, result_options, here, key, output)
@@ -118,6 +119,18 @@ def run(
     if runner := products.function_runner(options, words, here):
         return runner.run(options, words, result_options, here, key, output)
     where = destination(result_options.out, older=options.wasm is not None)._replace(exit_code=result_options.exit_code)
+    with holding_notes():
+        return _run_until_complete(words, options, where, here, key, output)
+
+
+def _run_until_complete(
+    words: tuple[str, ...], options: JobOptions, where: Destination, here: bool, key: str, output: OutputOptions
+) -> int:
+    """Run the program, and run it again for as long as a run has lacked files that the user agrees to send."""
+    from quorate.cli.job_draft import with_options
+    from quorate.client.drafting.request_to_job import builder_of
+    from quorate.client.drafting.unsent_files import RunAgain
+
     if here:
         from quorate.cli.run_here import forced_here, is_for_node, passing_on, stand_in
         from quorate.client.local_run import in_lane_here
@@ -239,7 +252,8 @@ def submit(
         options = forced_here(options, "")
     if runner := products.job_runner(tier_asked(options)) or products.function_runner(options, words, here):
         return runner.submit(options, words, key, output)
-    return submit_draft(_draft(options, words, key, output), options, key, output)
+    with holding_notes():
+        return submit_draft(_draft(options, words, key, output), options, key, output)
 
 
 def submit_draft(draft: Draft, options: JobOptions, key: str, output: OutputOptions) -> int:
@@ -274,6 +288,7 @@ async def submitted(client: Client, draft: Draft, key: str, output: OutputOption
                 render.note_field("credits", f"{free}, so the job holds less and may run less long; --budget sets that")
             if why := await unused_channel(client, fitted):
                 render.note_field("channel", why)
+    release_notes()
     foreground.on_interruption("interrupted while submitting; quorate list shows whether the job was taken")
     job = await client.submit(draft, key)
     foreground.follow(job)

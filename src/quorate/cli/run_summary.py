@@ -8,15 +8,15 @@ There are never more than ten. Everything else is in `explain` and in the receip
 
 from __future__ import annotations
 
+import contextlib
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from quorate.cli import render
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, QUORUM, SMALL_QUORUM
 from quorate.client.notes import ImportantNote, ProgressNote
 from quorate.execute.kinds import kind_of
-from quorate.execute.native.rootfs import PYTHON_VERSION
 from quorate.market.amount_formatting import in_credits
 from quorate.model.attestation import UNTESTED
 from quorate.model.codec import decode
@@ -33,7 +33,9 @@ if TYPE_CHECKING:
 
 NAMES_MAX = 3
 NOTES_MAX = 4
-PACKAGES_MAX = 5
+
+
+_held_notes: list[str] | None = None
 
 
 class FewNotes:
@@ -43,12 +45,33 @@ class FewNotes:
         self._count = 0
 
     def __call__(self, line: str) -> None:
-        if isinstance(line, ImportantNote | ProgressNote):
+        if not isinstance(line, ImportantNote | ProgressNote):
+            self._count += 1
+            if self._count > NOTES_MAX + 1:
+                return
+            line = line if self._count <= NOTES_MAX else "further notes are left out"
+        if _held_notes is None or isinstance(line, ProgressNote):
             render.note_field("note", line)
-            return
-        self._count += 1
-        if self._count <= NOTES_MAX + 1:
-            render.note_field("note", line if self._count <= NOTES_MAX else "further notes are left out")
+        else:
+            _held_notes.append(line)
+
+
+@contextlib.contextmanager
+def holding_notes() -> Iterator[None]:
+    """Delay the notes about a program until `release_notes`, so that the output begins with its environment."""
+    global _held_notes
+    _held_notes = []
+    try:
+        yield
+    finally:
+        release_notes()
+
+
+def release_notes() -> None:
+    global _held_notes
+    lines, _held_notes = _held_notes or [], None
+    for line in lines:
+        render.note_field("note", line)
 
 
 def announce(draft: Draft, quote: Quote) -> None:
@@ -77,19 +100,10 @@ def announce(draft: Draft, quote: Quote) -> None:
 
 
 def announce_packages(draft: Draft) -> None:
-    """Of a native script, as in: 3.13 with duckdb 1.5, xgboost 3.2 and 4 more; native."""
-    if draft.lanes is None or (versions := draft.lanes.packing.packages) is None:
-        return
-    if summary := draft.lanes.packing.summary:
-        for label, line in summary:
-            render.note_field(label, line)
-        return
-    shown = draft.lanes.packing.named[:PACKAGES_MAX]
-    parts = [f"{name} {'.'.join(versions[name].split('.')[:2])}".strip() for name in shown]
-    if len(versions) > len(shown):
-        parts.append(f"{len(versions) - len(shown)} more")
-    listed = " and ".join(filter(None, (", ".join(parts[:-1]), *parts[-1:])))
-    render.note_field("python", f"{PYTHON_VERSION}{f' with {listed}' if listed else ''}; native")
+    """Say which interpreters and packages a native job has, and then print the notes that have waited for that."""
+    for label, line in draft.lanes.packing.summary if draft.lanes else ():
+        render.note_field(label, line)
+    release_notes()
 
 
 def limit_matters(draft: Draft) -> bool:

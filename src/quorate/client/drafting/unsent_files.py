@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from quorate.client.draft_origin import Origin, Unsent
@@ -13,6 +13,7 @@ from quorate.client.drafting.file_consent import Need, with_needs
 from quorate.client.drafting.files import listed, named_as, placed
 from quorate.client.drafting.python.host_settings import own_code
 from quorate.client.drafting.request import RunRequest
+from quorate.client.drafting.steps.job_step import kind_of_file
 from quorate.client.job_paths import name_of
 from quorate.model.workspace import PACKAGES, Workspace
 
@@ -52,7 +53,11 @@ def origin_of(request: RunRequest, workspace: Workspace, script: str, read_ns: i
 def send_unsent(request: RunRequest, workspace: Workspace, script: str, unsent: Sequence[Unsent]) -> None:
     """Returns if the result may stand. Raises RunAgain, or UnsentFiles if nobody can be asked."""
     sent = {file.path for file in workspace.files}
-    texts = [own_code(script, workspace.files), *map(os.fsencode, (script, *request.arguments))]
+    texts = [
+        own_code(script, workspace.files),
+        *_command_texts(workspace),
+        *map(os.fsencode, (script, *request.arguments)),
+    ]
     own_words = b"\n".join(texts).decode(errors="replace")
     needs = []
     for each in unsent:
@@ -64,6 +69,14 @@ def send_unsent(request: RunRequest, workspace: Workspace, script: str, unsent: 
     more = with_needs(request, script, needs)
     if (len(more.files), len(more.folders)) != (len(request.files), len(request.folders)):
         raise RunAgain(more)
+
+
+def _command_texts(workspace: Workspace) -> Iterator[bytes]:
+    """Yield the user's code that is not Python. Shell and make need no quotes, so each word gets a line."""
+    for file in workspace.files:
+        kind = None if file.path.startswith(PACKAGES) else kind_of_file(Path(name_of(file.path)))
+        if kind:
+            yield re.sub(rb"[\s=<>|;&():]+", b"\n", file.content) if kind in ("shell", "make") else file.content
 
 
 def _is_hinted(source: str, own_words: str) -> bool:

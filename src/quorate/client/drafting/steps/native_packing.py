@@ -35,6 +35,7 @@ from quorate.execute.native.program import native_program
 from quorate.model.codec import encode
 from quorate.model.environment_lock import EnvironmentLock
 from quorate.model.run_settings import SETTINGS_FILE, FileTime, Observer, RunSettings, Step
+from quorate.model.units import Millis
 from quorate.model.wheel_lock import WheelLock
 from quorate.model.workspace import PACKAGES, RunFile
 
@@ -147,7 +148,7 @@ class NativeJob:
         return RunSettings(
             steps=steps,
             seed=_seed(request, steps, self._files),
-            clock_ms=0,
+            clock_ms=Millis(0),
             folder=surroundings.folders.folder,
             home=surroundings.folders.home,
             empty_folders=tuple(surroundings.empty_folders),
