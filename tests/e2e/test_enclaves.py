@@ -6,10 +6,12 @@ import json
 import os
 import signal
 from collections.abc import Iterator
+from itertools import chain
 from pathlib import Path
 
 import pytest
 from tests.products.shares.e2e.test_share_sessions import memory_of
+from tests.support import snapshot_provider
 from tests.support.commands import is_refused, quorate
 from tests.support.dashboards import dashboard, words
 from tests.support.network import Network, children, is_gone, running, until
@@ -34,7 +36,8 @@ WARNING = "SIMULATED enclave: its operator can read everything"
 
 @pytest.fixture(scope="module")
 def network() -> Iterator[Network]:
-    with runtimes_visible(), running(3, switches=Switches(wire_log=True, sim_enclave=True)) as started:
+    switches = Switches(wire_log=True, sim_enclave=True)
+    with runtimes_visible(), running(3, switches=switches, provider_entry=snapshot_provider.ENTRY) as started:
         yield started
 
 
@@ -71,22 +74,18 @@ def test_the_provider_has_only_ciphertext_of_input_result_and_log(network: Netwo
     def found_after(*options: str) -> list[bool]:
         secret = "secret" + os.urandom(16).hex()
         (given := script.with_name("given")).write_text(secret * 999)
-        done = quorate(network.home, "run", str(script), "--input", str(given), "--fuel", str(10**10), *options)
-        assert secret[::-1] in done.stdout, done.stderr
-        pids = [network.process(name).pid for name in network.providers]
         needles, seen = [text.encode() for text in (secret, secret[::-1], secret.upper())], [False] * 3
-        files = (path.read_bytes() for path in network.files_but_of_client() if path.is_relative_to(network.home))
-        for haystacks in (files, *map(memory_of, pids)):
-            for hay in haystacks:
+        with snapshot_provider.taking_snapshots(network.home) as folder:
+            done = quorate(network.home, "run", str(script), "--input", str(given), "--fuel", str(10**10), *options)
+            assert secret[::-1] in done.stdout, done.stderr
+            assert (snapshots := snapshot_provider.snapshots_in(folder))
+            pids = (*snapshots, *(network.process(name).pid for name in network.providers))
+            for hay in chain(network.contents_but_of_client(), *map(memory_of, pids)):
                 seen = [was or needle in hay for was, needle in zip(seen, needles, strict=True)]
         return seen
 
     assert found_after(*IN_ENCLAVE) == found_after(*IN_ENCLAVE) == [False, False, False]
-    found = [False] * 3
-    for _ in range(6):  # a provider may have reused the memory that it has freed
-        if all(found := [was or now for was, now in zip(found, found_after(), strict=True)]):
-            break
-    assert found == [True, True, True]
+    assert found_after() == [True, True, True]
 
 
 def test_an_array_opens_only_with_the_key_of_its_job(network: Network, client: Quorate) -> None:

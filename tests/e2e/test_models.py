@@ -8,6 +8,7 @@ import json
 import os
 import re
 from collections.abc import Iterator
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +16,7 @@ import pytest
 from msgspec.structs import replace
 from tests.products.shares.e2e.test_share_sessions import memory_of
 from tests.support import onnx_models as made
-from tests.support import rogue_provider
+from tests.support import rogue_provider, snapshot_provider
 from tests.support.commands import is_refused, quorate
 from tests.support.dashboards import dashboard, words
 from tests.support.network import Network, running, until
@@ -41,7 +42,8 @@ RUN = ("topics.onnx", "--input", "row.npy")
 
 @pytest.fixture(scope="module")
 def network() -> Iterator[Network]:
-    with running(1, switches=Switches(wire_log=True, sim_enclave=True)) as started:
+    switches = Switches(wire_log=True, sim_enclave=True)
+    with running(1, switches=switches, provider_entry=snapshot_provider.ENTRY) as started:
         yield started
 
 
@@ -159,14 +161,15 @@ def test_in_the_simulated_enclave_prompt_and_answer_are_sealed_end_to_end(networ
     def found_after(*options: str) -> list[bool]:
         ids = np.tile(np.random.default_rng().integers(1, 3, 100), 30)
         Path("prompt.txt").write_text(" ".join(list(made.WORDS)[one] for one in ids))
-        done = quorate(network.home, "run", "words.onnx", "--input", "prompt.txt", "--out", "answer", *options)
-        assert done.returncode == 0, done.stderr
-        answer = np.load("answer/topics.npy")[0]
-        assert answer.argmax(axis=1).tolist() == (ids - 1).tolist()
-        needles, seen = (ids[:100].tobytes(), answer[:100].tobytes()), [False, False]
-        files = (path.read_bytes() for path in network.files_but_of_client() if path.is_relative_to(network.home))
-        for haystacks in (files, *(memory_of(network.process(name).pid) for name in (PROVIDER, "node"))):
-            for hay in haystacks:
+        with snapshot_provider.taking_snapshots(network.home) as folder:
+            done = quorate(network.home, "run", "words.onnx", "--input", "prompt.txt", "--out", "answer", *options)
+            assert done.returncode == 0, done.stderr
+            answer = np.load("answer/topics.npy")[0]
+            assert answer.argmax(axis=1).tolist() == (ids - 1).tolist()
+            (snapshot,) = snapshot_provider.snapshots_in(folder)
+            pids = (snapshot, network.process(PROVIDER).pid, network.process("node").pid)
+            needles, seen = (ids[:100].tobytes(), answer[:100].tobytes()), [False, False]
+            for hay in chain(network.contents_but_of_client(), *map(memory_of, pids)):
                 seen = [was or needle in hay for was, needle in zip(seen, needles, strict=True)]
         return seen
 

@@ -205,6 +205,13 @@ class Network:
         found = [path for path in self.home.rglob("*") if path.is_file() and not path.is_relative_to(folder)]
         return found + [path for name in self.ids if not name.startswith("client") for path in self._open_files(name)]
 
+    def contents_but_of_client(self) -> Iterator[bytes]:
+        """The bytes of those files that are in the home. The processes go on, so a file may be gone by its turn."""
+        for path in self.files_but_of_client():
+            if path.is_relative_to(self.home):
+                with contextlib.suppress(FileNotFoundError):
+                    yield path.read_bytes()
+
     def _open_files(self, name: str) -> list[Path]:
         pid = self.process(name).pid
         paths = list(Path(f"/proc/{pid}/fd").iterdir())
@@ -247,9 +254,11 @@ def running(
     supervised: bool = False,
     windows: Windows = WINDOWS,
     forks: bool = LONG == 1,
+    provider_entry: Sequence[str] = ENTRY,
 ) -> Iterator[Network]:
     """A fresh network in a folder with a short name (a socket's path has 107 bytes at most); nothing is left of it. It
-    has no supervisor, unless it is `supervised`: the test decides who lives. For `forks`, see `forks.py`."""
+    has no supervisor, unless it is `supervised`: the test decides who lives. For `forks`, see `forks.py`. The providers
+    are started with `provider_entry`."""
     home = Path(tempfile.mkdtemp(prefix="q-", dir=_in_memory() if forks and not switches.containers else "/tmp"))
     network = None
     switches = switches._replace(sim_enclave=bool(switches.sim_enclave))  # its self-test starts two more processes
@@ -262,11 +271,17 @@ def running(
             control.prepare(home, switches)
             desk = parse_endpoint(load_config(home / "node" / "config.json").desk, "desk")
             ports.enter_context(held([desk.port, *(process.port for process in recorded(home))]))
-            record(home, [forked(home, process) for process in recorded(home)])
+            entries = {f"provider-{number + 1}": provider_entry for number in range(nodes)}
+            record(home, [forked(home, process, entries.get(process.name, ENTRY)) for process in recorded(home)])
         localnet.up(home, nodes, switches=switches, founding=founding)
         if not supervised:
             control.end_supervisor(home)
         network = Network(home, forks=forks)
+        if provider_entry != ENTRY and not forks:
+            for name in network.providers:
+                network.kill(name)
+                network.respawn(name, provider_entry)
+            network.await_standing()
         yield network
     finally:
         if network is not None:
