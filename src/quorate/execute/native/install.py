@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from quorate.errors import UnreadableFile, UnsupportedMachine, WorldError, cause_and_fix
-from quorate.execute.native import conda_unpack, host_requirements
+from quorate.execute.native import host_requirements, root_layout
 from quorate.execute.native.rootfs import PYTHON_VERSION, required_packages, root_packages, tool_wheels
 from quorate.execute.native.store import NativeStore
 from quorate.execute.native.wheel_trees import PLAIN, TOOLS, TREE, link_trees, normalise, prepare
@@ -132,8 +132,7 @@ async def _download(
 
 async def _fill_bubblewrap(store: NativeStore, draft: Path) -> CacheRecord:
     await store.cache.reserve(draft, BUBBLEWRAP_RECORD, "bubblewrap")
-    for package in PINNED_PACKAGES:
-        conda_unpack.unpack(store.files.path(package.sha256), draft / TREE)
+    root_layout.unpack_pinned(PINNED_PACKAGES, store.files, draft / TREE)
     _normalise_tree(draft / TREE)
     (draft / CHECKSUM).write_text(tree_digest(draft / TREE))
     return BUBBLEWRAP_RECORD
@@ -149,9 +148,8 @@ async def _fill(store: NativeStore, draft: Path) -> CacheRecord:
 
 
 def _unpack(files: PackageFiles, draft: Path) -> None:
-    for package in root_packages():
-        conda_unpack.unpack(files.path(package.sha256), draft / PLAIN)
-    conda_unpack.add_links(draft / PLAIN)
+    root_layout.unpack_pinned(root_packages(), files, draft / PLAIN)
+    root_layout.add_links(draft / PLAIN)
     for wheel in tool_wheels():
         with zipfile.ZipFile(files.path(wheel.sha256)) as archive:
             archive.extractall(draft / PLAIN / TOOLS)

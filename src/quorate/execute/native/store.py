@@ -3,7 +3,10 @@
     root-DIGEST      the interpreter and the system libraries
     file-SHA256      a package as it was downloaded
     wheel-DIGEST     a wheel, unpacked and prepared
-    env-DIGEST       the /usr of a job: hard links into the root and its wheels
+    conda-DIGEST     a conda package, unpacked and prepared
+    bytecode-DIGEST  the .pyc files that the Python of a job has written for one package
+    tools-DIGEST     what unpacks the packages for /usr/local
+    env-DIGEST       the /usr of a job: hard links into the root and its packages
     bubblewrap-HASH  the program that builds the jails, if the system has none that fits
 
 Each DIGEST covers the root's, so two versions of Quorate can share the folder.
@@ -15,12 +18,13 @@ import contextlib
 import functools
 import hashlib
 import os
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from pathlib import Path
 
 from quorate.errors import InvalidField, UnsupportedMachine
 from quorate.execute.allowance import Allowance, charged
 from quorate.execute.native.jailed import BLOCK_BYTES
+from quorate.execute.native.local_packages import LocalPackages
 from quorate.execute.native.rootfs import PYTHON_VERSION, root_digest
 from quorate.execute.native.wheel_tags import supported_tags
 from quorate.execute.native.wheel_trees import TREE, link_trees, prepare
@@ -77,15 +81,32 @@ class NativeStore:
     ) -> AsyncIterator[tuple[JailMount, ...]]:
         """Fetches and prepares what is missing, and keeps it from eviction. Raises a UserError for a wheel that no
         provider would take, and a WorldError if this one cannot get it."""
-        name = _entry_name("env", *lock.wheels) if lock.wheels else self.root.name
+        local = None
+        if isinstance(lock, EnvironmentLock) and lock.conda:
+            local = LocalPackages(self.files, self.root, lock, supervisors, elsewhere, allowance)
+        name = local.name if local else _entry_name("env", *lock.wheels) if lock.wheels else self.root.name
         with contextlib.ExitStack() as held:
             with self.cache.typed_faults():
                 if not self.cache.hold(self.root.name, held):
                     fix = "quorate runtime add native"
                     raise UnsupportedMachine("native is not installed", field="runtime", fix=fix)
                 if not self.cache.hold(name, held):
-                    await self._hold_wheels(lock, held, supervisors, elsewhere, allowance)
-                    await self._make(name, held, functools.partial(self._link, lock), allowance)
+                    if allowance:
+                        allowance.require()  # before anything is downloaded
+                    python = lock.python if isinstance(lock, EnvironmentLock) else ""
+                    for wheel in lock.wheels:
+                        _require_platform(wheel, python or PYTHON_VERSION)
+                    wheels = () if python else lock.wheels
+                    # The environment has its own links to all files, and a lock may name more packages than a process
+                    # may keep open for each of its jobs.
+                    with contextlib.ExitStack() as parts:
+                        await self._hold_wheels(wheels, parts, supervisors, elsewhere, allowance)
+                        names = (self.root.name, *(_entry_name("wheel", wheel) for wheel in wheels))
+                        if local:
+                            await local.hold_parts(parts)
+                        await self._make(
+                            name, held, functools.partial(local.link if local else self._link, names), allowance
+                        )
             yield (JailMount(f"{name}/{TREE}", "/usr"),)
 
     async def _make(
@@ -105,7 +126,7 @@ class NativeStore:
 
     async def _hold_wheels(
         self,
-        lock: WheelLock,
+        wheels: Sequence[Wheel],
         held: contextlib.ExitStack,
         supervisors: JailSupervisors,
         elsewhere: PackageSource | None,
@@ -121,11 +142,7 @@ class NativeStore:
                     unpack = functools.partial(self._unpack, wheel, path, supervisors)
                     await self._make(_entry_name("wheel", wheel), held, unpack, allowance)
 
-        if allowance:
-            allowance.require()  # before anything is downloaded
-        for wheel in lock.wheels:
-            _require_platform(wheel)
-        missing = [wheel for wheel in lock.wheels if not self.cache.hold(_entry_name("wheel", wheel), held)]
+        missing = [wheel for wheel in wheels if not self.cache.hold(_entry_name("wheel", wheel), held)]
         missing.sort(key=lambda wheel: -wheel.size_bytes)
         small = [wheel for wheel in missing if wheel.size_bytes <= SMALL_WHEEL_BYTES]
         await for_each([small, *([wheel] for wheel in missing if wheel not in small)], hold, AT_ONCE)
@@ -144,8 +161,7 @@ class NativeStore:
                 raise InvalidField(f"{wheel.file_name} is refused: {fault}", field="wheels", fix=fix) from None
         return CacheRecord(size_bytes)
 
-    async def _link(self, lock: WheelLock, draft: Path) -> CacheRecord:
-        names = (self.root.name, *(_entry_name("wheel", wheel) for wheel in lock.wheels))
+    async def _link(self, names: tuple[str, ...], draft: Path) -> CacheRecord:
         trees = [self.folder / name / TREE for name in names]
         folders = await in_thread(lambda: sum(1 for tree in trees for _ in os.walk(tree)))
         record = CacheRecord(folders * BLOCK_BYTES, needs=names)
@@ -159,10 +175,10 @@ def _entry_name(kind: str, *wheels: Wheel) -> str:
     return f"{kind}-{hashlib.sha256(root_digest() + b''.join(parts)).hexdigest()}"
 
 
-def _require_platform(wheel: Wheel) -> None:
+def _require_platform(wheel: Wheel, python: str) -> None:
     pythons, abis, platforms = (part.split(".") for part in wheel.file_name.removesuffix(".whl").split("-")[-3:])
     if not any(
-        tag.interpreter in pythons and tag.abi in abis and tag.platform in platforms for tag in supported_tags()
+        tag.interpreter in pythons and tag.abi in abis and tag.platform in platforms for tag in supported_tags(python)
     ):
-        fix = f"lock the packages for Python {PYTHON_VERSION} on x86_64-manylinux_2_34"
+        fix = f"lock the packages for Python {python} on x86_64-manylinux_2_34"
         raise InvalidField(f"{wheel.file_name} is for another platform", field="wheels", fix=fix)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from quorate.errors import InvalidField, WorldError
 from quorate.execute import jail
-from quorate.execute.engine import FUEL_MAX, Limits
+from quorate.execute.engine import FUEL_MAX, Execution, Limits
 from quorate.execute.native import jailed
 from quorate.execute.native.rootfs import REWRITER
 from quorate.execute.sandbox.command import JailCommand, JailMount
@@ -42,7 +42,11 @@ async def prepare(
         mounts=(*mounts, JailMount(str(target.relative_to(base)), f"{jailed.OUT}/usr", is_writable=True)),
         links={"/lib64": "usr/lib64"},
     )
-    ended = await supervisors.run(base, command)
+    return read_size(await supervisors.run(base, command))
+
+
+def read_size(ended: Execution) -> int:
+    """Return the number that an unpacker has printed. Raises InvalidField if it refused, OSError and WorldError."""
     said = "".join(filter(str.isprintable, (ended.output[:200] or ended.log[-200:]).decode(errors="replace")))
     if ended.status is RunStatus.SUCCESS and said.isdecimal():
         return int(said)

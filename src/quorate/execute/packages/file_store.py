@@ -34,7 +34,7 @@ class PackageFiles:
     """With `is_permanent`, the new files are those of a runtime: public, and never evicted."""
 
     def __init__(self, folder: Path, is_permanent: bool = False) -> None:
-        self._cache = FolderCache(folder)
+        self.cache = FolderCache(folder)
         self._is_permanent = is_permanent
         self._down_until = 0.0
 
@@ -44,7 +44,7 @@ class PackageFiles:
 
     def path(self, sha256: bytes) -> Path:
         """The file may be absent. If it is there, it is whole, and its hash was checked."""
-        return self._cache.folder / entry_name(sha256) / CONTENT
+        return self.cache.folder / entry_name(sha256) / CONTENT
 
     def is_public(self, sha256: bytes) -> bool:
         """Whether the file came from an index, or belongs to a runtime."""
@@ -55,7 +55,7 @@ class PackageFiles:
         await in_thread(lambda: check_file(package, source))
         with contextlib.ExitStack() as held:
             if not await self._hold_intact(package, held):
-                async with self._cache.draft(os.urandom(8).hex()) as draft:
+                async with self.cache.draft(os.urandom(8).hex()) as draft:
                     await self._reserve(draft, package.size_bytes, package)
                     await in_thread(lambda: shutil.copyfile(source, draft / CONTENT))
                     await self._keep(package, draft / CONTENT, held, is_public=False)
@@ -86,8 +86,8 @@ class PackageFiles:
 
     async def download(self, packages: Sequence[PinnedPackage], held: contextlib.ExitStack) -> str:
         """One conda package, or wheels with one start of pip. Returns why that failed, or nothing."""
-        async with self._cache.draft(hashlib.sha256(repr(packages).encode()).hexdigest()) as draft:
-            missing = [one for one in packages if not self._cache.hold(entry_name(one.sha256), held)]
+        async with self.cache.draft(hashlib.sha256(repr(packages).encode()).hexdigest()) as draft:
+            missing = [one for one in packages if not self.cache.hold(entry_name(one.sha256), held)]
             if not missing:
                 return ""
             await self._reserve(draft, 2 * sum(one.size_bytes for one in missing), missing[0])  # pip makes a copy
@@ -106,18 +106,18 @@ class PackageFiles:
         if elsewhere is None:
             return False
         # Nobody waits for this draft: a requester may stall, or may be a node that shares this cache.
-        async with self._cache.draft(os.urandom(8).hex()) as draft:
+        async with self.cache.draft(os.urandom(8).hex()) as draft:
             await self._reserve(draft, package.size_bytes, package)
             has_come = await elsewhere(package.sha256, package.size_bytes, draft / CONTENT)
             return has_come and await self._keep(package, draft / CONTENT, held, is_public=False)
 
     async def _hold_intact(self, package: PinnedFile, held: contextlib.ExitStack) -> bool:
-        with self._cache.typed_faults():
-            if not self._cache.hold(entry_name(package.sha256), held):
+        with self.cache.typed_faults():
+            if not self.cache.hold(entry_name(package.sha256), held):
                 return False
             if await in_thread(lambda: _has_hash(self.path(package.sha256), package.sha256)):
                 return True
-            self._cache.discard(entry_name(package.sha256))
+            self.cache.discard(entry_name(package.sha256))
             return False
 
     async def _keep(self, package: PinnedFile, source: Path, held: contextlib.ExitStack, is_public: bool) -> bool:
@@ -129,11 +129,11 @@ class PackageFiles:
 
         is_right = await in_thread(lambda: _has_hash(source, package.sha256))
         if is_right:
-            await self._cache.make(entry_name(package.sha256), held, fill)
+            await self.cache.make(entry_name(package.sha256), held, fill)
         return is_right
 
     async def _reserve(self, draft: Path, size_bytes: int, package: PinnedFile) -> None:
-        await self._cache.reserve(draft, CacheRecord(size_bytes, is_permanent=self._is_permanent), package.file_name)
+        await self.cache.reserve(draft, CacheRecord(size_bytes, is_permanent=self._is_permanent), package.file_name)
 
     def _not_fetched(self, package: PinnedPackage, why: str) -> WorldError:
         message = f"{package.file_name} was not fetched: {why}"

@@ -62,7 +62,9 @@ async def download(wheels: Sequence[Wheel], folder: Path) -> str:
 
 def _tag_options(wheels: Sequence[Wheel]) -> list[str]:
     """pip must accept these wheels, whatever Python and machine it runs on."""
-    options = {"--python-version=3.13", "--implementation=cp", "--abi=cp313"}
+    minors = [int(minor) for wheel in wheels for minor in re.findall(r"-cp3(\d+)-cp3", wheel.file_name)] or [13]
+    abi = f"cp3{minors[0]}" + "m" * (minors[0] < 8)
+    options = {f"--python-version=3.{minors[0]}", "--implementation=cp", f"--abi={abi}"}
     for wheel in wheels:
         platforms = re.findall(r"(?:many)?linux[\d_]{1,6}x86_64", wheel.file_name)
         options.update(f"--platform={platform}" for platform in platforms)

@@ -1,4 +1,4 @@
-"""Gets the wheels of a lease ready before its run's clock starts.
+"""Gets the wheels and conda packages of a lease ready before its run's clock starts.
 
 A local wheel of the requester comes with the job, as a dependency. Any other one comes from the provider's own index,
 or else from peers, or last from the requester's node, for which that may be a download.
@@ -19,10 +19,13 @@ from weakref import WeakValueDictionary
 from quorate.errors import InvalidField, QuorateError
 from quorate.execute.engine import Module
 from quorate.execute.native.engine import OfferedScripts
-from quorate.execute.native.program import NO_WHEELS, lock_of
+from quorate.execute.native.local_tools import ZSTD_WHEEL
+from quorate.execute.native.program import NO_PACKAGES, lock_of
 from quorate.execute.packages.cache import in_thread
+from quorate.execute.packages.file_store import PinnedPackage
+from quorate.model.environment_lock import EnvironmentLock
 from quorate.model.units import Digest, Millis, NodeId
-from quorate.model.wheel_lock import Wheel, WheelLock, is_wheel
+from quorate.model.wheel_lock import is_wheel
 from quorate.node.node import Node
 from quorate.node.organisation_caps import PREPARING, OrganisationCaps
 from quorate.node.package_transfer import download, file_range, patience_s, wait_while
@@ -38,7 +41,7 @@ UNPAID_MAX, UNPAID_S_MAX = 2, 600
 
 
 class WheelsUnavailable(Exception):
-    """This member cannot fetch or prepare a wheel. The text is its refusal."""
+    """This member cannot fetch or prepare a package. The text is its refusal."""
 
 
 class MemberWheels:
@@ -46,7 +49,7 @@ class MemberWheels:
         self._node = node
         self._native = native
         self._files = native.store.files
-        self._waiting: dict[bytes, WheelLock] = {}
+        self._waiting: dict[bytes, EnvironmentLock] = {}
         self._unpaid: list[Digest] = []
         self._turns: WeakValueDictionary[tuple[Digest, NodeId], asyncio.Lock] = WeakValueDictionary()
         node.package_sources.append(self._lend)
@@ -76,7 +79,7 @@ class MemberWheels:
     async def _ready(self, key: bytes, source: NodeId, modules: Sequence[Module]) -> AsyncExitStack:
         """Jobs with one lock take turns, so each wheel comes once."""
         store = self._native.store
-        lock = NO_WHEELS
+        lock = NO_PACKAGES
         held = AsyncExitStack()
         try:
             self._waiting[key] = lock = lock_of(modules[0].code)
@@ -94,12 +97,12 @@ class MemberWheels:
         return held
 
     def is_fetching(self, key: bytes) -> bool:
-        return any(map(self._lacks, self._waiting.get(key, NO_WHEELS).wheels))
+        return any(map(self._lacks, self._waiting.get(key, NO_PACKAGES).packages))
 
-    def _lacks(self, wheel: Wheel) -> bool:
-        return not os.path.exists(self._files.path(wheel.sha256))
+    def _lacks(self, package: PinnedPackage) -> bool:
+        return not os.path.exists(self._files.path(package.sha256))
 
-    async def _keep(self, content: bytes, lock: WheelLock) -> None:
+    async def _keep(self, content: bytes, lock: EnvironmentLock) -> None:
         sha256 = (await asyncio.to_thread(hashlib.sha256, content)).digest()
         wheel = next((one for one in lock.wheels if (one.sha256, one.size_bytes) == (sha256, len(content))), None)
         if wheel is None:
@@ -137,11 +140,11 @@ class MemberWheels:
         return await file_range(self._files, sha256, offset, size) if is_lent else None
 
 
-def _refusal(fault: QuorateError, lock: WheelLock, folder: Path) -> str:
+def _refusal(fault: QuorateError, lock: EnvironmentLock, folder: Path) -> str:
     """The cause without paths of this machine, and as many of the ways to fix it as fit."""
     text = f"wheels: {fault.message}".replace(str(folder), "its cache")
-    for wheel in lock.wheels:
-        text = text.replace(wheel.file_name, f"{wheel.package} {wheel.version}")
+    for package in (*lock.packages, ZSTD_WHEEL):
+        text = text.replace(package.file_name, f"{package.package} {package.version}")
     fix = fault.fix
     while fix and len(f"{text}; fix: {fix}") > REFUSAL_CHARACTERS_MAX:
         fix = fix.rpartition(", ")[0]

@@ -1,7 +1,7 @@
-"""Lends wheels from this machine's cache or index to members that have found them nowhere else.
+"""Lends wheels and conda packages from this machine's cache or index to members that have found them nowhere else.
 
-The index may be private, and a download costs the node's owner. So only a member may ask, only for a wheel of its job,
-and nothing is downloaded before one asks. Until the wheel is here, the answer is a range without bytes.
+The index may be private, and a download costs the node's owner. So only a member may ask, only for a package of its
+job, and nothing is downloaded before one asks. Until the package is here, the answer is a range without bytes.
 """
 
 from __future__ import annotations
@@ -12,10 +12,11 @@ import logging
 import os
 
 from quorate.errors import QuorateError
+from quorate.execute.native.local_tools import ZSTD_WHEEL
 from quorate.execute.native.program import lock_of
-from quorate.execute.packages.file_store import PackageFiles
+from quorate.execute.packages.file_store import PackageFiles, PinnedPackage
+from quorate.model.environment_lock import EnvironmentLock
 from quorate.model.units import Digest, NodeId
-from quorate.model.wheel_lock import Wheel, WheelLock
 from quorate.node.package_transfer import file_range, wait_while
 from quorate.node.roles.requester.role import Requester
 
@@ -32,45 +33,48 @@ class WheelRelay:
         self._node = requester.node
         self._blob_access = requester.blob_access
         self._files = files
-        self._is_coming: dict[Wheel, bool] = {}
+        self._is_coming: dict[PinnedPackage, bool] = {}
         self._places = asyncio.Semaphore(DOWNLOADS_MAX)
 
     async def read_range(self, peer: NodeId, sha256: Digest, offset: int, size: int) -> bytes | None:
         for lock in list(self._blob_access.locks):
             jobs = list(self._blob_access.jobs_needing(peer, lock))
-            if jobs and (wheel := await self._wheel_in(lock, sha256)):
+            if jobs and (package := await self._find_package(lock, sha256)):
                 # A tenant must not get a local wheel of the owner by naming its hash.
                 is_lent = self._files.is_public(sha256) or not all(map(self._requester.is_of_tenant, jobs))
                 if is_lent and os.path.exists(self._files.path(sha256)):
                     return await file_range(self._files, sha256, offset, size)
-                return b"" if self._is_ordered(lock, wheel) else None
+                return b"" if self._is_ordered(lock, package) else None
         return None
 
-    async def _wheel_in(self, lock: Digest, sha256: bytes) -> Wheel | None:
-        data = await self._node.ports.blobs.read_range(lock, 0, WheelLock.size_max)
-        if data and sha256 in data:
+    async def _find_package(self, lock: Digest, sha256: bytes) -> PinnedPackage | None:
+        """A member needs the decompressor for conda packages too, although no lock names it."""
+        data = await self._node.ports.blobs.read_range(lock, 0, EnvironmentLock.size_max)
+        if data and (sha256 in data or sha256 == ZSTD_WHEEL.sha256):
             with contextlib.suppress(QuorateError):  # a tenant may have sent any bytes
-                return next((wheel for wheel in lock_of(data).wheels if wheel.sha256 == sha256), None)
+                named = lock_of(data)
+                needed = (ZSTD_WHEEL, *named.packages) if named.conda else named.packages
+                return next((package for package in needed if package.sha256 == sha256), None)
         return None
 
-    def _is_ordered(self, lock: Digest, wheel: Wheel) -> bool:
+    def _is_ordered(self, lock: Digest, package: PinnedPackage) -> bool:
         """Begins the download if it is due. Returns whether it is under way."""
-        if wheel not in self._is_coming:
-            self._is_coming[wheel] = True
-            self._node.spawn_contained(lock, self._download(lock, wheel))
-        return self._is_coming[wheel]
+        if package not in self._is_coming:
+            self._is_coming[package] = True
+            self._node.spawn_contained(lock, self._download(lock, package))
+        return self._is_coming[package]
 
-    async def _download(self, lock: Digest, wheel: Wheel) -> None:
+    async def _download(self, lock: Digest, package: PinnedPackage) -> None:
         try:
             async with self._places:
-                task = asyncio.ensure_future(self._files.fetch(wheel))
+                task = asyncio.ensure_future(self._files.fetch(package))
                 await wait_while(lambda: lock in self._blob_access.locks, task)
             if not task.cancel():
                 task.result()
         except (QuorateError, OSError) as fault:
-            log.info("a member lacks %s, and this node did not get it: %s", wheel.file_name, fault)
+            log.info("a member lacks %s, and this node did not get it: %s", package.file_name, fault)
         finally:
-            self._is_coming[wheel] = False
-            # If the job has only ended, another one may still need the wheel.
+            self._is_coming[package] = False
+            # If the job has only ended, another one may still need the package.
             pause_s = FAILURE_S if lock in self._blob_access.locks else 0
-            asyncio.get_running_loop().call_later(pause_s, self._is_coming.pop, wheel)
+            asyncio.get_running_loop().call_later(pause_s, self._is_coming.pop, package)

@@ -1,0 +1,44 @@
+"""Decides which files of its pinned conda packages the root has, and where. A released root must keep its bytes."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import re
+from collections.abc import Iterable
+from pathlib import Path
+
+from quorate.execute.native.conda_unpack import Layout, Tree, unpack
+from quorate.execute.packages.file_store import PackageFiles
+from quorate.model.environment_lock import CondaPackage
+
+SYSROOT = "x86_64-conda-linux-gnu/sysroot/"
+OF_GLIBC = re.compile(r"lib64/.*|usr/lib64/(gconv|locale/C\.utf8)/.*|usr/bin/(getconf|ldd|locale)")
+KEPT = re.compile(r"(bin|lib|libexec|ssl|share/zoneinfo)/.*|share/terminfo/../(dumb|xterm)|include/.*/pyconfig\.h")
+LEFT_OUT = re.compile(r"\.(a|o|pyc)$|/(pkgconfig|cmake|idlelib|ensurepip|turtledemo|demos)/")
+LINKS = {"lib64": "lib", "bin/sh": "bash", "lib/libc.so": "libc.so.6", "lib/libm.so": "libm.so.6"}
+"""This glibc looks for libraries in lib64 only, and `ctypes.util.find_library` for names without a version."""
+
+
+def unpack_pinned(packages: Iterable[CondaPackage], files: PackageFiles, target: Path) -> None:
+    """Unpack the packages as one /usr. The release pins their hashes, so this needs no jail."""
+    target.mkdir()
+    tree = Tree(str(target))
+    for package in packages:
+        unpack(str(files.path(package.sha256)), tree, Layout(b"/usr", functools.partial(_place, package.package)))
+
+
+def add_links(target: Path) -> None:
+    for name, goal in LINKS.items():
+        with contextlib.suppress(FileExistsError):
+            (target / name).symlink_to(goal)
+
+
+def _place(package: str, name: str) -> str:
+    """Return the path below /usr, or nothing for what only compilers and readers of manuals need."""
+    if name.startswith(SYSROOT):
+        inner = name.removeprefix(SYSROOT)
+        return inner.removeprefix("usr/").replace("lib64/", "lib/") if OF_GLIBC.fullmatch(inner) else ""
+    if name.startswith("info/licenses/"):
+        return name.replace("info/licenses", f"share/licenses/{package}")
+    return name if KEPT.fullmatch(name) and not LEFT_OUT.search(name) else ""
