@@ -1,0 +1,44 @@
+"""What a job needs from conda-forge, and what was locked for it."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from typing import NamedTuple
+
+from quorate.model.environment_lock import CondaPackage
+
+
+class CondaNeeds(NamedTuple):
+    """`python` is a version such as `3.8` or `3.8.5`, or a range such as `>=3.8,<3.11`, and `python_from` is the file
+    that asks for it. Unless `is_python_required`, it only constrains a Python that another package brings.
+
+    Python packages have their names on PyPI. The `python_packages` are added if an environment file governs Python and
+    conda-forge has them. `python_pins` are exact versions that must come from conda-forge, because they have no wheel.
+    `python_constraints` are exact versions that hold if conda brings the package.
+
+    `r_files` has the content of each file with R code by its path in the job, and `r_packages` names further R
+    packages. Shell scripts and Makefiles seem to start the `programs`; that is None if the job has no such file."""
+
+    python: str = ""
+    is_python_required: bool = False
+    python_packages: Collection[str] = ()
+    r_files: Mapping[str, bytes] = {}
+    r_packages: Collection[str] = ()
+    programs: Collection[str] | None = None
+    python_pins: Mapping[str, str] = {}
+    python_constraints: Mapping[str, str] = {}
+    python_from: str = ""
+
+
+class CondaLock(NamedTuple):
+    """`packages` are sorted by name. `python` is the full version of the Python among them, if there is one.
+    `distributions` has the version of each Python package among them by its normalised name on PyPI.
+
+    `summary` has lines for the start of the command's output: one for `python` if an environment file governs it, one
+    for `R`, and one for further `programs`. The `warnings` must never be left out."""
+
+    packages: tuple[CondaPackage, ...] = ()
+    python: str = ""
+    distributions: Mapping[str, str] = {}
+    summary: tuple[tuple[str, str], ...] = ()
+    warnings: tuple[str, ...] = ()
