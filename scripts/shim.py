@@ -5,6 +5,7 @@ The locked ziglang writes the same bytes on every machine. Another shim or loade
 
 from __future__ import annotations
 
+import struct
 import subprocess
 import sys
 import tempfile
@@ -22,6 +23,9 @@ WITHOUT_LIBC = [
     *("-target", "x86_64-linux-musl", "-static", "-nostdlib", "-ffreestanding", "-fno-stack-protector"),
     *(f"-isystem{HEADERS / name}" for name in ("x86_64-linux-musl", "generic-musl", "x86-linux-any", "any-linux-any")),
 ]
+DT_FLAGS_1 = 0x6FFFFFFB
+DF_1_NOW = 0x01
+DF_1_INITFIRST = 0x20
 BUILDS = {
     "pins/shim-2.bin": [*PRELOADED, *PINS, *SHIM_SOURCES],
     "pins/loader.bin": [
@@ -40,7 +44,16 @@ def build(name: str) -> bytes:
         target = Path(folder, Path(name).name)
         command = [sys.executable, "-m", "ziglang", "cc", *BUILDS[name], "-s", "-rtlib=none", "-o", str(target)]
         subprocess.run(command, cwd=EXECUTE, check=True)
-        return target.read_bytes()
+        return _initialise_first(target.read_bytes()) if "-shared" in BUILDS[name] else target.read_bytes()
+
+
+def _initialise_first(library: bytes) -> bytes:
+    """Set DF_1_INITFIRST, for which zig has no option. R links libstdc++, whose constructor would otherwise use the
+    heap before the shim has moved it."""
+    entry = struct.pack("<QQ", DT_FLAGS_1, DF_1_NOW)
+    if library.count(entry) != 1:
+        sys.exit("the flags of the shim's dynamic section were not found")
+    return library.replace(entry, struct.pack("<QQ", DT_FLAGS_1, DF_1_NOW | DF_1_INITFIRST))
 
 
 def main(arguments: list[str]) -> None:

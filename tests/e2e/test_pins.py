@@ -6,6 +6,7 @@ import asyncio
 import subprocess
 import sys
 import time
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -13,9 +14,11 @@ from cryptography.hazmat.primitives.ciphers import Cipher, algorithms
 from tests.support.emulated import IS_EMULATED, emulated
 from tests.support.native import STORE, native_visible, run_native
 
+from quorate.execute.native import command
+from quorate.execute.native.program import EDITIONS
 from quorate.execute.native.rootfs import tool_wheels
 from quorate.execute.native.selftest import self_test
-from quorate.execute.pins.pinning import FOLDER, GLIBC_MIN
+from quorate.execute.pins.pinning import FOLDER, GLIBC_MIN, pinned
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.wheel_lock import WheelLock
 
@@ -150,6 +153,12 @@ for attempt in range(500):
     cpuid.rewrite("/tmp/broken")
     assert os.path.getsize("/tmp/broken") == len(broken)
 """
+
+
+@pytest.fixture(autouse=True)
+def newest_shim(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The scripts run without a starter, as in the first edition. Its shim is frozen, so they test the newest one."""
+    monkeypatch.setattr(command, "pinned", partial(pinned, edition=EDITIONS[-1]))
 
 
 def printed(source: str, **options) -> str:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from quorate.errors import QuorateError
-from quorate.execute.engine import Limits
+from quorate.execute.engine import Execution, Limits
 from quorate.execute.native.command import LINKS, PYTHON
-from quorate.execute.native.program import NO_WHEELS, entry
+from quorate.execute.native.program import EDITIONS, NO_PACKAGES, entry
 from quorate.execute.native.store import NativeStore
 from quorate.execute.pins.pinning import pinned
 from quorate.execute.sandbox.bubblewrap_program import find_bubblewrap
@@ -56,7 +56,7 @@ async def self_test_once(store: NativeStore) -> str:
     """For a client: a pass holds until the machine restarts, or its bubblewrap changes."""
     note = pass_note("native")
     bubblewrap = store.folder / find_bubblewrap(store.folder)  # the system's path is absolute, and stays as it is
-    tested = circumstances((), [bubblewrap], store.root, entry())
+    tested = circumstances((), [bubblewrap], store.root, *(entry(edition=edition) for edition in EDITIONS))
     if has_passed(note, tested):
         return ""
     with JailSupervisors() as supervisors:
@@ -70,7 +70,7 @@ async def _fault_of(store: NativeStore, supervisors: JailSupervisors) -> str:
     if fault := await probe_walls(supervisors, store.folder):
         return fault
     script = PREAMBLE + "".join(f"print({expression})\n" for expression, _ in CHECKS.values())
-    async with store.environment(NO_WHEELS, supervisors) as mounts:
+    async with store.environment(NO_PACKAGES, supervisors) as mounts:
         command = JailCommand(
             argv=(PYTHON, "-c", script),
             limits=Limits(fuel=10**11, memory_bytes=256 * MIB),
@@ -78,7 +78,13 @@ async def _fault_of(store: NativeStore, supervisors: JailSupervisors) -> str:
             mounts=mounts,
             links=LINKS,
         )
-        done = await supervisors.run(store.folder, pinned(command, b"self-test"))
+        for edition in EDITIONS:
+            if fault := _fault_of_run(await supervisors.run(store.folder, pinned(command, b"self-test", edition))):
+                return fault
+    return ""
+
+
+def _fault_of_run(done: Execution) -> str:
     lines = done.output.decode(errors="replace").splitlines()
     if done.status != RunStatus.SUCCESS or len(lines) != len(CHECKS):
         said = done.log.decode(errors="replace").strip().rpartition("\n")[2][:200]

@@ -4,7 +4,7 @@
    A tick goes to the next multiple of a step. The main thread's step is large, so its readings do not depend on a few
    readings by others. Code that polls while others compute would make each run differ. So its waits do not move the
    job's clock: they add to a lead that only such code sees. That holds for a script's compiled libraries, and for
-   POLLING_MODULES. */
+   POLLING_MODULES, and for other programs while they poll for a child, as R's mclapply does once a second. */
 #include "shim.h"
 
 #include <sys/resource.h>
@@ -32,6 +32,7 @@ static _Atomic int64_t library_lead_ns, processor_ns;
 static PER_THREAD struct {
     bool is_polling, is_monitor;
     int64_t lead_ns, library_wall_ns, last_reading_ns;
+    int64_t parent_lead_ns; /* it ends when a child answers */
     int64_t unpaced_ns, paced_at_ns;
     int64_t polled_ns, polled_at_ns; /* the part of the lead that the present polling has added */
     int64_t deadline_ns; /* of `wait`, if no reading has followed */
@@ -74,13 +75,17 @@ int64_t tick(int64_t step_ns) {
     return roundup(seen + 1, step_ns);
 }
 
+static bool has_child(void) {
+    siginfo_t child;
+    return !KERNEL(waitid, P_ALL, 0, &child, WEXITED | WNOHANG | WNOWAIT);
+}
+
 /* A loop that spins until another thread or process is done must not reach its timeout sooner than in real time. */
 static void keep_pace(int64_t step_ns) {
     if ((thread.unpaced_ns += step_ns) < PACE)
         return;
-    siginfo_t child;
     struct timespec due = from_ns(thread.paced_at_ns + PACE);
-    if (program_threads > 0 || !is_main_process || !KERNEL(waitid, P_ALL, 0, &child, WEXITED | WNOHANG | WNOWAIT))
+    if (program_threads > 0 || !is_main_process || has_child())
         KERNEL(clock_nanosleep, CLOCK_MONOTONIC, TIMER_ABSTIME, &due);
     thread.paced_at_ns = real_ns(CLOCK_MONOTONIC);
     thread.unpaced_ns = 0;
@@ -139,7 +144,7 @@ static int64_t reading(clockid_t clock, void *caller) {
     thread.last_reading_ns = module ? program_reading(module) : job()->elapsed_ns;
     if (thread.is_polling && !is_wall(clock))
         thread.last_reading_ns += thread.lead_ns;
-    return origin_ns(clock) + thread.last_reading_ns;
+    return origin_ns(clock) + thread.last_reading_ns + thread.parent_lead_ns;
 }
 
 clockid_t clock_near(const struct timespec *deadline) {
@@ -153,12 +158,14 @@ struct wait wait_for(enum wait_kind kind, int64_t length_ns, void *caller) {
         return (struct wait){.moves = NOTHING};
     bool is_pause = kind == SLEEP && length_ns > POLL_MAX;
     if (is_library(caller) && !is_standard_module(caller)) {
-        if (is_side_thread || !(is_pause || kind == POLL)) {
+        if (is_side_thread || !(is_pause || kind == POLL || kind == POLL_OF_FILES)) {
             wait.moves = LIBRARY_LEAD;
             wait.from_ns = library_reading(false, 0);
         }
     } else if (kind == SLEEP && !is_pause && thread.is_polling) {
         wait.moves = THREAD_LEAD;
+    } else if (kind == POLL_OF_FILES && !is_python() && !settings()->has_image && has_child()) {
+        wait.moves = PARENT_LEAD;
     }
     if (wait.moves == JOB_CLOCK)
         thread.polled_ns = 0;
@@ -182,6 +189,10 @@ struct wait wait_until(enum wait_kind kind, clockid_t clock, const struct timesp
 
 /* A wait that succeeds takes no time of its own: what it has waited for has moved the clock. */
 void end_wait(const struct wait *wait, int error) {
+    if (wait->moves == PARENT_LEAD) {
+        thread.parent_lead_ns = error == ETIMEDOUT ? thread.parent_lead_ns + wait->length_ns : 0;
+        return;
+    }
     if (wait->moves == NOTHING || (error != ETIMEDOUT && error != EINTR))
         return;
     int64_t length_ns = wait->length_ns;
@@ -209,7 +220,7 @@ int read_clock(clockid_t clock, struct timespec *time, void *caller) {
 }
 
 EXPORT int clock_gettime(clockid_t clock, struct timespec *time) {
-    return read_clock(clock, time, CALLER);
+    return answer_seed_of_r(time, CALLER) ? 0 : read_clock(clock, time, CALLER);
 }
 
 EXPORT int clock_getres(clockid_t clock, struct timespec *resolution) {

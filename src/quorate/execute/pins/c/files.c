@@ -30,6 +30,8 @@ int open_file(int folder, const char *path, int flags, mode_t mode, void *caller
     long file = KERNEL(openat, folder, path, flags, mode);
     if (is_replaced || is_made || file == -ENOENT)
         record(is_replaced ? 'W' : 'R', folder, path, caller);
+    if (flags & O_CREAT && file == -ENOENT)
+        record_missing_folder(folder, path, caller);
     if (file >= 0 && (flags & O_ACCMODE) != O_RDONLY)
         note_written(file);
     return with_errno(file);
@@ -43,7 +45,12 @@ static int pinned_openat(int folder, const char *path, int flags, mode_t mode) {
     return open_file(folder, path, flags, mode, CALLER);
 }
 
+static int pinned_creat(const char *path, mode_t mode) {
+    return open_file(AT_FDCWD, path, O_WRONLY | O_CREAT | O_TRUNC, mode, CALLER);
+}
+
 ON_LOAD void begin(void) {
     redirect("open", pinned_open);
+    redirect("creat", pinned_creat);
     redirect("openat", pinned_openat);
 }

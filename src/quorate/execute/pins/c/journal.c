@@ -1,12 +1,23 @@
 /* Compiled libraries use files without Python's audit events. If the starter has made a journal, this appends
-   "KIND\0/absolute/path\0" to it. The kinds: R, read but missing; S, looked for but missing; W, written anew;
-   M, a new folder; L, a listed folder. */
+   "KIND\0/absolute/path\0" to it. So do programs other than Python. The kinds:
+
+     R  read but missing             M  a new folder
+     S  looked for but missing       L  a listed folder
+     W  written anew                 F  a folder whose files make has listed
+     D  a missing folder in which something was to be created
+
+   Two kinds have a name in place of the path: X, a program that was not found, and N, a host. */
 #include "shim.h"
 
 #include <dirent.h>
+#include <netdb.h>
 #include <stdio.h>
 
 #define JOURNAL "/tmp/.journal"
+/* A Python without audit events asks for this path in place of raising `job.script`. */
+#define SCRIPT_BEGINS "/dev/job/script"
+/* While this variable is set, the process records its own listings, with their patterns. */
+#define OWN_LISTINGS "_JOB_LISTS"
 
 static const char *const SYSTEM_FOLDERS[] = {"/usr/", "/proc/", "/sys/", "/dev/", "/tmp/.", NULL};
 
@@ -18,24 +29,48 @@ static long path_of(int folder, char *path) {
     return KERNEL(readlinkat, AT_FDCWD, link, path, PATH_MAX);
 }
 
-void record(char kind, int folder, const char *path, void *caller) {
-    if (is_interpreter(caller) || !path || !*path || settings()->has_image)
-        return;
+static void append(char kind, const char *text) {
     char entry[2 + PATH_MAX] = {kind};
-    char *absolute = entry + 2;
+    size_t length = strnlen(text, PATH_MAX - 1);
+    memcpy(entry + 2, text, length);
+    long journal = KERNEL(openat, AT_FDCWD, JOURNAL, O_WRONLY | O_APPEND | O_CLOEXEC);
+    if (journal >= 0) {
+        KERNEL(write, journal, entry, 2 + length + 1);
+        KERNEL(close, journal);
+    }
+}
+
+void record(char kind, int folder, const char *path, void *caller) {
+    if (is_audited(kind, caller) || !path || !*path || settings()->has_image || (kind == 'L' && getenv(OWN_LISTINGS)))
+        return;
+    if (kind == 'L' && !strcmp(program_invocation_short_name, "make"))
+        kind = 'F';
+    if (kind == 'S' && is_bash()) /* `test -f` is the script's own question, and counts even if a write follows */
+        kind = 'R';
+    char absolute[PATH_MAX];
     long length = *path == '/' ? 0 : path_of(folder, absolute);
     if (length < 0 || length + strlen(path) + 2 > PATH_MAX)
         return;
     if (length > 1)
         absolute[length++] = '/';
-    char *end = stpcpy(absolute + length, path) + 1;
-    if (starts_with_any(absolute, SYSTEM_FOLDERS))
+    strcpy(absolute + length, path);
+    if (!starts_with_any(absolute, SYSTEM_FOLDERS))
+        append(kind, absolute);
+}
+
+void record_missing_folder(int folder, const char *path, void *caller) {
+    const char *slash = strrchr(path, '/');
+    if (slash && slash - path < PATH_MAX)
+        record('D', folder, strndupa(path, slash - path), caller);
+}
+
+/* The starter records the programs that Python wants. */
+void record_missing_program(const char *name) {
+    if (is_python() || settings()->has_image)
         return;
-    long journal = KERNEL(openat, AT_FDCWD, JOURNAL, O_WRONLY | O_APPEND | O_CLOEXEC);
-    if (journal >= 0) {
-        KERNEL(write, journal, entry, end - entry);
-        KERNEL(close, journal);
-    }
+    append('X', name);
+    if (strchr(name, '/'))
+        record('R', AT_FDCWD, name, NULL);
 }
 
 long record_if_missing(long result, int folder, const char *path, void *caller) {
@@ -44,7 +79,43 @@ long record_if_missing(long result, int folder, const char *path, void *caller) 
     return with_errno(result);
 }
 
+static int record_if_failed(int result, const char *path, void *caller) {
+    return record_if_missing(result ? -errno : 0, AT_FDCWD, path, caller);
+}
+
+EXPORT int eaccess(const char *path, int mode) {
+    return record_if_failed(NEXT(eaccess)(path, mode), path, CALLER);
+}
+
+EXPORT int euidaccess(const char *path, int mode) {
+    return record_if_failed(NEXT(euidaccess)(path, mode), path, CALLER);
+}
+
+EXPORT int faccessat(int folder, const char *path, int mode, int flags) {
+    return record_if_missing(NEXT(faccessat)(folder, path, mode, flags) ? -errno : 0, folder, path, CALLER);
+}
+
+EXPORT int chdir(const char *path) {
+    return record_if_missing(KERNEL(chdir, path), AT_FDCWD, path, CALLER);
+}
+
+EXPORT int execvp(const char *name, char *const arguments[]) {
+    NEXT(execvp)(name, arguments);
+    if (errno == ENOENT)
+        record_missing_program(name);
+    return -1;
+}
+
+EXPORT int getaddrinfo(const char *host, const char *service, const struct addrinfo *hints, struct addrinfo **found) {
+    int error = NEXT(getaddrinfo)(host, service, hints, found);
+    if (error && host && strchr(host, '.') && !is_python() && !settings()->has_image)
+        append('N', host);
+    return error;
+}
+
 EXPORT int access(const char *path, int mode) {
+    if (path && !strcmp(path, SCRIPT_BEGINS))
+        is_main_process = true;
     return record_if_missing(KERNEL(faccessat, AT_FDCWD, path, mode), AT_FDCWD, path, CALLER);
 }
 
@@ -57,12 +128,20 @@ EXPORT char *realpath(const char *path, char *resolved) {
 
 EXPORT int mkdir(const char *path, mode_t mode) {
     record('M', AT_FDCWD, path, CALLER);
-    return mkdirat(AT_FDCWD, path, mode);
+    long result = KERNEL(mkdirat, AT_FDCWD, path, mode);
+    if (result == -ENOENT)
+        record_missing_folder(AT_FDCWD, path, CALLER);
+    return with_errno(result);
 }
 
 EXPORT int rename(const char *from, const char *to) {
     record('W', AT_FDCWD, to, CALLER);
-    return renameat(AT_FDCWD, from, AT_FDCWD, to);
+    long result = KERNEL(renameat, AT_FDCWD, from, AT_FDCWD, to);
+    if (result == -ENOENT && KERNEL(faccessat, AT_FDCWD, from, F_OK))
+        record('R', AT_FDCWD, from, CALLER);
+    else if (result == -ENOENT)
+        record_missing_folder(AT_FDCWD, to, CALLER);
+    return with_errno(result);
 }
 
 EXPORT DIR *fdopendir(int folder) {

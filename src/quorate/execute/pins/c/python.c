@@ -1,9 +1,11 @@
-/* What the shim knows of CPython 3.13 and newer. In any other program, these weak symbols are null. */
+/* What the shim knows of CPython 3.6 and newer. In any other program, these weak symbols are null. */
 #include "shim.h"
 
 #include <link.h>
 
 WEAK void *PyThreadState_GetUnchecked(void);
+WEAK void *_PyThreadState_UncheckedGet(void); /* its name up to 3.12 */
+WEAK void *PyGILState_GetThisThreadState(void);
 WEAK object *PyEval_GetGlobals(void);
 WEAK object *PyDict_GetItemString(object *, const char *);
 WEAK const char *PyUnicode_AsUTF8(object *);
@@ -13,6 +15,8 @@ WEAK int PySys_AddAuditHook(int (*)(const char *, object *, void *), void *);
 WEAK object *PySys_GetObject(const char *);
 WEAK object *PyObject_CallFunction(object *, const char *, ...);
 WEAK void Py_DecRef(object *);
+
+#define THREAD_STATE (PyThreadState_GetUnchecked ?: _PyThreadState_UncheckedGet)
 
 static const char *const FILE_EVENTS[] = {"open",        "os.",       "glob.",       "pathlib.", "sqlite3.",
                                           "subprocess.", "tempfile.", "webbrowser.", NULL};
@@ -32,13 +36,29 @@ static const struct link_map *file_with(void *code) {
     return file;
 }
 
+bool is_python(void) {
+    return THREAD_STATE;
+}
+
 bool is_interpreter(void *caller) {
     return holds(interpreter, caller);
 }
 
-/* Whether the caller is compiled code that a Python script has loaded. */
+/* Whether the starter records this kind of call, so that the shim must not. Before 3.8 there are no audit events, and
+   the starter sees only what a script lists or looks for. */
+bool is_audited(char kind, void *caller) {
+    return is_interpreter(caller) && (PySys_AddAuditHook || kind == 'L' || kind == 'S');
+}
+
+/* Whether the caller is compiled code that a Python script has loaded. In another program, such as R, every thread but
+   the first counts as a library: some sleep in a loop, which must not move the job's clock. */
 bool is_library(void *caller) {
-    return PyThreadState_GetUnchecked && !is_interpreter(caller);
+    return is_python() ? !is_interpreter(caller) : is_side_thread && !settings()->has_image;
+}
+
+bool is_glibc(void *caller) {
+    const struct link_map *file = file_with(caller);
+    return file && strstr(file->l_name, "/libc.so");
 }
 
 /* Such as `select`. */
@@ -49,9 +69,11 @@ bool is_standard_module(void *caller) {
 
 /* NULL if the thread is inside a wait of the interpreter. Empty if there is no module. */
 const char *running_module(void) {
-    if (!PyThreadState_GetUnchecked)
+    if (!is_python())
         return "";
-    if (!PyThreadState_GetUnchecked())
+    void *state = THREAD_STATE();
+    /* Before 3.12, it is the state of whichever thread holds the GIL. */
+    if (!state || (!PyThreadState_GetUnchecked && state != PyGILState_GetThisThreadState()))
         return NULL;
     object *globals = PyEval_GetGlobals();
     object *name = globals ? PyDict_GetItemString(globals, "__name__") : NULL;
@@ -76,8 +98,8 @@ static int audit(const char *event, object *arguments, void *unused) {
 }
 
 ON_LOAD void begin(void) {
-    if (PyThreadState_GetUnchecked) {
-        interpreter = file_with(PyThreadState_GetUnchecked);
+    if (is_python())
+        interpreter = file_with(THREAD_STATE);
+    if (PySys_AddAuditHook)
         PySys_AddAuditHook(audit, NULL);
-    }
 }

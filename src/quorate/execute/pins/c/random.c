@@ -104,7 +104,10 @@ static int pinned_execve(const char *path, char **arguments, char **environment)
     uint32_t count = job()->program_counts[stream.key.words[0] % COUNT(job()->program_counts)]++;
     chacha20(&stream.key, count, PROGRAMS, &heir->key, sizeof heir->key);
     heir->process = process;
-    return with_errno(KERNEL(execve, path, arguments, environment));
+    long result = KERNEL(execve, path, arguments, environment);
+    if (result == -ENOENT && !is_glibc(CALLER)) /* glibc tries each folder of PATH */
+        record_missing_program(path);
+    return with_errno(result);
 }
 
 static PER_THREAD struct key key_of_child;

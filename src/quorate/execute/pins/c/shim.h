@@ -71,6 +71,7 @@ bool starts_with_any(const char *text, const char *const *beginnings);
 
 /* symbols.c */
 void *glibc_function(const char *name);
+void overwrite(char *function, void *replacement);
 void redirect(const char *name, void *replacement);
 
 /* random.c */
@@ -79,10 +80,14 @@ struct key draw_key(enum purpose purpose);
 void take_key(struct key key);
 ssize_t getrandom(void *target, size_t size, unsigned flags);
 
+/* seeds.c */
+bool answer_seed_of_r(struct timespec *time, void *caller);
+bool is_bash(void);
+
 /* clock.c */
-enum wait_kind { SLEEP, POLL, LOCK, CONDITION };
+enum wait_kind { SLEEP, POLL, POLL_OF_FILES, LOCK, CONDITION };
 struct wait {
-    enum { JOB_CLOCK, THREAD_LEAD, LIBRARY_LEAD, NOTHING } moves;
+    enum { JOB_CLOCK, THREAD_LEAD, LIBRARY_LEAD, PARENT_LEAD, NOTHING } moves;
     bool is_wall;
     int64_t from_ns, length_ns, real_from_ns;
     struct timespec real_deadline;
@@ -107,7 +112,10 @@ long futex(long word, int operation, long value, const struct timespec *timeout,
 #define WEAK EXPORT __attribute__((weak))
 typedef struct object object;
 int add_call_functions(object *arguments);
+bool is_python(void);
 bool is_interpreter(void *caller);
+bool is_audited(char kind, void *caller);
+bool is_glibc(void *caller);
 bool is_library(void *caller);
 bool is_standard_module(void *caller);
 const char *running_module(void);
@@ -123,4 +131,6 @@ uint64_t inode_number(dev_t device, ino_t inode, bool is_wanted);
 void note_written(int file);
 int64_t written_ns(const struct stat *real);
 void record(char kind, int folder, const char *path, void *caller);
+void record_missing_folder(int folder, const char *path, void *caller);
+void record_missing_program(const char *name);
 long record_if_missing(long result, int folder, const char *path, void *caller);

@@ -43,20 +43,22 @@ EXPORT int clock_nanosleep(clockid_t clock, int flags, const struct timespec *ti
     return error;
 }
 
-#define POLLING(name, length_ns, arguments, ...) \
+#define POLLING(name, has_files, length_ns, arguments, ...) \
     EXPORT int name(__VA_ARGS__) { \
-        struct wait wait = wait_for(POLL, length_ns, CALLER); \
+        struct wait wait = wait_for(has_files ? POLL_OF_FILES : POLL, length_ns, CALLER); \
         return polled(&wait, NEXT(name) arguments); \
     }
-POLLING(poll, ms * MILLISECOND, (files, count, ms), struct pollfd *files, nfds_t count, int ms)
-POLLING(ppoll, time ? to_ns(time) : 0, (files, count, time, mask),
+POLLING(poll, count > 0, ms * MILLISECOND, (files, count, ms), struct pollfd *files, nfds_t count, int ms)
+POLLING(ppoll, count > 0, time ? to_ns(time) : 0, (files, count, time, mask),
         struct pollfd *files, nfds_t count, const struct timespec *time, const sigset_t *mask)
-POLLING(epoll_wait, ms * MILLISECOND, (set, events, count, ms), int set, struct epoll_event *events, int count, int ms)
-POLLING(epoll_pwait, ms * MILLISECOND, (set, events, count, ms, mask),
+POLLING(epoll_wait, true, ms * MILLISECOND, (set, events, count, ms),
+        int set, struct epoll_event *events, int count, int ms)
+POLLING(epoll_pwait, true, ms * MILLISECOND, (set, events, count, ms, mask),
         int set, struct epoll_event *events, int count, int ms, const sigset_t *mask)
-POLLING(select, time ? time->tv_sec * SECOND + time->tv_usec * MICROSECOND : 0, (count, in, out, faults, time),
-        int count, fd_set *in, fd_set *out, fd_set *faults, struct timeval *time)
-POLLING(pselect, time ? to_ns(time) : 0, (count, in, out, faults, time, mask),
+/* R sleeps with an empty set and a count of 1. */
+POLLING(select, count > 1, time ? time->tv_sec * SECOND + time->tv_usec * MICROSECOND : 0,
+        (count, in, out, faults, time), int count, fd_set *in, fd_set *out, fd_set *faults, struct timeval *time)
+POLLING(pselect, count > 1, time ? to_ns(time) : 0, (count, in, out, faults, time, mask),
         int count, fd_set *in, fd_set *out, fd_set *faults, const struct timespec *time, const sigset_t *mask)
 
 /* Each lock has one function for the wall clock, and one for any clock. A semaphore reports through errno. */

@@ -1,0 +1,39 @@
+/* R and bash make their seeds from the clock and the process id. The job's seed would then have no effect, and forks
+   that run in parallel would split the vote. So their seeds come from the job's random numbers. */
+#include "shim.h"
+
+/* R's TimeToSeed is a hidden function. It is the only one that reads the clock within so many bytes after getpid. */
+#define SEED_FUNCTION_BYTES 48
+
+WEAK extern void *R_GlobalEnv;
+WEAK void seedrand(void);
+WEAK void sbrand(unsigned long);
+
+static PER_THREAD char *getpid_caller;
+
+EXPORT pid_t getpid(void) {
+    getpid_caller = CALLER;
+    return KERNEL(getpid, 0);
+}
+
+/* R computes (nanoseconds << 16) ^ seconds ^ (process id << 16). */
+bool answer_seed_of_r(struct timespec *time, void *caller) {
+    if (!&R_GlobalEnv || (uintptr_t)caller - (uintptr_t)getpid_caller > SEED_FUNCTION_BYTES)
+        return false;
+    getpid_caller = NULL;
+    *time = (struct timespec){draw_key(NUMBERS).words[0] ^ (uint32_t)KERNEL(getpid, 0) << 16, 0};
+    return true;
+}
+
+bool is_bash(void) {
+    return seedrand && sbrand;
+}
+
+static void seed_bash(void) {
+    sbrand(draw_key(NUMBERS).words[0]);
+}
+
+ON_LOAD void begin(void) {
+    if (is_bash())
+        overwrite((char *)seedrand, seed_bash);
+}
