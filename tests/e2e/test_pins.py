@@ -175,6 +175,12 @@ def test_another_processor_prints_the_same(name: str) -> None:
     assert here.removesuffix("False\n") + "True\n" == there
 
 
+def test_the_emulator_also_runs_the_programs_that_a_script_starts() -> None:
+    source = "import os; os.system('python3 child.py')"
+    with emulated():
+        assert printed(source, files={"child.py": IS_EMULATED.encode()}) == "True\n"
+
+
 def test_timeouts_come_neither_early_nor_never() -> None:
     source = """
 import select, signal, subprocess, threading, time
