@@ -14,7 +14,7 @@ from tests.products.shares.e2e.test_share_sessions import memory_of
 from tests.support import snapshot_provider
 from tests.support.commands import is_refused, quorate
 from tests.support.dashboards import dashboard, words
-from tests.support.network import Network, children, is_gone, running, until
+from tests.support.network import Network, children, content_of, is_gone, running, until
 from tests.support.repository import ROOT
 from tests.support.runtimes import needs_runtime, runtimes_visible
 
@@ -42,7 +42,7 @@ def network() -> Iterator[Network]:
 
 
 def enclaves_of(network: Network, name: str) -> list[int]:
-    return [pid for pid in network.workers(name) if b"quorate.enclave" in Path(f"/proc/{pid}/cmdline").read_bytes()]
+    return [pid for pid in network.workers(name) if b"quorate.enclave" in content_of(Path(f"/proc/{pid}/cmdline"))]
 
 
 @pytest.mark.fresh
@@ -78,7 +78,8 @@ def test_the_provider_has_only_ciphertext_of_input_result_and_log(network: Netwo
         with snapshot_provider.taking_snapshots(network.home) as folder:
             done = quorate(network.home, "run", str(script), "--input", str(given), "--fuel", str(10**10), *options)
             assert secret[::-1] in done.stdout, done.stderr
-            assert (snapshots := snapshot_provider.snapshots_in(folder))
+            snapshots = snapshot_provider.snapshots_in(folder)
+            assert snapshots
             pids = (*snapshots, *(network.process(name).pid for name in network.providers))
             for hay in chain(network.contents_but_of_client(), *map(memory_of, pids)):
                 seen = [was or needle in hay for was, needle in zip(seen, needles, strict=True)]

@@ -54,8 +54,8 @@ def add(
     Parameters
     ----------
     name
-        native (CPython with any wheel; the kernel is the only wall around others' code), or in WebAssembly python (with
-        numpy, pandas, scipy and scikit-learn) or python-small (the standard library).
+        native (CPython, R and shell with any package; the kernel is the only wall around others' code), or in
+        WebAssembly python (with numpy, pandas, scipy and scikit-learn) or python-small (the standard library).
     wheel
         Take the runtime's package from this file, and download nothing. For python-small, the makers' own
         python-3.12.0.wasm is accepted too. For native, name the folder of its packages.
@@ -85,13 +85,18 @@ def add(
 def list_runtimes(*, output: OutputOptions = PLAIN) -> int:
     """Show the runtimes, and which of them are installed here. With --json, also the versions of their packages."""
     store = RuntimeStore()
-    found = [*(_plain(known, store) for known in published()), _plain_native()]
+    native = _plain_native()
+    if fault := _fault_of_native():
+        native |= {"state": "cannot run here", "fault": fault}
+    found = [*(_plain(known, store) for known in published()), native]
     if output.json:
         render.say_json({"runtimes": found})
         return 0
     rows = [(row["name"], row["version"], row["state"], row["digest"][:16], row["contents"]) for row in found]
     render.say_table(("runtime", "version", "state", "digest", "has"), rows)
     render.note(f"`quorate runtime add NAME` installs one in {store.folder}")
+    if fault:
+        render.note(f"native cannot run here: {fault}")
     for known in filter(store.is_for_another_build, published()):
         render.note(f"{known.name} was prepared for another build of the engine; fix: quorate runtime add {known.name}")
     return 0
@@ -146,12 +151,27 @@ def _plain_native() -> dict[str, Any]:
         "version": PYTHON_VERSION,
         "state": state,
         "digest": root_digest().hex(),
-        "contents": "any wheel",
+        "contents": "any wheel or conda-forge package",
         "packages": dict(package.file_name.rsplit("-", 2)[:2] for package in root_packages()),
         "folder": str(store.folder),
         "cache_bytes": counted_bytes(store.cache.records().values()),
         "cache_bytes_max": limit_bytes(),
     }
+
+
+def _fault_of_native() -> str:
+    """Return why the installed runtime cannot run on this machine, with the fix. A passed self-test is not repeated."""
+    from quorate.execute.native import host_requirements
+    from quorate.execute.native.selftest import self_test_once
+    from quorate.execute.native.store import NativeStore
+
+    store = NativeStore()
+    if host_requirements.is_hidden() or not store.is_installed():
+        return ""
+    try:
+        return host_requirements.lack() or asyncio.run(self_test_once(store))
+    except errors.UnsupportedMachine as fault:
+        return str(fault)
 
 
 def _fitting(quote: Quote) -> int:

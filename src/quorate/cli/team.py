@@ -124,6 +124,8 @@ def files(job: str, /, *, out: Path, output: OutputOptions = PLAIN) -> int:
         (original.core.data, "data sets"),
         (original.settings.empty, "empty folders"),
         (original.settings.file_times_ns, "times of change"),
+        (original.run_settings and original.run_settings.steps[1:], "further steps"),
+        (original.lock and original.lock.packages, "fixed versions of its packages"),
     ):
         if has_some:
             render.note_field("warning", f"the job also has {what}, which this folder lacks")

@@ -26,8 +26,9 @@ from quorate.model.job_listing import checked_name
 from quorate.model.model_split import SplitTerms
 from quorate.model.program import Program
 from quorate.model.resources import Resources
+from quorate.model.run_settings import SETTINGS_FILE, RunSettings
 from quorate.model.units import AMOUNT_MAX, Digest, Fuel, MicroCredits, Millis
-from quorate.model.workspace import RunInput
+from quorate.model.workspace import RunFile, RunInput
 from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import in_hardware, tier_named
 from quorate.verify.methods import method_of
@@ -230,10 +231,16 @@ class Draft:
         return digest("draft", msgspec.json.encode(rest, order="deterministic"), given)
 
     def _own_input(self) -> bytes:
-        """The input without a script's starter, which changes with each release and with the times of the files."""
+        """The input without a script's starter, which changes with each release and with the times of the files.
+        Of the settings of the second native edition, only the steps count, because nothing else names them."""
         if not (self.origin and self.origin.script):
             return self.input
         given = decode(self.input, RunInput)
-        files = tuple(file for file in given.workspace.files if file.path != given.workspace.name)
-        workspace = msgspec.structs.replace(given.workspace, name=self.origin.script, files=files)
+        files = []
+        for file in given.workspace.files:
+            if file.path != given.workspace.name:
+                files.append(file)
+            elif file.path == SETTINGS_FILE:
+                files.append(RunFile(file.path, msgspec.msgpack.encode(decode(file.content, RunSettings).steps)))
+        workspace = msgspec.structs.replace(given.workspace, name=self.origin.script, files=tuple(files))
         return encode(msgspec.structs.replace(given, workspace=workspace))

@@ -5,7 +5,6 @@ A copy keeps privacy, proof, limits, regions, labels and demands, so the data go
 
 from __future__ import annotations
 
-import ast
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
@@ -13,25 +12,33 @@ from pathlib import Path
 
 import msgspec
 
+from quorate.client.copied_packages import OriginalPackages, carried_packages, keep_carried_packages
 from quorate.client.draft import PROTECTIONS, Draft
 from quorate.client.draft_origin import Origin
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
+from quorate.client.drafting.lane_choice import packed_draft
+from quorate.client.drafting.python.starter import starter_settings
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
+from quorate.client.drafting.steps.job_step import MAKEFILES, kind_of_file
 from quorate.client.job_forms import upload_folder
 from quorate.client.job_paths import name_of
-from quorate.errors import InvalidField, PolicyRefused
-from quorate.execute.native.program import MAKERS
-from quorate.execute.native.program import entry as native_entry
+from quorate.errors import InvalidField, MalformedBytes, PolicyRefused
+from quorate.execute.native.edition_starter import settings_of
+from quorate.execute.native.program import lock_of
 from quorate.execute.runtimes.published import runtime_of
 from quorate.execute.starter_packing import STARTER
 from quorate.model.codec import decode, encode
+from quorate.model.environment_lock import EnvironmentLock
 from quorate.model.job import JobCore
+from quorate.model.program import NATIVE
+from quorate.model.run_settings import SETTINGS_FILE, FileTime, RunSettings
 from quorate.model.tensors import TENSORS
 from quorate.model.units import AMOUNT_MAX, MIB, MicroCredits, Millis
 from quorate.model.workspace import PACKAGES, RUN_INPUT, RunFile, RunInput
 from quorate.privacy.tiers import tier_of
 
 SETTINGS_BYTES_MAX = 2 * MIB
+SECOND_NS = 10**9
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -92,13 +99,32 @@ class OriginalJob:
         return name if name in self.files else ""
 
     @cached_property
+    def lock(self) -> EnvironmentLock | None:
+        """The packages of a native job. Raises MalformedBytes."""
+        return lock_of(self.modules[0]) if self.core.program.kind == NATIVE else None
+
+    @cached_property
+    def run_settings(self) -> RunSettings | None:
+        """Only a job of the second native edition has them."""
+        try:
+            return settings_of(self.run_input.workspace) if self.run_input else None
+        except (InvalidField, MalformedBytes):
+            return None
+
+    @cached_property
     def settings(self) -> _StarterSettings:
-        """What `starter_file` has written into its last line. A colleague made these bytes, so they are never run."""
+        """What the job tells its starter, in the form of a job that carries one. A colleague made these bytes, so they
+        are never run."""
+        if settings := self.run_settings:
+            first = settings.steps[0]
+            parts: dict[str, object] = {"file_times": {one.path: one.modified_ns for one in settings.file_times}}
+            parts |= {"project": settings.import_folders} if settings.import_folders else {}
+            main = () if first.kind == "python" else (first.kind,)
+            return _StarterSettings(first.path, main, settings.empty_folders, parts)
         files = self.run_input.workspace.files if self.run_input else ()
         starter = next((file.content for file in files if file.path == STARTER), b"")
-        literal = starter.rpartition(b"\n")[2].partition(b".start")[2][:SETTINGS_BYTES_MAX]
         try:
-            return msgspec.convert(ast.literal_eval(literal.decode()), _StarterSettings)
+            return msgspec.convert(starter_settings(starter, SETTINGS_BYTES_MAX), _StarterSettings)
         except (SyntaxError, ValueError, TypeError, MemoryError, RecursionError, msgspec.ValidationError):
             return _StarterSettings()
 
@@ -135,11 +161,14 @@ def copy_of(original: OriginalJob, changes: CopyChanges, note: Callable[[str], N
     changed = [path for path, content in changes.files.items() if before.get(path) != content]
     for path in changed:
         note(f"{path} is replaced" if path in before else f"{path} is added, and replaces no file of the job")
-    if given.workspace.name == STARTER and any(_is_code(path, original) for path in changed):
+    if given.workspace.name in (STARTER, SETTINGS_FILE) and any(_is_code(path, original) for path in changed):
         draft = _prepared_anew(original, given, draft, note)
     else:
-        for path in sorted(original.settings.file_times_ns.keys() & changed):
-            note(f"the script may read times of change, and {path} keeps that of the file that it replaces")
+        if original.run_settings:
+            given = _with_settings(given, _mark_as_newest(original.run_settings, changed))
+        else:
+            for path in sorted(original.settings.file_times_ns.keys() & changed):
+                note(f"the script may read times of change, and {path} keeps that of the file that it replaces")
         draft = replace(draft, input=encode(given), arguments=draft.arguments if changes.arguments is None else ())
     # No file came from this machine's folder, so the result may replace none there unasked.
     sent = tuple(_own_files(given))
@@ -151,7 +180,28 @@ def _own_files(given: RunInput) -> dict[str, bytes]:
 
 
 def _is_code(path: str, original: OriginalJob) -> bool:
-    return path == original.script or path.lower().endswith((".py", ".ipynb"))
+    if path == original.script or path.lower().endswith((".py", ".ipynb")):
+        return True
+    if original.run_settings is None:
+        return False
+    if any(step.path == path for step in original.run_settings.steps):
+        return True
+    name = Path(name_of(path))
+    if name.suffix or name.name in MAKEFILES:
+        return kind_of_file(name) is not None
+    return original.files.get(path, b"").startswith(b"#!")
+
+
+def _mark_as_newest(settings: RunSettings, paths: Sequence[str]) -> RunSettings:
+    """With its old time, a replaced file would let `make` keep the results that came from the old content."""
+    times = {one.path: one.modified_ns for one in settings.file_times}
+    if times:
+        times |= dict.fromkeys(paths, max(times.values()) + SECOND_NS)
+    return msgspec.structs.replace(settings, file_times=tuple(FileTime(*pair) for pair in times.items()))
+
+
+def _with_settings(given: RunInput, settings: RunSettings) -> RunInput:
+    return _changed(given, CopyChanges(files={SETTINGS_FILE: encode(settings)}))
 
 
 def _unchanged(original: OriginalJob) -> Draft:
@@ -195,10 +245,12 @@ def _prepared_anew(original: OriginalJob, given: RunInput, draft: Draft, note: C
     """Packages and starter follow from a script's code, so other code cannot simply take its place."""
     files, script, settings = _own_files(given), original.script, original.settings
     is_plain = script and "/" not in script and (not settings.main or script.lower().endswith(".ipynb"))
-    if not is_plain or "project" in settings.parts or any(name_of(path) != path or "=" in path for path in files):
-        said = "a copy can change code only if the job is a script in its working folder"
+    is_one_step = original.run_settings is None or len(original.run_settings.steps) == 1
+    has_plain_paths = all(name_of(path) == path and "=" not in path for path in files)
+    if not (is_plain and is_one_step and has_plain_paths) or "project" in settings.parts:
+        said = "a copy can change code only if the job is one Python script in its working folder"
         raise InvalidField(said, field="file", fix="save its files with quorate team files, and use quorate run")
-    note("its code has changed, so its packages and its time zone are chosen anew, on this machine")
+    note("its code has changed, so its time zone is chosen anew, on this machine")
     seed = settings.parts.get("unseeded_random")
     replaced = {path for path, content in original.files.items() if files[path] != content}
     with upload_folder(note) as (folder, plain_note):
@@ -211,7 +263,7 @@ def _prepared_anew(original: OriginalJob, given: RunInput, draft: Draft, note: C
             environment=dict(entry.split("=", 1) for entry in given.workspace.environment),
             inputs=given.inputs,
             runtime=_runtime_name(original.core),
-            same_processor=original.core.program.entry in map(native_entry, MAKERS),
+            lock_packages=_packages_of(original).lock_for_copy if original.lock else None,
             public=not draft.private,
             is_uploaded=True,
             seed=seed if isinstance(seed, int) else None,
@@ -223,7 +275,7 @@ def _prepared_anew(original: OriginalJob, given: RunInput, draft: Draft, note: C
         fresh = builder_of(request).build()
     for line in fresh.lanes.packing.notes if fresh.lanes else ():
         request.note(line)
-    fresh = next((one for one in fresh.variants if one.program.capabilities == draft.program.capabilities), fresh)
+    fresh = _like_original(fresh, original)
     transfer_ms = max(draft.timeouts.transfer_ms, fresh.timeouts.transfer_ms)  # it may have more packages now
     return replace(
         draft,
@@ -234,6 +286,36 @@ def _prepared_anew(original: OriginalJob, given: RunInput, draft: Draft, note: C
         timeouts=msgspec.structs.replace(draft.timeouts, transfer_ms=transfer_ms),
         expires_in_ms=max(draft.expires_in_ms, fresh.expires_in_ms),
     )
+
+
+def _packages_of(original: OriginalJob) -> OriginalPackages:
+    assert original.lock is not None
+    assert original.run_input is not None
+    code = b"\n".join(content for path, content in original.files.items() if _is_code(path, original))
+    carried = carried_packages(original.run_input.workspace.files)
+    return OriginalPackages(original.lock, carried, original.modules[1:], code)
+
+
+def _like_original(fresh: Draft, original: OriginalJob) -> Draft:
+    """Return the draft in the edition of the original, so that the same providers can run it."""
+    assert original.run_input is not None
+    program = original.core.program
+    if fresh.lanes is None or original.lock is None:
+        fresh = next((one for one in fresh.variants if one.program.capabilities == program.capabilities), fresh)
+        given = decode(fresh.input, RunInput)
+        files = keep_carried_packages(original.run_input.workspace.files, given.workspace.files)
+        workspace = msgspec.structs.replace(given.workspace, files=files)
+        return replace(fresh, input=encode(msgspec.structs.replace(given, workspace=workspace)))
+    if old := original.run_settings:
+        given = decode(fresh.input, RunInput)
+        # The seed stands for the sender's --seed. Only the sender may have allowed a run that lacks a package.
+        kept = {"seed": old.seed, "clock_ms": old.clock_ms, "skips_missing": old.skips_missing}
+        settings = msgspec.structs.replace(settings_of(given.workspace), **kept)
+        fresh = replace(fresh, input=encode(_with_settings(given, settings)))
+    else:
+        assert fresh.lanes.packing.first_edition is not None
+        fresh = packed_draft(fresh, fresh.lanes.packing.first_edition)
+    return replace(fresh, program=msgspec.structs.replace(fresh.program, entry=program.entry))
 
 
 def _runtime_name(core: JobCore) -> str:

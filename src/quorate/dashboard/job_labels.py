@@ -31,7 +31,7 @@ LIMITS = {
 }
 KINDS = {
     RUNTIME: "Python script",
-    NATIVE: "Python script",
+    NATIVE: "native script",
     CONTAINER: "container",
     PINNED_CONTAINER: "container",
     "wasm": "WebAssembly program",

@@ -14,7 +14,7 @@ KINDS = {
     "model": "models",
     "plan": "scripts on shares",
     BYTECODE: "contracts",
-    NATIVE: "native Python",
+    NATIVE: "native scripts",
     RUNTIME: "a runtime of another release",
     CONTAINER: "containers",
     PINNED_CONTAINER: "containers",

@@ -45,7 +45,7 @@ PRICE_CHOOSES = "In an auction the price chooses: whoever wants to be a provider
 SPLIT_IS_PAID = (
     "If the providers disagree, you pay for the commonest results of one round, and learn where they differ."
 )
-WHEELS_SEEN = "The list of wheels is public. The script runs natively, so the provider's kernel is the wall."
+WHEELS_SEEN = "The list of packages is public. The script runs natively, so the provider's kernel is the wall."
 SCRIPT_IS_INPUT = "Script, arguments and files are part of the input. A compiled program or an image is never sealed."
 AUCTION_NOTE = "the lowest sealed bids win; never more than now"
 

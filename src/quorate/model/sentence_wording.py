@@ -2,7 +2,17 @@
 
 from quorate.model.frozen_sentences import OF_DIALS, SENTENCES
 
-REWORDED: dict[str, str] = {}
+REWORDED: dict[str, str] = {
+    "kind.native.caveats": (
+        "The script runs natively, on the provider's own kernel, and the kernel is the wall: a fault in it could let "
+        "one job reach another.\n"
+        "The list of its packages is public. While it runs, its data sets lie unsealed on the disks of its providers.\n"
+        "All members run the same interpreters and the same packages. Their authors are trusted: no vote finds a fault "
+        "in them.\n"
+        "It is billed by the processor time that its providers report: the middle report of those that agree. Unlike "
+        "other usage, that time is rounded up by at most an eighth."
+    ),
+}
 """Better words for entries of `SENTENCES`, with the same places. No verdict depends on them."""
 
 

@@ -57,7 +57,7 @@ def preload() -> list[Callable[[], object]]:
     from quorate.api.http_forms import form_of
     from quorate.client.drafting.wasm_programs import outline_of
     from quorate.crypto import ristretto
-    from quorate.execute.native.program import entry
+    from quorate.execute.native.program import EDITIONS, entry
     from quorate.execute.starter_packing import packed_sources
     from quorate.model.codec import Value, prepare
     from quorate.model.views import JobList, JobView, LiveView, NetworkView, Quote
@@ -74,7 +74,7 @@ def preload() -> list[Callable[[], object]]:
         *options,
         partial(packed_sources, False),
         partial(packed_sources, True),
-        partial(entry, ""),
+        *(partial(entry, "", edition) for edition in EDITIONS),
         *views,
         *(partial(prepare, kind) for kind in Value.__subclasses__()),
     ]

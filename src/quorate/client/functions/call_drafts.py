@@ -18,7 +18,6 @@ from quorate.client.drafting.lane_choice import open_lanes, packed_draft
 from quorate.client.drafting.python.file_needs import searched_calls
 from quorate.client.functions.options import FunctionOptions
 from quorate.client.local_run import in_lane_here
-from quorate.crypto.digests import blob_digest
 from quorate.errors import AboveCap, UnsentFiles
 from quorate.execute.runtimes.published import for_chunks
 from quorate.execute.starter_packing import STARTER
@@ -26,9 +25,10 @@ from quorate.guest.chunks import pack_chunk
 from quorate.model.codec import decode
 from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
 from quorate.model.network import LIMITS_MAX
-from quorate.model.units import KIB
+from quorate.model.run_settings import SETTINGS_FILE
+from quorate.model.units import KIB, Digest
 from quorate.model.views import Quote
-from quorate.model.workspace import RunInput
+from quorate.model.workspace import RunInput, Workspace
 
 CALL_HEADER_BYTES = 64
 
@@ -57,11 +57,10 @@ class EmptyDraft(NamedTuple):
     chunks: int
 
     @property
-    def code(self) -> bytes:
-        """A digest of runtime, packages, code and files. It is the same with and without chunks."""
+    def code(self) -> tuple[Digest, Workspace]:
+        """Runtime, packages, code and files. They are the same with and without chunks."""
         program = (for_chunks(self.draft.program.digest) or self.draft).program
-        workspace = decode(self.draft.input, RunInput).workspace
-        return blob_digest(msgspec.msgpack.encode((program.digest, workspace)))
+        return program.digest, decode(self.draft.input, RunInput).workspace
 
     @property
     def is_native(self) -> bool:
@@ -89,9 +88,10 @@ class CallDrafts:
         return self._builder.with_empty_inputs(1).build().input
 
     def require_same_files(self, earlier: CallDrafts) -> None:
-        """Further files are allowed, and the starter changes with them."""
+        """Further files are allowed, and the starter or its settings change with them."""
         old, new = (decode(each.sources(), RunInput).workspace for each in (earlier, self))
-        changed = sorted(repr(file.path) for file in set(old.files) - set(new.files) if file.path != STARTER)
+        paths = {file.path for file in set(old.files) - set(new.files)} - {STARTER, SETTINGS_FILE}
+        changed = sorted(map(repr, paths))
         if changed := changed or ["a data set" for data in old.data if data not in new.data]:
             said = f"a part lacked files, and {changed[0]} has changed since the map began"
             raise UnsentFiles(said, field=self._name, fix="start it again with all that it reads in files= or dirs=")

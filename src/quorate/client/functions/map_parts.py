@@ -18,8 +18,6 @@ from pathlib import Path
 from statistics import median_high
 from typing import NamedTuple
 
-import msgspec
-
 from quorate import errors
 from quorate.api.error_codes import error_named
 from quorate.client.array_elements import Element
@@ -29,13 +27,13 @@ from quorate.client.draft import Draft
 from quorate.client.drafting.unsent_files import RunAgain
 from quorate.client.functions.call_drafts import CallDrafts, EmptyDraft, PackedCalls, fits_one_job
 from quorate.client.functions.map_journal import JournalEntry, MapJournal
+from quorate.client.functions.map_names import find_journal, name_part, released_part_names
 from quorate.client.functions.map_progress import MapProgress
 from quorate.client.functions.options import FunctionOptions
 from quorate.client.keyring import keyring_of
 from quorate.client.local_run import run_here
 from quorate.client.missing_file_reruns import PRICE_WAIT_S, RunAllowance
 from quorate.client.run_record_check import RunRecord
-from quorate.crypto.digests import blob_digest
 from quorate.execute.pool.worker_count import slots_default
 from quorate.files.private import replace_file, world_error
 from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
@@ -128,15 +126,15 @@ class MapParts:
             is_noted = self.has_parts or self._calls.is_awaited
             if self._calls.is_map and os.name == "posix":  # client keys need its locks
                 sources = self._drafts.sources()
-                self._open_journal(compute, _digest(sources, self._calls.inputs, ascii(self.options)))
+                self._open_journal(compute, sources)
                 is_noted = is_noted or not fits_one_job(sources, self._calls.inputs)
             with self._journaled() if is_noted else contextlib.nullcontext():
                 self._start_some(compute)
 
-    def _open_journal(self, compute: Quorate, name: str) -> None:
+    def _open_journal(self, compute: Quorate, sources: bytes) -> None:
         """Only a job that can still give a result is taken up, and binds the map to its lane."""
         keyring = keyring_of(home_folder(self.options.home or ""))
-        self._journal = MapJournal(keyring.folder / "maps" / name)
+        self._journal = MapJournal(find_journal(keyring.folder / "maps", sources, self._calls.inputs, self.options))
         for entry in self._journal.earlier.values():
             if (job := keyring.job_under(entry.key)) and _can_give_result(compute, job.hex()):
                 self._resumable[entry.part] = entry, job.hex()
@@ -231,7 +229,7 @@ class MapParts:
         assert quote is not None
         cohorts = max(1, len(self._slots) // max(1, quote.replicas))
         self._running_max = min(RUNNING_MAX, PARTS_PER_COHORT * cohorts)
-        name = _digest(empty.code, list(part.places), part.chunks_min) if self._journal else ""
+        name = self._name_in_journal(empty, part) if self._journal else ""
         if name in self._resumable:
             return self._resumed(name, part, draft)
         if quote.error:
@@ -243,6 +241,15 @@ class MapParts:
             key = f"map-{secrets.token_hex(16)}"
             self._journal.add(JournalEntry(name, key, chunks, empty.is_native, draft.hold == "shrunk"))
         return StartedPart(part, draft, self.options, chunks, compute.submit(self._drafts.filled(empty, calls), key))
+
+    def _name_in_journal(self, empty: EmptyDraft, part: Part) -> str:
+        """A job that release 0.3.0 has sent is noted under another name."""
+        program, workspace = empty.code
+        name = name_part(program, workspace, part.places, part.chunks_min)
+        if name in self._resumable or not self._resumable:
+            return name
+        released = released_part_names(program, workspace, part.places, part.chunks_min)
+        return next((other for other in released if other in self._resumable), name)
 
     def _resumed(self, name: str, part: Part, draft: Draft) -> StartedPart:
         entry, job = self._resumable.pop(name)
@@ -382,10 +389,6 @@ def _price(compute: Quorate, started: StartedPart) -> int:
     with contextlib.suppress(errors.WorldError, errors.UserError):
         return compute.wait_settled(started.job, PRICE_WAIT_S).paid_micro
     return started.draft.budget_micro
-
-
-def _digest(*values: object) -> str:
-    return blob_digest(msgspec.msgpack.encode(values)).hex()
 
 
 def _made_folder(name: str) -> Path:

@@ -1,5 +1,5 @@
-"""Scripts in real CPython. The program is the lock of their wheels, and the script is one of the job's files.
-`execute/native/` runs them."""
+"""Scripts in real CPython, R or a shell. The program is the lock of their packages, and the scripts are among the
+job's files. `execute/native/` runs them."""
 
 from __future__ import annotations
 
@@ -13,21 +13,9 @@ from quorate.execute.kind import Guest, ProgramKind
 from quorate.execute.sandbox.command import LAYERS
 from quorate.model.job import JobCore
 from quorate.model.program import GIVEN, NATIVE, Program
+from quorate.model.sentence_wording import SHOWN
 from quorate.model.wheel_lock import is_wheel
 from quorate.model.workspace import RUN_INPUT, RunFile
-
-KERNEL = (
-    "The script runs natively, on the provider's own kernel, and the kernel is the wall: a fault in it could let one "
-    "job reach another."
-)
-SHOWN = "The list of its wheels is public. While it runs, its data sets lie unsealed on the disks of its providers."
-AUTHORS = (
-    "All members run the same Python and the same wheels. Their authors are trusted: no vote finds a fault in them."
-)
-TIME = (
-    "It is billed by the processor time that its providers report: the middle report of those that agree. Unlike other "
-    "usage, that time is rounded up by at most an eighth."
-)
 
 
 class NativeKind(ProgramKind):
@@ -41,7 +29,7 @@ class NativeKind(ProgramKind):
     runs_in_client = False
     has_wheels = True
     other_engines = "Members may have run different kernels."
-    caveats = (KERNEL, SHOWN, AUTHORS, TIME)
+    caveats = SHOWN.lines("kind.native.caveats", ())
 
     def admit(self, core: JobCore) -> None:
         if core.input_media != RUN_INPUT:
@@ -59,7 +47,13 @@ class NativeKind(ProgramKind):
                 raise ContradictoryOptions(f"a native script {why}", field=field, fix="leave it out")
 
     def how_to_offer(self, program: Program, offered: Collection[str]) -> str:
-        if any(word.startswith(f"{NATIVE}:") for word in offered):
+        from quorate.execute.native.program import edition_of  # most commands need no edition
+
+        entries = [word.removeprefix(f"{NATIVE}:") for word in offered if word.startswith(f"{NATIVE}:")]
+        if entries and edition_of(program.entry) > max(map(edition_of, entries)):
+            said = "the providers' runtime native runs only single Python scripts without conda packages"
+            return f"{said}; fix: upgrade Quorate on the providers, or run the job with --here"
+        if entries:
             fix = "use the providers' release of Quorate, or leave out --same-processor"
             return f"no provider has this edition of the runtime native; fix: {fix}"
         return "no provider has the runtime native; fix: quorate runtime add native"

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import ast
 import re
 from collections.abc import Iterable, Mapping
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from quorate.execute.starter_packing import join_starter, packed_sources
 from quorate.model.workspace import PACKAGES, RunFile
@@ -52,6 +53,12 @@ def starter_file(
         "patterns": file_patterns(texts) if is_native else [],
     }
     return join_starter(core, settings)
+
+
+def starter_settings(starter: bytes, bytes_max: int | None = None) -> Any:
+    """Return what `starter_file` has written into the last line of `starter`. Nothing is run. For other bytes, or if
+    the settings are longer than `bytes_max`, it raises what `ast.literal_eval` raises."""
+    return ast.literal_eval(starter.rpartition(b"\n")[2].partition(b".start")[2][:bytes_max].decode())
 
 
 def file_patterns(texts: Iterable[bytes]) -> list[str]:

@@ -54,7 +54,7 @@ class NativeJob:
     def pack(self, surroundings: JobSurroundings, makers: Sequence[str], note: Callable[[str], None]) -> Packing:
         """The packing has one program for each of `makers`. Raises a UserError, or a WorldError if an index fails."""
         needs = self._needs()
-        locked = lock_packages(needs, note)
+        locked = (self._request.lock_packages or lock_packages)(needs, note)
         for line in locked.warnings:
             note(ImportantNote(line))
         imported = {path: content for read in needs.helpers for path, content in read.sources.files.items()}

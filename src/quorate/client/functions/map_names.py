@@ -1,0 +1,134 @@
+"""Names the journal of a `map` and its parts, so that an unfinished map finds its jobs again, also after an upgrade.
+
+The names cover what the user has given, and none of Quorate's own code. Those of release 0.3.0 also covered the text of
+its starter, its package `quorate` for jobs, and all of its options. `release_0_3_0.json.xz` keeps these, so that such
+names can still be computed. That file must never change.
+"""
+
+from __future__ import annotations
+
+import base64
+import lzma
+import zlib
+from collections.abc import Iterator, Sequence
+from functools import cache
+from pathlib import Path
+
+import msgspec
+
+from quorate.client.drafting.python.starter import starter_settings
+from quorate.client.functions.options import FunctionOptions
+from quorate.crypto.digests import blob_digest
+from quorate.execute.starter_packing import STARTER, join_starter
+from quorate.model.codec import decode, encode
+from quorate.model.units import Digest
+from quorate.model.workspace import PACKAGES, RunFile, RunInput, Workspace
+
+JOURNAL_SUFFIX = ".journal"
+"""The journals of release 0.3.0 have no suffix."""
+_GUEST_PACKAGE = PACKAGES + "quorate/"
+_SETTINGS_OF_THE_RELEASE = ("adapted", "mentioned", "sources")
+_RELEASED_SETTINGS = (
+    *("folder", "home", "empty", "environment", "script", "folders", "main", "needs", "parts"),
+    *_SETTINGS_OF_THE_RELEASE,
+    "patterns",
+)
+
+
+class _ReleasedStarter(msgspec.Struct):
+    core: str
+    modules: dict[str, str]
+    adapted: list[str]
+
+
+class _Release(msgspec.Struct):
+    """`guest` has the files of the package `quorate` in a job, and `options` the fields of `FunctionOptions`."""
+
+    webassembly: _ReleasedStarter
+    native: _ReleasedStarter
+    guest: dict[str, str]
+    options: list[str]
+
+
+def find_journal(folder: Path, sources: bytes, calls: Sequence[bytes], options: FunctionOptions) -> Path:
+    """Return the path of the map's journal, which need not exist. `sources` is the input of a job without calls."""
+    given = decode(sources, RunInput)
+    name = _digest(_without_own_code(given.workspace), calls, _chosen_options(options))
+    path = folder / (name + JOURNAL_SUFFIX)
+    if path.exists() or not (released := {other.name for other in folder.glob("*") if not other.suffix}):
+        return path
+    names = _released_journal_names(given, calls, options)
+    return next((folder / name for name in names if name in released), path)
+
+
+def name_part(program: Digest, workspace: Workspace, places: Sequence[int], chunks_min: int) -> str:
+    return _digest(program, _without_own_code(workspace), list(places), chunks_min)
+
+
+def released_part_names(program: Digest, workspace: Workspace, places: Sequence[int], chunks_min: int) -> Iterator[str]:
+    """Yield the names that release 0.3.0 may have given to the same part."""
+    for released in released_workspaces(workspace):
+        yield _digest(blob_digest(msgspec.msgpack.encode((program, released))), list(places), chunks_min)
+
+
+def released_workspaces(workspace: Workspace) -> Iterator[Workspace]:
+    """Yield the workspace with the starter and the package `quorate` of release 0.3.0, once for each form of that
+    starter. A draft whose lane is still open has neither, and stays as it is."""
+    files = {file.path: file.content for file in workspace.files if not file.path.startswith(_GUEST_PACKAGE)}
+    if STARTER not in files:
+        yield workspace
+        return
+    release, settings = _read_release(), starter_settings(files[STARTER])
+    files |= {_GUEST_PACKAGE + name: text.encode() for name, text in release.guest.items()}
+    starter = release.native if "static_findings" in settings["parts"] else release.webassembly
+    mentioned = [name for name in starter.adapted if name in settings["mentioned"]]
+    for packed in _compressed_forms(starter.modules[""]):
+        settings |= {"adapted": starter.adapted, "mentioned": mentioned, "sources": starter.modules | {"": packed}}
+        files[STARTER] = join_starter(starter.core, {name: settings[name] for name in _RELEASED_SETTINGS}).content
+        yield msgspec.structs.replace(workspace, files=tuple(RunFile(*file) for file in sorted(files.items())))
+
+
+def _released_journal_names(given: RunInput, calls: Sequence[bytes], options: FunctionOptions) -> Iterator[str]:
+    fields = _read_release().options
+    if _chosen_options(options).keys() - fields:
+        return
+    listed = ", ".join(f"{name}={getattr(options, name)!a}" for name in fields)
+    for workspace in released_workspaces(given.workspace):
+        yield _digest(encode(msgspec.structs.replace(given, workspace=workspace)), calls, f"FunctionOptions({listed})")
+
+
+def _chosen_options(options: FunctionOptions) -> dict[str, str]:
+    """Options at their defaults are left out, so that a later release can add more."""
+    defaults = msgspec.structs.asdict(FunctionOptions())
+    given = sorted(msgspec.structs.asdict(options).items())
+    return {name: ascii(value) for name, value in given if value != defaults[name]}
+
+
+def _without_own_code(workspace: Workspace) -> Workspace:
+    """The settings of the starter stay, because seed, time zone and folders can change a result."""
+    files = []
+    for file in workspace.files:
+        if file.path == STARTER:
+            settings = starter_settings(file.content)
+            kept = [(name, settings[name]) for name in _RELEASED_SETTINGS if name not in _SETTINGS_OF_THE_RELEASE]
+            files.append(RunFile(STARTER, ascii(kept).encode()))
+        elif not file.path.startswith(_GUEST_PACKAGE):
+            files.append(file)
+    return msgspec.structs.replace(workspace, files=tuple(files))
+
+
+@cache
+def _compressed_forms(packed: str) -> tuple[str, ...]:
+    """Release 0.3.0 used the zlib of the user's machine. Another one, such as zlib-ng, writes other bytes."""
+    local = base64.b64encode(zlib.compress(zlib.decompress(base64.b64decode(packed)))).decode()
+    return tuple(dict.fromkeys((packed, local)))
+
+
+@cache
+def _read_release() -> _Release:
+    content = Path(__file__).with_name("release_0_3_0.json.xz").read_bytes()
+    return msgspec.json.decode(lzma.decompress(content), type=_Release)
+
+
+def _digest(*values: object) -> str:
+    return blob_digest(msgspec.msgpack.encode(values)).hex()
