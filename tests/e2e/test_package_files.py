@@ -119,4 +119,4 @@ async def test_a_mirror_of_conda_forge_must_give_the_pinned_bytes(index, files):
     assert (await files.fetch(package)).read_bytes() == b"right"
     index.close()
     with pytest.raises(WorldError, match="does not answer"):
-        await files.fetch(package._replace(sha256=bytes(32)))
+        await files.fetch(replace(package, sha256=bytes(32)))

@@ -1,15 +1,14 @@
-"""The hash of a wheel is checked wherever its bytes come from. `tests/e2e/test_package_files.py` runs the real pip."""
+"""The hash of a wheel is checked wherever its bytes come from. `tests/e2e/test_package_files.py` uses a real index."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
 from tests.support.loopback_index import built
 
 from quorate.errors import InvalidField, WorldError
-from quorate.execute.packages import pip
+from quorate.execute.packages import index
 from quorate.execute.packages.file_store import PackageFiles
 from quorate.model.wheel_lock import Wheel
 
@@ -23,14 +22,14 @@ def files(tmp_path: Path) -> PackageFiles:
     return PackageFiles(tmp_path / "cache")
 
 
-def let_pip_download(monkeypatch: pytest.MonkeyPatch, content: bytes) -> None:
-    """Replaces pip by a download that checks nothing."""
+def let_index_download(monkeypatch: pytest.MonkeyPatch, content: bytes) -> None:
+    """Replaces the index by a download that checks nothing."""
 
-    async def download(wheels: Sequence[Wheel], folder: Path) -> str:
+    async def download(wheel: Wheel, folder: Path) -> str:
         (folder / WHEEL.file_name).write_bytes(content)
         return ""
 
-    monkeypatch.setattr(pip, "download", download)
+    monkeypatch.setattr(index, "download", download)
 
 
 async def test_altered_bytes_from_the_index_and_from_a_peer_are_not_kept(
@@ -39,7 +38,7 @@ async def test_altered_bytes_from_the_index_and_from_a_peer_are_not_kept(
     async def peer(sha256: bytes, size_bytes: int, target: Path) -> bool:
         return bool(target.write_bytes(ALTERED))
 
-    let_pip_download(monkeypatch, ALTERED)
+    let_index_download(monkeypatch, ALTERED)
     with pytest.raises(WorldError, match="cut off or altered"):
         await files.fetch(WHEEL, peer)
     assert not files.path(WHEEL.sha256).exists()
@@ -48,7 +47,7 @@ async def test_altered_bytes_from_the_index_and_from_a_peer_are_not_kept(
 async def test_a_wheel_that_was_altered_in_the_cache_is_fetched_again(
     files: PackageFiles, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    let_pip_download(monkeypatch, CONTENT)
+    let_index_download(monkeypatch, CONTENT)
     (await files.fetch(WHEEL)).write_bytes(ALTERED)
     assert (await files.fetch(WHEEL)).read_bytes() == CONTENT
 

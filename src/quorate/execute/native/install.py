@@ -13,6 +13,7 @@ from pathlib import Path
 
 from quorate.errors import UnreadableFile, UnsupportedMachine, WorldError, cause_and_fix
 from quorate.execute.native import host_requirements, root_layout
+from quorate.execute.native.local_tools import ZSTD_WHEEL
 from quorate.execute.native.rootfs import PYTHON_VERSION, required_packages, root_packages, tool_wheels
 from quorate.execute.native.store import NativeStore
 from quorate.execute.native.wheel_trees import PLAIN, TOOLS, TREE, link_trees, normalise, prepare
@@ -96,11 +97,13 @@ def tree_digest(*folders: Path) -> str:
 async def _copy_packages(store: NativeStore, source: Path) -> None:
     """The folder has the files under their own names, or is the store of another machine."""
     files = PackageFiles(store.folder, is_permanent=True)
-    for package in [*required_packages(), *PINNED_PACKAGES]:
+    for package in [*required_packages(), *PINNED_PACKAGES, ZSTD_WHEEL]:
         places = (PackageFiles(source).path(package.sha256), source / package.file_name)
         found = next(filter(os.path.exists, places), None)
         if found is not None:
             await files.add(package, found)
+        elif package == ZSTD_WHEEL:
+            continue  # a store of 0.3.0 lacks it, and the first job with conda packages fetches it
         elif package not in PINNED_PACKAGES:
             fix = "name a copy of the folder runtimes/native of a machine that has the runtime"
             raise UnreadableFile(f"{source} lacks {package.file_name}", field="from", fix=fix)
@@ -120,7 +123,7 @@ async def _download_root(
     if size_bytes:
         # This machine may not need them, but one that installs from this store or from this peer may.
         with contextlib.suppress(WorldError):
-            await _download(store, PINNED_PACKAGES, held, elsewhere)
+            await _download(store, (*PINNED_PACKAGES, ZSTD_WHEEL), held, elsewhere)
 
 
 async def _download(

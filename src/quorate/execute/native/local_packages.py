@@ -33,8 +33,13 @@ DOWNLOADS_AT_ONCE = 8
 JAILS_AT_ONCE = min(4, 1 + (os.cpu_count() or 1))
 
 
+def name_environment(lock: EnvironmentLock) -> str:
+    """Return the name of the store's entry for a lock with conda packages. Its bytecode depends on the shim."""
+    return _name_entry("env", encode(lock), pins_digest(2) if lock.python else b"")
+
+
 class LocalPackages:
-    """`name` is the entry of the lock's environment. `hold_parts` makes what `link` needs to fill that entry."""
+    """`hold_parts` makes the entries that `link` needs to fill the entry of the environment."""
 
     def __init__(
         self,
@@ -45,7 +50,6 @@ class LocalPackages:
         elsewhere: PackageSource | None,
         allowance: Allowance | None,
     ) -> None:
-        self.name = _name_entry("env", encode(lock), pins_digest(2) if lock.python else b"")
         self._files = files
         self._cache = files.cache
         self._root = root

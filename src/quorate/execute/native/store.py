@@ -24,7 +24,7 @@ from pathlib import Path
 from quorate.errors import InvalidField, UnsupportedMachine
 from quorate.execute.allowance import Allowance, charged
 from quorate.execute.native.jailed import BLOCK_BYTES
-from quorate.execute.native.local_packages import LocalPackages
+from quorate.execute.native.local_packages import LocalPackages, name_environment
 from quorate.execute.native.rootfs import PYTHON_VERSION, root_digest
 from quorate.execute.native.wheel_tags import supported_tags
 from quorate.execute.native.wheel_trees import TREE, link_trees, prepare
@@ -40,7 +40,6 @@ from quorate.model.wheel_lock import Wheel, WheelLock
 
 AT_ONCE = min(4, 1 + (os.cpu_count() or 1))
 """Wheels of one job. Jobs do not share these places, so a slow wheel holds up only those who need it."""
-SMALL_WHEEL_BYTES = 4 * MIB
 
 
 class NativeStore:
@@ -79,35 +78,47 @@ class NativeStore:
         elsewhere: PackageSource | None = None,
         allowance: Allowance | None = None,
     ) -> AsyncIterator[tuple[JailMount, ...]]:
-        """Fetches and prepares what is missing, and keeps it from eviction. Raises a UserError for a wheel that no
+        """Fetches and prepares what is missing, and keeps it from eviction. Raises a UserError for a package that no
         provider would take, and a WorldError if this one cannot get it."""
-        local = None
-        if isinstance(lock, EnvironmentLock) and lock.conda:
-            local = LocalPackages(self.files, self.root, lock, supervisors, elsewhere, allowance)
-        name = local.name if local else _entry_name("env", *lock.wheels) if lock.wheels else self.root.name
+        if isinstance(lock, WheelLock):
+            lock = EnvironmentLock(conda=(), wheels=lock.wheels)
+        if lock.conda:
+            name = name_environment(lock)
+        else:
+            name = _entry_name("env", *lock.wheels) if lock.wheels else self.root.name
         with contextlib.ExitStack() as held:
             with self.cache.typed_faults():
                 if not self.cache.hold(self.root.name, held):
                     fix = "quorate runtime add native"
                     raise UnsupportedMachine("native is not installed", field="runtime", fix=fix)
                 if not self.cache.hold(name, held):
-                    if allowance:
-                        allowance.require()  # before anything is downloaded
-                    python = lock.python if isinstance(lock, EnvironmentLock) else ""
-                    for wheel in lock.wheels:
-                        _require_platform(wheel, python or PYTHON_VERSION)
-                    wheels = () if python else lock.wheels
-                    # The environment has its own links to all files, and a lock may name more packages than a process
-                    # may keep open for each of its jobs.
+                    # The finished environment has its own links to all files, so a job need not keep its parts open.
                     with contextlib.ExitStack() as parts:
-                        await self._hold_wheels(wheels, parts, supervisors, elsewhere, allowance)
-                        names = (self.root.name, *(_entry_name("wheel", wheel) for wheel in wheels))
-                        if local:
-                            await local.hold_parts(parts)
-                        await self._make(
-                            name, held, functools.partial(local.link if local else self._link, names), allowance
-                        )
+                        link = await self._hold_parts(lock, parts, supervisors, elsewhere, allowance)
+                        await self._make(name, held, link, allowance)
             yield (JailMount(f"{name}/{TREE}", "/usr"),)
+
+    async def _hold_parts(
+        self,
+        lock: EnvironmentLock,
+        held: contextlib.ExitStack,
+        supervisors: JailSupervisors,
+        elsewhere: PackageSource | None,
+        allowance: Allowance | None,
+    ) -> Callable[[Path], Awaitable[CacheRecord]]:
+        """Make an entry of each package. Return the function that links them into the draft of the environment."""
+        if allowance:
+            allowance.require()  # before anything is downloaded
+        for wheel in lock.wheels:
+            _require_platform(wheel, lock.python or PYTHON_VERSION)
+        wheels_of_root = () if lock.python else lock.wheels
+        await self._hold_wheels(wheels_of_root, held, supervisors, elsewhere, allowance)
+        below_usr = (self.root.name, *(_entry_name("wheel", wheel) for wheel in wheels_of_root))
+        if not lock.conda:
+            return functools.partial(self._link, below_usr)
+        local = LocalPackages(self.files, self.root, lock, supervisors, elsewhere, allowance)
+        await local.hold_parts(held)
+        return functools.partial(local.link, below_usr)
 
     async def _make(
         self,
@@ -132,20 +143,14 @@ class NativeStore:
         elsewhere: PackageSource | None,
         allowance: Allowance | None,
     ) -> None:
-        async def hold(group: list[Wheel]) -> None:
-            with contextlib.ExitStack() as files:
-                # pip takes a second to start. If this fails, each wheel gets its own try.
-                if len(group) > 1 and not self.files.is_index_down:
-                    await self.files.download(group, files)
-                for wheel in group:
-                    path = await self.files.hold(wheel, files, elsewhere)
-                    unpack = functools.partial(self._unpack, wheel, path, supervisors)
-                    await self._make(_entry_name("wheel", wheel), held, unpack, allowance)
+        async def hold(wheel: Wheel) -> None:
+            with contextlib.ExitStack() as file_held:
+                path = await self.files.hold(wheel, file_held, elsewhere)
+                unpack = functools.partial(self._unpack, wheel, path, supervisors)
+                await self._make(_entry_name("wheel", wheel), held, unpack, allowance)
 
         missing = [wheel for wheel in wheels if not self.cache.hold(_entry_name("wheel", wheel), held)]
-        missing.sort(key=lambda wheel: -wheel.size_bytes)
-        small = [wheel for wheel in missing if wheel.size_bytes <= SMALL_WHEEL_BYTES]
-        await for_each([small, *([wheel] for wheel in missing if wheel not in small)], hold, AT_ONCE)
+        await for_each(sorted(missing, key=lambda wheel: -wheel.size_bytes), hold, AT_ONCE)
 
     async def _unpack(self, wheel: Wheel, path: Path, supervisors: JailSupervisors, draft: Path) -> CacheRecord:
         """Only the jail reads the wheel, so the first try guesses the room that it needs."""

@@ -46,6 +46,7 @@ class CacheRecord(msgspec.Struct, frozen=True):
 class FolderCache:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
+        self._known: dict[tuple[str, int], CacheRecord] = {}
 
     def hold(self, name: str, held: contextlib.ExitStack) -> bool:
         """Whether the entry is there. If so, it is not evicted until `held` is closed."""
@@ -139,7 +140,24 @@ class FolderCache:
             else:
                 return lock
 
+    def _scan_quickly(self) -> dict[str, CacheRecord]:
+        """Return the records in no order, and remove abandoned drafts. An environment reserves room hundreds of times.
+        The record of a finished entry never changes, so it is read only once."""
+        known, records = {}, {}
+        for entry in list(os.scandir(self.folder)):
+            key = (entry.name, entry.inode())
+            if key in self._known:
+                records[entry.name] = known[key] = self._known[key]
+            elif entry.is_dir() and not entry.name.endswith(DRAFT):
+                records[entry.name] = known[key] = _read_record(Path(entry.path))
+            elif entry.is_dir() and not self.evict(entry.name):
+                records[entry.name] = _read_record(Path(entry.path))
+        self._known = known
+        return records
+
     def _make_room(self, wanted: CacheRecord, what: str) -> None:
+        if self._lack(self._scan_quickly(), wanted, what) is None:
+            return
         records = {name: one for name, one in self.records().items() if not (name.endswith(DRAFT) and self.evict(name))}
         if fault := self._lack(records, wanted, what, if_emptied=True):
             raise fault
@@ -246,7 +264,17 @@ def _read_record(folder: Path) -> CacheRecord:
 
 
 def _sync(folder: Path) -> None:
-    """One syncfs(2) is much faster than an fsync for each of thousands of files. Only Linux has it."""
+    """One syncfs(2) is much faster than an fsync for each of thousands of files. Only Linux has it. It also waits for
+    the files of all other drafts, so an entry without folders syncs only its own."""
+    paths = list(folder.iterdir())
+    if not any(path.is_dir() for path in paths):
+        for path in (*paths, folder):
+            descriptor = os.open(path, os.O_RDONLY)
+            try:
+                os.fsync(descriptor)
+            finally:
+                os.close(descriptor)
+        return
     libc = ctypes.CDLL(None, use_errno=True)
     with (folder / RECORD).open() as file:
         if not hasattr(libc, "syncfs"):

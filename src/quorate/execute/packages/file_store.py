@@ -7,7 +7,7 @@ import hashlib
 import os
 import shutil
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 from quorate.errors import InvalidField, UnreadableFile, WorldError
@@ -75,32 +75,33 @@ class PackageFiles:
         """As `fetch`, and the file stays until `held` is closed."""
         before, after = (elsewhere, None) if self.is_index_down else (None, elsewhere)
         if not (await self._hold_intact(package, held) or await self._borrow(package, held, before)):
-            fault = await self.download([package], held)
+            fault = await self._download(package, held)
             if fault and not await self._borrow(package, held, after):
                 raise self._not_fetched(package, fault)
         path = self.path(package.sha256)
         if (size_bytes := path.stat().st_size) != package.size_bytes:
             message = f"{package.file_name} has {size_bytes:,} bytes, not {package.size_bytes:,}"
-            raise InvalidField(message, field="wheels", fix="lock the packages again")
+            field = "conda" if isinstance(package, CondaPackage) else "wheels"
+            raise InvalidField(message, field=field, fix="lock the packages again")
         return path
 
-    async def download(self, packages: Sequence[PinnedPackage], held: contextlib.ExitStack) -> str:
-        """One conda package, or wheels with one start of pip. Returns why that failed, or nothing."""
-        async with self.cache.draft(hashlib.sha256(repr(packages).encode()).hexdigest()) as draft:
-            missing = [one for one in packages if not self.cache.hold(entry_name(one.sha256), held)]
-            if not missing:
+    async def _download(self, package: PinnedPackage, held: contextlib.ExitStack) -> str:
+        """Ask this machine's index or channel. Return why that failed, or nothing."""
+        from quorate.execute.packages import index  # most commands download nothing, and it imports ssl and http
+
+        async with self.cache.draft(hashlib.sha256(repr(package).encode()).hexdigest()) as draft:
+            if self.cache.hold(entry_name(package.sha256), held):
                 return ""
-            await self._reserve(draft, 2 * sum(one.size_bytes for one in missing), missing[0])  # pip makes a copy
-            if isinstance(missing[0], CondaPackage):
-                fault = await conda.download(missing[0], draft)
+            await self._reserve(draft, 2 * package.size_bytes, package)  # pip makes a copy
+            if isinstance(package, CondaPackage):
+                fault = await conda.download(package, draft)
             else:
-                fault = await pip.download([one for one in missing if isinstance(one, Wheel)], draft)
+                fault = await index.download(package, draft)
             if fault == pip.NO_ANSWER:
                 self._down_until = time.monotonic() + DOWN_S
-            if fault:
+            if fault or await self._keep(package, draft / package.file_name, held, is_public=True):
                 return fault
-            kept = [await self._keep(one, draft / one.file_name, held, is_public=True) for one in missing]
-            return "" if all(kept) else "the download is cut off or altered, or has another name"
+            return "the download is cut off or altered, or has another name"
 
     async def _borrow(self, package: PinnedFile, held: contextlib.ExitStack, elsewhere: PackageSource | None) -> bool:
         if elsewhere is None:
@@ -140,7 +141,9 @@ class PackageFiles:
         fix = "try again, lock the packages again, or let the operator check `pip config list`"
         if isinstance(package, CondaPackage):
             mirror = f"name a mirror of conda-forge in {conda.MIRROR_VARIABLE}"
-            fix = f"try again, {mirror}, or run `quorate runtime add native --from FOLDER`"
+            fix = f"try again, lock the packages again, or {mirror}"
+            if self._is_permanent:
+                fix = f"try again, {mirror}, or run `quorate runtime add native --from FOLDER`"
         elif self._is_permanent:
             message = f"pip did not get {package.package} {package.version}: {why}"
             fix = f"try again, or run `{_by_hand(package)}` elsewhere and add --from PATH"

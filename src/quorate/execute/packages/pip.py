@@ -1,5 +1,4 @@
-"""Downloads wheels with pip, which knows the user's indexes, proxies, certificates and passwords. It installs nothing,
-and builds nothing."""
+"""Runs pip, and downloads a wheel with it where `index.py` cannot connect. It installs nothing, and builds nothing."""
 
 from __future__ import annotations
 
@@ -28,61 +27,83 @@ SILENCE_S = 15
 START_S, BYTES_PER_S_MIN = 120, 50 * KIB
 MEMORY_BYTES = 1024 * MIB
 NO_ANSWER = "the index does not answer"
+NOT_FOUND = "No matching distribution is in the index"
+NOT_TRUSTED = "the certificate of the index is not trusted"
+REFUSED = "the index refuses this machine"
+ALTERED = "the download is cut off or altered"
+TOO_LARGE = "the file is larger than stated"
+TOO_SLOW = "the index is too slow"
 CAUSES = {
-    "DO NOT MATCH THE HASHES|IncompleteRead|incomplete-download": "the download is cut off or altered",
+    "DO NOT MATCH THE HASHES|IncompleteRead|incomplete-download": ALTERED,
     "is invalid|invalid wheel|invalid metadata|inconsistent (name|version)": "it is no valid wheel",
-    "File too large": "the file is larger than stated",
+    "File too large": TOO_LARGE,
     "No space left|quota exceeded": "the disk is full",
-    "CERTIFICATE_VERIFY_FAILED": "the certificate of the index is not trusted",
-    "40[13] Client Error": "the index refuses this machine",
+    "CERTIFICATE_VERIFY_FAILED": NOT_TRUSTED,
+    "40[13] Client Error": REFUSED,
     "Retrying|timed out|Max retries|Server Error|Connection broken": NO_ANSWER,
-    "No matching distribution": "No matching distribution is in the index",
+    "No matching distribution": NOT_FOUND,
     "MemoryError": "its metadata is too large",
 }
 """pip's own words may hold the operator's addresses, and ours go to requesters."""
+_LINES_OF_UV: dict[tuple[object, ...], list[str]] = {}
+"""The answers of uv, by the variables and files that configure it. Otherwise each wheel would start uv twice."""
 
 
-async def download(wheels: Sequence[Wheel], folder: Path) -> str:
-    """Puts the files into `folder`. Returns why that failed, or nothing."""
+async def download(wheel: Wheel, folder: Path) -> str:
+    """Puts the file into `folder`. Returns why that failed, or nothing."""
     wanted = folder / "wanted.txt"
     wanted.touch(mode=0o600)  # the address of an index may hold a password
-    pins = [f"{wheel.package} (=={wheel.version}) --hash=sha256:{wheel.sha256.hex()}" for wheel in wheels]
-    command = [*_pip_command(), *QUIET, "download", *ONLY_FILES, *_tag_options(wheels), "--retries=1"]
+    pin = f"{wheel.package} (=={wheel.version}) --hash=sha256:{wheel.sha256.hex()}"
+    command = [*_pip_command(), *QUIET, "download", *ONLY_FILES, *_tag_options(wheel), "--retries=1"]
     command += [f"--timeout={SILENCE_S}", f"--dest={folder}", f"--requirement={wanted}"]
-    sizes = [wheel.size_bytes for wheel in wheels]
     try:
-        async with asyncio.timeout(START_S + sum(sizes) / BYTES_PER_S_MIN):
-            wanted.write_text("\n".join([*await _indexes_of_uv(folder), *pins]))
-            code, said = await _run(command, os.environ, folder, max(sizes))
+        async with asyncio.timeout(START_S + wheel.size_bytes / BYTES_PER_S_MIN):
+            wanted.write_text("\n".join([*await indexes_of_uv(folder), pin]))
+            code, said = await _run(command, os.environ, folder, wheel.size_bytes)
     except TimeoutError:
-        return "the index is too slow"
+        return TOO_SLOW
     causes = (cause for pattern, cause in CAUSES.items() if re.search(pattern, said))
     return next(causes, f"pip ended with code {code}") if code else ""
 
 
-def _tag_options(wheels: Sequence[Wheel]) -> list[str]:
-    """pip must accept these wheels, whatever Python and machine it runs on."""
-    minors = [int(minor) for wheel in wheels for minor in re.findall(r"-cp3(\d+)-cp3", wheel.file_name)] or [13]
-    abi = f"cp3{minors[0]}" + "m" * (minors[0] < 8)
-    options = {f"--python-version=3.{minors[0]}", "--implementation=cp", f"--abi={abi}"}
-    for wheel in wheels:
-        platforms = re.findall(r"(?:many)?linux[\d_]{1,6}x86_64", wheel.file_name)
-        options.update(f"--platform={platform}" for platform in platforms)
-    return sorted(options)
+def _tag_options(wheel: Wheel) -> list[str]:
+    """pip must accept this wheel, whatever Python and machine it runs on. So the options follow from its own tags."""
+    pythons, abis, platforms = wheel.file_name.removesuffix(".whl").split("-")[-3:]
+    minor = max(map(int, re.findall(r"(?:cp|py)3(\d\d?)", pythons)), default=13)
+    options = [f"--python-version=3.{minor}", "--implementation=cp", *(f"--abi={abi}" for abi in abis.split("."))]
+    return options + [f"--platform={name}" for name in re.findall(r"(?:many)?linux[\d_]{1,6}x86_64", platforms)]
 
 
-async def _indexes_of_uv(folder: Path) -> list[str]:
+async def indexes_of_uv(folder: Path) -> list[str]:
     """What the user has set up for uv, as lines for pip. uv itself cannot download a wheel without unpacking it."""
-    plain = {name: value for name, value in os.environ.items() if not name.startswith("UV_")}
     own = os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config")
     places = (own, *os.environ.get("XDG_CONFIG_DIRS", "/etc/xdg").split(":"), "/etc")
-    if len(plain) == len(os.environ) and not any(os.path.exists(f"{place}/uv/uv.toml") for place in places):
+    files = [*(f"{place}/uv/uv.toml" for place in places), os.environ.get("UV_CONFIG_FILE", "")]
+    variables = [(name, value) for name, value in os.environ.items() if name.startswith("UV_")]
+    settings = (*variables, *((file, os.stat(file).st_mtime_ns) for file in files if os.path.isfile(file)))
+    if not settings:
         return []
-    command = [find_uv_bin(), "pip", "compile", "-", "--offline", "--color=never", "--directory=/"]
-    command += [f"--python={sys.executable}", f"--cache-dir={folder}/uv", "--emit-index-url", "--emit-find-links"]
-    _, chosen = await _run(command, os.environ, folder)
-    _, defaults = await _run([*command, "--no-config"], plain, folder)
-    return [line for line in chosen.splitlines() if line.startswith("--") and line not in defaults.splitlines()]
+    defaults = await _ask_uv(folder, ())
+    return [line for line in await _ask_uv(folder, settings) if line not in defaults]
+
+
+async def default_index(folder: Path) -> str:
+    """Return the address of the index that pip and uv use if nothing is configured."""
+    lines = await _ask_uv(folder, ())
+    return next((line.partition(" ")[2] for line in lines if line.startswith("--index-url ")), "")
+
+
+async def _ask_uv(folder: Path, settings: tuple[object, ...]) -> list[str]:
+    """Return uv's sources as lines for pip. Without `settings`, uv ignores all that the user has configured."""
+    if settings not in _LINES_OF_UV:
+        command = [find_uv_bin(), "pip", "compile", "-", "--offline", "--color=never", "--directory=/"]
+        command += [f"--python={sys.executable}", f"--cache-dir={folder}/uv", "--emit-index-url", "--emit-find-links"]
+        variables = {name: value for name, value in os.environ.items() if settings or not name.startswith("UV_")}
+        code, said = await _run(command if settings else [*command, "--no-config"], variables, folder)
+        if code:
+            return []
+        _LINES_OF_UV[settings] = [line for line in said.splitlines() if line.startswith("--")]
+    return _LINES_OF_UV[settings]
 
 
 async def _run(

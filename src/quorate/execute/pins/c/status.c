@@ -8,6 +8,8 @@
 
 /* A time that the job sets is stored this far in the future. So it cannot be taken for one that the kernel has set. */
 #define SHIFT_S (1L << 40)
+/* The files below /usr/local keep this time (`native/jailed_local.py`). Python 3.6 compares it with its .pyc files. */
+#define PACKAGE_TIME_S 1000000002
 #define FIRST_INODE 1000
 #define GUEST_ID 1000
 
@@ -60,7 +62,8 @@ static void pin(struct stat *status) {
     int64_t changed_ns = is_scratch && is_folder ? status->st_size * MICROSECOND : inode ? inode->written_ns : 0;
     status->st_ctim = from_ns(settings()->started_ns + changed_ns);
     bool is_from_archive = settings()->has_image && !is_scratch && !status->st_mtim.tv_nsec;
-    if (!is_from_archive)
+    bool is_of_package = !settings()->has_image && !is_scratch && status->st_mtim.tv_sec == PACKAGE_TIME_S;
+    if (!is_from_archive && !is_of_package)
         status->st_mtim = own_time(status->st_mtim, status->st_ctim);
     status->st_atim = own_time(status->st_atim, status->st_mtim);
     status->st_ino = inode_number(status->st_dev, status->st_ino, true);
