@@ -19,7 +19,7 @@ from tests.support import onnx_models as made
 from tests.support import rogue_provider, snapshot_provider
 from tests.support.commands import is_refused, quorate
 from tests.support.dashboards import dashboard, words
-from tests.support.network import Network, running, until
+from tests.support.network import Network, content_of, running, until
 from tests.support.onnx_models import CLASSIFIER, ROW, WEIGHTS, np
 
 from quorate import Job, Quorate
@@ -55,7 +55,7 @@ def files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def model_workers(network: Network) -> list[int]:
-    return [pid for pid in network.workers(PROVIDER) if b"models.process" in Path(f"/proc/{pid}/cmdline").read_bytes()]
+    return [pid for pid in network.workers(PROVIDER) if b"models.process" in content_of(Path(f"/proc/{pid}/cmdline"))]
 
 
 @pytest.mark.fresh

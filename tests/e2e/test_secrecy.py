@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from tests.support import guests
 from tests.support.capture import WINDOW_BYTES, read_wire_log, shared_windows
-from tests.support.network import Network
+from tests.support.network import Network, files_below
 from tests.support.secrets_of import secrets_under
 
 from quorate import Quorate
@@ -41,7 +41,7 @@ def wire_of(network: Network, name: str) -> list[bytes]:
 
 
 def in_files(network: Network) -> list[bytes]:
-    shared_memory = [path for path in Path("/dev/shm").rglob("*") if path.is_file()]
+    shared_memory = files_below(Path("/dev/shm"))
     return [contents(path) for path in (*network.files_but_of_client(), *shared_memory)]
 
 

@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 from tests.support import guests
 from tests.support.commands import quorate
-from tests.support.network import Network, is_gone, running, until
+from tests.support.network import Network, content_of, is_gone, running, until
 
 from quorate.node.deployment import control
 from quorate.node.deployment.processes import recorded
@@ -100,7 +100,7 @@ def test_what_is_stopped_on_purpose_stays_down(network: Network) -> None:
     control.down(network.home)
     time.sleep(1.5)
     assert all(is_gone(pid) for pid in pids)
-    commands = [path.read_bytes() for path in Path("/proc").glob("[0-9]*/cmdline") if os.access(path, os.R_OK)]
+    commands = [content_of(path) for path in Path("/proc").glob("[0-9]*/cmdline") if os.access(path, os.R_OK)]
     assert not [line for line in commands if os.fsencode(network.home) in line]
 
 

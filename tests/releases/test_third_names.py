@@ -21,6 +21,7 @@ from quorate.client.functions.call_drafts import CallDrafts, EmptyDraft
 from quorate.client.functions.map_names import find_journal, name_part, released_part_names
 from quorate.client.keyring import Keyring
 from quorate.client.network_lanes import NetworkLanes
+from quorate.execute.kinds import kind_of
 from quorate.execute.native import host_requirements
 from quorate.execute.native.program import EDITIONS, NO_PACKAGES, edition_of, entry
 from quorate.execute.starter_packing import StarterSources, packed_sources
@@ -121,3 +122,8 @@ async def test_a_script_takes_the_first_edition_until_enough_providers_are_upgra
     draft, operators = native_draft(), dict(zip(EDITIONS, (4, upgraded), strict=True))
     packing = await LaneChoice(draft, draft.lanes, LanePlace(offering(operators), prepare, places=3)).packing()
     assert packed_draft(draft, packing).program.entry == entry(edition=edition)
+
+
+def test_a_job_that_needs_the_second_edition_asks_for_an_upgrade() -> None:
+    program = native_draft(then=["one.py"]).program
+    assert "upgrade Quorate on the providers" in kind_of(program).how_to_offer(program, [f"native:{entry()}"])

@@ -2,7 +2,8 @@
 
 A module says what it needs: `NODES = 7` providers (default 4), `WIRE_LOG = True` to keep everything that is sent,
 `USERS = 3` with an account each (default 1), `EPOCH_MS = 2000` for how long an epoch of contracts is,
-`WINDOWS = QUICK_REFUNDS` if it would wait for the settlements of failed jobs.
+`WINDOWS = QUICK_REFUNDS` if it would wait for the settlements of failed jobs, `PROVIDER_ENTRY` for providers
+that start with a script of the tests.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from tests.support.network import WINDOWS, Network, running
 from quorate import Quorate
 from quorate.node.deployment.configs import Switches
 from quorate.node.deployment.new_network import EPOCH_MS
+from quorate.node.deployment.processes import ENTRY
 
 LOG_LINES = 30
 _networks: list[Network] = []
@@ -38,7 +40,10 @@ def network(request: pytest.FixtureRequest) -> Iterator[Network]:
     users = getattr(request.module, "USERS", 1)
     epoch_ms = getattr(request.module, "EPOCH_MS", EPOCH_MS)
     windows = getattr(request.module, "WINDOWS", WINDOWS)
-    with running(nodes, switches=Switches(wire_log), epoch_ms=epoch_ms, users=users, windows=windows) as started:
+    entry = getattr(request.module, "PROVIDER_ENTRY", ENTRY)
+    with running(
+        nodes, switches=Switches(wire_log), epoch_ms=epoch_ms, users=users, windows=windows, provider_entry=entry
+    ) as started:
         _networks.append(started)
         yield started
         _networks.remove(started)

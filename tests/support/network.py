@@ -202,23 +202,34 @@ class Network:
         """Every file that any process but the client's has: stores, blobs, logs, artefacts, and whatever its processes
         hold open, named or not (a memory file counts). What jailed workers hold open only root can see."""
         folder = self.home / "client"
-        found = [path for path in self.home.rglob("*") if path.is_file() and not path.is_relative_to(folder)]
+        found = [path for path in files_below(self.home) if not path.is_relative_to(folder)]
         return found + [path for name in self.ids if not name.startswith("client") for path in self._open_files(name)]
 
     def contents_but_of_client(self) -> Iterator[bytes]:
-        """The bytes of those files that are in the home. The processes go on, so a file may be gone by its turn."""
-        for path in self.files_but_of_client():
-            if path.is_relative_to(self.home):
-                with contextlib.suppress(FileNotFoundError):
-                    yield path.read_bytes()
+        """The bytes of those files that are in the home."""
+        return (content_of(path) for path in self.files_but_of_client() if path.is_relative_to(self.home))
 
     def _open_files(self, name: str) -> list[Path]:
         pid = self.process(name).pid
         paths = list(Path(f"/proc/{pid}/fd").iterdir())
         for worker in children(pid):
-            with contextlib.nullcontext() if os.geteuid() == 0 else contextlib.suppress(PermissionError):
+            gone = (FileNotFoundError, ProcessLookupError)
+            with contextlib.suppress(*gone) if os.geteuid() == 0 else contextlib.suppress(*gone, PermissionError):
                 paths.extend(Path(f"/proc/{worker}/fd").iterdir())
         return [path for path in paths if _is_plain_file(path)]
+
+
+def files_below(top: Path) -> list[Path]:
+    """Unlike `Path.rglob`, this does not fail if another process removes a folder meanwhile."""
+    paths = (Path(folder, name) for folder, _, names in os.walk(top) for name in names)
+    return [path for path in paths if _is_plain_file(path)]
+
+
+def content_of(path: Path) -> bytes:
+    """For the files of running processes, and those in /proc. A file that is gone by now holds nothing."""
+    with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+        return path.read_bytes()
+    return b""
 
 
 def _is_plain_file(path: Path) -> bool:

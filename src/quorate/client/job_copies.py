@@ -300,7 +300,7 @@ def _like_original(fresh: Draft, original: OriginalJob) -> Draft:
     """Return the draft in the edition of the original, so that the same providers can run it."""
     assert original.run_input is not None
     program = original.core.program
-    if fresh.lanes is None or original.lock is None:
+    if original.lock is None:
         fresh = next((one for one in fresh.variants if one.program.capabilities == program.capabilities), fresh)
         given = decode(fresh.input, RunInput)
         files = keep_carried_packages(original.run_input.workspace.files, given.workspace.files)
@@ -313,6 +313,7 @@ def _like_original(fresh: Draft, original: OriginalJob) -> Draft:
         settings = msgspec.structs.replace(settings_of(given.workspace), **kept)
         fresh = replace(fresh, input=encode(_with_settings(given, settings)))
     else:
+        assert fresh.lanes is not None
         assert fresh.lanes.packing.first_edition is not None
         fresh = packed_draft(fresh, fresh.lanes.packing.first_edition)
     return replace(fresh, program=msgspec.structs.replace(fresh.program, entry=program.entry))

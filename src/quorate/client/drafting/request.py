@@ -5,15 +5,12 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Literal
+from typing import Any, Literal
 
 from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.files import Named
 from quorate.client.drafting.version_options import VersionOptions
 from quorate.model.dataset import DataSet
-
-if TYPE_CHECKING:
-    from quorate.client.drafting.python.native.job_packages import JobNeeds, LockedPackages
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -64,6 +61,6 @@ class RunRequest:
     then: Sequence[str] = ()
     """The steps that run after `program` in the same job. Each is a program with its arguments, as in a shell."""
     versions: VersionOptions = field(default_factory=VersionOptions)
-    lock_packages: Callable[[JobNeeds, Callable[[str], None]], LockedPackages] | None = None
-    """Of a copy of a native job: it chooses the packages, in place of the project and the index."""
+    lock_packages: Callable[[Any, Callable[[str], None]], Any] | None = None
+    """Of a copy of a native job: it takes the place of `lock_packages`, whose types this module may not import."""
     note: Callable[[str], None] = lambda line: None

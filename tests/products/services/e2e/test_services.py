@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 import pytest
 from tests.support.apps import COUNTER
 from tests.support.commands import quorate
-from tests.support.network import Network, until
+from tests.support.network import Network, content_of, files_below, until
 from tests.support.packets import captured, packets
 
 from quorate.cli.command_tree import app
@@ -62,7 +62,7 @@ def test_captured_traffic_holds_no_message_and_no_program(network: Network, tmp_
     between_nodes = packets(capture, f"not {gateway}")
     assert len(between_nodes) > 50_000
     assert [secret for secret in secrets if secret in between_nodes] == []
-    assert [path for path in network.home.rglob("*") if path.is_file() and secrets[0] in path.read_bytes()] == []
+    assert [path for path in files_below(network.home) if secrets[0] in content_of(path)] == []
     services.stop("quiet", remove=True)
 
 

@@ -14,7 +14,7 @@ pytest.importorskip("numpy", reason="shares need the extra [shares]")
 
 import numpy as np
 from msgspec.structs import replace
-from tests.support import rogue_party
+from tests.support import rogue_party, snapshot_provider
 from tests.support.capture import read_wire_log
 from tests.support.long_mode import LONG
 from tests.support.network import QUICK_REFUNDS, Network, is_gone, until
@@ -45,6 +45,7 @@ pytestmark = pytest.mark.slow
 NODES = 3
 WIRE_LOG = True
 WINDOWS = QUICK_REFUNDS
+PROVIDER_ENTRY = snapshot_provider.ENTRY
 ROGUE, ITS_OPERATOR = "provider-3", "operator-3"
 OPERATORS = ("operator-1", "operator-2", ITS_OPERATOR)
 
@@ -98,15 +99,18 @@ async def test_a_worker_that_cannot_load_numpy_says_so(monkeypatch: pytest.Monke
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can read the memory of a jailed process")
 def test_memory_traffic_and_files_of_a_provider_hold_none_of_the_data(network: Network, client: Quorate) -> None:
     x, y = np.random.default_rng(12).integers(1 << 55, 1 << 56, (2, 2)).repeat(500, axis=1)
-    result = client.run(draft_of(plan_of(PRODUCT, size=1000, high=1 << 56), [x, y], operators=OPERATORS))
+    with snapshot_provider.taking_snapshots(network.home) as folder:
+        result = client.run(draft_of(plan_of(PRODUCT, size=1000, high=1 << 56), [x, y], operators=OPERATORS))
+        name = result.operators[1].replace("operator", "provider")
+        (snapshot,) = set(snapshot_provider.snapshots_in(folder)) & set(network.workers(name))
+        during_the_run = [area.strip(b"\0") for area in memory_of(snapshot)]
+    pids = (network.process(name).pid, *parties_of(network, name))
+    held = [*during_the_run, *(area.strip(b"\0") for pid in pids for area in memory_of(pid))]
     assert answer_of(result) == [(x.astype(object) * y).tolist()]
     numbers = [int(x[0]), int(y[-1]), int(x[0]) * int(y[0]) % (2**61 - 1)]
     forms = [form for one in numbers for form in (one.to_bytes(8, "little"), one.to_bytes(8), b"%d" % one)]
-    name = result.operators[1].replace("operator", "provider")
-    held = [area for pid in (network.process(name).pid, *parties_of(network, name)) for area in memory_of(pid)]
-    held = [area.strip(b"\0") for area in held]
     part = client._run(client._client.shares.evidence(result.outcome.job.hex())).parts[1]
-    assert any(part[at : at + 8] in area for at in range(4000, 16_000, 2000) for area in held), (
+    assert any(part[at : at + 8] in area for at in range(4000, 16_000, 2000) for area in during_the_run), (
         "the search finds the share"
     )
     for path in [*network.home.glob("*/wire.log"), *(network.home / name).rglob("*")]:
