@@ -49,7 +49,7 @@ def folder(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """All jobs here are public, so they show only how deep this folder is, and that it is not in the home folder."""
     made = tempfile.TemporaryDirectory(dir="/tmp")
     monkeypatch.chdir(made.name)
-    monkeypatch.setenv("HOME", "/home/nobody")
+    monkeypatch.setenv("HOME", "/nonexistent")
     monkeypatch.delenv(host_requirements.VARIABLE, raising=False)
     monkeypatch.setattr(decorator, "FunctionCalls", lambda calls, options, _: (calls, options))
     Path("draws.py").write_text(MAP)

@@ -23,6 +23,7 @@ from quorate.client.drafting.steps.job_step import MAKEFILES, kind_of_file
 from quorate.client.job_forms import upload_folder
 from quorate.client.job_paths import name_of
 from quorate.errors import InvalidField, MalformedBytes, PolicyRefused
+from quorate.execute.kinds import kind_of
 from quorate.execute.native.edition_starter import settings_of
 from quorate.execute.native.program import lock_of
 from quorate.execute.runtimes.published import runtime_of
@@ -30,7 +31,6 @@ from quorate.execute.starter_packing import STARTER
 from quorate.model.codec import decode, encode
 from quorate.model.environment_lock import EnvironmentLock
 from quorate.model.job import JobCore
-from quorate.model.program import NATIVE
 from quorate.model.run_settings import SETTINGS_FILE, FileTime, RunSettings
 from quorate.model.tensors import TENSORS
 from quorate.model.units import AMOUNT_MAX, MIB, MicroCredits, Millis
@@ -101,7 +101,7 @@ class OriginalJob:
     @cached_property
     def lock(self) -> EnvironmentLock | None:
         """The packages of a native job. Raises MalformedBytes."""
-        return lock_of(self.modules[0]) if self.core.program.kind == NATIVE else None
+        return lock_of(self.modules[0]) if kind_of(self.core.program).has_wheels else None
 
     @cached_property
     def run_settings(self) -> RunSettings | None:
