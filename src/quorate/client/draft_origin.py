@@ -47,6 +47,8 @@ class Unsent(NamedTuple):
 
     path: str
     source: str
+    is_empty: bool = False
+    """Whether the run needs only the folder itself, and nothing that is in it."""
 
 
 OnUnsent: TypeAlias = Callable[[Sequence[Unsent]], None]

@@ -27,8 +27,8 @@ from quorate.model.workspace import FILES_MAX
 TEXTS_MAX = 40_000
 """More than the starter records: 5,000 of each kind."""
 _DATABASE = b"SQLite format 3\0"
-_ALWAYS_SOUGHT = re.compile(r"(^|/)(__pycache__/|matplotlibrc$)")
-"""Python and matplotlib look for these by themselves."""
+_ALWAYS_SOUGHT = re.compile(r"(^|/)(__pycache__/|(matplotlibrc|\.Rprofile|\.Renviron[^/]*)$)")
+"""Python, matplotlib and R look for these by themselves."""
 NOTES = {
     "random": "it drew random numbers, and the same command draws the same ones; --seed N draws others",
     "start_method": "a worker may see other values of your globals than here; multiprocessing.set_start_method decides",
@@ -158,7 +158,8 @@ class RunRecord:
 
     def _sought(self) -> list[tuple[str, str]]:
         patterns = [(glob.escape(path), "missing") for path in self._of("missing")]
-        patterns += [(pattern, name) for name in ("listed", "globbed") for pattern in self._of(name)]
+        patterns += [(pattern, name) for name in ("listed", "globbed", "files") for pattern in self._of(name)]
+        patterns += [(glob.escape(path), "folders") for path in self._of("folders")]
         for stem in map(glob.escape, self._of("modules")):
             patterns += [(f"{stem}.py", "globbed"), (f"{stem}/**/*.py", "globbed")]
         return patterns
@@ -167,11 +168,19 @@ class RunRecord:
         has = {*self._sent, *(str(above) for path in self._sent for above in Path(path).parents)}
         searches = ((*root, kind) for recorded, kind in patterns for root in _roots(origin, self._folder, recorded))
         for root, in_job, pattern, kind in searches:
-            for inner in glob.iglob(pattern, root_dir=root, recursive=True, include_hidden=kind != "globbed"):
+            is_hidden_too = kind not in ("globbed", "files")
+            for inner in glob.iglob(pattern, root_dir=root, recursive=True, include_hidden=is_hidden_too):
                 path = origin.job.path_of(os.path.join(in_job, inner))
+                source = os.path.normpath(os.path.join(root, inner))
                 is_missed = bool(name_of(path).strip("./")) and path not in has
-                if is_missed and (kind == "missing" or self._would_travel(Path(root), os.path.normpath(inner))):
-                    yield Unsent(path, _shown(os.path.normpath(os.path.join(root, inner)), self._folder))
+                if is_missed and self._is_needed(kind, Path(root), os.path.normpath(inner)):
+                    yield Unsent(path, _shown(source, self._folder), kind == "folders" and os.path.isdir(source))
+
+    def _is_needed(self, kind: str, root: Path, inner: str) -> bool:
+        """Whether a run needs what a text of this kind has matched. make lists a folder only to find files."""
+        if kind == "files" and not os.path.isfile(root / inner):
+            return False
+        return kind in ("missing", "folders") or self._would_travel(root, inner)
 
     def _would_travel(self, root: Path, inner: str) -> bool:
         """Whether `--dir` would send it. A script that lists a folder has not asked for the keys and tools in it."""

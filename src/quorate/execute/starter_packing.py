@@ -25,6 +25,7 @@ _NATIVE = (
     *("native", "native_zone", "data_links", "static_findings", "journal", "programs", "root_names"),
     *("chunk", "chunk_template", "saved_files"),
     *("for_cv2", "for_multiprocessing_connection", "for_webbrowser"),
+    *("for_multiprocessing_process", "listed_patterns", "missed_packages", "r_startup", "step_failures"),
     *("commands",),
 )
 """All other modules imitate what WebAssembly lacks."""

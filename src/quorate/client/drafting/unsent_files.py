@@ -6,6 +6,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from quorate.client.draft_origin import Origin, Unsent
@@ -62,13 +63,22 @@ def send_unsent(request: RunRequest, workspace: Workspace, script: str, unsent: 
     needs = []
     for each in unsent:
         option, named = "dir" if os.path.isdir(each.source) else "file", named_as(each.path, Path(each.source))
-        found = listed((), [named]) if option == "dir" else listed([named])
+        found = [] if each.is_empty else listed((), [named]) if option == "dir" else listed([named])
         if (files := [file for file in found if file.path not in sent]) or not (found or named in request.folders):
             is_hearsay = bool(request.readers) and not _is_hinted(each.source, own_words)
             needs.append(Need(each.source, files, [(option, named)], is_hearsay=is_hearsay))
     more = with_needs(request, script, needs)
     if (len(more.files), len(more.folders)) != (len(request.files), len(request.folders)):
-        raise RunAgain(more)
+        raise RunAgain(_without_contents(more, unsent))
+
+
+def _without_contents(request: RunRequest, unsent: Sequence[Unsent]) -> RunRequest:
+    """Let the job have a folder empty if the run only wanted to write there, or to see that it exists."""
+    whole = {each.path for each in unsent if not each.is_empty}
+    empty = {named_as(each.path, Path(each.source)): each.path for each in unsent if each.path not in whole}
+    folders = [named for named in request.folders if named not in empty]
+    added = [path for named, path in empty.items() if named in request.folders]
+    return replace(request, folders=folders, empty_folders=[*request.empty_folders, *added])
 
 
 def _command_texts(workspace: Workspace) -> Iterator[bytes]:

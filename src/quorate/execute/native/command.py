@@ -11,7 +11,10 @@ from quorate.execute.native.edition_starter import edition_starter, settings_of
 from quorate.execute.native.program import edition_of
 from quorate.execute.pins.pinning import pinned
 from quorate.execute.sandbox.command import JailCommand, JailMount
+from quorate.model.codec import decode
+from quorate.model.environment_lock import EnvironmentLock
 from quorate.model.run_settings import SETTINGS_FILE
+from quorate.model.wheel_lock import WheelLock
 
 PYTHON = "/usr/bin/python3"
 FOLDER = "/.job"
@@ -22,6 +25,15 @@ ENVIRONMENT = ("HOME=/tmp", "LANG=C.UTF-8", "PATH=/usr/bin", "PYTHONDONTWRITEBYT
 LOCAL_PATH = "PATH=/usr/local/bin:/usr/bin"
 """In edition 2, the programs of the job's conda packages come first."""
 ACCOUNTS = {"/etc/passwd": b"job:x:1000:1000::/tmp:/bin/sh\n", "/etc/group": b"job:x:1000:\n"}
+
+
+def checked_lock(task: Task) -> WheelLock | EnvironmentLock:
+    """Return the packages of the task, once its lock and settings are known to fit its edition, so that nothing is
+    fetched for a job that cannot start. Raises a UserError or MalformedBytes."""
+    if edition_of(task.entry) == 1:
+        return decode(task.module, WheelLock)
+    settings_of(task.workspace)
+    return decode(task.module, EnvironmentLock)
 
 
 def script_command(task: Task, mounts: tuple[JailMount, ...]) -> JailCommand:
@@ -53,7 +65,8 @@ def _second_edition(command: JailCommand, task: Task) -> JailCommand:
     workspace = task.workspace
     settings = settings_of(workspace)
     starter = edition_starter(settings, {entry.partition("=")[0] for entry in workspace.environment})
-    own_files = (file for file in workspace.files if file.path not in (SETTINGS_FILE, starter.path))
+    reserved = (f"{SETTINGS_FILE}/", f"{starter.path}/")  # a folder of that name would be in the way too
+    own_files = (file for file in workspace.files if not f"{file.path}/".startswith(reserved))
     command = msgspec.structs.replace(
         command,
         argv=(PYTHON, "--", starter.path, *task.args),

@@ -81,4 +81,4 @@ def _parts(settings: RunSettings) -> dict[str, object]:
     parts |= dict.fromkeys(settings.observers)
     if settings.import_folders:
         parts["project"] = (list(settings.import_folders), [])
-    return parts | {"lookups": None}
+    return parts | {"missed_packages": None, "lookups": None}

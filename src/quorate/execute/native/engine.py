@@ -13,9 +13,9 @@ from quorate.errors import WorldError
 from quorate.execute.cpu_share import WHOLE_CORE
 from quorate.execute.engine import Batch, Execution, RunEnd, Task
 from quorate.execute.native import host_requirements
-from quorate.execute.native.command import DATA, script_command
+from quorate.execute.native.command import DATA, checked_lock, script_command
 from quorate.execute.native.data_sets import OpenedData
-from quorate.execute.native.program import EDITIONS, entry, lock_of
+from quorate.execute.native.program import EDITIONS, entry
 from quorate.execute.native.selftest import self_test
 from quorate.execute.native.store import NativeStore
 from quorate.execute.sandbox.bubblewrap_program import fault_of_system_bubblewrap
@@ -64,8 +64,9 @@ class NativeScripts(SandboxEngine):
         )
 
     async def _run_script(self, task: Task) -> Execution:
+        lock = checked_lock(task)
         async with AsyncExitStack() as held:
-            mounts = await held.enter_async_context(self.store.environment(lock_of(task.module), self.supervisors))
+            mounts = await held.enter_async_context(self.store.environment(lock, self.supervisors))
             if task.workspace.data:
                 opened = await held.enter_async_context(self._data.folder_of(task))
                 mounts += (JailMount(str(opened.relative_to(self.store.folder)), DATA),)

@@ -1,13 +1,102 @@
-"""Starts the steps that are not written in Python."""
+"""Prepares a job for R, shell scripts and make, and starts the steps that are not written in Python."""
 
 import _signal  # type: ignore[import-not-found]  # the module signal is slow to import
 import os
 
-COMMANDS = {"r": ["Rscript"], "shell": ["bash"], "make": ["make"]}
+from . import append, part, working_folder
+
+LOCAL_PROGRAMS = "/usr/local/bin"
+WRAPPERS = "/tmp/.programs"
+TEMPORARY = "/tmp/.temporary"
+"""Like all of `/tmp/.*`, it stays out of the record and the result."""
+MAKE_WRAPPER = """#!/bin/bash
+exec -a make {make} {before} "$@" {after}
+"""
+"""With the name `make`, `$(MAKE)` leads to the wrapper again."""
+RENDER = "rmarkdown::render(Sys.getenv('_JOB_DOCUMENT'), quiet = TRUE)"
+NOT_FOUND = 127
+
+
+def prepare(file_times: "dict[str, int] | None", has_commands: bool) -> None:
+    """Set up the programs that the job has. A Python step may start them too."""
+    has_r = os.path.exists(f"{LOCAL_PROGRAMS}/Rscript")
+    if has_commands or has_r:
+        os.mkdir(TEMPORARY)
+        os.environ.setdefault("TMPDIR", TEMPORARY)
+    if has_r:
+        part("r_startup").install()
+    if os.path.exists(f"{LOCAL_PROGRAMS}/pandoc"):  # it is linked statically, so it would read the real clock
+        os.environ.setdefault("SOURCE_DATE_EPOCH", str(_start_ns() // 10**9))
+    if os.path.exists(f"{LOCAL_PROGRAMS}/make"):
+        _wrap_make(remakes_all=not file_times)
+        _move_into_the_past(file_times or {})
+
+
+def _start_ns() -> int:
+    return os.stat("/usr").st_mtime_ns  # reading the clock would move it
+
+
+def _wrap_make(remakes_all: bool) -> None:
+    """Without the user's times, all files are equally old, and make would keep every target that was sent."""
+    before = ["--always-make"] if remakes_all else []
+    # With this variable, make passes each command to the shell, which records the programs that it lacks.
+    before.append("IFS=,")
+    # On one core, parallel recipes gain nothing, and the order of their output would split the vote.
+    after = "--jobs=1" if os.cpu_count() == 1 else ""
+    os.mkdir(WRAPPERS)
+    for name in ("make", "gmake"):
+        with open(f"{WRAPPERS}/{name}", "w") as file:
+            file.write(MAKE_WRAPPER.format(make=f"{LOCAL_PROGRAMS}/make", before=" ".join(before), after=after))
+        os.chmod(f"{WRAPPERS}/{name}", 0o755)
+    os.environ["PATH"] = f"{WRAPPERS}:{os.environ['PATH']}"
+
+
+def _move_into_the_past(file_times: "dict[str, int]") -> None:
+    """Make each sent file older than what the job writes, even if the user's clock is ahead. Their order stays."""
+    moved: dict[int, int] = {}
+    limit_ns = _start_ns()
+    for time_ns in sorted(set(file_times.values()), reverse=True):
+        limit_ns = min(time_ns, limit_ns - 1)
+        moved[time_ns] = limit_ns
+    for path, time_ns in file_times.items():
+        if moved[time_ns] != time_ns and os.path.exists(working_folder.place(path)):
+            os.utime(working_folder.place(path), ns=(moved[time_ns], moved[time_ns]))
 
 
 def execute(kind: str, script: str, arguments: "list[str]") -> None:
     """Replace this process with the program of the step."""
-    words = [*COMMANDS[kind], *filter(None, [script]), *arguments]
-    _signal.signal(_signal.SIGPIPE, _signal.SIG_DFL)  # Python ignores it, so `sort | head` would complain
-    os.execvp(words[0], words)
+    words = [*_command(kind, f"./{script}" if script.startswith("-") else script), *arguments]
+    for number in (_signal.SIGPIPE, _signal.SIGXFSZ):  # Python ignores them, so `sort | head` would complain
+        _signal.signal(number, _signal.SIG_DFL)
+    try:
+        os.execvp(words[0], words)
+    except FileNotFoundError:
+        append("X", words[0])
+        os._exit(NOT_FOUND)
+
+
+def _command(kind: str, script: str) -> "list[str]":
+    if kind == "make":
+        return ["make"]
+    if kind == "r":
+        return ["Rscript", script]
+    if kind == "r_markdown":
+        os.environ["_JOB_DOCUMENT"] = script  # `Rscript -e` does not keep all characters of its expression
+        return ["Rscript", "-e", RENDER]
+    return [*_shell_of(script), script]
+
+
+def _shell_of(script: str) -> "list[str]":
+    """Return the shell and the flags that the first line of the script names."""
+    try:
+        with open(script, "rb") as file:
+            line = os.fsdecode(file.readline(256))
+    except OSError:  # bash says what is wrong
+        line = ""
+    words = line[2:].split() if line.startswith("#!") else []
+    if words and os.path.basename(words[0]) == "env":
+        words = words[2:] if words[1:2] == ["-S"] else words[1:]
+    if not words:
+        return ["bash"]
+    shell = os.path.basename(words[0])
+    return ["sh" if shell == "dash" else shell, *words[1:]]

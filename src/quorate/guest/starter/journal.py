@@ -5,35 +5,72 @@ Providers vote on the record. So it is sorted, and has no name of a temporary fi
 
 import os
 
-from . import FOLDER, JOURNAL, lookups, record, working_folder
+from . import FOLDER, JOURNAL, lookups, part, record, working_folder
 
 _OF_SHIM = {"R": "read", "S": "stat", "W": "write", "M": "mkdir"}
-"""The shim appends these kinds and `L` for what libraries in C do, with absolute paths."""
+"""The shim appends these kinds, and D, F, G and L, with absolute paths. Its `journal.c` explains them."""
+LACKS = ("X", "N", "python_package", "r_package")
+"""A program, a host or a package that a process has missed."""
+_MARKERS = (".git", ".svn")
+"""Such a folder marks the root of a project, so the job needs only its name."""
+
+
+def entries(offset: int = 0) -> "list[tuple[str, str]]":
+    """Return the kinds and texts that the journal has from this byte on."""
+    with open(JOURNAL, "rb") as file:
+        file.seek(offset)
+        words = os.fsdecode(file.read()).split("\0")[:-1]
+    return list(zip(words[::2], words[1::2], strict=False))
 
 
 def replay(patterns: "list[str]") -> None:
-    with open(JOURNAL, "rb") as file:
-        words = os.fsdecode(file.read()).split("\0")[:-1]
-    for name, text in zip(words[::2], words[1::2], strict=False):
+    for name, text in entries():
         if name in lookups.STEPS:
             lookups.STEPS[name](text)
-        elif name in _OF_SHIM or name == "L":
+        elif name in _OF_SHIM or name in ("D", "F", "L"):
             _replay_shim(name, lookups.placed(text), patterns)
-        else:
-            record.setdefault(name, {})[text] = True
+        elif name == "G":  # bash can be told to match hidden files too
+            _add_pattern("listed", part("listed_patterns").from_shell(text))
+        elif name == "E":
+            _replay_listing_of_r(*text.split("\n", 2))
+        elif name == "X":
+            _add("programs", text)
+        elif name not in LACKS:
+            _add(name, text)
     _tidy()
 
 
+def _add(name: str, text: str) -> None:
+    record.setdefault(name, {})[text] = True
+
+
+def _add_pattern(name: str, pattern: str) -> None:
+    place = lookups.placed(pattern)
+    if place and not lookups.is_of_system(place):
+        _add(name, place)
+
+
+def _replay_listing_of_r(flags: str, regex: str, folder: str) -> None:
+    """The flags are `a` for all files, `r` for recursive, and `i` for ignoring case."""
+    start = lookups.escaped(folder) + ("/**/" if "r" in flags else "/")
+    for pattern in part("listed_patterns").from_regex(regex, "i" in flags):
+        _add_pattern("listed" if "a" in flags else "globbed", start + pattern)
+
+
 def _replay_shim(kind: str, place: str, patterns: "list[str]") -> None:
-    if not place or lookups.is_of_system(place):
+    if not place or lookups.is_of_system(place) or "/__pycache__" in place:  # Python 3.6 and 3.7 look there
         return
-    if kind == "L":
+    if kind == "D" or (kind in "RS" and os.path.basename(place) in _MARKERS):
+        _add("folders", place)
+    elif kind == "F":
+        _add_pattern("files", lookups.escaped(_whole(place)) + "/*")
+    elif kind == "L":
         everything = lookups.escaped(_whole(place)) + "/*"
-        record.setdefault("scanned", {})[lookups.placed(everything)] = True
+        _add("scanned", lookups.placed(everything))
         for pattern in _patterns_in(_whole(place), patterns) or [everything]:
-            record.setdefault("listed", {})[lookups.placed(pattern)] = True
+            _add("listed", lookups.placed(pattern))
     elif kind in "RS" and "*" in place:  # a library tries a pattern as a name first
-        record.setdefault("listed", {})[place] = True
+        _add("listed", place)
     else:
         lookups.STEPS[_OF_SHIM[kind]](place)
 
@@ -54,9 +91,10 @@ def _patterns_in(folder: str, patterns: "list[str]") -> "list[str]":
 def _tidy() -> None:
     temporary = working_folder.temporary
     temporary.update(map(_whole, record.pop("temporary", ())))
-    for name in ("missing", "listed", "scanned", "globbed", "modules"):
+    for name in ("missing", "listed", "scanned", "globbed", "modules", "folders", "files"):
         record[name] = sorted(place for place in record.get(name, ()) if not working_folder.is_temporary(_whole(place)))
     record["listed"] += {lookups.beside(place) for place in record["missing"][lookups.PATHS_MAX :]}
+    record["folders"] = [place for place in record["folders"] if not os.path.isdir(_whole(place))]
     record["removed"] = [place for place in record.get("removed", ()) if _whole(place) in working_folder.arrived]
     record["copied"] = [place for place in record.get("copied", ()) if os.path.exists(_whole(place))]
     for name in sorted(record):

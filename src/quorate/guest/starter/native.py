@@ -17,6 +17,8 @@ if TYPE_CHECKING:
 PYTHON_KINDS = ("python", "module", "notebook", "function")
 OWN_PYTHON = "/usr/local/bin/python3"
 """It exists if the conda packages of the job include a Python."""
+OWN_SCRIPTS = f"{PACKAGES}/bin"
+"""The console scripts of the wheels that the job carries."""
 USER_BASE = "/tmp/.python"
 STARTER = f"{USER_BASE}/lib/python3.13/site-packages/usercustomize.py"
 VARIABLES = {
@@ -25,7 +27,7 @@ VARIABLES = {
     "JOBLIB_TEMP_FOLDER": "/tmp/.joblib",
     "POLARS_TEMP_DIR": "/tmp/.polars",
     "BASH_FUNC_command_not_found_handle%%": (
-        rf"""() {{ printf 'programs\0%s\0' "$1" >> {JOURNAL}; echo "$0: $1: command not found" >&2; return 127; }}"""
+        rf"""() {{ printf 'X\0%s\0' "$1" >> {JOURNAL}; echo "$0: $1: command not found" >&2; return 127; }}"""
     ),
 }
 """Caches must not come back, and scratch files must stay out of the record. Few scripts read what `os.system` returns,
@@ -36,6 +38,7 @@ ORPHANS_WAIT_STEPS, STEP_S = 1000, 0.005
 def run_steps(settings: "dict[str, Any]", steps: "list[dict[str, Any]]") -> "dict[str, Any]":
     """Run each step in a child process, until one fails. Only a child that is to run a step in this Python returns."""
     _follow_into_other_pythons()
+    _prepare_programs(settings, steps)
     os.close(os.open(JOURNAL, os.O_CREAT))
     part("lookups")  # parent and child need it, so it is compiled once
     # A script may signal its whole group.
@@ -43,23 +46,51 @@ def run_steps(settings: "dict[str, Any]", steps: "list[dict[str, Any]]") -> "dic
     code = 0
     for number, step in enumerate(steps):
         is_chunk = step["main"] == ("quorate.calling",) and os.pread(0, 1, 0) == b"C"  # chunks.COPIES
+        journal_offset = os.path.getsize(JOURNAL) if number else 0
         child = part("chunk").fork(settings["patterns"]) if is_chunk else os.fork()
         if not child:
             _signal.pthread_sigmask(_signal.SIG_SETMASK, mask)
             _start_step(number, step)
             return step
         code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+        code = code if code >= 0 else 128 - code
+        if not code:
+            _wait_for_orphans()
+        # A starter that the job carries has no such setting.
+        entries = [] if settings.get("skips_missing", True) else part("journal").entries(journal_offset)
+        code = _judge_step(steps, number, code, entries)
         if code:
             break
-        _wait_for_orphans()
     bring_back(settings["patterns"])
-    os._exit(code if code >= 0 else 128 - code)
+    os._exit(code)
+
+
+def _prepare_programs(settings: "dict[str, Any]", steps: "list[dict[str, Any]]") -> None:
+    if os.path.isdir(OWN_SCRIPTS):
+        os.environ["PATH"] = f"{OWN_SCRIPTS}:{os.environ['PATH']}"
+    has_commands = any(map(_is_command, steps))
+    if has_commands or os.path.isdir("/usr/local/bin"):
+        part("commands").prepare(settings["parts"].get("file_times"), has_commands)
+
+
+def _is_command(step: "dict[str, Any]") -> bool:
+    return step.get("kind", "python") not in PYTHON_KINDS
+
+
+def _judge_step(steps: "list[dict[str, Any]]", number: int, code: int, entries: "list[tuple[str, str]]") -> int:
+    """Return the exit code of a step, which is not 0 if it lacked a package or a program. Log why it has failed."""
+    step = steps[number]
+    lacks = [entry for entry in entries if entry[0] in part("journal").LACKS]
+    lack = part("step_failures").lack_of(step["kind"], _is_command(step), lacks) if lacks else ""
+    if lack or (code and len(steps) > 1):
+        part("step_failures").report(number, len(steps), step["script"] or step["kind"], code, lack)
+    return code or int(bool(lack))
 
 
 def _start_step(number: int, step: "dict[str, Any]") -> None:
     """Returns only if this Python runs the step. The arguments of the job are those of its first step."""
     sys.argv[1:] = [*step.get("arguments", ()), *(() if number else sys.argv[1:])]
-    if step.get("kind", "python") not in PYTHON_KINDS:
+    if _is_command(step):
         part("commands").execute(step["kind"], step["script"], sys.argv[1:])
     if os.path.exists(OWN_PYTHON):
         # It runs the starter as its script, so it must not import it as `usercustomize` too.
@@ -79,8 +110,22 @@ def take_over(steps: "list[dict[str, Any]]") -> "dict[str, Any]":
 
 
 def _become_script() -> None:
-    sys.audit("job.script")  # the shim gives this process the main clock
-    os.register_at_fork(after_in_child=lambda: vars(sys.modules[__package__]).update(is_worker=True))
+    """Ask the shim to give this process the main clock, and mark its forks as workers."""
+    if hasattr(sys, "audit"):
+        sys.audit("job.script")
+    else:
+        os.access("/dev/job/script", os.F_OK)
+    if hasattr(os, "register_at_fork"):
+        os.register_at_fork(after_in_child=_become_worker)
+    else:
+        fork = os.fork
+        os.fork = lambda: fork() or _become_worker()
+
+
+def _become_worker() -> int:
+    """Return 0, as `fork` does in the child."""
+    vars(sys.modules[__package__]).update(is_worker=True)
+    return 0
 
 
 def bring_back(patterns: "list[str]") -> None:
@@ -93,6 +138,9 @@ def _follow_into_other_pythons() -> None:
     """Each Python that the script starts imports `usercustomize`, which is the starter."""
     os.makedirs(os.path.dirname(STARTER))
     os.rename(f"{PACKAGES}/start.py", STARTER)
+    for name in os.listdir("/usr/local/lib") if os.path.exists(OWN_PYTHON) else ():
+        if name.startswith("python3.") and name != "python3.13":
+            os.symlink("python3.13", f"{USER_BASE}/lib/{name}")
     for name, value in VARIABLES.items():
         os.environ.setdefault(name, value)
 

@@ -21,5 +21,7 @@ def wanted(program: "str | bytes", is_own: bool) -> None:
 def started(words: "list[str | bytes]", is_own: bool) -> None:
     """The shell tells of the names that it does not find (see `native`), but not of paths."""
     wanted(words[0], is_own)
-    if words[:2] == ["/bin/sh", "-c"] and "/" in (first := os.fsdecode(words[-1]).partition(" ")[0]):
-        wanted(first, is_own)
+    if words[:2] == ["/bin/sh", "-c"]:
+        first = os.fsdecode(words[-1]).partition(" ")[0]
+        if "/" in first:
+            wanted(first, is_own)

@@ -75,6 +75,8 @@ def files_named_in(source: Path, content: bytes) -> NamedFiles:
         found.stated.extend(filter(os.path.isfile, [Path(".Rprofile")]))
         if _PROJECT_ROOT.search(text):
             found.stated.extend(Path(name) for name in (*glob.glob("*.Rproj"), *glob.glob(".here")))
+            markers = (Path(os.path.relpath(folder / ".git")) for folder in (Path.cwd(), *Path.cwd().parents))
+            found.folders.extend(islice(filter(os.path.isdir, markers), 1))  # it is created empty
     return found
 
 

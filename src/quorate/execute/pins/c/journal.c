@@ -4,7 +4,7 @@
      R  read but missing             M  a new folder
      S  looked for but missing       L  a listed folder
      W  written anew                 F  a folder whose files make has listed
-     D  a missing folder in which something was to be created
+     G  an expanded pattern          D  a missing folder in which something was to be created
 
    Two kinds have a name in place of the path: X, a program that was not found, and N, a host. */
 #include "shim.h"
@@ -41,10 +41,12 @@ static void append(char kind, const char *text) {
 }
 
 void record(char kind, int folder, const char *path, void *caller) {
-    if (is_audited(kind, caller) || !path || !*path || settings()->has_image || (kind == 'L' && getenv(OWN_LISTINGS)))
+    if (is_audited(kind, caller) || !path || !*path || settings()->has_image)
         return;
     if (kind == 'L' && !strcmp(program_invocation_short_name, "make"))
         kind = 'F';
+    if (kind == 'L' && (is_matching_pattern || getenv(OWN_LISTINGS)))
+        return;
     if (kind == 'S' && is_bash()) /* `test -f` is the script's own question, and counts even if a write follows */
         kind = 'R';
     char absolute[PATH_MAX];

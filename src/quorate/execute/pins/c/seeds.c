@@ -4,14 +4,19 @@
 
 /* R's TimeToSeed is a hidden function. It is the only one that reads the clock within so many bytes after getpid. */
 #define SEED_FUNCTION_BYTES 48
+#define TEMPORARY_NAME_BYTES 256
 
 WEAK extern void *R_GlobalEnv;
+WEAK char *R_tmpnam2(const char *, const char *, const char *);
 WEAK void seedrand(void);
 WEAK void sbrand(unsigned long);
 
 static PER_THREAD char *getpid_caller;
 
 EXPORT pid_t getpid(void) {
+    /* Scripts print the names of R's temporary files, which contain the process id. Parallel processes race for ids. */
+    if (R_tmpnam2 && (uintptr_t)CALLER - (uintptr_t)R_tmpnam2 < TEMPORARY_NAME_BYTES)
+        return draw_key(NUMBERS).words[0] >> 8;
     getpid_caller = CALLER;
     return KERNEL(getpid, 0);
 }

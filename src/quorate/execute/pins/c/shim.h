@@ -71,6 +71,8 @@ bool starts_with_any(const char *text, const char *const *beginnings);
 
 /* symbols.c */
 void *glibc_function(const char *name);
+#define JUMP_BYTES 12
+void write_code(char *target, const uint8_t *code, size_t size);
 void overwrite(char *function, void *replacement);
 void redirect(const char *name, void *replacement);
 
@@ -124,7 +126,8 @@ const char *running_module(void);
 extern PER_THREAD long region;
 long new_region(void);
 
-/* files.c, status.c and journal.c */
+/* files.c, status.c, patterns.c and journal.c */
+extern PER_THREAD bool is_matching_pattern;
 int open_file(int folder, const char *path, int flags, mode_t mode, void *caller);
 int pinned_statx(int folder, const char *path, int flags, unsigned mask, struct statx *status);
 uint64_t inode_number(dev_t device, ino_t inode, bool is_wanted);

@@ -43,19 +43,23 @@ void *glibc_function(const char *name) {
     return found;
 }
 
+void write_code(char *target, const uint8_t *code, size_t size) {
+    long skipped = (long)target % PAGE;
+    checked(KERNEL(mprotect, target - skipped, skipped + size, WRITABLE | PROT_EXEC));
+    memcpy(target, code, size);
+    KERNEL(mprotect, target - skipped, skipped + size, PROT_READ | PROT_EXEC);
+}
+
 void overwrite(char *function, void *replacement) {
     /* The short jump, because an old `open` has a second entry after 9 bytes. The far one goes through %rax. */
     long distance = (char *)replacement - (function + 5);
     bool is_near = distance == (int32_t)distance;
-    uint8_t jump[12] = {is_near ? 0xe9 : 0x48, 0xb8, [10] = 0xff, 0xe0};
+    uint8_t jump[JUMP_BYTES] = {is_near ? 0xe9 : 0x48, 0xb8, [10] = 0xff, 0xe0};
     if (is_near)
         memcpy(jump + 1, &distance, 4);
     else
         memcpy(jump + 2, &replacement, 8);
-    long skipped = (long)function % PAGE;
-    checked(KERNEL(mprotect, function - skipped, skipped + sizeof jump, WRITABLE | PROT_EXEC));
-    memcpy(function, jump, is_near ? 5 : sizeof jump);
-    KERNEL(mprotect, function - skipped, skipped + sizeof jump, PROT_READ | PROT_EXEC);
+    write_code(function, jump, is_near ? 5 : sizeof jump);
 }
 
 /* An old glibc has some functions twice, and others not at all. */

@@ -1,0 +1,167 @@
+"""The code that each R process of a job runs before its profiles. It records what only R knows, and it replaces the
+functions that would install packages. The shim seeds R's random numbers."""
+
+import os
+
+from . import JOURNAL
+
+FOLDER = "/tmp/.r"
+VARIABLES = {
+    "R_LIBS_USER": f"{FOLDER}/library",  # or R would look for the user's own packages
+    "XDG_CACHE_HOME": f"{FOLDER}/cache",
+    "CLI_NO_THREAD": "1",  # a timer thread of the package cli redraws progress bars by the real time
+    "RENV_CONFIG_AUTOLOADER_ENABLED": "FALSE",
+    "TZ": "UTC",  # or R would ask systemd
+}
+
+_TOOLS = r"""
+record <- function(kind, texts) {
+  journal <- file(JOURNAL, "ab")
+  on.exit(close(journal))
+  for (text in texts) {
+    writeBin(c(kind, text), journal)
+    flush(journal)  # other processes append too, so an entry must not be split
+  }
+}
+
+replace_in <- function(space, name, value) {
+  unlockBinding(name, space)
+  assign(name, value, envir = space)
+  lockBinding(name, space)
+}
+
+on_load <- function(package, change) {
+  setHook(packageEvent(package, "onLoad"), function(...) change(asNamespace(package)))
+}
+
+is_own <- function(frame) !isNamespace(topenv(frame, NULL)) && !identical(topenv(frame, NULL), baseenv())
+
+absolute <- function(paths) {
+  paths <- path.expand(paths[!is.na(paths) & nzchar(paths)])
+  ifelse(startsWith(paths, "/"), paths, paste0(getwd(), "/", paths))
+}
+"""
+
+_PACKAGES = r"""
+# Packages probe for optional packages, and do without. So an absent one counts only if the user's code has asked for
+# it, if a package insists on it, or if nothing will catch the error.
+is_needed <- function(depth) {
+  called <- vapply(sys.calls()[seq_len(depth)], function(call) {
+    name <- if (is.call(call[[1]])) call[[1]][[length(call[[1]])]] else call[[1]]
+    if (is.name(name)) as.character(name) else ""
+  }, "")
+  if ("..getNamespace" %in% called) return(FALSE)  # readRDS has met a reference to the package
+  if ("check_installed" %in% called || !"tryCatch" %in% called) return(TRUE)
+  for (frame in rev(sys.frames()[seq_len(depth)])) {
+    if (is_own(frame)) return(TRUE)
+    if (!environmentName(topenv(frame, NULL)) %in% c("base", "purrr", "pacman")) return(FALSE)
+  }
+  TRUE
+}
+
+find.package <- base::find.package
+replace_in(baseenv(), "find.package", function(package = NULL, lib.loc = NULL, quiet = FALSE, ...) {
+  found <- find.package(package, lib.loc, quiet, ...)
+  if (!length(found) && length(package) == 1 && (depth <- sys.parent()) > 0) {
+    is_loading <- identical(sys.function(depth), library) || identical(sys.function(depth), loadNamespace)
+    if (is_loading && is_needed(depth)) record("r_package", package)
+  }
+  found
+})
+
+on_load("utils", function(space) {
+  install.packages <- space$install.packages
+  replace_in(space, "install.packages", function(pkgs, lib, repos, ...) {
+    if (length(pkgs) && all(endsWith(pkgs, ".tar.gz") | (!missing(repos) && is.null(repos)))) {
+      return(install.packages(pkgs, lib, repos = NULL, ...))
+    }
+    absent <- Filter(function(name) !length(find.package(name, quiet = TRUE)), as.character(pkgs))
+    record("r_package", absent)
+    if (length(absent)) warning("a job cannot install ", toString(absent), call. = FALSE)
+    invisible()
+  })
+})
+
+on_load("renv", function(space) {
+  for (name in c("activate", "load", "restore")) replace_in(space, name, function(...) invisible())
+})
+
+# Older versions of these scripts have no switch. `source` is masked only while the profiles run, because scripts find
+# their own path in the frames of its callers.
+assign("source", envir = .AutoloadEnv, function(file, ...) {
+  if (is.character(file) && grepl("(^|/)(renv/activate|packrat/init)[.]R$", file)) return(invisible())
+  call <- sys.call()
+  call[[1]] <- quote(base::source)
+  eval(call, parent.frame())
+})
+attach_defaults <- .First.sys
+replace_in(baseenv(), ".First.sys", function() {
+  rm("source", envir = .AutoloadEnv)
+  attach_defaults()
+})
+
+on_load("parallel", function(space) {
+  for (name in c("makePSOCKcluster", "makeForkCluster")) replace_in(space, name, function(...) {
+    stop("a job cannot start a cluster over TCP; fix: use parallel::mclapply", call. = FALSE)
+  })
+})
+"""
+
+_FILES = r"""
+# The shim would record a listing of the whole folder. The pattern says which files can matter.
+list.files <- base::list.files
+list_and_record <- function(path = ".", pattern = NULL, all.files = FALSE, full.names = FALSE, recursive = FALSE,
+                            ignore.case = FALSE, include.dirs = FALSE, no.. = FALSE) {
+  force(list(path, pattern, all.files, full.names, recursive, ignore.case, include.dirs, no..))
+  Sys.setenv(`_JOB_LISTS` = "1")
+  on.exit(Sys.unsetenv("_JOB_LISTS"))
+  found <- list.files(path, pattern, all.files, full.names, recursive, ignore.case, include.dirs, no..)
+  folders <- absolute(path)
+  folders <- folders[!startsWith(as.character(folders), "/usr/")]
+  if (length(folders)) {
+    flags <- paste(c("a", "r", "i")[as.logical(c(all.files[1], recursive[1], ignore.case[1]))], collapse = "")
+    regex <- if (length(pattern) && !grepl("\n", pattern[1], fixed = TRUE)) pattern[1] else ""
+    record("E", paste(flags, regex, folders, sep = "\n"))
+  }
+  found
+}
+for (name in c("list.files", "dir")) replace_in(baseenv(), name, list_and_record)
+
+# Packages look before they write, and that does not count. The script's own question does, as for a cached result.
+file.exists <- base::file.exists
+replace_in(baseenv(), "file.exists", function(...) {
+  found <- file.exists(...)
+  if (!all(found) && is_own(parent.frame())) record("R", absolute(c(...)[!found]))
+  found
+})
+"""
+
+_RANDOM = r"""
+is_seeded <- FALSE
+record_unseeded_draws <- function(...) {
+  state <- get0(".Random.seed", globalenv(), inherits = FALSE)
+  # Compiled packages set the generator up without drawing. Its position is then still 624.
+  if (!is_seeded && length(state) > 1 && state[2] != 624L) record("random", "")
+}
+set.seed <- base::set.seed
+replace_in(baseenv(), "set.seed", function(seed, ...) {
+  if (!is_seeded && !is.null(seed)) {
+    record_unseeded_draws()
+    is_seeded <<- TRUE
+  }
+  set.seed(seed, ...)
+})
+reg.finalizer(environment(), record_unseeded_draws, onexit = TRUE)
+"""
+
+
+def install() -> None:
+    """R's system profile reads the file that `R_TESTS` names. Unlike a site profile, it does so under `--vanilla`."""
+    os.makedirs(VARIABLES["R_LIBS_USER"])
+    code = f'JOURNAL <- "{JOURNAL}"{_TOOLS}{_PACKAGES}{_FILES}{_RANDOM}'
+    with open(f"{FOLDER}/startup.R", "w") as file:
+        # Below the namespace of base, a script's own `paste` or `file` cannot take the place of R's.
+        file.write(f"local(envir = new.env(parent = .BaseNamespaceEnv), {{\n{code}}})\n")
+    os.environ["R_TESTS"] = f"{FOLDER}/startup.R"
+    for name, value in VARIABLES.items():
+        os.environ.setdefault(name, value)

@@ -1,0 +1,49 @@
+"""Says why a step has failed. A step that lacked a package or a program fails even if it has ignored that."""
+
+import os
+
+_COMPILERS = ("cc", "c++", "gcc", "g++", "gfortran", "f77", "f95", "clang", "clang++", "rustc", "javac")
+_DOWNLOADERS = ("curl", "wget")
+_INSTALLERS = ("pip", "pip3", "conda", "mamba", "micromamba", "uv", "poetry", "pipenv", "apt", "apt-get", "sudo")
+_PROBES_OF_R = ("timedatectl", "lscpu", "fc-list", "sysctl", "ldconfig", "lsb_release", "hostname", "free", "ps")
+"""R and its packages ask these about the machine, and do without."""
+_SKIP = "or accept the result with --skip-missing"
+_SEND_DOWNLOAD = "download the file beforehand, and let the step read it"
+
+
+def lack_of(kind: str, is_command: bool, entries: "list[tuple[str, str]]") -> str:
+    """Return what the step lacked and the fix, or an empty string. `entries` are its part of the journal. They are
+    sorted, because parallel processes append in any order. A Python step gets only a note about a missing program."""
+    for name, text in sorted(entries):
+        if name == "python_package":
+            fix = "add its package to requirements.txt or environment.yml"
+            return f"needs the Python module {text}, which the job lacks; fix: {fix}, {_SKIP}"
+        if name == "r_package":
+            fix = f"add r-{text.lower()} to environment.yml, or library({text}) to the script"
+            return f"needs the R package {text}, which the job lacks; fix: {fix}, {_SKIP}"
+        if name == "N" and is_command:
+            return f"tried to reach {text}, but a job has no network; fix: {_SEND_DOWNLOAD}"
+        if name == "X" and is_command and not (kind in ("r", "r_markdown") and os.path.basename(text) in _PROBES_OF_R):
+            return _lack_of_program(text)
+    return ""
+
+
+def _lack_of_program(path: str) -> str:
+    name = os.path.basename(path)
+    if name.rpartition("linux-gnu-")[2] in _COMPILERS:
+        return f"needs the compiler {name}, and a job has no compilers; fix: run it in an image with --container"
+    if name in _DOWNLOADERS:
+        return f"runs {name}, but a job has no network; fix: {_SEND_DOWNLOAD}"
+    if name in _INSTALLERS:
+        fix = "remove that command, and name the packages in requirements.txt or environment.yml"
+        return f"runs {name}, but a job gets its packages before it starts; fix: {fix}"
+    is_own = "/" in path and not path.startswith(("/usr/", "/bin/"))
+    fix = "send it with --file, and check its first line" if is_own else "add its package to environment.yml"
+    return f"needs the program {path}, which the job lacks; fix: {fix}, {_SKIP}"
+
+
+def report(number: int, step_count: int, name: str, code: int, lack: str) -> None:
+    """Write the line that ends the log of a failed job. `number` counts from 0."""
+    subject = f"step {number + 1} of {step_count} ({name})" if step_count > 1 else name
+    line = f"quorate: {subject} {lack or f'failed with exit code {code}'}"
+    os.write(2, os.fsencode("".join(letter if letter.isprintable() else "?" for letter in line) + "\n"))
