@@ -1,17 +1,32 @@
-"""Locks the conda packages of a job."""
+"""Locks the conda packages of a job: gathers what its project declares and its code needs, and has that solved."""
 
 from __future__ import annotations
 
-import asyncio
 import re
-from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable, Collection, Iterator, Mapping
 
+from quorate.client.drafting.conda import system_packages
+from quorate.client.drafting.conda.environment_files import ANACONDA, CONDA_FORGE, EnvironmentFile
 from quorate.client.drafting.conda.needs import CondaLock, CondaNeeds
 from quorate.client.drafting.conda.project import CondaProject
-from quorate.client.drafting.conda.system_packages import SHELL_TOOLS, is_compiler
-from quorate.client.drafting.version_options import VersionOptions
-from quorate.model.environment_lock import CondaPackage
+from quorate.client.drafting.conda.python_names import conda_name, pypi_name
+from quorate.client.drafting.conda.question import Answer, Question
+from quorate.client.drafting.conda.r_declarations import RDeclarations, read_active_environment, read_r_declarations
+from quorate.client.drafting.conda.r_requirements import check_r_job, r_requirements
+from quorate.client.drafting.conda.r_usage import RUsage
+from quorate.client.drafting.conda.requirement import (
+    CONTAINER_FIX,
+    PYTHON,
+    R_BASE,
+    Requirement,
+    disagree,
+    merge_requirements,
+)
+from quorate.client.drafting.conda.stored_answers import answer_question
+from quorate.client.drafting.conda.summary import describe_interpreter, format_day, suggest_date
+from quorate.client.drafting.excluded_files import some
+from quorate.client.drafting.version_options import UnmetPin, VersionOptions
+from quorate.errors import BadScript
 
 __all__ = ["CondaLock", "CondaNeeds", "lock_conda"]
 
@@ -20,20 +35,171 @@ def lock_conda(
     project: CondaProject, needs: CondaNeeds, options: VersionOptions, note: Callable[[str], None]
 ) -> CondaLock:
     """Raises UnmetPin or another UserError, or a WorldError if the channel does not answer."""
-    specs = [f"python={needs.python}" if needs.python else "python<3.15"] if needs.is_python_required else []
-    specs += [one.spec for one in project.environment.requirements] if project.environment else []
-    specs += [f"{name}=={version}" for name, version in needs.python_pins.items()]
-    specs += SHELL_TOOLS if needs.programs is not None else ()
-    if needs.r_files:
-        names = re.findall(rb"library\((\w[\w.]*)\)", b"".join(needs.r_files.values()))
-        specs += ["r-base", "which", *(f"r-{name.lower()}" for name in (*map(bytes.decode, names), *needs.r_packages))]
-    if not specs:
+    job = _CondaJob(project, needs, options)
+    question = job.question()
+    if all(one.need == "constraint" for one in question.requirements):
         return CondaLock()
-    from rattler import VirtualPackage, solve
+    answer = answer_question(question, note)
+    versions = {package.package: package.version for package in answer.packages}
+    r_pins = [one for one in question.requirements if one.name.startswith("r-") and one.is_exact]
+    is_unpinned_r = job.usage and not r_pins and R_BASE not in question.times_s
+    if is_unpinned_r and project.folder and (advice := suggest_date(answer, job.requirements, project.folder)):
+        note(advice)
+    return CondaLock(
+        packages=answer.packages,
+        python=versions.get(PYTHON, ""),
+        distributions={pypi_name(name): versions[name] for name in answer.for_python},
+        summary=tuple(job.summarise(answer, versions)),
+        warnings=(*job.warnings, *answer.warnings, *job.warn_of_missing(answer, versions)),
+    )
 
-    solving = solve(["conda-forge"], specs, platforms=["linux-64", "noarch"], virtual_packages=VirtualPackage.detect())
-    with ThreadPoolExecutor(1) as thread:
-        records = thread.submit(asyncio.run, solving).result()
-    found = [CondaPackage(one.subdir, one.file_name, one.sha256, one.size) for one in records]
-    packages = sorted((one for one in found if not is_compiler(one.package)), key=lambda one: one.package)
-    return CondaLock(tuple(packages), next((one.version for one in packages if one.package == "python"), ""))
+
+class _CondaJob:
+    """`requirements` has one for each package, in the order in which the job names them."""
+
+    def __init__(self, project: CondaProject, needs: CondaNeeds, options: VersionOptions) -> None:
+        self._project = project
+        self._needs = needs
+        self._options = options
+        self.warnings: list[str] = []
+        self.usage = RUsage(needs.r_files) if needs.r_files or needs.r_packages else None
+        self._environment = self._choose_environment()
+        self._declared = self._read_r_declarations()
+        wanted = list(self._environment_requirements(self._environment)) if self._environment else []
+        if self.usage:
+            self.warnings += check_r_job(self.usage, self._declared, options.nearest)
+            wanted = [*wanted, *r_requirements(self.usage, self._declared, needs.r_packages)]
+        wanted = self._with_python(wanted)
+        if needs.programs is not None:
+            wanted += self._program_requirements(needs.programs)
+        self.requirements = list(merge_requirements(wanted).values())
+
+    def question(self) -> Question:
+        environment, as_of = self._environment, self._options.as_of
+        times = {PYTHON: as_of, R_BASE: self._declared.snapshot or as_of}
+        names = {one.name for one in self.requirements}
+        is_export = environment is not None and system_packages.is_export(environment.requirements)
+        return Question(
+            requirements=tuple(sorted(self.requirements, key=lambda one: one.name)),
+            python_if_brought=self._python_requirement() if self._needs.python and PYTHON not in names else None,
+            times_s={name: int(time.timestamp()) for name, time in times.items() if time},
+            nearest=self._options.nearest,
+            may_be_foreign=is_export and environment is not None and ANACONDA in environment.channels,
+            is_explicit=environment is not None and environment.is_explicit,
+        )
+
+    def summarise(self, answer: Answer, versions: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+        environment, times_s = self._environment, self.question().times_s
+        is_foreign = environment is not None and (environment.channels[:1] != (CONDA_FORGE,) or answer.has_other_builds)
+        builds = ", in the builds of conda-forge" if is_foreign else ""
+        dates = {name: f", as of {format_day(time_s)}" for name, time_s in times_s.items()}
+        if environment and self._project.python_source and PYTHON in versions:
+            packages = {name: versions[name] for name in answer.for_python}
+            origin = environment.path.name + dates.get(PYTHON, "") + builds
+            yield "python", describe_interpreter(versions[PYTHON], packages, self.requirements, origin)
+        if self.usage:
+            packages = {name: version for name, version in versions.items() if name[:2] == "r-" and name != R_BASE}
+            has_r = environment is not None and _names_r(environment)
+            files = [*([environment.path.name] if environment and has_r else []), *self._declared.sources]
+            origin = " and ".join(files) or ("its library() calls" if self.usage.uses else CONDA_FORGE)
+            origin += dates.get(R_BASE, "") + (builds if has_r else "")
+            yield "R", describe_interpreter(versions[R_BASE], packages, self.requirements, origin)
+        named = sorted(set(map(system_packages.PACKAGE_OF_PROGRAM.get, self._needs.programs or ())) & versions.keys())
+        if named:
+            yield "programs", f"{some([f'{name} {versions[name]}' for name in named])}, from conda-forge"
+
+    def warn_of_missing(self, answer: Answer, versions: Mapping[str, str]) -> Iterator[str]:
+        for one in self.requirements:
+            if one.need == "optional" and one.if_missing and one.name not in versions:
+                reason = one.if_missing
+                if one.name in answer.unfitting:
+                    reason = f"conda-forge has no build of {one.title} that fits the other packages"
+                yield f"{one.source or 'dependencies'}: {reason}; the job fails if it needs that"
+        for package, origin in self.usage.origins.items() if self.usage else ():
+            if origin != "Bioconductor" and (version := versions.get(f"r-{package.lower()}")):
+                yield f"the code would install {package} from {origin}, but the job has {version} from conda-forge"
+
+    def _choose_environment(self) -> EnvironmentFile | None:
+        """An environment file counts unless it is only for a language that the job does not use."""
+        environment, needs = self._project.environment, self._needs
+        if environment is None:
+            return None
+        is_for_python = needs.is_python_required and self._project.python_source is not None
+        is_for_r = self.usage is not None and _names_r(environment)
+        return environment if is_for_python or is_for_r or needs.programs is not None else None
+
+    def _read_r_declarations(self) -> RDeclarations:
+        if not self.usage:
+            return RDeclarations()
+        is_declared = self._project.r_files or (self._environment and _names_r(self._environment))
+        if is_declared or self._options.packages_from or not self._project.folder:
+            return read_r_declarations(self._project.r_files)
+        return read_active_environment()
+
+    def _environment_requirements(self, environment: EnvironmentFile) -> Iterator[Requirement]:
+        source = environment.path.name
+        if others := some([name[:40] for name in environment.channels if name not in (CONDA_FORGE, ANACONDA)]):
+            if not self._options.nearest:
+                fix = "add --nearest-versions to take the same packages from conda-forge, or use --container"
+                raise UnmetPin(f"a job cannot use the channel {others}, only conda-forge", field=source, fix=fix)
+            self.warnings.append(f"{source}: with --nearest-versions, conda-forge replaces the channel {others}")
+        if environment.variables:
+            self.warnings.append(f"{source}: its variables {some(environment.variables)} are not set; use --env")
+        requirements = list(environment.requirements)
+        is_export = system_packages.is_export(requirements)
+        is_for_other_system = any(system_packages.is_for_other_system(one.name) for one in requirements)
+        if is_export and (is_for_other_system or CONDA_FORGE not in environment.channels):
+            requirements, warnings = system_packages.without_system_packages(requirements)
+            self.warnings += warnings
+        unusable = [one.name for one in requirements if system_packages.is_unusable(one.name)]
+        if unusable and not is_export:
+            what = f"{some(unusable)} are left out, because a job runs on Linux and has no compiler"
+            self.warnings.append(f"{source}: {what}")
+        yield from (one for one in requirements if one.name not in unusable)
+
+    def _python_requirement(self) -> Requirement:
+        version = self._needs.python
+        if re.fullmatch(r"\d+(\.\d+)*", version):
+            version = f"=={version}" if version.count(".") > 1 else f"{version}.*"
+        return Requirement(PYTHON, version.replace(" ", ""), source=self._needs.python_from)
+
+    def _with_python(self, declared: list[Requirement]) -> list[Requirement]:
+        """The caller has weighed all files that name a version of Python, so its choice wins over the file's."""
+        needs, source = self._needs, self._needs.python_from
+        wanted = list(declared)
+        is_governed = self._environment is not None and self._project.python_source is not None
+        if needs.is_python_required or needs.python_pins:
+            python = self._python_requirement()
+            wanted = [*(one for one in declared if one.name != PYTHON or not disagree(one, python)), python]
+        wanted += [
+            Requirement(conda_name(name, is_pinned=True), f"=={version}", source=source, label=name)
+            for name, version in needs.python_pins.items()
+        ]
+        wanted += [
+            Requirement(conda_name(name), f"=={version}", need="constraint", source=source, label=name)
+            for name, version in needs.python_constraints.items()
+        ]
+        if is_governed and needs.is_python_required:
+            # conda installs setuptools with every Python, and old packages import it without saying so.
+            listed = {pypi_name(one.name) for one in declared}
+            names = [conda_name(name) for name in (*needs.python_packages, "setuptools")]
+            wanted += [
+                Requirement(name, need="optional", is_from_pypi=True) for name in names if pypi_name(name) not in listed
+            ]
+        return wanted
+
+    def _program_requirements(self, programs: Collection[str]) -> Iterator[Requirement]:
+        if compilers := sorted(system_packages.COMPILER_PROGRAMS.intersection(programs)):
+            what = f"it starts the compiler {compilers[0]}, which a job does not have"
+            raise BadScript(what, field="program", fix=CONTAINER_FIX)
+        # A Makefile often has a target for the paper beside those for the results.
+        for name in sorted(system_packages.LATEX_PROGRAMS.intersection(programs))[:1]:
+            self.warnings.append(f"a job does not have LaTeX, so it fails if it starts {name}")
+        yield from (Requirement(name) for name in system_packages.SHELL_TOOLS)
+        for program in sorted(system_packages.PACKAGE_OF_PROGRAM.keys() & set(programs)):
+            name = system_packages.PACKAGE_OF_PROGRAM[program]
+            yield Requirement(name, need="optional", if_missing=f"conda-forge does not have the program {program}")
+
+
+def _names_r(environment: EnvironmentFile) -> bool:
+    return any(one.name == "r" or one.name.startswith("r-") for one in environment.requirements)

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import re
-from typing import Literal
+from collections.abc import Iterable
+from typing import Literal, get_args
 
 import msgspec
 
+from quorate.client.drafting.version_options import UnmetPin
 from quorate.errors import InvalidField
 
 PYTHON, R_BASE = "python", "r-base"
+CONTAINER_FIX = "do without it, or run the program in an image with --container"
 Need = Literal["required", "declared", "optional", "constraint"]
 """A job cannot run without a `required` package. A `declared` one is in the project's list, so only
 `--nearest-versions` may leave it out. An `optional` one is taken if it fits. A `constraint` installs nothing."""
@@ -21,7 +24,8 @@ _VERSION_AND_BUILD = re.compile(rf"(?P<version>{_TERM}(?:[,|]{_TERM})*)(?:[= ](?
 class Requirement(msgspec.Struct, frozen=True):
     """`version` is a version specification of conda, such as `==1.0.3` or `3.8.*`. `source` is the file or the line
     that asks for the package, and `label` is the name that it has there, if that is not `name`. `checksum` is an MD5
-    or a SHA-256 in hexadecimal. If conda-forge lacks the package, the user is told `if_missing`, unless it is empty."""
+    or a SHA-256 in hexadecimal. If conda-forge lacks the package, the user is told `if_missing`, unless it is empty.
+    With `is_from_pypi`, the name is that of a Python package, and counts only if it is one on conda-forge too."""
 
     name: str
     version: str = ""
@@ -31,6 +35,7 @@ class Requirement(msgspec.Struct, frozen=True):
     label: str = ""
     checksum: str = ""
     if_missing: str = ""
+    is_from_pypi: bool = False
 
     @property
     def title(self) -> str:
@@ -39,12 +44,22 @@ class Requirement(msgspec.Struct, frozen=True):
 
     @property
     def spec(self) -> str:
-        return f"{self.name} {self.version or '*'} {self.build}".rstrip()
+        return f"{self.version_spec} {self.build}".rstrip()
+
+    @property
+    def version_spec(self) -> str:
+        """The specification without the build."""
+        return f"{self.name} {self.version or '*'}"
 
     @property
     def shown(self) -> str:
         """The name and the version in messages."""
         return f"{self.title} {self.version.removeprefix('==').removesuffix('.*')}".rstrip()
+
+    @property
+    def is_exact(self) -> bool:
+        """Whether it names one version, or all that begin in one way."""
+        return bool(re.fullmatch(r"==[\w.+!]+|[\w.+!]+\.\*", self.version))
 
 
 def parse_requirement(text: str, source: str) -> tuple[str, Requirement]:
@@ -76,3 +91,55 @@ def r_requirement(package: str, need: Need, source: str, version: str = "") -> R
     """Return the requirement for a package of CRAN. conda-forge writes the version 7.3-60 as 7.3_60."""
     name = R_BASE if package == "R" else f"r-{package.lower()}"
     return Requirement(name, version.replace("-", "_"), need=need, source=source, label=package)
+
+
+def merge_requirements(requirements: Iterable[Requirement]) -> dict[str, Requirement]:
+    """Return one requirement for each name, which asks for all that the given ones do. Raises UnmetPin if two of them
+    pin different versions."""
+    merged: dict[str, Requirement] = {}
+    for one in requirements:
+        merged[one.name] = _merge_pair(merged[one.name], one) if one.name in merged else one
+    return merged
+
+
+def disagree(first: Requirement, second: Requirement) -> bool:
+    """Whether both name a version, and no version is both. Ranges are left to the solver."""
+    if not (first.is_exact and second.is_exact):
+        return False
+    shorter, longer = sorted((first, second), key=lambda one: len(_parts_of(one)))
+    start, whole = _parts_of(shorter), _parts_of(longer)
+    if shorter.version.startswith("=="):
+        start += ["0"] * (len(whole) - len(start))
+    return whole[: len(start)] != start
+
+
+def _merge_pair(first: Requirement, second: Requirement) -> Requirement:
+    if disagree(first, second):
+        if first.source == second.source:
+            raise UnmetPin(f"it asks for {first.shown} and for {second.shown}", field=first.source, fix="remove one")
+        what = f"{first.source} asks for {first.shown}, but {second.source} asks for {second.shown}"
+        raise UnmetPin(what, field="dependencies", fix=f"name the file that counts: --packages-from {first.source}")
+    strongest = min(first, second, key=lambda one: get_args(Need).index(one.need))
+    narrow, wide = sorted((first, second), key=lambda one: (not one.is_exact, -_precision_of(one)))
+    version = narrow.version
+    if wide.version and not wide.is_exact and wide.version != version:
+        version = ",".join(f"({one.version})" if "|" in one.version else one.version for one in (narrow, wide))
+        version = narrow.version if narrow.version.startswith("==") else version
+    return Requirement(
+        name=first.name,
+        version=version,
+        build=narrow.build or wide.build,
+        need=strongest.need,
+        source=narrow.source if version else strongest.source,
+        label=first.label or second.label,
+        checksum=first.checksum or second.checksum,
+        if_missing=strongest.if_missing or first.if_missing or second.if_missing,
+    )
+
+
+def _parts_of(requirement: Requirement) -> list[str]:
+    return re.findall(r"[a-zA-Z0-9]+", requirement.version)
+
+
+def _precision_of(requirement: Requirement) -> int:
+    return len(_parts_of(requirement)) + 100 * requirement.version.startswith("==")

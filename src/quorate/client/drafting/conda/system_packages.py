@@ -3,7 +3,12 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 
+from quorate.client.drafting.conda.requirement import Requirement
+from quorate.client.drafting.excluded_files import some
+
+EXPORT_LIBRARIES_MIN = 4
 SHELL_TOOLS = ("diffutils", "findutils", "gawk", "make", "tar", "which")
 """Shell scripts take these for granted, and the root of the runtime lacks them."""
 _PROGRAMS_OF_PACKAGE = {
@@ -40,7 +45,7 @@ _PROGRAMS_OF_PACKAGE = {
     "zstd": "zstd unzstd zstdcat",
 }
 PACKAGE_OF_PROGRAM = {program: name for name, programs in _PROGRAMS_OF_PACKAGE.items() for program in programs.split()}
-COMPILER_PROGRAMS = frozenset({"gcc", "g++", "cc", "c++", "clang", "clang++", "gfortran", "rustc", "javac", "nvcc"})
+COMPILER_PROGRAMS = frozenset({"gcc", "g++", "c++", "clang", "clang++", "gfortran", "rustc", "javac", "nvcc"})
 LATEX_PROGRAMS = frozenset({"pdflatex", "xelatex", "lualatex", "latexmk"})
 
 _COMPILERS = re.compile(
@@ -76,6 +81,10 @@ def is_for_other_system(name: str) -> bool:
     return bool(_OF_OTHER_SYSTEMS.fullmatch(name))
 
 
+def is_unusable(name: str) -> bool:
+    return is_compiler(name) or is_for_other_system(name)
+
+
 def is_system_package(name: str) -> bool:
     """Whether the package is in an exported environment because of the way in which the others were built."""
     return any(pattern.fullmatch(name) for pattern in (_COMPILERS, _OF_OTHER_SYSTEMS, _OF_ANACONDA, _LIBRARIES))
@@ -83,3 +92,23 @@ def is_system_package(name: str) -> bool:
 
 def is_well_known_program(name: str) -> bool:
     return name in _PROGRAMS_OF_PACKAGE or name in (*SHELL_TOOLS, "bash", "coreutils", "git", "grep", "sed", "wget")
+
+
+def is_export(requirements: Sequence[Requirement]) -> bool:
+    """Whether conda wrote the list. People do not pin several system libraries by hand."""
+    return sum(one.is_exact and bool(_LIBRARIES.fullmatch(one.name)) for one in requirements) >= EXPORT_LIBRARIES_MIN
+
+
+def without_system_packages(requirements: Sequence[Requirement]) -> tuple[list[Requirement], list[str]]:
+    """Return the requirements of an export that can hold for conda-forge's builds for Linux, and a warning about the
+    others. Those are the system libraries of other builds, with which these cannot be linked."""
+    dropped = [one for one in requirements if one.need == "declared" and is_system_package(one.name)]
+    kept = [one for one in requirements if one not in dropped]
+    kept += [Requirement(one.name, need="optional") for one in dropped if is_well_known_program(one.name)]
+    names = sorted((one.name for one in dropped), key=lambda name: "mkl" not in name and "blas" not in name)
+    warnings = [
+        f"{one.source} was exported from Anaconda's builds or on another system, so conda-forge's builds for Linux "
+        f"bring their own system libraries in place of {some(names, 3)}"
+        for one in dropped[:1]
+    ]
+    return kept, warnings

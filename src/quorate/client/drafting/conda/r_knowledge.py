@@ -1,0 +1,63 @@
+"""What is known about R and its well-known packages."""
+
+from __future__ import annotations
+
+import re
+
+PACKAGE_NAME = re.compile(r"[A-Za-z][A-Za-z0-9.]{0,62}[A-Za-z0-9]")
+_BASE = "base compiler datasets graphics grDevices grid methods parallel splines stats stats4 tcltk tools utils"
+BASE_PACKAGES = frozenset(_BASE.split())
+"""These are part of r-base. conda-forge has the recommended packages, such as MASS, as packages of their own."""
+_BIOCONDUCTOR = """
+    ALDEx2 AnnotationDbi Biobase BiocGenerics BiocParallel BiocStyle Biostrings ComplexHeatmap DESeq2 DOSE EBImage
+    EnhancedVolcano GEOquery GSVA GenomicFeatures GenomicRanges IRanges Rgraphviz Rsamtools S4Vectors
+    SingleCellExperiment SummarizedExperiment affy biomaRt clusterProfiler dada2 edgeR fgsea ggtree impute limma
+    microbiome mixOmics org.Hs.eg.db org.Mm.eg.db pcaMethods phyloseq preprocessCore qvalue rhdf5 rtracklayer scater
+    scran sva topGO treeio tximport
+"""
+BIOCONDUCTOR_PACKAGES = frozenset(_BIOCONDUCTOR.split())
+
+_WORDS_THAT_NEED = {
+    "MASS": "confint profile geom_smooth stat_smooth stat_ellipse geom_density_2d geom_density2d stat_density_2d "
+    "stat_density2d geom_density_2d_filled",
+    "mgcv": "geom_smooth stat_smooth",
+    "Matrix": "contr.sparse",
+    "KernSmooth": "smoothScatter densCols",
+    "codetools": "foreach checkUsage cache",
+    "hexbin": "geom_hex stat_binhex stat_bin_hex stat_summary_hex",
+    "Hmisc": "mean_cl_boot mean_cl_normal mean_sdl median_hilow",
+    "quantreg": "geom_quantile stat_quantile",
+    "maps": "map_data borders",
+    "mapproj": "coord_map",
+    "sf": "geom_sf coord_sf",
+    "svglite": ".svg",
+    "R.utils": ".gz .bz2",
+    "pbkrtest": "Kenward-Roger kenward-roger KRmodcomp",
+    "lmerTest": "emmeans lsmeans",
+    "multcompView": "cld",
+    "GPArotation": "oblimin fa omega",
+    "randomForest": "rf",
+    "e1071": "confusionMatrix",
+    "rpart": "mice",
+    "rnaturalearthdata": "ne_countries ne_coastline",
+    "gifski": "anim_save",
+}
+_ONLY_WITH = {"svglite": "ggsave", "R.utils": "fread", "randomForest": "train", "lmerTest": "lmer"}
+
+_NEEDS_COMPILER = """
+    sourceCpp cppFunction evalCpp cxxfunction cfunction cpp_source cpp_function stan stan_model cmdstan_model brm
+    brm_multiple ulam map2stan compileNimble nimbleMCMC
+"""
+COMPILING_FUNCTIONS = frozenset(_NEEDS_COMPILER.split())
+COMPILED_ENGINES = frozenset({"rcpp", "stan", "c", "cc", "cpp11", "fortran", "fortran95"})
+CLUSTER_FUNCTIONS = frozenset(
+    {"makeCluster", "makePSOCKcluster", "makeForkCluster", "makeSOCKcluster", "makeClusterPSOCK"}
+)
+LATEX_FORMAT = re.compile(r"(\w+::)?(pdf_document2?|pdf_book|beamer_presentation2?|tufte_(handout|book)2?|apa6_pdf)")
+
+
+def packages_on_demand(words: set[str]) -> list[str]:
+    """Return the packages that R or another package loads only when it is used in a certain way. `words` has the names,
+    the strings and the file suffixes of the code."""
+    found = (package for package, triggers in _WORDS_THAT_NEED.items() if not words.isdisjoint(triggers.split()))
+    return [package for package in found if package not in _ONLY_WITH or _ONLY_WITH[package] in words]

@@ -1,0 +1,172 @@
+"""Answers a question: the pins come first, then the date, then what is optional."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+
+from msgspec.structs import replace
+
+from quorate.client.drafting.conda.channel import Build, CondaForge, is_valid_spec
+from quorate.client.drafting.conda.dated_versions import DatedVersions, release_times
+from quorate.client.drafting.conda.pinned_versions import PinnedVersions
+from quorate.client.drafting.conda.question import Answer, Question
+from quorate.client.drafting.conda.requirement import PYTHON, R_BASE, Requirement
+from quorate.client.drafting.conda.search import Search, Wish
+from quorate.client.drafting.conda.summary import format_day
+from quorate.client.drafting.conda.system_packages import is_compiler, is_system_package, without_system_packages
+from quorate.client.drafting.excluded_files import some
+from quorate.client.drafting.version_options import UnmetPin
+from quorate.errors import InvalidField
+
+_PYTHON_IS_UNUSED_IN = ("glib", "glib-tools", "util-linux")
+"""These need Python only for tools that no job starts. Old builds of R would bring a whole Python through glib."""
+_FOR_THOSE_TOOLS = (PYTHON, "python_abi", "packaging", "setuptools")
+
+
+def solve_question(question: Question, note: Callable[[str], None]) -> Answer:
+    """Raises a UserError, or a WorldError if the channel does not answer."""
+    python = question.python_if_brought
+    for one in (*question.requirements, *([python] if python else [])):
+        if not is_valid_spec(one.spec):
+            fix = "write it like pandas=1.5.3 or pandas>=1.5,<2"
+            raise InvalidField(f"{one.spec[:80]!r} does not name a version", field=one.source, fix=fix)
+    channel = CondaForge(note)
+    channel.load(one.name for one in question.requirements)
+    solver = _Solver(channel, question)
+    builds = solver.solve()
+    if python and PYTHON in builds and not builds[PYTHON].matches(python.spec):
+        solver = _Solver(channel, replace(question, requirements=(python, *question.requirements)))
+        builds = solver.solve()
+    return solver.describe(builds)
+
+
+class _Solver:
+    def __init__(self, channel: CondaForge, question: Question) -> None:
+        self._channel = channel
+        self._question = question
+        self._requirements = list(question.requirements)
+        self._warnings: list[str] = []
+        if question.may_be_foreign and self._lacks_system_packages():
+            self._requirements, self._warnings = without_system_packages(self._requirements)
+        self._search = Search(channel, list(self._listed_files()))
+        self._dated = {name: DatedVersions(self._search, time_s) for name, time_s in question.times_s.items()}
+
+    def solve(self) -> dict[str, Build]:
+        search = self._search
+        firm = [one for one in self._requirements if one.need != "optional"]
+        pins = PinnedVersions(search, firm, self._question.nearest)
+        pins.grant()
+        for name, dated in self._dated.items():
+            if name in search.roots:
+                named = [one.name for one in self._packages_for(name) if one.need != "optional" or one.if_missing]
+                dated.choose_interpreter(self._allowed_builds(name, pins), named)
+        self._add_optional()
+        for name, dated in self._dated.items():
+            if name in search.roots:
+                dated.bound_packages(name, [one.name for one in self._packages_for(name)])
+        # MKL is large, and chooses its code by the processor's vendor.
+        if "mkl" in search.solution and not any("mkl" in one.spec for one in firm):
+            search.grant_what_fits([Wish("libblas", ["libblas * *openblas"], installs=False)])
+        return self._needed_builds()
+
+    def describe(self, builds: dict[str, Build]) -> Answer:
+        chosen = [(one, builds[one.name]) for one in self._requirements if one.name in builds]
+        return Answer(
+            packages=tuple(self._channel.describe(builds[name]) for name in sorted(builds)),
+            for_python=tuple(name for name in sorted(builds) if _is_for_python(builds[name])),
+            unfitting=tuple(
+                one.name for one in self._requirements if one.name not in builds and self._is_candidate(one)
+            ),
+            released_s={one.name: self._release_time(build) for one, build in chosen},
+            has_other_builds=any(one.build and not build.matches(one.spec) for one, build in chosen),
+            warnings=(*self._warnings, *self._changed_pins(builds), *self._later_versions(builds)),
+        )
+
+    def _lacks_system_packages(self) -> bool:
+        """An export that lists conda-forge and Anaconda's channels shows only by its versions whose builds it had."""
+        pins = (one for one in self._requirements if is_system_package(one.name) and one.need == "declared")
+        return not all(any(build.matches(one.spec) for build in self._channel.builds_of(one.name)) for one in pins)
+
+    def _listed_files(self) -> Iterator[Build]:
+        """The channel corrects what old packages need, so the solver may reject an explicit list that conda takes."""
+        listed = [one for one in self._requirements if one.build and one.need != "optional"]
+        found = [[build for build in self._channel.builds_of(one.name) if build.matches(one.spec)] for one in listed]
+        for one, builds in zip(listed, found, strict=True):
+            if builds and one.checksum and not self._channel.has_file(one.spec, one.checksum):
+                what = f"the hash of {one.shown} is not that of the file on conda-forge"
+                raise UnmetPin(what, field=one.source, fix="write the list again with `conda list --explicit`")
+        if self._question.is_explicit and all(found):
+            yield from (builds[-1] for builds in found)
+
+    def _packages_for(self, interpreter: str) -> Iterator[Requirement]:
+        for one in self._requirements:
+            builds = self._channel.builds_of(one.name)
+            if builds and builds[-1].interpreter == interpreter and one.need != "constraint":
+                yield one
+
+    def _allowed_builds(self, interpreter: str, pins: PinnedVersions) -> list[Build]:
+        spec = next((one.spec for one in self._requirements if one.name == interpreter), interpreter)
+        allowed = [build for build in pins.usable_builds(interpreter) if build.matches(spec)]
+        return allowed or [self._search.solution[interpreter]]
+
+    def _add_optional(self) -> None:
+        """An optional package must not take the job back to old versions. But the newest R often lacks packages that
+        the one before it has, so a package that the code names may move the job there."""
+        search = self._search
+        optional = [one for one in self._requirements if one.need == "optional" and self._is_candidate(one)]
+        if R_BASE in search.roots and R_BASE not in self._dated:
+            minors = list(release_times(self._channel.builds_of(R_BASE), by_minor=True))
+            earlier = minors[max(0, minors.index(search.solution[R_BASE].minor) - 1)]
+            search.grant_all([Wish(R_BASE, [f"{R_BASE} >={earlier}"])])
+        if PYTHON in search.roots:
+            kept = [one.name for one in self._packages_for(PYTHON) if one.name in search.roots]
+            floors = [Wish(name, [f"{name} >={search.solution[name].version}"]) for name in kept]
+            search.grant_all([Wish(PYTHON, [f"{PYTHON} {search.solution[PYTHON].minor}.*"])])
+            search.grant_all([] if PYTHON in self._dated else floors)
+        search.grant_what_fits(
+            [Wish(one.name, [one.spec]) for one in sorted(optional, key=lambda one: not one.if_missing)]
+        )
+
+    def _is_candidate(self, one: Requirement) -> bool:
+        """A name on PyPI may belong to something else on conda-forge, such as a C library."""
+        builds = self._channel.builds_of(one.name)
+        return bool(builds) and (not one.is_from_pypi or any(build.interpreter == PYTHON for build in builds))
+
+    def _needed_builds(self) -> dict[str, Build]:
+        """R asks for compilers only to build further packages. The libraries that they need stay."""
+        solution = self._search.solution
+        due, needed = set(self._search.roots), dict[str, Build]()
+        while due:
+            build = solution[due.pop()]
+            needed[build.name] = build
+            unused = _FOR_THOSE_TOOLS if build.name in _PYTHON_IS_UNUSED_IN else ()
+            due.update(name for name, _ in build.depends if name in solution and name not in (*needed, *unused))
+        return {name: build for name, build in needed.items() if not is_compiler(name)}
+
+    def _release_time(self, build: Build) -> int:
+        return release_times(self._channel.builds_of(build.name), by_minor=True).get(build.minor, 0)
+
+    def _changed_pins(self, builds: dict[str, Build]) -> Iterator[str]:
+        changes: dict[str, list[str]] = {}
+        for one in self._requirements:
+            build = builds.get(one.name)
+            if build and not build.matches(one.spec if "*" in one.build else one.version_spec):
+                changes.setdefault(one.source, []).append(f"{one.shown} is replaced by {build.version}")
+            elif not build and one.need == "declared":
+                changes.setdefault(one.source, []).append(f"{one.shown} is left out")
+        for source, lines in changes.items():
+            yield f"{source or 'dependencies'}: with --nearest-versions, {'; '.join(lines)}"
+
+    def _later_versions(self, builds: dict[str, Build]) -> Iterator[str]:
+        for name, dated in self._dated.items():
+            interpreter = [one for one in self._requirements if one.name == name]
+            unpinned = [one for one in (*interpreter, *self._packages_for(name)) if not one.is_exact]
+            named = [one for one in unpinned if one.name in builds and (one.need != "optional" or one.if_missing)]
+            later = [f"{one.title} {builds[one.name].version}" for one in named if dated.is_later(builds[one.name])]
+            if later and name in builds:
+                day = format_day(self._question.times_s[name])
+                yield f"conda-forge has no versions of {day} that fit, so these are later: {some(later, 20)}"
+
+
+def _is_for_python(build: Build) -> bool:
+    return build.interpreter == PYTHON and build.name not in _PYTHON_IS_UNUSED_IN

@@ -1,0 +1,46 @@
+"""Words the lines that tell the user what was chosen from conda-forge."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
+from pathlib import Path
+
+from quorate.client.drafting.conda.question import Answer
+from quorate.client.drafting.conda.requirement import R_BASE, Requirement
+from quorate.client.drafting.excluded_files import some
+from quorate.client.drafting.version_options import last_commit_time
+
+_WELL_KNOWN = ("pandas", "numpy", "r-tidyverse", "r-dplyr", "r-data.table", "r-ggplot2")
+
+
+def describe_interpreter(
+    version: str, packages: Mapping[str, str], requirements: Sequence[Requirement], origin: str
+) -> str:
+    """Return a line such as "4.5.3 with dplyr 1.1.4 and 61 more, from renv.lock". `packages` has the versions of the
+    interpreter's packages."""
+    named = [one for one in requirements if one.name in packages and (one.need != "optional" or one.if_missing)]
+    if not named:
+        return f"{version}, from {origin}"
+    ranks = {name: rank for rank, name in enumerate(_WELL_KNOWN)}
+    first = min(named, key=lambda one: ranks.get(one.name, len(ranks)))
+    title, shown = first.title.removeprefix("r-"), packages[first.name].replace("_", "-")
+    more = f" and {len(packages) - 1} more" if len(packages) > 1 else ""
+    return f"{version} with {title} {shown}{more}, from {origin}"
+
+
+def format_day(time_s: int) -> str:
+    return datetime.fromtimestamp(time_s, UTC).date().isoformat()
+
+
+def suggest_date(answer: Answer, requirements: Sequence[Requirement], folder: Path) -> str:
+    """Return advice to use `--as-of` if R or a package that the code names is newer than the project's last commit."""
+    named = [one for one in requirements if one.name.startswith("r-") and (one.name == R_BASE or one.if_missing)]
+    commit = last_commit_time(folder)
+    later = [one.title for one in named if commit and answer.released_s.get(one.name, 0) > commit.timestamp()]
+    if not commit or not later:
+        return ""
+    return (
+        f"the project pins no versions, and {some(later, 3)} had older ones at its last commit on {commit.date()}; "
+        "--as-of commit takes those"
+    )
