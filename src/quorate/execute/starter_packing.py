@@ -17,12 +17,13 @@ _NAME = "_starter"
 _IN_EACH_RUN = ("working_folder", "lookups")
 _IN_BOTH = (
     *("unseeded_random", "figures", "file_times", "processor_count", "project", "system_files", "variables"),
-    *("notebook", "notebook_display"),
     *("matplotlib_backend", "for_PIL_ImageShow", "for_locale", "for_matplotlib", "for_plotly_io"),
     *("for_numpy_random", "for_random"),
 )
 _NATIVE = (
     *("native", "native_zone", "data_links", "static_findings", "journal", "programs", "root_names"),
+    *("interpreter", "older_pythons"),
+    *("ipython_notebook", "ipython_shell", "ipython_outputs", "ipython_commands", "ipython_inline"),
     *("chunk", "chunk_template", "saved_files"),
     *("for_cv2", "for_multiprocessing_connection", "for_webbrowser"),
     *("for_multiprocessing_process", "listed_patterns", "missed_packages", "r_startup", "step_failures"),

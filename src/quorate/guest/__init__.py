@@ -1,10 +1,8 @@
 """What `import quorate` gives to a script inside a job. The client sends this folder along under that name.
 
 So its files import each other relatively, and nothing else of Quorate. Every run compiles what it imports, and pays
-for it: they import as little and as late as they can.
+for it: they import as little and as late as they can. This file also runs on Python 3.6.
 """
-
-from __future__ import annotations
 
 import sys
 
@@ -46,10 +44,12 @@ def stopping() -> bool:
         return False
 
 
-def job(function: Any = None, /, **options: Any) -> Any:
+def job(*functions: "Any", **options: "Any") -> "Any":
     """A job cannot start jobs. Inside one, a decorated function and its `map` run on the spot."""
-    if function is None:
+    if not functions or functions[0] is None:
         return job
+    function = functions[0]
     function.here = function
-    function.map = lambda *columns, **shared: [function(*row, **shared) for row in zip(*columns, strict=True)]
+    strict: Any = {"strict": True} if sys.version_info >= (3, 10) else {}
+    function.map = lambda *columns, **shared: [function(*row, **shared) for row in zip(*columns, **strict)]
     return function

@@ -1,8 +1,9 @@
 """Starts a script inside a job, as `python` would on the user's machine.
 
 The client sends this folder with each script, as one file, and the runtime runs that file in the script's place. So it
-works in every runtime, and on providers of every release. Each run compiles this module, and pays for it; the others
-are compiled when they are needed:
+works in every runtime, and on providers of every release. A provider of the second native edition has its own copy.
+What runs in the job's own Python must work from Python 3.6 on. Each run compiles this module, and pays for it; the
+others are compiled when they are needed:
 
     NAME.py        a part. `begin(value)` runs before the script, if the client gives it a value.
     for_NAME.py    an adapter. `adapt(module)` runs when the module NAME is imported; `_` stands for a dot.
@@ -36,6 +37,8 @@ ROOT = "/.job" if IS_NATIVE else ""
 """Where the job's files arrive, and from where they come back."""
 is_worker = False
 """Whether the script has started this process."""
+added_adapters: "dict[str, Any]" = {}
+"""The function that adapts each module which only some runs adapt."""
 _ONCE = ("file_times", "root_names", "native_zone")
 """These parts begin once in a run. The others begin in each Python."""
 
@@ -54,13 +57,13 @@ def start(settings: "dict[str, Any]") -> None:
         sys.argv[0] = step["script"]
         installed = (path for path in sys.path if path.startswith("/usr/"))
         sys.path[:] = dict.fromkeys([*_import_folders(step), PACKAGES, *installed])
-    if IS_NATIVE and sys.stdout:
-        sys.stdout.reconfigure(line_buffering=True)  # type: ignore[union-attr]
-    if IS_NATIVE and os.path.isdir(DATA):
-        part("data_links").begin()
+    if IS_NATIVE:
+        part("interpreter").prepare()
     for name, value in settings["parts"].items():
         if name not in _ONCE:
             part(name).begin(value)
+    if IS_NATIVE:
+        part("interpreter").complete()
     if not is_worker:
         _run({**settings, **step})
 
@@ -92,7 +95,7 @@ def _run(settings: "dict[str, Any]") -> None:
         for name in settings["mentioned"]:
             if name in sys.modules:  # the runtime has imported it beforehand
                 adapt(name)
-        if f"{__name__}.chunk" in sys.modules:
+        if IS_NATIVE and part("interpreter").is_chunk(settings):
             part("chunk_template").serve(settings["needs"])
         elif settings["main"]:
             __import__(settings["main"][0], fromlist=["main"]).main(*settings["main"][1:])
@@ -103,7 +106,7 @@ def _run(settings: "dict[str, Any]") -> None:
     except BaseException as fault:
         if isinstance(fault, ModuleNotFoundError) and not IS_NATIVE:
             flags = {name: getattr(sys.flags, name) for name in dir(sys.flags) if name[0] != "_"}
-            sys.flags = type(sys.implementation)(**flags | {"no_site": 0})  # type: ignore  # or 3.15 advises a venv
+            sys.flags = type(sys.implementation)(**dict(flags, no_site=0))  # type: ignore  # or 3.15 advises a venv
         sys.excepthook(type(fault), fault, without_own_frames(fault))
         sys.exit(130 if IS_NATIVE and isinstance(fault, KeyboardInterrupt) else 1)
 
@@ -112,7 +115,7 @@ def run_file(path: str) -> None:
     names = vars(sys.modules["__main__"])
     names["__file__"] = os.path.abspath(path)
     if IS_NATIVE:
-        path = names["__loader__"].path = names["__file__"]
+        path = names["__loader__"].path = names["__file__"] = part("interpreter").script_path(path)
     with open(path, "rb") as file:
         source = file.read()
     exec(compile(source, path, "exec", dont_inherit=True), names)
@@ -153,12 +156,12 @@ def part(name: str) -> "Any":
 def source_of(name: str) -> str:
     if name not in sources and "" in sources:
         texts = __import__("zlib").decompress(__import__("binascii").a2b_base64(sources.pop(""))).decode().split("\0")
-        sources.update(zip(texts[::2], texts[1::2], strict=True))
+        sources.update(zip(texts[::2], texts[1::2]))
     return sources.get(name, "")
 
 
 def adapt(name: str) -> None:
-    part("for_" + name.replace(".", "_")).adapt(sys.modules[name])
+    (added_adapters.get(name) or part("for_" + name.replace(".", "_")).adapt)(sys.modules[name])
 
 
 def without_own_frames(fault: BaseException) -> "TracebackType | None":
@@ -168,6 +171,10 @@ def without_own_frames(fault: BaseException) -> "TracebackType | None":
         if not step.tb_frame.f_code.co_filename.startswith(OWN_FILE):
             kept.append(step)
         step = step.tb_next
+    if kept and sys.version_info < (3, 7):
+        step = kept[0]
+        part("older_pythons").unlink_own_frames(step)
+        kept = []
     for earlier in reversed(kept):
         earlier.tb_next, step = step, earlier
     return fault.with_traceback(step).__traceback__
@@ -184,9 +191,10 @@ class Loader:
         package, _, last = name.partition(".")
         if package == __name__:
             return type(sys.__spec__)(name, self) if source_of(last) else None  # type: ignore[arg-type]
-        if name not in self._adapted:
+        if name not in self._adapted and name not in added_adapters:
             return None
-        specs = (finder.find_spec(name, path, target) for finder in sys.meta_path if finder is not self)
+        finders = (one for one in sys.meta_path if one is not self and hasattr(one, "find_spec"))  # an old six has none
+        specs = (finder.find_spec(name, path, target) for finder in finders)
         spec = next(filter(None, specs), None)
         if spec is None and name == "multiprocessing":  # its adapter fills it
             return type(sys.__spec__)(name, self, is_package=True)  # type: ignore[arg-type]

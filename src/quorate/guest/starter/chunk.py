@@ -32,6 +32,8 @@ def fork(patterns: "list[str]") -> int:
     child = os.fork()
     if not child:
         os.closerange(3, template.ORDERS)
+        for descriptor in template.DESCRIPTORS:  # the template may go on in the job's own Python
+            os.set_inheritable(descriptor, True)
         return 0
     os.closerange(template.ORDERS, template.CALL)
     if os.read(readers[0], REPORT_BYTES):

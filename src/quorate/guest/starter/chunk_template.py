@@ -19,16 +19,18 @@ sys.audit("job.calls", shim)  # see calls.c
 
 
 def put(descriptor: int, content: bytes) -> None:
-    if os.pwrite(descriptor, len(content).to_bytes(8) + content, 0) != 8 + len(content):
+    if os.pwrite(descriptor, len(content).to_bytes(8, "big") + content, 0) != 8 + len(content):
         raise OSError(28, "No space left on device")
 
 
 def get(descriptor: int) -> bytes:
-    return os.pread(descriptor, int.from_bytes(os.pread(descriptor, 8, 0)), 8)
+    return os.pread(descriptor, int.from_bytes(os.pread(descriptor, 8, 0), "big"), 8)
 
 
 def serve(needs: "tuple[str, ...]") -> None:
     """`needs` are the libraries of the arguments."""
+    for descriptor in DESCRIPTORS:  # the job's own Python has inherited them
+        os.set_inheritable(descriptor, False)
     calling = __import__("quorate.calling").calling
     function = calling.SentFunction()
     shim.rewind()  # what an import draws must not depend on the chunk

@@ -18,12 +18,12 @@ def begin() -> None:
     os.stat, os.lstat = stat, lstat
 
 
-def stat(path: "Any", *, dir_fd: int | None = None, follow_symlinks: bool = True) -> os.stat_result:
+def stat(path: "Any", *, dir_fd: "int | None" = None, follow_symlinks: bool = True) -> os.stat_result:
     found = posix.stat(path, dir_fd=dir_fd, follow_symlinks=follow_symlinks)
     if S_ISLNK(found.st_mode) and os.fsdecode(os.readlink(path, dir_fd=dir_fd)).startswith(DATA):
         return posix.stat(path, dir_fd=dir_fd)
     return found
 
 
-def lstat(path: "Any", *, dir_fd: int | None = None) -> os.stat_result:
+def lstat(path: "Any", *, dir_fd: "int | None" = None) -> os.stat_result:
     return stat(path, dir_fd=dir_fd, follow_symlinks=False)

@@ -10,7 +10,7 @@ _MODES_OF_PNG = ("1", "L", "LA", "I;16", "P", "RGB", "RGBA")
 
 
 def adapt(module: Any) -> None:
-    module.register(Viewer(), order=0)
+    module.register(Viewer(), order=-1)
 
 
 class Viewer:

@@ -7,7 +7,7 @@ from . import note
 
 def adapt(webbrowser: Any) -> None:
     webbrowser._tryorder = []  # or it would look for all browsers
-    webbrowser.register("job", None, Browser(), preferred=True)
+    webbrowser.register("job", None, Browser())
 
 
 class Browser:

@@ -31,6 +31,8 @@ PASSING_ON = (
     "_starter",
 )
 """These modules look up paths for their callers."""
+STANDARD_MODULES = getattr(sys, "stdlib_module_names", ("nt", "msvcrt", "winreg", "_winapi", "org"))
+"""Before Python 3.10, only those that the standard library seeks for other systems."""
 stat = os.stat
 missing: "dict[str, bool]" = record.setdefault("missing", {})
 """For each path, whether the script itself asked for it."""
@@ -77,7 +79,7 @@ def placed(path: "Any") -> str:
     """Empty for a descriptor, or whatever else is no path."""
     try:
         text = path if type(path) is str else os.fsdecode(path)
-        if text.startswith(("/usr/lib/python", "/tmp/.")):  # most calls come from imports
+        if text.startswith(("/usr/lib/python", "/usr/local/lib/python", "/tmp/.")):  # most calls come from imports
             return ""
         whole = os.path.normpath(text if text[:1] == "/" else f"{os.getcwd().rstrip('/')}/{text}")
     except (TypeError, OSError):  # the script may have removed its current folder
@@ -99,7 +101,10 @@ def callers() -> "tuple[str, str, bool]":
     """The modules and functions that passed a call on, the module that made it, and whether that is the user's."""
     frame: Any = sys._getframe(1)
     between = ""
-    while (module := str(frame.f_globals.get("__name__"))).partition(".")[0] in PASSING_ON:
+    while True:
+        module = str(frame.f_globals.get("__name__"))
+        if module.partition(".")[0] not in PASSING_ON:
+            break
         between, frame = f"{between} {module}:{frame.f_code.co_name}", frame.f_back or frame
         if frame.f_back is None:
             break
@@ -150,7 +155,8 @@ def written(place: str) -> None:
 
 
 def opened(path: "Any", mode: "Any", flags: int) -> None:
-    if not (place := placed(path)):
+    place = placed(path)
+    if not place:
         return
     module = callers()[1] if IS_NATIVE and mode is None else ""  # who has called os.open
     if module == "shutil":  # rmtree's names start at a descriptor, which the event does not tell
@@ -191,6 +197,11 @@ def moved(source: "Any", target: "Any", *_: "Any") -> None:
     step("write", placed(target))
 
 
+def connected(database: "Any") -> None:
+    name = os.fsdecode(database).partition("?")[0]
+    looked(name[len("file:") :] if name.startswith("file:") else name, reads=True)
+
+
 def listed(path: "Any") -> None:
     between, module, _ = callers()
     # The pattern of a glob says more, and imports have LastFinder.
@@ -223,10 +234,11 @@ class LastFinder:
 
     @staticmethod
     def find_spec(name: str, path: "Any" = None, target: "Any" = None) -> None:
-        if IS_NATIVE and name in sys.stdlib_module_names:  # a worker may be killed before or after it seeks `nt`
+        if IS_NATIVE and name in STANDARD_MODULES:  # a worker may be killed before or after it seeks `nt`
             return
         for folder in sys.path if path is None else path:
-            if not is_of_system(place := placed(os.path.join(folder, name.rpartition(".")[2]))):
+            place = placed(os.path.join(folder, name.rpartition(".")[2]))
+            if not is_of_system(place):
                 noted("modules", place)
 
 
@@ -244,7 +256,7 @@ EVENTS: "dict[str, Any]" = {
     "os.mkdir": lambda path, *_: step("mkdir", placed(path)),
     "os.remove": removed,
     "os.rename": moved,
-    "sqlite3.connect": lambda name: looked(os.fsdecode(name).removeprefix("file:").partition("?")[0], True),
+    "sqlite3.connect": connected,
     "glob.glob/2": lambda text, deep, root, _: matched(
         "globbed", root, text if deep else os.fsdecode(text).replace("**", "*")
     ),
@@ -252,8 +264,6 @@ EVENTS: "dict[str, Any]" = {
     "pathlib.Path.rglob": lambda folder, pattern: matched("listed", folder, f"**/{pattern}"),
 }
 if IS_NATIVE:
-    EVENTS |= {
-        "tempfile.mkdtemp": lambda path: noted("temporary", placed(path)),
-        "os.system": lambda command: part("programs").started(["/bin/sh", "-c", command], True),
-        "subprocess.Popen": lambda program, words, *_: part("programs").started([program, *words[1:]], callers()[2]),
-    }
+    EVENTS["tempfile.mkdtemp"] = lambda path: noted("temporary", placed(path))
+    EVENTS["os.system"] = lambda command: part("programs").started(["/bin/sh", "-c", command], True)
+    EVENTS["subprocess.Popen"] = lambda name, words, *_: part("programs").started([name, *words[1:]], callers()[2])

@@ -11,6 +11,7 @@ import matplotlib
 from matplotlib._pylab_helpers import Gcf
 from matplotlib.backend_bases import FigureManagerBase, TimerBase
 from matplotlib.backends.backend_agg import FigureCanvasAgg
+from matplotlib.figure import Figure
 
 from . import figures
 from .figures import VIEWS_MAX
@@ -32,7 +33,7 @@ class Window(FigureManagerBase):
         return window
 
     @classmethod
-    def pyplot_show(cls, *, block: bool | None = None) -> None:
+    def pyplot_show(cls, *, block: "bool | None" = None) -> None:
         blocks = not matplotlib.is_interactive() if block is None else block
         for window in _windows():
             window.is_open = True
@@ -40,7 +41,7 @@ class Window(FigureManagerBase):
                 window.play()
                 window.deliver()
                 window.is_open = False
-                Gcf.destroy(window)
+                Gcf.destroy(window.num)
             else:
                 window.look()
 
@@ -83,7 +84,7 @@ class Window(FigureManagerBase):
         if not playing:
             return
         for animation in playing:
-            animation._repeat = False
+            vars(animation).update(_repeat=False, repeat=False)  # it got its new name in matplotlib 3.7
         for _ in range(FRAMES_MAX):
             playing = [animation for animation in playing if animation._step()]
         frame = f"frame {FRAMES_MAX}" if playing else "last frame"
@@ -93,16 +94,17 @@ class Window(FigureManagerBase):
         return len(self.canvas.figure.get_children()) == 1  # the background
 
     def _png(self) -> bytes:
-        file = io.BytesIO()
+        file, figure = io.BytesIO(), self.canvas.figure
+        colours = {"facecolor": figure.get_facecolor(), "edgecolor": figure.get_edgecolor()}
         with matplotlib.rc_context({"savefig.bbox": figures.bbox}):
-            self.canvas.print_figure(file, format="png", dpi="figure", facecolor="auto", edgecolor="auto")
+            self.canvas.print_figure(file, format="png", dpi="figure", **colours)
         return file.getvalue()
 
 
 class FigureCanvas(FigureCanvasAgg):
     manager_class = Window
     supports_blit = False
-    timers: tuple[TimerBase, ...] = ()
+    timers: "tuple[TimerBase, ...]" = ()
     _is_due = False
 
     def new_timer(self, *arguments: Any, **keywords: Any) -> TimerBase:
@@ -123,7 +125,7 @@ class FigureCanvas(FigureCanvasAgg):
         return super().buffer_rgba()
 
     def flush_events(self) -> None:
-        if self.manager:
+        if getattr(self, "manager", None):
             self.manager.look()
 
     def start_event_loop(self, timeout: float = 0) -> None:
@@ -133,7 +135,23 @@ class FigureCanvas(FigureCanvasAgg):
         time.sleep(max(timeout, 0))
 
 
-def _windows() -> list[Window]:
+if not hasattr(FigureManagerBase, "pyplot_show"):  # before 3.7, matplotlib takes these from the module
+
+    def new_figure_manager(num: Any, *arguments: Any, **keywords: Any) -> Window:
+        kind = keywords.pop("FigureClass", Figure)
+        return new_figure_manager_given_figure(num, kind(*arguments, **keywords))
+
+    def new_figure_manager_given_figure(num: Any, figure: Any) -> Window:
+        return Window.create_with_canvas(FigureCanvas, figure, num)
+
+    def draw_if_interactive() -> None:
+        """A window is drawn when it is looked at."""
+
+    def show(block: "bool | None" = None) -> None:
+        Window.pyplot_show(block=block)
+
+
+def _windows() -> "list[Window]":
     return [window for _, window in sorted(Gcf.figs.items()) if isinstance(window, Window)]
 
 

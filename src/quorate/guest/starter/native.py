@@ -8,7 +8,7 @@ import os
 import sys
 import time
 
-from . import FOLDER, JOURNAL, PACKAGES, finish, note, part
+from . import FIGURES, FOLDER, JOURNAL, PACKAGES, finish, note, part
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -45,7 +45,7 @@ def run_steps(settings: "dict[str, Any]", steps: "list[dict[str, Any]]") -> "dic
     mask = _signal.pthread_sigmask(_signal.SIG_BLOCK, _signal.valid_signals())
     code = 0
     for number, step in enumerate(steps):
-        is_chunk = step["main"] == ("quorate.calling",) and os.pread(0, 1, 0) == b"C"  # chunks.COPIES
+        is_chunk = part("interpreter").is_chunk(step)
         journal_offset = os.path.getsize(JOURNAL) if number else 0
         child = part("chunk").fork(settings["patterns"]) if is_chunk else os.fork()
         if not child:
@@ -58,6 +58,8 @@ def run_steps(settings: "dict[str, Any]", steps: "list[dict[str, Any]]") -> "dic
             _wait_for_orphans()
         # A starter that the job carries has no such setting.
         entries = [] if settings.get("skips_missing", True) else part("journal").entries(journal_offset)
+        if steps[1:] and os.path.exists(FIGURES):
+            part("figures").end_step(number)
         code = _judge_step(steps, number, code, entries)
         if code:
             break

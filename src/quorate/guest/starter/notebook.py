@@ -1,4 +1,4 @@
-"""Runs the cells of a notebook as Jupyter's kernel does, and writes the notebook again with their outputs."""
+"""Stands in for IPython in WebAssembly: runs the cells of a notebook, and writes it again with their outputs."""
 
 import __future__
 
@@ -46,6 +46,7 @@ def main(text: str, *sources: str) -> None:
     if any("IPython" in source for source in sources):
         notebook_display.stand_in_for_ipython()
     figures.bbox = "tight"
+    figures.display = notebook_display.display
     figures.deliver = lambda png: notebook_display.display(notebook_display.Image(png))
     sys.stdout, sys.stderr = _Stream("stdout"), _Stream("stderr")
     try:

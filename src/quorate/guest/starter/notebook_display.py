@@ -1,4 +1,4 @@
-"""Turns values into the outputs of a notebook's cell. A job has no IPython, so this is also its `IPython.display`."""
+"""Turns values into the outputs of a cell. WebAssembly has no IPython, so this is also its `IPython.display`."""
 
 import binascii
 import io

@@ -5,10 +5,10 @@ import sys
 
 from . import FOLDER, IS_NATIVE
 
-_shadowing: list[str] = []
+_shadowing: "list[str]" = []
 
 
-def begin(value: tuple[list[str], list[str]]) -> None:
+def begin(value: "tuple[list[str], list[str]]") -> None:
     """`value` has further folders for imports, and the own modules that have the name of one of the runtime."""
     sys.path += [os.path.normpath(os.path.join(FOLDER, folder)) for folder in value[0]]
     if IS_NATIVE:

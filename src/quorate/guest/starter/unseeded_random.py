@@ -22,7 +22,7 @@ def begin(seed: object = None) -> None:
     for name, member, adapt in (
         ("os", "urandom", _adapt_os),
         ("random", "_inst", _adapt_random),
-        ("numpy.random", "default_rng", _adapt_numpy),
+        ("numpy.random", "get_state", _adapt_numpy),
     ):
         module = sys.modules.get(name)
         if name not in _adapted and hasattr(module, member):  # not the user's own module, nor half of one
@@ -37,7 +37,8 @@ def _watch(state: "Any") -> None:
 
 
 def _settle(state: "Any") -> None:
-    if (first := _unseeded.pop(state, None)) and first != state():
+    first = _unseeded.pop(state, None)
+    if first and first != state():
         note("random")
 
 
@@ -54,7 +55,7 @@ def watch_workers(connection: "Any") -> None:
 
     def watched(self: "Any", message: "Any") -> None:
         count = counts[os.getpid()] = counts.get(os.getpid(), 0) + 1
-        if count.bit_count() == 1 and sys.modules[__package__].is_worker:
+        if bin(count).count("1") == 1 and sys.modules[__package__].is_worker:
             _look()
         send(self, message)
 
@@ -113,22 +114,23 @@ def _adapt_random(module: "Any") -> None:
     _adapt_global(module, module._inst.getstate, "setstate")
     _after(module.Random, "seed", seeded, lambda generator: _settle(generator.getstate))
     module._urandom = os.urandom
-    if IS_NATIVE:  # Python gives each child a new seed
+    if IS_NATIVE and hasattr(os, "register_at_fork"):  # since 3.7, Python gives each child a new seed
         os.register_at_fork(after_in_child=lambda: _watch(module._inst.getstate))
 
 
 def _adapt_numpy(module: "Any") -> None:
     def made(generator: "Any", seed: object = None) -> None:
         if seed is None:
-            _watch(lambda: (generator.bit_generator.state, generator.bit_generator.seed_seq.n_children_spawned))
+            _watch(lambda: (generator.bit_generator.state, generator.bit_generator._seed_seq.n_children_spawned))
 
     def entropy(bits: int) -> int:
         # RandomState(1) asks for entropy too, and drops it. A call without arguments has no seed.
         frame = _script_frame()
         if frame and not frame.f_code.co_code[frame.f_lasti + 1] and sys._getframe(1) is frame:
             note("random")
-        return int.from_bytes(sys.modules[os.name].urandom(bits // 8))
+        return int.from_bytes(sys.modules[os.name].urandom(bits // 8), "big")
 
     _adapt_global(module, lambda: (module.get_state()[1].tobytes(), module.get_state()[2]), "set_state")
-    _after(module, "default_rng", made)
-    module.bit_generator.randbits = entropy
+    if hasattr(module, "default_rng"):  # since numpy 1.17
+        _after(module, "default_rng", made)
+        vars(sys.modules[module.SeedSequence.__module__])["randbits"] = entropy

@@ -64,6 +64,8 @@ def enter(home: str, folders: "list[str]") -> None:
     tops.difference_update(("/", "/tmp"))
     if kept:
         part("system_files").begin(kept)
+    if kept and IS_NATIVE:
+        part("system_files").save(kept, part("interpreter").SYSTEM_FILES)
 
 
 def leave() -> "list[str]":

@@ -58,7 +58,7 @@ def script_of(program: Named, arguments: Sequence[str] = ()) -> Script:
         from quorate.client.drafting.python.notebooks import Notebook  # nbformat is slow to import
 
         notebook = Notebook(script.path, script.source)
-        return script._replace(notebook=notebook, whole=notebook.declarations)
+        return script._replace(source=notebook.source, notebook=notebook, whole=notebook.declarations)
     return _in_its_package(script) if _needs_package(script) else script
 
 

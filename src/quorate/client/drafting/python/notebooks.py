@@ -1,58 +1,73 @@
-"""Reads a Jupyter notebook, and turns its code cells into plain Python. The only file that imports nbformat."""
+"""Reads a Jupyter notebook, and tells what it needs in a job. The only file that imports nbformat."""
 
 from __future__ import annotations
 
 import ast
 import json
 import re
-import shlex
-import textwrap
 import warnings
 from bisect import bisect_left
 from typing import Any
 
 import nbformat
 
-from quorate.client.drafting.python.source_analysis import Syntax, syntax_of
+from quorate.client.drafting.python.notebook_magics import CellTranslator
+from quorate.client.drafting.python.preflight_checks import ScriptFault
+from quorate.client.drafting.python.source_analysis import Reach, Syntax
 from quorate.errors import BadScript
 from quorate.files.saved_text import decode_text
 
 _PROVIDED = re.compile(r"IPython(\.(core\.)?display(\.\w+)?|\.get_ipython)?")
-_MAGIC = re.compile(r"(\s*)([\w, ]+=\s*(?=[!%]))?([!%?].*|(?:pip|conda) install .*|[\w.]+\?\??)\s*")
-_NO_EFFECT = re.compile(r"%(matplotlib|config|autoreload|aimport|autosave|xmode|(re)?load_ext\s+autoreload)\b.*")
-_INSTALL = re.compile(r"[!%]?\s*(?:(?:python3?|\{sys\.executable\}) -m |uv )?pip3? (?:-q\w* )?install (.*)")
-_PIP_FLAGS = re.compile(r"-[qU]+|--(quiet|upgrade|user|no-cache-dir|no-input|force-reinstall)|-e|\.")
-_CELL_MAGIC = re.compile(r"\s*(%%(\w+).*)")
+_RUNNER_PACKAGES = {
+    "ipython": "",
+    "matplotlib": r"(?m)^\s*%(matplotlib|pylab)\b|run_line_magic\(.matplotlib",
+    "ipywidgets": r"tqdm[._](notebook|auto)|\btnrange\b|from tqdm import .*\bnotebook\b",
+}
+"""A native job needs each of these packages if a cell has its pattern."""
 
 
 class Notebook:
-    """`text` is the notebook without outputs. `cells` has the Python of each cell, and `syntax` that of all, whose
-    lines are counted through. Raises BadScript."""
+    """`text` is the notebook without outputs, and `source` the file that is sent. `cells` has the Python of each cell,
+    and `syntax` that of all, whose lines are counted through. `python_version` is that of the kernel that saved it,
+    such as "3.6", or empty. A native job needs the `runner_packages` to run it, and passes `shell_text` to a shell.
+    Raises BadScript."""
 
     def __init__(self, path: str, content: bytes) -> None:
-        notebook = _read(path, content)
+        notebook, is_repaired = _read(path, content)
         self.text = json.dumps(notebook)
+        self.source = self.text.encode() if is_repaired else content
+        self.python_version = _python_version(path, notebook["metadata"])
         self.cells: list[str] = []
         self.syntax = Syntax(ast.Module([], []))
-        self._installs: list[str] = []
+        self._translator = CellTranslator()
         self._lines_before = [0]
-        for number, cell in enumerate(notebook["cells"], 1):
-            runs = cell["cell_type"] == "code" and "skip-execution" not in cell["metadata"].get("tags", ())
-            text, syntax = self._python(f"{path}, cell {number}", cell["source"] if runs else "")
+        sources = [cell["source"] if _is_run(cell) else "" for cell in notebook["cells"]]
+        for number, source in enumerate(sources, 1):
+            text, syntax = self._translator.translate(f"{path}, cell {number}", source)
             body = ast.increment_lineno(syntax.tree, self._lines_before[-1]).body
             self.syntax = Syntax(ast.Module(self.syntax.tree.body + body, []), max(self.syntax.needs, syntax.needs))
             self.cells.append(text)
             self._lines_before.append(self._lines_before[-1] + text.count("\n") + 1)
+            if re.search(r"(?m)^[^#\n]*\bget_ipython\(\)\.", source):
+                what, fix = "WebAssembly has no IPython for get_ipython()", "use the runtime native"
+                fault = BadScript(what, field=f"{path}, cell {number}", fix=fix)
+                self._translator.obstacles.append(ScriptFault(Reach.PERHAPS, fault))
+        code = "\n".join(sources)
+        self.runner_packages = tuple(name for name, pattern in _RUNNER_PACKAGES.items() if re.search(pattern, code))
+        self.shell_text = "\n".join(self._translator.shell_lines)
+        self.webassembly_obstacles = tuple(self._translator.obstacles)
 
     @property
     def declarations(self) -> bytes:
         """The code, with the packages that it installs as a `# /// script` block unless it has one."""
-        code = "\n".join(self.cells) + "\n"
-        block = f"# /// script\n# dependencies = {json.dumps(self._installs)}\n# ///\n"
-        return (block + code if self._installs and "# /// script" not in code else code).encode(errors="replace")
+        code, installs = "\n".join(self.cells) + "\n", self._translator.installs
+        block = f"# /// script\n# dependencies = {json.dumps(installs)}\n# ///\n"
+        return (block + code if installs and "# /// script" not in code else code).encode(errors="replace")
 
     def provides(self, module: str) -> bool:
-        return bool(_PROVIDED.fullmatch(module))
+        """Whether the job has this module in every runtime, without a package for the import."""
+        is_written = any(f"{module}.".startswith(f"{name}.") for name in self._translator.written_modules)
+        return is_written or bool(_PROVIDED.fullmatch(module))
 
     def place(self, path: str, place: str) -> str:
         """Names the cell, if `place` is a line of `syntax`."""
@@ -61,62 +76,9 @@ class Notebook:
         cell = bisect_left(self._lines_before, int(found[1]))
         return f"{path}, cell {cell}, line {int(found[1]) - self._lines_before[cell - 1]}"
 
-    def _python(self, cell: str, source: str) -> tuple[str, Syntax]:
-        """Only a line that is no Python can be a magic: a text or a formula may have lines that begin with % too."""
-        if magic := _CELL_MAGIC.match(source):
-            if magic[2] != "time" and magic[1].strip() != "%%capture":
-                raise _refused(magic[1], cell)
-            source = source.replace(magic[1], "", 1)
-        lines = textwrap.dedent(source.replace("\r\n", "\n")).split("\n")
-        while True:
-            try:
-                return "\n".join(lines), syntax_of(cell, "\n".join(lines), ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
-            except BadScript as fault:
-                number = fault.field.removeprefix(f"{cell}, line ")
-                at = min(int(number), len(lines)) - 1 if number.isdecimal() else 0
-                if not (found := _MAGIC.fullmatch(lines[at])):
-                    raise
-                command, following = found[3], at + 1
-                while command.endswith("\\") and following < len(lines):
-                    command = command[:-1] + lines[following]
-                    lines[following] = ""
-                    following = following + 1
-                lines[at] = found[1] + self._statement(found[2] or "", command.strip(), fault.field)
 
-    def _statement(self, target: str, command: str, place: str) -> str:
-        if command.startswith("%time "):
-            return target + command.removeprefix("%time ").lstrip()
-        if not target and (install := _INSTALL.fullmatch(command)):
-            self._installs += _packages(install[1], place)
-        elif target or not (_NO_EFFECT.fullmatch(command) or command == "%time"):
-            raise _refused(command, place)
-        return "pass"
-
-
-def _packages(text: str, place: str) -> list[str]:
-    """The project's requirements.txt counts anyway."""
-    text = re.sub(r"-r\s+requirements\.txt|\s[&12]?>\s*(/dev/null|&1)", "", text)
-    try:
-        words = [word for word in shlex.split(text, comments=True) if not _PIP_FLAGS.fullmatch(word)]
-    except ValueError:
-        words = [text]
-    for word in words:
-        if not re.fullmatch(r"\w[\w.-]*(\[[\w, -]*\])?\s*([<>=!~][<>=!~\w.*, ]+)?", word):
-            fix = "name only packages there, such as: %pip install humanize"
-            raise BadScript(f"a job cannot install with {word[:40]}", field=place, fix=fix)
-    return words
-
-
-def _refused(command: str, place: str) -> BadScript:
-    word = command.split()[0][:40]
-    if command.startswith(("!", "%%bash", "%%sh", "%%script")):
-        fix = "do it in Python, or run it here beforehand and remove it"
-        return BadScript(f"a job has no shell for {word}", field=place, fix=fix)
-    fix = "write time in place of timeit" if word.endswith("timeit") else "do it in Python, or remove it"
-    return BadScript(f"a job has no IPython for {word}", field=place, fix=fix)
-
-
-def _read(path: str, content: bytes) -> Any:
+def _read(path: str, content: bytes) -> tuple[Any, bool]:
+    """Also returns whether the format or the ids of the cells had to be changed, which the job cannot do."""
     fix = "open it in Jupyter and save it again; a script ends with .py"
     try:
         given = json.loads(decode_text(content, "it", path, BadScript))
@@ -126,7 +88,9 @@ def _read(path: str, content: bytes) -> Any:
         raise BadScript("is JSON, but no notebook", field=path, fix=fix)
     try:
         with warnings.catch_warnings(action="ignore"):
-            notebook = _cleared(nbformat.convert(nbformat.reader.reads(json.dumps(given)), 4))  # type: ignore[no-untyped-call]
+            notebook = nbformat.convert(nbformat.reader.reads(json.dumps(given)), 4)  # type: ignore[no-untyped-call]
+            is_repaired = _repair_ids(notebook, is_converted=given["nbformat"] != 4)
+            _clear(notebook)
             nbformat.validate(notebook)
     except Exception as fault:  # nbformat raises what its code meets in a malformed file
         reason = str(fault).partition("\n")[0][:120]
@@ -136,20 +100,40 @@ def _read(path: str, content: bytes) -> Any:
     if not str(language).lower().startswith("python"):
         fix = "give a notebook in Python; other languages need --container"
         raise BadScript(f"its kernel runs {str(language)[:40]}", field=path, fix=fix)
-    return notebook
+    return notebook, is_repaired
 
 
-def _cleared(notebook: Any) -> Any:
-    """Without the traces of earlier runs. Editors differ on ids, and nbformat would fill a gap with a random one."""
-    ids = [cell.get("id") for cell in notebook["cells"]]
+def _repair_ids(notebook: Any, *, is_converted: bool) -> bool:
+    """Editors differ on ids, and nbformat makes up random ones. Returns whether the notebook is now another."""
+    before = notebook["nbformat_minor"], [cell.get("id") for cell in notebook["cells"]]
+    ids = [None if is_converted else name for name in before[1]]
     if any(ids):
         notebook["nbformat_minor"] = max(5, notebook["nbformat_minor"])
     for at, cell in enumerate(notebook["cells"]):
         if notebook["nbformat_minor"] >= 5 and (not ids[at] or ids[at] in ids[:at]):
             cell["id"] = f"cell-number-{at + 1}"
+    return is_converted or before != (notebook["nbformat_minor"], [cell.get("id") for cell in notebook["cells"]])
+
+
+def _clear(notebook: Any) -> None:
+    """Remove the traces of earlier runs."""
+    for cell in notebook["cells"]:
         cell.setdefault("metadata", {}).pop("execution", None)
         for name, empty in (("outputs", list[object]()), ("execution_count", None)):
             cell.pop(name, None)
             if cell["cell_type"] == "code":
                 cell[name] = empty
-    return notebook
+
+
+def _is_run(cell: Any) -> bool:
+    return cell["cell_type"] == "code" and "skip-execution" not in cell["metadata"].get("tags", ())
+
+
+def _python_version(path: str, metadata: Any) -> str:
+    """Raises BadScript for Python 2: the same cells may run on Python 3, and compute something else."""
+    found = re.match(r"\d\.\d{1,2}\b", str(metadata.get("language_info", {}).get("version", "")))
+    version = found[0] if found else ""
+    if version.startswith("2.") or (not version and metadata.get("kernelspec", {}).get("name") == "python2"):
+        fix = "port it to Python 3 and save it with a kernel of Python 3, or use --container"
+        raise BadScript(f"it is written for Python {version or 2}, which a job cannot run", field=path, fix=fix)
+    return version
