@@ -178,6 +178,7 @@ class ScriptSources:
         self._sent = sent
         self._is_newer = is_newer
         self._lacks_starter = script.lacks_starter
+        self._magics = script.notebook.webassembly_obstacles if script.notebook else ()
 
     @cached_property
     def problems(self) -> list[ScriptFault]:
@@ -185,7 +186,7 @@ class ScriptSources:
         return self.problems_of(is_native=False)
 
     def problems_of(self, *, is_native: bool) -> list[ScriptFault]:
-        problems = list(self._lost)
+        problems = [*self._lost, *(() if is_native else self._magics)]
         for _, _, reach, file in self.own.found.values():
             if isinstance(file, BadScript):
                 problems.append(ScriptFault(min(reach, Reach.PERHAPS) if self._is_newer else reach, file))
