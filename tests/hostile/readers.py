@@ -7,6 +7,7 @@ import re
 from collections.abc import Callable
 from typing import NamedTuple
 
+from tests.hostile import conda_packages
 from tests.hostile.mutations import KINDS
 from tests.support.made_evidence import Gpu, Intel, Realm, Snp
 from tests.support.repository import ROOT
@@ -173,4 +174,5 @@ READERS = {
         lambda: [sign(FILE_LIST_TYPE, b"a", Identity.generate(Suite.ED25519, bytes)).to_bytes()],
     ),
     "file_list": Reader(listed_files, lambda: [list_text({"a/b.py": "0" * 64, "c.py": "f" * 64})]),
+    "conda_package": Reader(conda_packages.read_listing, lambda: conda_packages.SEEDS),
 }

@@ -31,8 +31,8 @@ from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.trap import RunStatus
 
 LENGTH_BYTES = 4
-RARELY_IMPORTED = re.compile(r"/(tests?|lib2to3|ensurepip|pydoc_data)/")
-"""Tests are half of the sources of pandas and scipy. A job that imports such a module compiles it itself."""
+COMPILED = re.compile(r"(?!.*/(tests?|lib2to3|ensurepip|pydoc_data|__pycache__)/)[ -~]*/[\w.-]{1,200}\.py", re.ASCII)
+"""The modules that get bytecode. Tests are half of the sources of pandas and scipy, and jobs rarely import them."""
 PROGRAM = f"""
 import gc, marshal, sys
 from _frozen_importlib_external import MAGIC_NUMBER
@@ -62,30 +62,23 @@ class Source(NamedTuple):
 
 def list_sources(tree: Path, python: str) -> list[Source]:
     """Return the modules for this Python that came without bytecode, in a fixed order. No link is followed."""
-    found = []
-    waiting = [""]
-    while waiting:
-        folder = waiting.pop()
-        for entry in os.scandir(f"{tree}/{folder}"):
-            path = folder + entry.name
-            if entry.is_dir(follow_symlinks=False):
-                tops = (f"{ANY_SITE}/", f"lib/python{python}/")
-                is_searched = path == "lib" or f"{path}/".startswith(tops)
-                waiting += [f"{path}/"] if is_searched and not RARELY_IMPORTED.search(f"{path}/") else []
-            elif path.endswith(".py") and path.isascii() and entry.is_file(follow_symlinks=False):
-                found.append(Source(path, entry.stat(follow_symlinks=False).st_size))
-            elif path.endswith(".pyc"):
-                found.append(Source(path, 0))
-    paths = {source.path for source in found}
-    return sorted(
-        source
-        for source in found
-        if source.path.endswith(".py")
-        and source.path.count("/") > source.path.startswith("lib/")
-        and source.size_bytes <= SOURCE_BYTES_MAX
-        and len(os.path.basename(source.path)) < 200
-        and _bytecode_path(source.path, python) not in paths
-    )
+    files = dict(_walk(str(tree), "", (f"{ANY_SITE}/", f"lib/python{python}/")))
+    sources = [
+        Source(path, entry.stat(follow_symlinks=False).st_size)
+        for path, entry in sorted(files.items())
+        if COMPILED.fullmatch(path) and _bytecode_path(path, python) not in files
+    ]
+    return [source for source in sources if source.size_bytes <= SOURCE_BYTES_MAX]
+
+
+def _walk(tree: str, folder: str, tops: tuple[str, ...]) -> Iterator[tuple[str, os.DirEntry[str]]]:
+    """Yield the regular files below the folders `tops`, with their paths in the tree."""
+    for entry in os.scandir(f"{tree}/{folder}"):
+        path = folder + entry.name
+        if entry.is_file(follow_symlinks=False) and path.startswith(tops):
+            yield path, entry
+        elif entry.is_dir(follow_symlinks=False) and (path == "lib" or f"{path}/".startswith(tops)):
+            yield from _walk(tree, f"{path}/", tops)
 
 
 def room_for(sources: list[Source]) -> int:

@@ -22,6 +22,7 @@ MIB, BLOCK_BYTES = 1 << 20, 4096
 ENTRIES_MAX, DEPTH_MAX, PATH_BYTES_MAX, NAME_BYTES_MAX = 200_000, 48, 1024, 255
 UNPACKED_BYTES_MAX, GROWTH_MAX, SMALL_BYTES = 8192 * MIB, 100, 64 * MIB
 """A package may unpack to SMALL_BYTES plus GROWTH_MAX times its size. Files that are left out count too."""
+ATTRIBUTES_MAX = 64
 INDEX, PATHS, HAS_PREFIX, LINK = "info/index.json", "info/paths.json", "info/has_prefix", "info/link.json"
 INFO_BYTES_MAX = {INDEX: MIB, PATHS: 64 * MIB, HAS_PREFIX: 16 * MIB, LINK: MIB}
 """The files that describe a package. They are read into memory."""
@@ -141,14 +142,15 @@ class _CountedStream:
         self._stream = stream
         self._budget = budget
         self._position = 0
+        self.last_read = b""
 
     def read(self, size: int) -> bytes:
         if not 0 <= size <= 2 * MIB:
             raise ValueError("a header of its archive is too large")
         self._budget.spend(size)
-        data = self._stream.read(size)
-        self._position += len(data)
-        return data
+        self.last_read = self._stream.read(size)
+        self._position += len(self.last_read)
+        return self.last_read
 
     def tell(self) -> int:
         return self._position
@@ -201,18 +203,24 @@ def check_path(name: str) -> str:
 
 def _read_members(package: str, budget: _Budget) -> Generator[tuple[tarfile.TarFile, tarfile.TarInfo]]:
     for stream in _open_archives(package):
-        with stream:
-            counted = cast("IO[bytes]", _CountedStream(stream, budget))
-            archive = tarfile.TarFile(fileobj=counted, encoding="utf-8")
-            while member := archive.next():
-                cast("Any", archive).members.clear()  # tarfile would keep every header in memory
-                budget.count_entry()
-                if member.issparse() or not (member.isreg() or member.isdir() or member.issym() or member.islnk()):
-                    raise ValueError(f"{member.name[:80]!r} is a device, a pipe or a sparse file")
-                if member.size < 0:
-                    raise ValueError("its archive is damaged")
-                budget.require(member.size)
-                yield archive, member
+        counted = _CountedStream(stream, budget)
+        archive = tarfile.TarFile(fileobj=cast("IO[bytes]", counted), encoding="utf-8")
+        while member := archive.next():
+            cast("Any", archive).members.clear()  # tarfile would keep every header in memory
+            _check_member(member)
+            budget.count_entry()
+            budget.require(member.size)
+            yield archive, member
+        if any(counted.last_read):  # tarfile takes a damaged header for the end of the archive
+            raise ValueError("its archive is damaged")
+
+
+def _check_member(member: tarfile.TarInfo) -> None:
+    if member.issparse() or not (member.isreg() or member.isdir() or member.issym() or member.islnk()):
+        raise ValueError(f"{member.name[:80]!r} is a device, a pipe or a sparse file")
+    # tarfile copies global attributes into each member, so their number multiplies the work.
+    if member.size < 0 or len(member.pax_headers) > ATTRIBUTES_MAX:
+        raise ValueError("its archive is damaged")
 
 
 def _open_archives(package: str) -> Iterator[IO[bytes]]:
@@ -222,8 +230,8 @@ def _open_archives(package: str) -> Iterator[IO[bytes]]:
     if magic == b"BZh":
         import bz2
 
-        with bz2.open(package) as stream:
-            yield cast("IO[bytes]", stream)
+        with bz2.open(package) as whole:
+            yield cast("IO[bytes]", whole)
         return
     if not magic.startswith(b"PK"):
         raise ValueError("it is not a conda package")
@@ -237,7 +245,8 @@ def _open_archives(package: str) -> Iterator[IO[bytes]]:
             # A compressed member could hide a bomb of frames that zstd skips, and that nobody would count.
             if len(found) != 1 or found[0].file_size > 2 * os.path.getsize(package) + MIB:
                 raise ValueError(f"it does not have exactly one valid {part}*.tar.zst")
-            yield cast("IO[bytes]", zstd.open(outer.open(found[0])))
+            with outer.open(found[0]) as member, zstd.open(member) as stream:
+                yield cast("IO[bytes]", stream)
 
 
 def _open_member(archive: tarfile.TarFile, member: tarfile.TarInfo) -> IO[bytes]:

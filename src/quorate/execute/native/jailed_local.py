@@ -13,6 +13,7 @@ from __future__ import annotations
 import errno
 import gc
 import io
+import mmap
 import os
 import re
 import sys
@@ -58,6 +59,8 @@ def prepare_conda(package: str, target: str, stem: str, room_bytes: int) -> int:
         content = "-".join(str(unpacked.index.get(key)) for key in ("name", "version", "build"))
         if content != stem:
             raise ValueError(f"it contains the package {content[:80]}")
+        if (subdir := unpacked.index.get("subdir")) not in ("linux-64", "noarch", None):
+            raise ValueError(f"it is a package for {str(subdir)[:80]}")
         add_entry_points(tree, unpacked.link)
     except conda_unpack.NoRoomError as lack:
         if room_bytes >= conda_unpack.UNPACKED_BYTES_MAX:
@@ -149,7 +152,11 @@ def finish_files(folder: str) -> None:
 def rewrite_program(path: str) -> None:
     """Jobs start with the root's loader. For a file with that name, the rewriter would write a copy beside it, which
     nothing has counted and which could go through a link."""
-    if os.path.basename(path) != "ld-linux-x86-64.so.2":
+    if os.path.basename(path) == "ld-linux-x86-64.so.2":
+        return
+    with open(path, "rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as data:
+        may_have_cpuid = data.find(b"\x0f\xa2") >= 0
+    if may_have_cpuid:  # importing the disassembler takes as long as unpacking a small package
         jailed.rewrite(path)
 
 

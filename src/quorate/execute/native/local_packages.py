@@ -8,6 +8,7 @@ import contextlib
 import functools
 import hashlib
 import os
+import resource
 import shutil
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -30,6 +31,7 @@ from quorate.model.units import MIB
 RECIPE = 1
 """Raise it, and `program.RECIPE`, when the same lock gives another tree below /usr/local."""
 DOWNLOADS_AT_ONCE = 8
+OPEN_FILES = 16_384
 JAILS_AT_ONCE = min(4, 1 + (os.cpu_count() or 1))
 
 
@@ -63,6 +65,7 @@ class LocalPackages:
 
     async def hold_parts(self, held: contextlib.ExitStack) -> None:
         """Fetch, unpack and compile what the store lacks, and keep it until `held` is closed."""
+        _allow_open_files()
         missing = [one for one in self._packages if not self._cache.hold(self._name_tree(one), held)]
         missing.sort(key=lambda one: -one.size_bytes)
         if missing:
@@ -155,6 +158,12 @@ class LocalPackages:
 
             await self._make(name, held, fill)
         self._bytecode[package] = name
+
+
+def _allow_open_files() -> None:
+    """Each entry that is held takes a descriptor, and a large lock has more than the usual limit of 1,024."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, OPEN_FILES)), hard))
 
 
 def _name_entry(kind: str, *parts: bytes) -> str:

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 import os
 from pathlib import Path
-from typing import BinaryIO, NamedTuple
+from typing import TYPE_CHECKING, BinaryIO, NamedTuple
 
 from quorate.model.environment_lock import CondaPackage
+
+if TYPE_CHECKING:
+    from rattler import Client
 
 MIRROR_VARIABLE = "QUORATE_CONDA_MIRROR"
 
@@ -22,9 +26,17 @@ class _BoundedWriter(NamedTuple):
         return self.file.write(data)
 
 
+@functools.cache
+def _make_client() -> Client:
+    """A new client loads all certificates and connects again, which takes longer than most downloads."""
+    from rattler import Client
+
+    return Client.default_client(max_retries=1)
+
+
 async def download(package: CondaPackage, folder: Path) -> str:
     """Puts the file into `folder`. Returns why that failed, or nothing."""
-    from rattler import Channel, Client
+    from rattler import Channel
     from rattler.package_streaming import download_to_writer
 
     from quorate.execute.packages.pip import NO_ANSWER, SILENCE_S  # a client needs only the names of packages
@@ -33,7 +45,7 @@ async def download(package: CondaPackage, folder: Path) -> str:
     address = f"{channel.rstrip('/')}/{package.subdir}/{package.file_name}"
     with (folder / package.file_name).open("wb") as file:
         writer = _BoundedWriter(file, package.size_bytes)
-        coming = asyncio.create_task(download_to_writer(Client.default_client(max_retries=1), address, writer))
+        coming = asyncio.create_task(download_to_writer(_make_client(), address, writer))
         try:
             while not coming.done():
                 before = file.tell()
