@@ -50,3 +50,16 @@ def test_a_file_is_not_sent_on_the_word_of_the_providers_alone() -> None:
     with pytest.raises(RunAgain) as again:
         send_unsent(naming_it, NO_WORKSPACE, "report.py", unsent)
     assert again.value.request.files == [RATES]
+
+
+def test_a_folder_that_a_run_only_wrote_into_is_sent_empty() -> None:
+    unsent = record_of("folders", "/data").unsent()
+    request = RunRequest(program="report.R", arguments=["data"], needed="send")
+    with pytest.raises(RunAgain) as again:
+        send_unsent(request, NO_WORKSPACE, "report.R", unsent)
+    assert (again.value.request.folders, again.value.request.empty_folders) == ([], ["data"])
+
+
+def test_a_listing_by_make_needs_the_files_of_the_folder_but_not_its_folders() -> None:
+    Path("raw.csv").touch()
+    assert record_of("files", "/*").unsent() == [Unsent("raw.csv", "raw.csv")]

@@ -13,6 +13,17 @@ MAKE_WRAPPER = """#!/bin/bash
 exec -a make {make} {before} "$@" {after}
 """
 """With the name `make`, `$(MAKE)` leads to the wrapper again."""
+PANDOC_WRAPPER = r"""#!/bin/bash
+{ messages=$(/usr/local/bin/pandoc "$@" 2>&1 >&3); } 3>&1
+code=$?
+[ -z "$messages" ] && exit $code
+printf '%s\n' "$messages" >&2
+names=$(sed -nE -e 's/.*Could not fetch resource ([^:]*).*/\1/p' -e 's/.*File (.*) not found in resource path.*/\1/p' \
+    -e 's/^(pandoc: )?(.*): \w+File: does not exist.*/\2/p' <<< "${messages//\'/}")
+while read -r name; do [ -e "$name" ]; done <<< "$names"
+exit $code
+"""
+"""pandoc is linked statically, so the shim cannot record the files that it misses. It records those that bash tests."""
 RENDER = "rmarkdown::render(Sys.getenv('_JOB_DOCUMENT'), quiet = TRUE)"
 NOT_FOUND = 127
 
@@ -25,8 +36,9 @@ def prepare(file_times: "dict[str, int] | None", has_commands: bool) -> None:
         os.environ.setdefault("TMPDIR", TEMPORARY)
     if has_r:
         part("r_startup").install()
-    if os.path.exists(f"{LOCAL_PROGRAMS}/pandoc"):  # it is linked statically, so it would read the real clock
-        os.environ.setdefault("SOURCE_DATE_EPOCH", str(_start_ns() // 10**9))
+    if os.path.exists(f"{LOCAL_PROGRAMS}/pandoc"):
+        _add_wrapper("pandoc", PANDOC_WRAPPER)
+        os.environ.setdefault("SOURCE_DATE_EPOCH", str(_start_ns() // 10**9))  # or it would read the real clock
     if os.path.exists(f"{LOCAL_PROGRAMS}/make"):
         _wrap_make(remakes_all=not file_times)
         _move_into_the_past(file_times or {})
@@ -43,12 +55,17 @@ def _wrap_make(remakes_all: bool) -> None:
     before.append("IFS=,")
     # On one core, parallel recipes gain nothing, and the order of their output would split the vote.
     after = "--jobs=1" if os.cpu_count() == 1 else ""
-    os.mkdir(WRAPPERS)
     for name in ("make", "gmake"):
-        with open(f"{WRAPPERS}/{name}", "w") as file:
-            file.write(MAKE_WRAPPER.format(make=f"{LOCAL_PROGRAMS}/make", before=" ".join(before), after=after))
-        os.chmod(f"{WRAPPERS}/{name}", 0o755)
-    os.environ["PATH"] = f"{WRAPPERS}:{os.environ['PATH']}"
+        _add_wrapper(name, MAKE_WRAPPER.format(make=f"{LOCAL_PROGRAMS}/make", before=" ".join(before), after=after))
+
+
+def _add_wrapper(name: str, script: str) -> None:
+    if not os.path.isdir(WRAPPERS):
+        os.mkdir(WRAPPERS)
+        os.environ["PATH"] = f"{WRAPPERS}:{os.environ['PATH']}"
+    with open(f"{WRAPPERS}/{name}", "w") as file:
+        file.write(script)
+    os.chmod(f"{WRAPPERS}/{name}", 0o755)
 
 
 def _move_into_the_past(file_times: "dict[str, int]") -> None:

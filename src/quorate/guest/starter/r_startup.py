@@ -30,7 +30,16 @@ replace_in <- function(space, name, value) {
   lockBinding(name, space)
 }
 
+# The statement becomes part of the function, so its arguments and the calls in its error messages stay as they are.
+begin_with <- function(name, statement, space = baseenv()) {
+  changed <- get0(name, space, inherits = FALSE)
+  if (is.null(changed)) return()  # this version of the package lacks it
+  body(changed) <- call("{", statement, body(changed))
+  replace_in(space, name, changed)
+}
+
 on_load <- function(package, change) {
+  if (isNamespaceLoaded(package)) return(change(asNamespace(package)))
   setHook(packageEvent(package, "onLoad"), function(...) change(asNamespace(package)))
 }
 
@@ -45,13 +54,14 @@ absolute <- function(paths) {
 _PACKAGES = r"""
 # Packages probe for optional packages, and do without. So an absent one counts only if the user's code has asked for
 # it, if a package insists on it, or if nothing will catch the error.
-is_needed <- function(depth) {
+is_needed <- function(depth, is_loading) {
   called <- vapply(sys.calls()[seq_len(depth)], function(call) {
     name <- if (is.call(call[[1]])) call[[1]][[length(call[[1]])]] else call[[1]]
     if (is.name(name)) as.character(name) else ""
   }, "")
-  if ("..getNamespace" %in% called) return(FALSE)  # readRDS has met a reference to the package
-  if ("check_installed" %in% called || !"tryCatch" %in% called) return(TRUE)
+  if (any(c("check_installed", "try_require") %in% called)) return(TRUE)  # ggplot2 turns that error into a warning
+  if (!is_loading || "..getNamespace" %in% called) return(FALSE)  # readRDS calls the latter, and does without
+  if (!"tryCatch" %in% called) return(TRUE)
   for (frame in rev(sys.frames()[seq_len(depth)])) {
     if (is_own(frame)) return(TRUE)
     if (!environmentName(topenv(frame, NULL)) %in% c("base", "purrr", "pacman")) return(FALSE)
@@ -64,9 +74,13 @@ replace_in(baseenv(), "find.package", function(package = NULL, lib.loc = NULL, q
   found <- find.package(package, lib.loc, quiet, ...)
   if (!length(found) && length(package) == 1 && (depth <- sys.parent()) > 0) {
     is_loading <- identical(sys.function(depth), library) || identical(sys.function(depth), loadNamespace)
-    if (is_loading && is_needed(depth)) record("r_package", package)
+    if (is_needed(depth, is_loading)) record("r_package", package)
   }
   found
+})
+
+on_load("rlang", function(space) {  # its newer versions do not ask R whether a package is installed
+  begin_with("new_error_package_not_found", bquote(.(record)("r_package", pkg)), space)
 })
 
 on_load("utils", function(space) {
@@ -108,24 +122,40 @@ on_load("parallel", function(space) {
 """
 
 _FILES = r"""
-# The shim would record a listing of the whole folder. The pattern says which files can matter.
-list.files <- base::list.files
-list_and_record <- function(path = ".", pattern = NULL, all.files = FALSE, full.names = FALSE, recursive = FALSE,
-                            ignore.case = FALSE, include.dirs = FALSE, no.. = FALSE) {
-  force(list(path, pattern, all.files, full.names, recursive, ignore.case, include.dirs, no..))
-  Sys.setenv(`_JOB_LISTS` = "1")
-  on.exit(Sys.unsetenv("_JOB_LISTS"))
-  found <- list.files(path, pattern, all.files, full.names, recursive, ignore.case, include.dirs, no..)
-  folders <- absolute(path)
-  folders <- folders[!startsWith(as.character(folders), "/usr/")]
-  if (length(folders)) {
-    flags <- paste(c("a", "r", "i")[as.logical(c(all.files[1], recursive[1], ignore.case[1]))], collapse = "")
-    regex <- if (length(pattern) && !grepl("\n", pattern[1], fixed = TRUE)) pattern[1] else ""
-    record("E", paste(flags, regex, folders, sep = "\n"))
-  }
-  found
+only_look <- quote({
+  Sys.setenv(`_JOB_ONLY_LOOKS` = "1")
+  on.exit(Sys.unsetenv("_JOB_ONLY_LOOKS"))
+})
+
+record_listing <- function(path, pattern, all.files, recursive, ignore.case) {
+  flags <- paste(c("a", "r", "i")[as.logical(c(all.files[1], recursive[1], ignore.case[1]))], collapse = "")
+  regex <- if (length(pattern) && !grepl("\n", pattern[1], fixed = TRUE)) pattern[1] else ""
+  folders <- if (is.character(path)) as.character(absolute(path)) else character()
+  folders <- folders[!startsWith(folders, "/usr/")]
+  if (length(folders)) record("E", paste(flags, regex, folders, sep = "\n"))
 }
-for (name in c("list.files", "dir")) replace_in(baseenv(), name, list_and_record)
+# The shim would record a listing of the whole folder. The pattern says which files can matter. Arguments are evaluated
+# beforehand, because they may read files themselves.
+for (name in c("list.files", "dir")) begin_with(name, bquote({
+  list(full.names, include.dirs, no..)
+  .(record_listing)(path, pattern, all.files, recursive, ignore.case)
+  .(only_look)
+}))
+begin_with("unlink", bquote({
+  list(x, recursive, force)
+  .(only_look)
+}))
+# These two only check how a file begins or ends, also one that is about to be written.
+begin_with("file", bquote(if (identical(open, "")) {
+  description
+  .(only_look)
+}))
+on_load("vroom", function(space) {
+  begin_with("has_trailing_newline", bquote({
+    filename
+    .(only_look)
+  }), space)
+})
 
 # Packages look before they write, and that does not count. The script's own question does, as for a cached result.
 file.exists <- base::file.exists

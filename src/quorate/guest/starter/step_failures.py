@@ -19,7 +19,7 @@ def lack_of(kind: str, is_command: bool, entries: "list[tuple[str, str]]") -> st
             fix = "add its package to requirements.txt or environment.yml"
             return f"needs the Python module {text}, which the job lacks; fix: {fix}, {_SKIP}"
         if name == "r_package":
-            fix = f"add r-{text.lower()} to environment.yml, or library({text}) to the script"
+            fix = f"add r-{text.lower()} to environment.yml"
             return f"needs the R package {text}, which the job lacks; fix: {fix}, {_SKIP}"
         if name == "N" and is_command:
             return f"tried to reach {text}, but a job has no network; fix: {_SEND_DOWNLOAD}"

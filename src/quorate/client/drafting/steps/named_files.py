@@ -74,7 +74,8 @@ def files_named_in(source: Path, content: bytes) -> NamedFiles:
     if kind in ("r", "r_markdown"):
         found.stated.extend(filter(os.path.isfile, [Path(".Rprofile")]))
         if _PROJECT_ROOT.search(text):
-            found.stated.extend(Path(name) for name in (*glob.glob("*.Rproj"), *glob.glob(".here")))
+            roots = [*glob.glob("*.Rproj"), *glob.glob(".here")] or filter(os.path.isfile, ("renv.lock", "DESCRIPTION"))
+            found.stated.extend(map(Path, roots))
             markers = (Path(os.path.relpath(folder / ".git")) for folder in (Path.cwd(), *Path.cwd().parents))
             found.folders.extend(islice(filter(os.path.isdir, markers), 1))  # it is created empty
     return found

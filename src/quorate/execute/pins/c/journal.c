@@ -16,8 +16,8 @@
 #define JOURNAL "/tmp/.journal"
 /* A Python without audit events asks for this path in place of raising `job.script`. */
 #define SCRIPT_BEGINS "/dev/job/script"
-/* While this variable is set, the process records its own listings, with their patterns. */
-#define OWN_LISTINGS "_JOB_LISTS"
+/* R sets this variable during calls that need no content of files, or that record their own patterns. */
+#define ONLY_LOOKS "_JOB_ONLY_LOOKS"
 
 static const char *const SYSTEM_FOLDERS[] = {"/usr/", "/proc/", "/sys/", "/dev/", "/tmp/.", NULL};
 
@@ -45,8 +45,11 @@ void record(char kind, int folder, const char *path, void *caller) {
         return;
     if (kind == 'L' && !strcmp(program_invocation_short_name, "make"))
         kind = 'F';
-    if (kind == 'L' && (is_matching_pattern || getenv(OWN_LISTINGS)))
+    bool only_looks = getenv(ONLY_LOOKS);
+    if ((kind == 'L' && (is_matching_pattern || only_looks)) || (only_looks && kind != 'W' && strpbrk(path, "*?[")))
         return;
+    if (kind == 'R' && only_looks)
+        kind = 'S';
     if (kind == 'S' && is_bash()) /* `test -f` is the script's own question, and counts even if a write follows */
         kind = 'R';
     char absolute[PATH_MAX];

@@ -12,7 +12,7 @@ EXPORT int glob(const char *pattern, int flags, int (*on_error)(const char *, in
     if (flags & GLOB_ALTDIRFUNC) /* programs built before glibc 2.27 may leave gl_lstat unset */
         found->gl_lstat = found->gl_stat;
     is_matching_pattern = !is_python() && !(flags & (GLOB_BRACE | GLOB_NOESCAPE | GLOB_PERIOD)) && *pattern != '~';
-    if (is_matching_pattern)
+    if (is_matching_pattern && strpbrk(pattern, "*?[")) /* glob looks a plain name up with stat */
         record('G', AT_FDCWD, pattern, CALLER);
     int result = NEXT(glob)(pattern, flags, on_error, found);
     is_matching_pattern = false;

@@ -1,0 +1,139 @@
+"""R and make inside the jail, with conda-forge's r-base and no further R package."""
+
+from __future__ import annotations
+
+import os
+from functools import cache
+
+import pytest
+from tests.support.emulated import emulated
+from tests.support.native_steps import files_of, record_of, run_steps
+
+from quorate.client.drafting.conda.locking import CondaNeeds, lock_conda
+from quorate.client.drafting.conda.project import CondaProject
+from quorate.client.drafting.version_options import VersionOptions
+from quorate.execute.engine import Execution
+from quorate.model.environment_lock import EnvironmentLock
+from quorate.model.run_settings import FileTime
+
+pytestmark = pytest.mark.slow
+
+DRAWS = """
+forks <- function() unlist(parallel::mclapply(1:2, function(i) runif(1), mc.cores = 2))
+drawn <- c(runif(1), forks())
+set.seed(1)
+drawn <- c(drawn, forks(), system("Rscript --vanilla -e 'cat(runif(1))'", intern = TRUE))
+plot(1:3, main = tempfile())
+png("a.png"); hist(1:9, main = "Größe"); invisible(dev.off())
+writeLines(drawn)
+"""
+LOOKS = """
+list.files("raw", pattern = "[.]csv$"); Sys.glob("*.txt"); dir.exists(".git"); unlink("*.log")
+if (!file.exists("cache.rds")) saveRDS(1, "cache.rds")
+try(read.csv("in.csv")); try(write.csv(1, "out/a.csv"))
+connection <- file("new.md"); writeLines("a", connection); close(connection)
+"""
+HABITS = """
+install.packages(c("stats", "tools"))
+probe <- function() requireNamespace("optional", quietly = TRUE)
+environment(probe) <- asNamespace("tools")
+cat(probe(), from_profile, Sys.timezone(), format(as.POSIXct("2020-07-01", "UTC"), "%H", tz = ""), "")
+source("helper.R")
+"""
+MAKEFILE = "all:\n\t@$(MAKE) -s last\nlast: middle\n\t@cp middle last\nmiddle: first\n\t@cp first middle\n"
+STALE = {"Makefile": MAKEFILE, "first": "new", "middle": "old", "last": "old"}
+FUTURE_NS = 4 * 10**18
+
+
+@cache
+def lock() -> EnvironmentLock:
+    needs = CondaNeeds(r_files={"a.R": b""}, programs=())
+    return EnvironmentLock(conda=lock_conda(CondaProject(), needs, VersionOptions(), print).packages, wheels=())
+
+
+def run_r(source: str, files=None, **settings) -> Execution:
+    return run_steps(["a.R"], {"a.R": source, **(files or {})}, lock(), **settings)
+
+
+def last_line(done: Execution) -> str:
+    return done.log.decode().splitlines()[-1]
+
+
+def test_numbers_and_figures_repeat_and_follow_the_seed() -> None:
+    first = run_r(DRAWS)
+    assert (first.exit_code, first.log, list(files_of(first))) == (0, b"", ["Rplots.pdf", "a.png"])
+    assert "random" in record_of(first)
+    if os.environ.get("QUORATE_LONG"):
+        with emulated():
+            again = run_r(DRAWS)
+    else:
+        again = run_r(DRAWS)
+    assert (again.output, again.files) == (first.output, first.files)
+    drawn = first.output.split() + run_r(DRAWS, seed=bytes([1]) * 32).output.split()
+    assert len(set(drawn)) == 12
+
+
+def test_the_record_names_what_matters_and_no_more() -> None:
+    record = record_of(run_r(LOOKS))
+    record["missing"] = [path for path in record["missing"] if not path.startswith((".Rprofile", ".Renviron"))]
+    assert record == {
+        "missing": ["cache.rds", "in.csv"],
+        "folders": [".git", "out"],
+        "globbed": ["raw/*.csv"],
+        "listed": ["*.txt"],
+    }
+
+
+def test_the_habits_of_projects_need_no_change() -> None:
+    files = {
+        ".Rprofile": 'source("renv/activate.R")\nsource("profile.R")\n',
+        "renv/activate.R": 'stop("it bootstraps")',
+        "profile.R": "from_profile <- 7",
+        "helper.R": "cat(sys.frame(1)$ofile)",
+    }
+    done = run_r(HABITS, files, zone_name="Europe/Berlin", zone=b"TZif")
+    assert (done.exit_code, done.log, done.output) == (0, b"", b"FALSE 7 Europe/Berlin 02 helper.R")
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        'invisible(lapply("absent", require, character.only = TRUE))',
+        "f <- function() try(absent::f()); f()",
+        'install.packages("absent")',
+    ],
+)
+def test_a_script_that_goes_on_without_its_package_fails(source: str) -> None:
+    done = run_r(source)
+    assert done.exit_code == 1
+    assert last_line(done).startswith("quorate: a.R needs the R package absent, which the job lacks; fix: add r-absent")
+
+
+def test_a_cluster_is_refused_with_its_alternative() -> None:
+    assert b"cannot start a cluster over TCP; fix: use parallel::mclapply" in run_r("parallel::makeCluster(2)").log
+
+
+@pytest.mark.parametrize(
+    ("times_ns", "remade"),
+    [
+        ({}, ["last", "middle"]),
+        ({"middle": 1, "last": 2, "first": 3}, ["last", "middle"]),
+        ({"first": 1, "middle": 2, "last": 3}, []),
+        ({"middle": FUTURE_NS, "last": FUTURE_NS + 1, "first": FUTURE_NS + 2}, ["last", "middle"]),
+    ],
+)
+def test_make_keeps_a_target_only_if_it_is_known_to_be_fresh(times_ns: dict[str, int], remade: list[str]) -> None:
+    done = run_steps(["make"], STALE, lock(), file_times=tuple(FileTime(*pair) for pair in times_ns.items()))
+    assert (done.exit_code, done.log, files_of(done)) == (0, b"", dict.fromkeys(remade, b"new"))
+
+
+def test_make_sees_what_an_earlier_step_wrote() -> None:
+    times = (FileTime("first", 1), FileTime("middle", 2), FileTime("last", 3))
+    done = run_steps(["a.sh", "make"], {**STALE, "a.sh": "echo -n step > first"}, lock(), file_times=times)
+    assert files_of(done)["last"] == b"step"
+
+
+def test_make_records_its_patterns_and_fails_without_a_program() -> None:
+    done = run_steps(["make"], {"Makefile": "all: $(wildcard */raw/*.csv)\n\t@echo $(shell absent)\n"}, lock())
+    assert (done.exit_code, record_of(done)["listed"], record_of(done)["files"]) == (1, ["*/raw/*.csv"], ["*"])
+    assert last_line(done).startswith("quorate: make needs the program absent")
