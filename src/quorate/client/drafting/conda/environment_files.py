@@ -18,6 +18,8 @@ FILE_BYTES_MAX = 16 * MIB
 CONDA_FORGE, ANACONDA = "conda-forge", "defaults"
 LIST_MARK = re.compile(r"^(@EXPLICIT\s*$|# \$ conda create --name <env> --file)", re.MULTILINE)
 _PARTS_OF_ANACONDA = re.compile(r"defaults?|anaconda|main|free|r|msys2|pro")
+_NO_CHANNELS = ("nodefaults", "pypi")
+"""An export lists `pypi` among the channels if pip has installed something."""
 _SUBDIR = re.compile(r"noarch|(linux|osx|win)-\w+")
 _ADDRESS = re.compile(
     r"(?P<channel>\S+/(?P<subdir>[\w-]+))/(?P<name>[\w.-]+)-(?P<version>[\w.+!]+)-(?P<build>[\w.+]+)"
@@ -131,4 +133,4 @@ def _short_names(channels: list[str]) -> tuple[str, ...]:
         parts = [part for part in channel.partition("/label/")[0].split("/") if part and not _SUBDIR.fullmatch(part)]
         name = parts[-1].rpartition("@")[2].lower() if parts else channel
         names.append(ANACONDA if _PARTS_OF_ANACONDA.fullmatch(name) else name)
-    return tuple(name for name in dict.fromkeys(names) if name != "nodefaults")
+    return tuple(name for name in dict.fromkeys(names) if name not in _NO_CHANNELS)

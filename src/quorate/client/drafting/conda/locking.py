@@ -104,8 +104,8 @@ class _CondaJob:
             origin = " and ".join(files) or ("its library() calls" if self.usage.uses else CONDA_FORGE)
             origin += dates.get(R_BASE, "") + (builds if has_r else "")
             yield "R", describe_interpreter(versions[R_BASE], packages, self.requirements, origin)
-        named = sorted(set(map(system_packages.PACKAGE_OF_PROGRAM.get, self._needs.programs or ())) & versions.keys())
-        if named:
+        programs = {system_packages.PACKAGE_OF_PROGRAM.get(name, "") for name in self._needs.programs or ()}
+        if named := sorted(programs & versions.keys()):
             yield "programs", f"{some([f'{name} {versions[name]}' for name in named])}, from conda-forge"
 
     def warn_of_missing(self, answer: Answer, versions: Mapping[str, str]) -> Iterator[str]:
@@ -172,11 +172,13 @@ class _CondaJob:
             python = self._python_requirement()
             wanted = [*(one for one in declared if one.name != PYTHON or not disagree(one, python)), python]
         wanted += [
-            Requirement(conda_name(name, is_pinned=True), f"=={version}", source=source, label=name)
+            Requirement(conda_name(name, is_pinned=True), f"=={version}", source=source, label=name, is_from_pypi=True)
             for name, version in needs.python_pins.items()
         ]
         wanted += [
-            Requirement(conda_name(name), f"=={version}", need="constraint", source=source, label=name)
+            Requirement(
+                conda_name(name), f"=={version}", need="constraint", source=source, label=name, is_from_pypi=True
+            )
             for name, version in needs.python_constraints.items()
         ]
         if is_governed and needs.is_python_required:
@@ -195,7 +197,8 @@ class _CondaJob:
         # A Makefile often has a target for the paper beside those for the results.
         for name in sorted(system_packages.LATEX_PROGRAMS.intersection(programs))[:1]:
             self.warnings.append(f"a job does not have LaTeX, so it fails if it starts {name}")
-        yield from (Requirement(name) for name in system_packages.SHELL_TOOLS)
+        for name in system_packages.SHELL_TOOLS:  # they are optional, so that they cannot conflict with a pin
+            yield Requirement(name, need="optional", if_missing=f"conda-forge does not have the package {name}")
         for program in sorted(system_packages.PACKAGE_OF_PROGRAM.keys() & set(programs)):
             name = system_packages.PACKAGE_OF_PROGRAM[program]
             yield Requirement(name, need="optional", if_missing=f"conda-forge does not have the program {program}")

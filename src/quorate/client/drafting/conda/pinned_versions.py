@@ -32,7 +32,8 @@ class PinnedVersions:
         for one in requirements:
             if one.need == "required" and not self.usable_builds(one.name):
                 what = one.if_missing or f"conda-forge has no package {one.name}"
-                raise MissingPackage(what, field=one.source or "dependencies", fix=CONTAINER_FIX)
+                error = UnmetPin if one.version else MissingPackage
+                raise error(what, field=one.source or "dependencies", fix=CONTAINER_FIX)
         if self._search.grant_all([self._exact_wish(one) for one in requirements]):
             return
         if self._nearest:  # no pin may keep a package out that the job cannot run without
@@ -43,6 +44,8 @@ class PinnedVersions:
 
     def usable_builds(self, name: str) -> list[Build]:
         builds = self._search.channel.builds_of(name)
+        if name in self._requirements and self._requirements[name].is_from_pypi:
+            return [build for build in builds if build.interpreter == PYTHON]
         return [build for build in builds if name != PYTHON or build.matches(SUPPORTED_PYTHON)]
 
     def _grant_stage(self, requirements: Sequence[Requirement]) -> None:
@@ -98,14 +101,15 @@ class PinnedVersions:
         fix = "add --nearest-versions to accept the nearest versions that can be had, or change the pins"
         if any(build.matches(one.spec if "*" in one.build else one.version_spec) for build in builds):
             what = f"conda-forge has {one.shown}, but no build of it fits the other packages and a job's machine"
-        elif one.name == PYTHON and not any(build.minor in one.version for build in builds):
+        elif one.name == PYTHON and not any(minor in one.version for minor in PYTHON_VERSIONS):
             what = f"a job cannot run {one.shown}, only {PYTHON_VERSIONS[0]} to {PYTHON_VERSIONS[-1]}"
         elif builds:
             wanted = f"{one.shown} {one.build}" if "*" in one.build else one.shown
-            what = f"conda-forge has no {wanted}{target}; it has {', '.join(nearest_versions(one, builds)[:3])}"
+            nearest = ", ".join(map(one.format_version, nearest_versions(one, builds)[:3]))
+            what = f"conda-forge has no {wanted}{target}; it has {nearest}"
         else:
             what = f"conda-forge has no version of {one.title}{target}"
-            if one.need != "required":
+            if one.need != "required" and not others:
                 fix = "add --nearest-versions to run without it, or remove it from the file"
         if others:
             what += f"; it also lacks {some([other.shown for other in others], 3)}"

@@ -41,7 +41,7 @@ def read_conda_project(folders: Sequence[Path], options: VersionOptions) -> Cond
     """Search `folders`, the nearest first. Raises a UserError if the environment file cannot be read."""
     if chosen := options.packages_from:
         is_for_r = chosen.suffix.lower() == ".r" or chosen.name.endswith("renv.lock") or _is_r_file(chosen)
-        r_files = (chosen,) if is_for_r else ()
+        r_files: tuple[Path, ...] = (chosen,) if is_for_r else ()
         is_environment = chosen.suffix.lower() in (".yml", ".yaml") or _is_conda_list(chosen)
         paths = [chosen] if is_environment else []
     else:

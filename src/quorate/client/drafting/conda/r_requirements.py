@@ -18,7 +18,8 @@ from quorate.errors import BadScript, MissingPackage
 def r_requirements(usage: RUsage, declared: RDeclarations, further: Collection[str]) -> Iterator[Requirement]:
     """Yield the requirements of an R job, which also needs the `further` packages."""
     yield Requirement(R_BASE)
-    yield Requirement("which")  # R starts it while it loads its package utils
+    # R starts `which` while it loads its package utils.
+    yield Requirement("which", need="optional", if_missing="conda-forge does not have the program which")
     foreign = {*declared.origins, declared.own_package}
     uses = [*usage.uses, *(Use(name, "", True) for name in further if name not in BASE_PACKAGES)]
     for package, place, is_sure in uses:

@@ -18,7 +18,9 @@ _TOKEN = re.compile(
 )
 _KINDS = {"raw": "string", "double": "string", "single": "string", "quoted": "name", "name": "name", "sign": "sign"}
 _HEADERS = frozenset({"if", "function", "\\", "while", "for"})
-_GUARDS = frozenset({"if", "else", "function", "\\", "while", "switch", "try", "tryCatch", "quote", "&&", "||", "~"})
+_CONDITIONS = frozenset({"if", "else", "while", "switch", "ifelse", "try", "tryCatch", "&&", "||"})
+_GUARDS = _CONDITIONS | {"function", "\\", "~", "quote", "bquote", "substitute", "expression"}
+"""What follows one of these in a statement may never be evaluated, or may fail without harm."""
 
 
 class Token(NamedTuple):

@@ -54,7 +54,11 @@ class Requirement(msgspec.Struct, frozen=True):
     @property
     def shown(self) -> str:
         """The name and the version in messages."""
-        return f"{self.title} {self.version.removeprefix('==').removesuffix('.*')}".rstrip()
+        return f"{self.title} {self.format_version(self.version.removeprefix('==').removesuffix('.*'))}".rstrip()
+
+    def format_version(self, version: str) -> str:
+        """Return a version of this package as its authors write it."""
+        return version.replace("_", "-") if self.name.startswith("r-") else version
 
     @property
     def is_exact(self) -> bool:
@@ -134,6 +138,7 @@ def _merge_pair(first: Requirement, second: Requirement) -> Requirement:
         label=first.label or second.label,
         checksum=first.checksum or second.checksum,
         if_missing=strongest.if_missing or first.if_missing or second.if_missing,
+        is_from_pypi=first.is_from_pypi and second.is_from_pypi,
     )
 
 

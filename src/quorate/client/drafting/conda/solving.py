@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 
 from msgspec.structs import replace
 
@@ -18,9 +18,9 @@ from quorate.client.drafting.excluded_files import some
 from quorate.client.drafting.version_options import UnmetPin
 from quorate.errors import InvalidField
 
-_PYTHON_IS_UNUSED_IN = ("glib", "glib-tools", "util-linux")
-"""These need Python only for tools that no job starts. Old builds of R would bring a whole Python through glib."""
-_FOR_THOSE_TOOLS = (PYTHON, "python_abi", "packaging", "setuptools")
+_WITH_PYTHON_BINDINGS = ("glib", "glib-tools", "nlopt", "util-linux")
+"""These libraries need Python only for their bindings and tools. They would add a whole Python to many R jobs."""
+_FOR_BINDINGS = (PYTHON, "python_abi", "numpy", "packaging", "setuptools")
 
 
 def solve_question(question: Question, note: Callable[[str], None]) -> Answer:
@@ -44,7 +44,7 @@ class _Solver:
     def __init__(self, channel: CondaForge, question: Question) -> None:
         self._channel = channel
         self._question = question
-        self._requirements = list(question.requirements)
+        self._requirements = list(self._match_pypi_names(question.requirements))
         self._warnings: list[str] = []
         if question.may_be_foreign and self._lacks_system_packages():
             self._requirements, self._warnings = without_system_packages(self._requirements)
@@ -67,13 +67,16 @@ class _Solver:
         # MKL is large, and chooses its code by the processor's vendor.
         if "mkl" in search.solution and not any("mkl" in one.spec for one in firm):
             search.grant_what_fits([Wish("libblas", ["libblas * *openblas"], installs=False)])
-        return self._needed_builds()
+        without_bindings = self._needed_builds(_FOR_BINDINGS)
+        return self._needed_builds(()) if PYTHON in without_bindings else without_bindings
 
     def describe(self, builds: dict[str, Build]) -> Answer:
         chosen = [(one, builds[one.name]) for one in self._requirements if one.name in builds]
         return Answer(
             packages=tuple(self._channel.describe(builds[name]) for name in sorted(builds)),
-            for_python=tuple(name for name in sorted(builds) if _is_for_python(builds[name])),
+            for_python=tuple(
+                name for name in sorted(builds) if builds[name].interpreter == PYTHON and PYTHON in builds
+            ),
             unfitting=tuple(
                 one.name for one in self._requirements if one.name not in builds and self._is_candidate(one)
             ),
@@ -81,6 +84,19 @@ class _Solver:
             has_other_builds=any(one.build and not build.matches(one.spec) for one, build in chosen),
             warnings=(*self._warnings, *self._changed_pins(builds), *self._later_versions(builds)),
         )
+
+    def _match_pypi_names(self, requirements: Sequence[Requirement]) -> Iterator[Requirement]:
+        """PyPI takes `-` and `_` for the same, and conda does not. A constraint on a package of PyPI says nothing about
+        a C library with the same name."""
+        names = {one.name for one in requirements}
+        for one in requirements:
+            other = replace(one, name=one.name.replace("-", "_"))
+            if not one.is_from_pypi or self._is_candidate(one):
+                yield one
+            elif other.name not in names and self._is_candidate(other):
+                yield other
+            elif one.need == "required":
+                yield one
 
     def _lacks_system_packages(self) -> bool:
         """An export that lists conda-forge and Anaconda's channels shows only by its versions whose builds it had."""
@@ -132,14 +148,14 @@ class _Solver:
         builds = self._channel.builds_of(one.name)
         return bool(builds) and (not one.is_from_pypi or any(build.interpreter == PYTHON for build in builds))
 
-    def _needed_builds(self) -> dict[str, Build]:
+    def _needed_builds(self, skipped_by_libraries: Sequence[str]) -> dict[str, Build]:
         """R asks for compilers only to build further packages. The libraries that they need stay."""
         solution = self._search.solution
         due, needed = set(self._search.roots), dict[str, Build]()
         while due:
             build = solution[due.pop()]
             needed[build.name] = build
-            unused = _FOR_THOSE_TOOLS if build.name in _PYTHON_IS_UNUSED_IN else ()
+            unused = skipped_by_libraries if build.name in _WITH_PYTHON_BINDINGS else ()
             due.update(name for name, _ in build.depends if name in solution and name not in (*needed, *unused))
         return {name: build for name, build in needed.items() if not is_compiler(name)}
 
@@ -151,7 +167,9 @@ class _Solver:
         for one in self._requirements:
             build = builds.get(one.name)
             if build and not build.matches(one.spec if "*" in one.build else one.version_spec):
-                changes.setdefault(one.source, []).append(f"{one.shown} is replaced by {build.version}")
+                changes.setdefault(one.source, []).append(
+                    f"{one.shown} is replaced by {one.format_version(build.version)}"
+                )
             elif not build and one.need == "declared":
                 changes.setdefault(one.source, []).append(f"{one.shown} is left out")
         for source, lines in changes.items():
@@ -162,11 +180,11 @@ class _Solver:
             interpreter = [one for one in self._requirements if one.name == name]
             unpinned = [one for one in (*interpreter, *self._packages_for(name)) if not one.is_exact]
             named = [one for one in unpinned if one.name in builds and (one.need != "optional" or one.if_missing)]
-            later = [f"{one.title} {builds[one.name].version}" for one in named if dated.is_later(builds[one.name])]
+            later = [
+                f"{one.title} {one.format_version(builds[one.name].version)}"
+                for one in named
+                if dated.is_later(builds[one.name])
+            ]
             if later and name in builds:
                 day = format_day(self._question.times_s[name])
                 yield f"conda-forge has no versions of {day} that fit, so these are later: {some(later, 20)}"
-
-
-def _is_for_python(build: Build) -> bool:
-    return build.interpreter == PYTHON and build.name not in _PYTHON_IS_UNUSED_IN

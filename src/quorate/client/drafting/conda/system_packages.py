@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from quorate.client.drafting.conda.requirement import Requirement
 from quorate.client.drafting.excluded_files import some
 
-EXPORT_LIBRARIES_MIN = 4
+EXPORT_LIBRARIES_MIN = 3
 SHELL_TOOLS = ("diffutils", "findutils", "gawk", "make", "tar", "which")
 """Shell scripts take these for granted, and the root of the runtime lacks them."""
 _PROGRAMS_OF_PACKAGE = {
@@ -59,7 +59,7 @@ _OF_OTHER_SYSTEMS = re.compile(
 )
 _OF_ANACONDA = re.compile(
     r"anaconda([-_].*)?|_anaconda_depends|navigator-updater|conda([-_].*)?|_\w+_(mutex|select)|_r-mutex|_ipyw_jlab_nb_ext_conf"
-    r"|mkl([-_].*)?|intel-openmp|intel-cmplr-lib-rt|blas|numpy-base|python_abi"
+    r"|mkl([-_].*)?|intel-openmp|intel-cmplr-lib-rt|blas|numpy-base|python_abi|pip|wheel"
 )
 _LIBRARIES = re.compile(
     r"lib(?!rosa|pysal|cst|gdal|geos|svm|linear|xgboost|torch|sass|clang$|arrow|rdkit)[\w.-]+|xorg-.*|xcb-.*|fonts?-.*"
