@@ -11,13 +11,14 @@ from tests.e2e.scripts.test_lookups import HERE, recorded
 from tests.e2e.scripts.test_notebooks import ran
 from tests.e2e.scripts.test_pools import SCRIPTS, printed
 from tests.support.native import native_visible
-from tests.support.scripts import output_of, run_script, write
+from tests.support.scripts import output_of, run_request, run_script, write
 
 import quorate
 from quorate.client.drafting.python.host_settings import world_parts
 from quorate.client.drafting.python.time_zone import zone_of
-from quorate.client.drafting.request_to_job import RunRequest
+from quorate.client.drafting.request_to_job import RunRequest, python_runnable
 from quorate.client.run_record_check import RunRecord
+from quorate.model.workspace import PACKAGES, RunFile
 
 pytestmark = pytest.mark.slow
 
@@ -243,3 +244,14 @@ while cv2.waitKey(0) != ord("x"): pass"""
     widths = {Path(name).stem: png[19] for name, png in element.files.items()}
     assert widths == {f"figure-{number}": width for number, width in enumerate([*range(1, 21), 30], 1)}
     assert (element.exit_code, "nobody can click or press a key" in log) == (1, True)
+
+
+def test_the_pth_files_among_the_packages_run_in_each_python():
+    child = "subprocess.run([sys.executable, '-c', 'import sys; print(sys.mark)'])"
+    write({"job.py": f"import subprocess, sys\nprint(sys.mark)\n{child}"})
+    request = RunRequest(program="job.py", runtime="native")
+    with native_visible():
+        runnable = python_runnable(request)
+    files = (*runnable.files, RunFile(PACKAGES + "own.pth", b"import sys; sys.mark = 7\n"))
+    element, log = run_request(request, runnable._replace(files=files))
+    assert (element.written, log) == (b"7\n7\n", "")

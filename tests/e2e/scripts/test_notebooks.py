@@ -87,10 +87,13 @@ def test_what_a_cell_installs_travels(tmp_path, monkeypatch) -> None:
         ("[1]", "a.ipynb: is JSON, but no notebook"),
         ('{"nbformat": 4, "cells": 3}', "a.ipynb: is no valid notebook"),
         (notebook_of("1", language_info={"name": "R"}), "its kernel runs R"),
-        (notebook_of("1", "x = 1\n!echo it's"), "cell 3, line 2: a job has no shell for !echo; fix: do it in Python"),
-        (notebook_of("names = !ls"), "cell 2, line 1: a job has no shell for !ls"),
-        (notebook_of("%%bash\nls"), "cell 2: a job has no shell for %%bash"),
-        (notebook_of("%run b.py"), "cell 2, line 1: a job has no IPython for %run"),
+        (notebook_of("1", "x = 1\n!echo it's"), "cell 3, line 2: WebAssembly has no shell for !echo; fix: use the run"),
+        (notebook_of("names = !ls"), "cell 2, line 1: WebAssembly has no shell for !ls"),
+        (notebook_of("%%bash\nls"), "cell 2: WebAssembly has no shell for %%bash"),
+        (notebook_of("%run b.py"), "cell 2, line 1: WebAssembly has no IPython for %run"),
+        (notebook_of("%config Shell.ast_node_interactivity = 'all'"), "WebAssembly has no IPython for %config"),
+        (notebook_of("1", language_info={"name": "python", "version": "2.7.9"}), "it is written for Python 2.7"),
+        (notebook_of("%conda install -c bioconda pysam"), "cell 2, line 1: a job cannot run conda install with -c"),
         (notebook_of("!pip install git+file:///x"), "cell 2, line 1: a job cannot install with git"),
         (notebook_of("1\n2", "1\nx = ("), "cell 3, line 2: syntax error"),
         (notebook_of("1\n2", "1\nimport absent_here"), "cell 3, line 2: .*no module absent_here"),
@@ -116,3 +119,34 @@ def test_a_shown_figure_is_cropped_like_one_that_is_left_open() -> None:
     drawing = "import matplotlib.pyplot as plt\nplt.figure(figsize=(2, 2)); plt.plot([1, 2]);"
     _, _, (left, shown) = ran(drawing, drawing + "plt.show()", runtime="python")
     assert left[0].data["image/png"] == shown[0].data["image/png"]
+
+
+def test_a_native_notebook_runs_on_ipython() -> None:
+    write({"x.csv": "a,b\n1,2\n", "helper.py": "N = 3"})
+    element, log, outputs = ran(
+        "%config InteractiveShell.ast_node_interactivity = 'all'",
+        "1 + 1\nobject()",
+        "!head -1 x.csv",
+        "%%bash\necho out; echo err >&2",
+        "%run helper.py\nimport asyncio\nawait asyncio.sleep(0, N)",
+        "print('gone')\nfrom IPython.display import clear_output\nclear_output()\nshown = display(1, display_id=True)",
+        "%pip install ipython\nshown.update(2)",
+        "x = 0\n1 / x",
+        "print('never')",
+        runtime="native",
+        needed="send",
+    )
+    shown = [[one.get("text") or one.get("ename") or one.data["text/plain"] for one in cell] for cell in outputs]
+    assert shown == [
+        [],
+        ["2", "<object object>"],
+        ["a,b\r\n"],
+        ["out\n", "err\n"],
+        ["3"],
+        ["2"],
+        [],
+        ["ZeroDivisionError"],
+        [],
+    ]
+    assert (element.ok, element.written) == (False, b"a,b\nout\ngone\n")
+    assert 'a.ipynb: cell 9 failed\nTraceback (most recent call last):\n  File "a.ipynb, cell 9", line 2' in log

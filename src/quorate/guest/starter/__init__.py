@@ -166,15 +166,13 @@ def adapt(name: str) -> None:
 
 def without_own_frames(fault: BaseException) -> "TracebackType | None":
     """The traceback of `fault`, from which the starter's frames are taken out."""
+    if IS_NATIVE and sys.version_info < (3, 11):
+        return part("older_pythons").without_own_frames(fault)  # type: ignore[no-any-return]
     kept, step = [], fault.__traceback__
     while step:
         if not step.tb_frame.f_code.co_filename.startswith(OWN_FILE):
             kept.append(step)
         step = step.tb_next
-    if kept and sys.version_info < (3, 7):
-        step = kept[0]
-        part("older_pythons").unlink_own_frames(step)
-        kept = []
     for earlier in reversed(kept):
         earlier.tb_next, step = step, earlier
     return fault.with_traceback(step).__traceback__

@@ -21,6 +21,8 @@ from . import PACKAGES, ipython_outputs
 _INSTALLERS = ("pip", "conda", "mamba", "micromamba", "uv")
 _INSTALL = re.compile(r"\s*(?:\S*python[\d.]* -m |uv )?(?:pip3?|conda|mamba|micromamba) (?:-q\w* )?install (.*)")
 _OPTIONS_WITH_VALUE = ("-r", "-c", "--channel", "-p", "--prefix")
+_CONDA_AFFIXES = re.compile(r"^py(thon)?_?|_(base|core|cpu|python)$")
+"""With these, conda's name of a package differs from that of its distribution."""
 _REQUIREMENT = re.compile(r"(?:conda-forge::)?([a-zA-Z][\w.-]*|\d+[a-zA-Z][\w.-]*)")
 
 
@@ -57,7 +59,7 @@ def _require_packages(words: "list[str]") -> None:
         found = _REQUIREMENT.match(word)
         if found and not (at and words[at - 1] in _OPTIONS_WITH_VALUE):
             name = _normalise(found[1])
-            if name not in installed and not find_spec(name):
+            if not installed & {name, _CONDA_AFFIXES.sub("", name), f"{name}_python"} and not find_spec(name):
                 raise UsageError(f"a job cannot install {word} while it runs; fix: write a line %pip install {word}")
 
 

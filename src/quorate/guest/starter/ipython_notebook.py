@@ -24,6 +24,7 @@ def main() -> None:
     shell = _start_shell()
     try:
         _run_cells(shell, name, notebook["cells"])
+        vars(sys).pop("last_value", None)  # the error of a cell that may raise has not ended this process
     finally:
         if os.getpid() == process:  # a cell may have forked
             _save(notebook, path)
@@ -43,7 +44,7 @@ def _start_shell() -> Any:
     folders = sys.path[:]
     sys.path[:] = [folder for folder in folders if folder.startswith(("/usr/", PACKAGES))]
     shell = part("ipython_shell").start_shell()
-    sys.path[:] = [folders[0], "", *folders[1:]]
+    sys.path[:] = dict.fromkeys([folders[0], "", *folders[1:], *sys.path])  # an old IPython adds its extensions
     return shell
 
 

@@ -135,7 +135,7 @@ class _InlineFinder:
     @classmethod
     def find_spec(cls, name: str, path: Any = None, target: Any = None) -> Any:
         loader: Any = cls
-        return ModuleSpec(name, loader, is_package=True) if name in cls.PACKAGES + cls.MODULES else None
+        return ModuleSpec(name, loader, is_package=name in cls.PACKAGES) if name in cls.PACKAGES + cls.MODULES else None
 
     @staticmethod
     def create_module(spec: Any) -> None:

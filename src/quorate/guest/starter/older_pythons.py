@@ -46,7 +46,7 @@ def begin() -> None:
     """It runs after `lookups` has begun."""
     for name in ("stat", "lstat", "access"):
         _replace_in_os(name, getattr(os, name))
-    adapters: dict[str, Any] = {"pathlib": _adapt_pathlib}
+    adapters: dict[str, Any] = {"pathlib": _adapt_pathlib, "traceback": _adapt_traceback}
     if sys.version_info < (3, 10):
         adapters["glob"] = _adapt_glob
     if sys.version_info < (3, 8, 2):
@@ -96,6 +96,12 @@ def _adapt_pathlib(pathlib: "Any") -> None:
         path.rglob = _with_event(path.rglob, lambda self, pattern: ("pathlib.Path.rglob", self, pattern))
 
 
+def _adapt_traceback(traceback: "Any") -> None:
+    """A script may print an error that it has caught. Here `raise` cannot leave out the starter's frame."""
+    walk = traceback.walk_tb
+    traceback.walk_tb = lambda tb: (step for step in walk(tb) if not step[0].f_code.co_filename.startswith(OWN_FILE))
+
+
 def _adapt_subprocess(subprocess: "Any") -> None:
     starter: Any = type(sys)("_posixsubprocess")  # a copy, because multiprocessing uses the module too
     starter.fork_exec = _with_event(
@@ -109,16 +115,32 @@ def write_each_line(stream: "Any") -> None:
     stream.__init__(stream.buffer, stream.encoding, stream.errors, "\n", line_buffering=True)
 
 
-def unlink_own_frames(step: "Any") -> None:
-    """Take the starter's frames out of a traceback, after its first one. In Python 3.6, `tb_next` is read-only."""
-    while step and step.tb_next:
-        skipped = step.tb_next
-        if not skipped.tb_frame.f_code.co_filename.startswith(OWN_FILE):
-            step = skipped
-            continue
+def without_own_frames(fault: BaseException) -> "Any":
+    """Return the traceback of `fault`. The errors that led to it have frames of the starter here too."""
+    faults = [fault]
+    for one in faults:
+        for earlier in (one.__cause__, one.__context__):
+            if earlier is not None and id(earlier) not in map(id, faults):
+                faults.append(earlier)
+        steps: list[Any] = []
+        step = one.__traceback__
+        while step:
+            if not step.tb_frame.f_code.co_filename.startswith(OWN_FILE):
+                steps.append(step)
+            step = step.tb_next
+        for outer in reversed(steps):
+            _link(outer, step)
+            step = outer
+        one.__traceback__ = step
+    return fault.__traceback__
+
+
+def _link(step: "Any", following: "Any") -> None:
+    if sys.version_info >= (3, 7):  # noqa: UP036
+        step.tb_next = following
+    elif step.tb_next is not following:
         import ctypes
 
-        # `tb_next` is the first field after the header. It now owns a reference to the rest, and the old one leaks.
-        rest = skipped.tb_next
-        ctypes.pythonapi.Py_IncRef(ctypes.py_object(rest))
-        ctypes.c_void_p.from_address(id(step) + object.__basicsize__).value = id(rest) if rest else None
+        # In Python 3.6 it is read-only. It is the first field after the header, and its old reference leaks.
+        ctypes.pythonapi.Py_IncRef(ctypes.py_object(following))
+        ctypes.c_void_p.from_address(id(step) + object.__basicsize__).value = id(following) if following else None

@@ -11,6 +11,7 @@ import re
 import shlex
 import textwrap
 
+from quorate.client.drafting.conda.python_names import pypi_name
 from quorate.client.drafting.python.packages.known import WELL_KNOWN
 from quorate.client.drafting.python.preflight_checks import ScriptFault
 from quorate.client.drafting.python.source_analysis import Reach, Syntax, syntax_of
@@ -147,14 +148,15 @@ def _pip_packages(text: str, place: str) -> list[str]:
 
 
 def _conda_packages(text: str, place: str) -> list[str]:
-    """Only well-known libraries are sure to have the same name for conda and for pip."""
+    """Only of well-known libraries is it certain which package of pip is the same."""
     requirements = []
     for word in _words(_CONDA_FLAGS.sub("", text)):
         found = re.fullmatch(r"(?:conda-forge::)?(\w[\w.-]*)(?:=([\d.]*\d)\.?\*?|([<>=!]=?\d[<>=!\d.*,]*))?", word)
-        if not found or found[1].lower() not in WELL_KNOWN:
+        name = pypi_name(found[1]) if found else ""
+        if not found or name not in WELL_KNOWN or found[1] == "graphviz":  # that is the program, not its binding
             fix = "move its packages to environment.yml, or write: %pip install NAME"
             raise BadScript(f"a job cannot run conda install with {word[:40]}", field=place, fix=fix)
-        requirements.append(f"{found[1]}=={found[2]}.*" if found[2] else found[1] + (found[3] or ""))
+        requirements.append(f"{name}=={found[2]}.*" if found[2] else name + (found[3] or ""))
     return requirements
 
 
