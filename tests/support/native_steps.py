@@ -21,8 +21,8 @@ KINDS = {".py": "python", ".R": "r", ".Rmd": "r_markdown", ".sh": "shell", "": "
 SETTINGS = {
     "seed": bytes(32),
     "clock_ms": 0,
-    "folder": "/home/ada/study",
-    "home": "/home/ada",
+    "folder": "/users/ada/study",
+    "home": "/users/ada",
     "zone_name": "",
     "zone": b"",
     "skips_missing": False,
