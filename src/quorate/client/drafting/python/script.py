@@ -5,7 +5,8 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable, Sequence
+import sys
+from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, NamedTuple
@@ -15,9 +16,12 @@ from quorate.client.drafting.files import Named, placed
 from quorate.client.drafting.input_sources import python_source
 from quorate.client.drafting.python.import_paths import ImportFolders, advice_on_own, layout_of
 from quorate.client.drafting.python.local_modules import OwnModule, OwnModules
-from quorate.client.drafting.python.packages.choice import editable_places, packages_for
+from quorate.client.drafting.python.packages.choice import editable_places, package_of, packages_for
 from quorate.client.drafting.python.packages.importing_script import Importer
 from quorate.client.drafting.python.packages.known import PACKAGE_OF
+from quorate.client.drafting.python.packages.pin_checks import PinChecks
+from quorate.client.drafting.python.packages.project_files import ProjectFiles
+from quorate.client.drafting.python.packages.python_requests import PythonRequest
 from quorate.client.drafting.python.preflight_checks import ImportedModule, ScriptFault, native_problems_in, problems_in
 from quorate.client.drafting.python.source_analysis import PythonFile, Reach, syntax_of
 from quorate.client.drafting.version_options import VersionOptions
@@ -27,6 +31,7 @@ from quorate.model.workspace import PACKAGES, path_fault
 
 if TYPE_CHECKING:
     from quorate.client.drafting.python.notebooks import Notebook
+    from quorate.client.drafting.python.packages.package import Package
 
 WARNINGS_MAX = 3
 _ASKS_FOR_NEWER = re.compile(rb"requires-python.*[>=]=? *3\.(1[2-9]|[2-9]\d)")
@@ -133,7 +138,7 @@ def packed_for(read: ReadScript, runtime: str, note: Callable[[str], None]) -> P
     """For the runtimes in WebAssembly."""
     script, importer, sources, foreign = read
     runtimes = _new_enough([runtime_named(runtime)] if runtime else list(published()), sources.own.needs, script.path)
-    packages, runtimes, refused = packages_for(importer, foreign, runtimes, note)
+    packages, runtimes, refused, chosen = packages_for(importer, foreign, runtimes, note)
     packages |= read.guest_files()
     brought = {path.partition("/")[0].removesuffix(".py") for path in packages}
     # The lists of the runtimes have only public modules.
@@ -143,8 +148,17 @@ def packed_for(read: ReadScript, runtime: str, note: Callable[[str], None]) -> P
     best = [each for each in reversed(runtimes) if worst[each.name] == min(worst.values())]
     missing = [refused.get(module.name) or _missing(module, best[0].name, script) for module in lacks[best[0].name]]
     read.report([*missing, *sources.problems], note)
+    best = _pin_checks(read, chosen).fitting(best, importer.versions.nearest, note)
     files = sources.files | {PACKAGES + path: content for path, content in packages.items()}
     return PackedScript(files, best, sources.own)
+
+
+def _pin_checks(read: ReadScript, packages: Mapping[str, Package]) -> PinChecks:
+    importer, notebook = read.importer, read.script.notebook
+    files = ProjectFiles(importer.folder, importer.versions, is_closed=importer.has_block and not notebook)
+    modules = {one.name for one in read.foreign if one.reach} - sys.stdlib_module_names - {"quorate", "__main__"}
+    kernel = PythonRequest(notebook.python_version, read.script.path) if notebook else None
+    return PinChecks(files, set(map(package_of, modules)), packages, kernel)
 
 
 def report_faults(problems: list[ScriptFault], note: Callable[[str], None]) -> None:
@@ -209,6 +223,8 @@ def own_modules(script: Script) -> OwnModules:
     try:
         syntax = script.notebook.syntax if script.notebook else syntax_of(script.path, script.source)
     except BadScript as fault:
+        if re.search("Missing parentheses in call to '(print|exec)'", fault.message):
+            fault.fix = "this is Python 2, which a job cannot run: write it for Python 3, or use --container"
         own.found[script.path] = OwnModule(local, script.source, Reach.SURELY, fault)
         return own
     own.needs = syntax.needs

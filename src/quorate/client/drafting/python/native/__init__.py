@@ -1,9 +1,20 @@
-"""Locks the wheels of a native script. No code of a package runs on this machine, and nothing is built.
+"""Chooses the Python of a native job, and locks its packages. No code of a package runs outside a jail.
 
-packing            the way in: checks the script, and makes its program
-declared_packages  what the script's block, or else its project, asks for
-lock_files         the versions and hashes of a lock file
+packing            the way in: checks the steps, and returns the lock with the files that travel beside it
+job_packages       what `packing` takes and returns
+declared_packages  what script blocks and the project ask for on one version of Python
+python_choice      which version of Python that is
+step_imports       what the steps import or start
 imported_packages  from imports to packages; what travels as files instead
-locking            from packages to wheels
+locking            from packages to wheels and conda packages
+refusals           what it means when uv finds no solution
+pinned_files       which files of a release a pin allows, and the nearest release that can run
+source_archives    wheels for packages that have only a source archive
+jailed_build       runs the setup.py of such an archive in a jail
+own_wheels         the user's own packages, as sealed files or as local wheels
+yanked_files       warns of wheels that were withdrawn
+summary            the first line of the output
 uv                 asks uv, and keeps its answers
+catalog            lists the files that the indexes have of a package, and keeps the lists
+downloads          fetches a page or a file from an index
 """

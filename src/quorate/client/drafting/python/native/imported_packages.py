@@ -6,45 +6,72 @@ private, or changed by hand, and an index may have a stranger's package of its n
 
 from __future__ import annotations
 
+import os
 import re
 from contextlib import suppress
 from dataclasses import replace
 from difflib import SequenceMatcher
 from pathlib import Path
+from urllib.parse import unquote, urlsplit
 
 import msgspec
 from packaging.requirements import Requirement
+from packaging.version import Version
 
 from quorate.client.drafting.python.import_paths import advice_on_own
 from quorate.client.drafting.python.native.declared_packages import DeclaredPackages
-from quorate.client.drafting.python.native.lock_files import holds
-from quorate.client.drafting.python.packages.environments import Environment, text_of
+from quorate.client.drafting.python.packages.environments import Environment, is_from_index, text_of
 from quorate.client.drafting.python.packages.installed import files_below, installed, owners_of, with_files
 from quorate.client.drafting.python.packages.known import EDITIONS, HEADLESS, PACKAGE_OF, WELL_KNOWN
-from quorate.client.drafting.python.packages.package import Package, name_of
+from quorate.client.drafting.python.packages.package import Package, described, name_of
 from quorate.client.drafting.python.packages.project import normalised
+from quorate.client.drafting.python.packages.project_files import NEAREST
 from quorate.client.drafting.python.source_analysis import Reach
+from quorate.client.drafting.version_options import UnmetPin
 from quorate.errors import MissingPackage
 from quorate.model.units import MIB
 
 CARRIED_BYTES_MAX = 8 * MIB
 """Files travel with each job, and a wheel only once."""
 GUESSES_MAX = 8
+_FOR_DEVELOPERS = re.compile(
+    r"""extra *== *["'][\w-]*(all|dev|docs?|test(s|ing)?|lint|typing|build|full|complete)["']"""
+)
+_UNDECLARED_OPTIONS = {"pandas": ("bottleneck", "numexpr")}
+"""Older versions use these when they are installed, without saying so in their metadata."""
 
 
 class WantedPackages:
     """`extras` has each package to lock; the script can do without the `optional` ones. Those in `carried` travel as
-    files. `preferred` has the versions of the user's Python."""
+    files. `records` has the metadata of the installed copies that stand behind a package, and `preferred` the versions
+    of the user's Python. Those come only from the `trusted` ones among the `environments`; the others serve a module
+    that nothing else has. If conda brings packages, the job `may_have_any` module."""
 
-    def __init__(self, declared: DeclaredPackages, environments: list[Environment]) -> None:
+    def __init__(
+        self,
+        declared: DeclaredPackages,
+        environments: list[Environment],
+        trusted: list[Environment],
+        *,
+        may_have_any: bool = False,
+    ) -> None:
         self.declared = declared
         self.extras: dict[str, set[str]] = {}
         self.optional: set[str] = set()
+        self.for_runner: set[str] = set()
+        """Those that run a notebook or a command, and that the project need not list."""
         self.carried: dict[str, Package] = {}
+        self.records: dict[str, Path] = {}
         self.preferred: dict[str, str] = {}
         self.named = list(declared.block)
         """Those that the script itself declares or surely imports."""
+        self.warnings: list[str] = []
         self._environments = environments
+        self._trusted = trusted
+        self._may_have_any = may_have_any
+        self._imported_from: dict[str, Environment] = {}
+        for name in declared.block:
+            self.add(name)
 
     def add_import(self, module: str, reach: Reach) -> bool:
         """Returns whether a package for it is known. Raises MissingPackage."""
@@ -54,17 +81,83 @@ class WantedPackages:
         usual = [PACKAGE_OF[module]] if module in PACKAGE_OF else []
         alike = [form.format(normalised(module)) for form in ("{}", "py{}", "python-{}")]
         named = [name for name in (*EDITIONS.get(module, ()), *owners, *(usual or alike)) if self._is_named(name)]
+        if environment not in self._trusted and (named or usual or self._may_have_any):
+            environment, place, owners = None, None, []
         if place and not (owners or named or usual):
             loose = with_files(Package(normalised(module)), place.parent, list(files_below(place)))
             self.carried[loose.name] = loose
             return True
-        if environment and not self.declared.is_closed:
+        if environment in self._trusted and not self.declared.is_closed:
             self.preferred = _versions(environment) | self.preferred
+            self._imported_from |= dict.fromkeys(owners if environment.name else (), environment)
         names = named or owners or usual
         for name in names[:1] if module in EDITIONS else names:
             self.add(name, environment, is_optional=reach is not Reach.SURELY)
             self.named += [name] if reach is Reach.SURELY else []
         return bool(names)
+
+    def add_required(self) -> None:
+        """Add all that the project installs, because a library may find a package by itself. Raises UnmetPin."""
+        for name in self.declared.required:
+            self._add_listed(name, is_optional=False)
+
+    def add_locked_needs(self) -> None:
+        """Add what the wanted packages need according to the lock. Raises UnmetPin."""
+        declared = self.declared
+        sure = declared.with_locked_needs({*self.extras, *self.carried, *declared.required} - self.optional)
+        for name in sorted(declared.with_locked_needs({*self.extras, *sure})):
+            self._add_listed(name, is_optional=name not in sure)
+        if "ipython" in declared.entries.keys() & self.extras.keys() and "pexpect" not in declared.entries:
+            self.add_for_runner("pexpect", is_optional=True)  # a lock from Windows lacks it
+        if self.extras and Version(declared.python) < Version("3.12") and "setuptools" not in self.extras:
+            # Virtual environments of that time had it, so old packages import pkg_resources without saying so.
+            declared.bounds.setdefault("setuptools", [Requirement("setuptools<81")])
+            self.add_for_runner("setuptools", is_optional=True)
+
+    def add_for_runner(self, name: str, *, is_optional: bool) -> None:
+        self.for_runner.add(name)
+        self.add(name, is_optional=is_optional)
+
+    def add_optional_dependencies(self) -> None:
+        """Add what the imported packages use only if it is installed, as far as the user's environment has it."""
+        due = list(self._imported_from.items())
+        for name, environment in due:
+            needs = (
+                described(text_of(environment.records[name] / "METADATA")).needs if name in environment.records else ()
+            )
+            others = [name_of(need) for need in needs if not _FOR_DEVELOPERS.search(str(need.marker))]
+            for other in (*others, *_UNDECLARED_OPTIONS.get(name, ())):
+                if other in environment.records and other not in dict(due):
+                    due.append((other, environment))
+                    is_needed = any(name_of(need) == other and self.declared.holds(need.marker) for need in needs)
+                    self._add_if_optional(other, environment, is_needed=is_needed)
+
+    def _add_if_optional(self, name: str, environment: Environment, *, is_needed: bool) -> None:
+        if not is_needed and (self._is_named(name) or not self.declared.hashes):
+            with suppress(MissingPackage):
+                self.add(
+                    HEADLESS.get(name, name),
+                    None if is_from_index(environment.records[name]) else environment,
+                    is_optional=True,
+                )
+
+    def _add_listed(self, name: str, *, is_optional: bool) -> None:
+        declared = self.declared
+        having = (each for each in self._trusted if name in each.records and not is_from_index(each.records[name]))
+        try:
+            self.add(name, next(having, None), is_optional=is_optional)
+        except MissingPackage as fault:
+            address = declared.addresses.get(name, "")
+            is_own_folder = address.startswith("file:") and os.path.isdir(unquote(urlsplit(address).path))
+            if declared.nearest and not is_own_folder:
+                declared.set_pin(name, "")
+                self.add(name, is_optional=True)
+                self.warnings.append(f"with --nearest-versions, {name} comes from the index if it is there")
+            elif is_optional or is_own_folder:
+                self.warnings.append(f"{name} is not installed in the job: it has only the modules that a step imports")
+            else:
+                fix = f"{fault.fix}; or take it from the index with {NEAREST}"
+                raise UnmetPin(fault.message, field=declared.places.get(name, "dependencies"), fix=fix) from None
 
     def add_mentioned(self, code: str) -> None:
         """A text may name a listed package for a library to load, as an engine, a format or a driver."""
@@ -86,12 +179,13 @@ class WantedPackages:
             return False
         word = normalised(module)
         names = [name for name in self.declared.names if name not in WELL_KNOWN and self._is_named(name)]
-        names = [name for name in names if word in name] or names
+        is_open = self._may_have_any or bool(self.declared.with_locked_needs(self.declared.required) - WELL_KNOWN)
+        names = [name for name in names if word in name] or ([] if is_open else names)
         names.sort(key=lambda name: -SequenceMatcher(None, word, name).ratio())
         for name in names[:GUESSES_MAX]:
             with suppress(MissingPackage):
                 self.add(name, is_optional=True)
-        return bool(names)
+        return is_open or bool(names)
 
     def add(self, name: str, environment: Environment | None = None, *, is_optional: bool = False) -> None:
         """`environment` is the Python in which the user has it."""
@@ -105,20 +199,19 @@ class WantedPackages:
                 self._carry_source(name)
                 return
             self.optional.add(name)
-        self.extras[name] = self._extras_of(name)
+        self.extras[name] = self.declared.extras_of(name)
         if not is_optional:
             self.optional.discard(name)
 
     def carry(self, name: str) -> bool:
         """Lets the user's pure copy travel in place of a wheel, if there is one."""
-        return name not in self.carried and any(self._carry_from(name, each) for each in self._environments)
+        is_settled = self.declared.pin(name) or name in self.declared.addresses
+        among = self._environments if is_settled else self._trusted
+        return name not in self.carried and any(self._carry_from(name, each) for each in among)
 
     def _is_named(self, name: str) -> bool:
         project = self.declared.project
         return name in self.declared.names and not (project and name == project.name)
-
-    def _extras_of(self, name: str) -> set[str]:
-        return {extra for need in self.declared.bounds.get(name, ()) for extra in need.extras}
 
     def _place_of(self, module: str, reach: Reach) -> tuple[Environment | None, Path | None]:
         """An import that may fail counts only in the likeliest Python: there the user sees what the script does."""
@@ -134,6 +227,7 @@ class WantedPackages:
         is_small = sum(map(int, re.findall(r"(?m),(\d+)$", listed))) <= CARRIED_BYTES_MAX
         if is_small and ".so," not in listed and self._carry_from(name, environment):
             return True
+        self.records[name] = record
         if name not in self.declared.bounds:  # another version may be another author's
             with suppress(ValueError):
                 self.declared.bounds[name] = [Requirement(f"{name}=={_version(record)}")]
@@ -155,11 +249,14 @@ class WantedPackages:
             return False
         if package is None or not self.declared.allows(name, package.version):
             return False
-        self.carried[name] = package = replace(package, extras=frozenset(self._extras_of(name)))
+        self.carried[name] = package = replace(package, extras=frozenset(self.declared.extras_of(name)))
+        self.records[name] = environment.records[name]
         self.extras.pop(name, None)
         for need in package.needs:
             other = name_of(need)
-            if holds(need.marker, package.extras) and other in environment.records:  # Python goes on without, too
+            if (
+                self.declared.holds(need.marker, package.extras) and other in environment.records
+            ):  # Python goes on without, too
                 if need.extras:
                     self.declared.bounds.setdefault(other, []).append(need)
                 self.add(HEADLESS.get(other, other), environment)

@@ -1,104 +1,247 @@
-"""Turns the packages that a script wants into one wheel each. What has no wheel gives way if it can, and is named."""
+"""Turns the packages that a job wants into wheels and conda packages.
+
+uv chooses among wheels only, so it never builds. Where it finds no solution, the missing piece is supplied, and uv is
+asked again. A version that the user has written down changes only with `--nearest-versions`."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from typing import NamedTuple
 
 from msgspec.structs import replace
+from packaging.specifiers import InvalidSpecifier, SpecifierSet
+from packaging.version import InvalidVersion, Version
 
+from quorate.client.drafting.conda.needs import CondaLock
 from quorate.client.drafting.excluded_files import some
+from quorate.client.drafting.python.native.catalog import Catalog, IndexFile, Release
+from quorate.client.drafting.python.native.declared_packages import Hashes
 from quorate.client.drafting.python.native.imported_packages import WantedPackages, is_wheel
-from quorate.client.drafting.python.native.uv import FoundWheel, Uv, UvAnswer, UvQuestion
-from quorate.client.drafting.python.packages.known import HEADLESS, WELL_KNOWN
-from quorate.errors import InvalidField, MissingPackage
-from quorate.execute.native.rootfs import PYTHON_VERSION
+from quorate.client.drafting.python.native.pinned_files import PinnedFiles, hash_mismatch, is_compiled
+from quorate.client.drafting.python.native.refusals import Refusal
+from quorate.client.drafting.python.native.source_archives import made_wheel_path, make_wheel, needs_of
+from quorate.client.drafting.python.native.uv import (
+    Described,
+    FoundWheel,
+    Uv,
+    UvAnswer,
+    UvQuestion,
+    local_wheel,
+    minor_of,
+    root_python,
+)
+from quorate.client.drafting.python.packages.known import HEADLESS, ONLY_FASTER, WELL_KNOWN
+from quorate.client.drafting.python.packages.lock_files import hashes_in
+from quorate.client.drafting.python.packages.project_files import NEAREST
+from quorate.client.drafting.version_options import UnmetPin
+from quorate.errors import MissingPackage
 
-PLATFORM = f"Python {PYTHON_VERSION} on Linux x86-64"
-_NO_WHEEL = re.compile(r"(?:Wheels are (?:required|available) for|found wheels for) `([\w-]+)")
-_DEPENDS = re.compile(r"\S+ depends? on ([\w-]+)[<>=!~]\S*[\w*]")
-_ABSENT = re.compile(r"([\w-]+)(?:\[\S*\])? was not found in|there (?:is|are) no versions? of ([\w-]+)")
+VERSIONS_MAX = 3
+"""So many versions of one package are supplied at most."""
+INSTALLERS = ("pip", "setuptools", "wheel")
+"""Virtual environments have them, and lock files leave them out."""
+_BUILT_WITH_NUMPY = "pandas scipy scikit-learn scikit-image matplotlib statsmodels h5py tables pyarrow netcdf4 shapely"
+_NUMPY_LIMITS = (("2021-01-30", "<1.24"), ("2024-03-30", "<2"))
+"""A wheel from before such a day does not say that a later numpy breaks it."""
+
+
+class PackageSources(NamedTuple):
+    """`lock_conda` takes the versions that must come from conda-forge, and those that hold if it brings a package. An
+    environment file of conda may be `in_charge`. Unpinned packages are from before `as_of`, a time in ISO 8601."""
+
+    uv: Uv
+    catalog: Catalog
+    lock_conda: Callable[[Mapping[str, str], Mapping[str, str]], CondaLock]
+    note: Callable[[str], None]
+    in_charge: bool = False
+    as_of: str = ""
+    nearest: bool = False
 
 
 class Locking:
-    """numpy 1 has no wheel for this Python. Libraries of its time do not say that numpy 2 breaks them, so their
-    versions give way with it."""
+    """After `wheels`, `conda` has the conda packages, and `made` the packages whose wheels were made from source.
+    `has_other_versions` says whether a version of the user's Python could not be kept."""
 
-    def __init__(self, wanted: WantedPackages, uv: Uv) -> None:
+    def __init__(self, wanted: WantedPackages, sources: PackageSources) -> None:
         self._wanted = wanted
         self._declared = wanted.declared
-        self._uv = uv
+        self._sources = sources
+        self._files = PinnedFiles(wanted.declared, sources.catalog)
+        self._platform = f"Python {minor_of(wanted.declared.python)} on Linux x86-64"
         self._excluded = {"quorate"}
-        self._loosened: set[str] = set()
+        self._fixed: dict[str, Described] = {}
+        self._offered: list[Described] = []
+        self._repaired: list[Described] = []
+        self._supplied: dict[tuple[str, Version], FoundWheel] = {}
+        self._made_paths: set[str] = set()
+        self._tried: dict[str, list[str]] = {}
+        self._conda_pins: dict[str, str] = {}
+        self._own_dates: dict[str, str] = {}
+        self._overridden: list[str] = []
+        self._changed: dict[str, str] = {}
+        self._constraints: list[str] = []
+        self.conda = CondaLock()
+        self.made: set[str] = set()
+        self.has_other_versions = False
         self.notes: list[str] = []
+        self.warnings: list[str] = []
 
     def wheels(self) -> dict[str, FoundWheel]:
-        """By package. Raises a UserError, or a WorldError if the index fails."""
-        answer = self._uv.answer(self._question())
+        """Return them by package. Raises a UserError, or a WorldError if an index fails."""
+        if self._sources.in_charge:
+            self._lock_conda()
+        self._settle_pins()
+        if not self.conda.packages:
+            self._lock_conda()
+        answer = self._sources.uv.answer(self._question())
         while self._must_ask_again(answer):
-            answer = self._uv.answer(self._question())
+            answer = self._sources.uv.answer(self._question())
         if answer.refusal:
-            raise self._error(answer.refusal)
-        wheels = {name: self._checked(name, found) for name, found in sorted(answer.packages.items())}
+            raise Refusal(answer.refusal).error(self._declared)
+        found = {name: files for name, files in sorted(answer.packages.items()) if name not in self.conda.distributions}
+        wheels = {name: self._choose_file(name, files) for name, files in found.items()}
+        self.made = {name for name, one in wheels.items() if one.path in self._made_paths}
         self._drop_cuda(wheels)
-        if others := some(list(self._other_versions(wheels))):
-            self.notes.append(f"your versions have no wheels that fit {PLATFORM}, so it uses {others}")
-        if ruled_out := some(list(self._ruled_out(wheels))):
-            self.notes.append(f"it uses what the project asks for, not what your Python has: {ruled_out}")
-        self._uv.keep()
+        self._require_hashes(wheels)
+        self._report(wheels)
+        self._sources.uv.keep()
         return wheels
 
-    def _must_ask_again(self, answer: UvAnswer) -> bool:
-        needed = {*answer.packages, *_absent(answer.refusal)}
-        if unbound := (needed & self._declared.own_indexes.keys()) - self._wanted.extras.keys():
-            self._wanted.extras |= {name: set() for name in unbound}  # or uv would take them from another index
-            return True
-        return self._gives_way(answer.refusal) if answer.refusal else self._replaces(answer) or self._frees(answer)
+    def _lock_conda(self) -> None:
+        names = self._declared.bounds if self._conda_pins or self._sources.in_charge else {}
+        constraints = {
+            name: pin for name in names if (pin := self._declared.pin(name)) and name not in self._conda_pins
+        }
+        self.conda = self._sources.lock_conda(self._conda_pins, constraints)
+
+    def _settle_pins(self) -> None:
+        """uv would stop at the first pin without a wheel, and would not look at the origins that a lock names."""
+        declared, wanted = self._declared, self._wanted
+        wanted.add_locked_needs()
+        names = [name for name in sorted(wanted.extras) if name not in declared.addresses]
+        names = [name for name in names if re.search("<|==|~=", declared.limits(name))]
+        self._files.list_ahead(name for name in names if name not in self.conda.distributions)
+        for name in names:
+            if name not in self.conda.distributions and declared.pin(name):
+                self._settle_pin(name)
+        limits = {self._numpy_limit(name) for name in names if name in _BUILT_WITH_NUMPY.split()} - {""}
+        if limits and not (declared.pin("numpy") or "numpy" in self.conda.distributions):
+            self._constraints.append(f"numpy{min(limits)}")
+            if not self._sources.as_of:
+                self.notes.append(f"it keeps numpy{min(limits)}, because the pinned packages were built before that")
+
+    def _settle_pin(self, name: str) -> None:
+        declared = self._declared
+        entry = declared.entries.get(name)
+        is_closed = entry is not None and entry.needs is not None
+        releases = self._files.releases(name)
+        if not releases and not is_closed:  # uv knows further places, such as the builds of torch
+            return
+        for release in releases[:1]:
+            self._files.require_known_hashes(name, release)
+        newest = self._files.newest(name, "")
+        file = newest and self._files.wheel_in(name, newest)
+        if newest and file and is_closed:
+            self._fixed[name] = Described(name, newest.version)
+            self._supplied[name, Version(newest.version)] = self._files.locked_wheel(name, file)
+        elif file and not file.is_shared and declared.index_of(name):
+            declared.addresses[name] = file.address + (f"#sha256={file.sha256}" if file.sha256 else "")
+        elif not (file or self._carries(name) or self._supplies(name, "") or self._gives_up(name)):
+            raise self._unmet(name, releases)
+
+    def _numpy_limit(self, name: str) -> str:
+        newest = None if name in self.conda.distributions else self._files.newest(name, "")
+        uploaded = min((file.uploaded for file in newest.files if file.uploaded), default="") if newest else ""
+        return next((limit for day, limit in _NUMPY_LIMITS if uploaded and uploaded < day), "")
+
+    def _unmet(self, name: str, releases: list[Release]) -> UnmetPin:
+        declared = self._declared
+        asked = f"{name}{declared.limits(name)}"
+        fix = f"accept the nearest version that can run with {NEAREST}"
+        if not releases:
+            what = f"the package index has no {asked}"
+        elif name in declared.hashes and self._files.has_wheel_without_hash(releases[0]):
+            what = f"it has no hash for the wheel of {asked} for {self._platform}"
+            fix = f"lock the project again for that platform, or accept the index's hash with {NEAREST}"
+        elif self._tried.get(name):
+            what = (
+                f"{asked} has no wheel for {self._platform}, a job cannot build it, and conda-forge has none that fits"
+            )
+        else:
+            what = f"{asked} has no wheel for {self._platform}"
+        return UnmetPin(what, field=declared.places.get(name, "dependencies"), fix=fix)
 
     def _question(self) -> UvQuestion:
-        addresses = {name: f" @ {address}" for name, address in self._declared.addresses.items() if is_wheel(address)}
+        declared = self._declared
+        fixed = self._fixed | dict(self._conda_packages())
+        addresses = {name: f" @ {address}" for name, address in declared.addresses.items() if is_wheel(address)}
+        excludes = self._excluded | (declared.addresses.keys() - addresses.keys())
+        excludes |= self.conda.distributions.keys() - fixed.keys()
+        addresses = {name: address for name, address in addresses.items() if name not in fixed}
         requirements = [
-            f"{name}[{','.join(sorted(extras))}]{addresses.get(name, self._bounds(name))}"
+            f"{name}[{','.join(sorted(extras))}]{addresses.get(name, declared.limits(name))}"
             for name, extras in sorted(self._wanted.extras.items())
         ]
-        limits = {name: self._bounds(name) for name in self._declared.bounds} | addresses
-        constraints = [name + limit for name, limit in sorted(limits.items()) if limit]
-        excludes = sorted(self._excluded | (self._declared.addresses.keys() - addresses.keys()))
+        limits = {name: declared.limits(name) for name in declared.bounds} | addresses
         preferred = self._wanted.preferred
-        if preferred.get("numpy", "").startswith("1."):
+        if preferred.get("numpy", "").startswith("1.") and Version(declared.python) >= Version("3.13"):
+            # numpy 1 has no wheel for this Python, and libraries of its time do not say that numpy 2 breaks them.
             preferred = {name: version for name, version in preferred.items() if name not in WELL_KNOWN}
-        declared = self._declared
+        undated = [name for name in (*declared.bounds, *preferred) if declared.pin(name) or name in preferred]
+        python = self.conda.python or declared.python
         return UvQuestion(
-            requirements, constraints, excludes, preferred, declared.options, declared.overrides, declared.own_indexes
+            requirements=requirements,
+            constraints=[name + limit for name, limit in sorted(limits.items()) if limit] + self._constraints,
+            excludes=sorted(excludes),
+            preferred=preferred,
+            options=declared.options,
+            overrides=declared.overrides + [name + declared.limits(name) for name in self._overridden],
+            own_indexes={
+                name: index for name, index in declared.own_indexes.items() if name not in {*fixed, *addresses}
+            },
+            python="" if python == root_python() else python,
+            fixed=[fixed[name] for name in sorted(fixed)],
+            offered=list(self._offered),
+            repaired=list(self._repaired),
+            as_of=self._sources.as_of,
+            own_dates=dict.fromkeys(undated, "") | self._own_dates if self._sources.as_of else {},
         )
 
-    def _bounds(self, name: str) -> str:
-        """What gives way keeps its lower bounds, or uv would go back by years to a version that has a wheel."""
-        if name not in self._loosened:
-            return self._asked(name)
-        return ",".join(f">={least}" for least in re.findall(r"(?:[=~>]=|>)(\d+(?:\.\d+)*)", self._asked(name)))
+    def _conda_packages(self) -> Iterator[tuple[str, Described]]:
+        for name, version in self.conda.distributions.items():
+            with suppress(InvalidVersion):
+                if re.fullmatch(r"[a-z0-9]([\w-]*[a-z0-9])?", name):
+                    yield name, Described(name, str(Version(version)))
 
-    def _asked(self, name: str) -> str:
-        return ",".join(sorted({str(one) for need in self._declared.bounds.get(name, ()) for one in need.specifier}))
+    def _must_ask_again(self, answer: UvAnswer) -> bool:
+        refusal = Refusal(answer.refusal)
+        needed = {*answer.packages, *refusal.absent}
+        if unbound := (needed & self._declared.own_indexes.keys()) - self._wanted.extras.keys() - self._excluded:
+            self._wanted.extras |= {name: set() for name in unbound}  # or uv would take them from another index
+            return True
+        if answer.refusal:
+            return self._mends(refusal) or self._keeps_both_pins(refusal) or self._gives_way(refusal)
+        return self._takes_locked(answer) or self._replaces(answer) or self._frees(answer)
 
-    def _gives_way(self, refusal: str) -> bool:
-        """A project's pins are often for an older Python. Those of a block are meant for this script, so they stand."""
-        wanted, declared = self._wanted, self._declared
-        unbuilt = _NO_WHEEL.findall(refusal)
-        if any(map(self._carries, (*unbuilt, *_absent(refusal)))):
-            return True
-        named = set(re.findall(r"[\w-]+", refusal))
-        # A newer version may need newer ones of others.
-        blamed = unbuilt or [name for name in sorted(named) if self._loosened & named or "+" in self._bounds(name)]
-        for name in (*blamed, *(sorted(named) if unbuilt else ())):
-            if self._asked(name) and name in declared.names and name not in (*declared.block, *self._loosened):
-                self._loosened |= WELL_KNOWN.difference(declared.block) if name == "numpy" else {name}
-                return True
-        for name in sorted(wanted.optional & wanted.extras.keys() & named) if unbuilt or _absent(refusal) else ():
-            del wanted.extras[name]
-            self.notes.append(f"{name} is left out: {self._error(refusal).message}")
-            return True
-        return False
+    def _takes_locked(self, answer: UvAnswer) -> bool:
+        """A package outside the lock may need one that the lock has, with its own origin and hashes."""
+        names = sorted(answer.packages.keys() & self._declared.entries.keys() - self._wanted.extras.keys())
+        for name in names:
+            self._wanted.extras[name] = set()
+            if name not in self._declared.addresses and name not in self.conda.distributions:
+                self._settle_pin(name)
+        return bool(names)
+
+    def _mends(self, refusal: Refusal, *, may_use_conda: bool = True) -> bool:
+        """Supply a version that uv cannot use as the index has it. Returns whether there was one."""
+        return (
+            any(map(self._carries, (*refusal.without_wheel, *refusal.absent)))
+            or any(self._repairs(name, refusal.bounds_on(name)) for name in refusal.invalid)
+            or any(self._supplies(name, refusal.bounds_on(name), may_use_conda) for name in refusal.without_wheel)
+            or any(self._moves_date(name, refusal.bounds_on(name)) for name in refusal.too_new)
+        )
 
     def _carries(self, name: str) -> bool:
         if name in self._excluded or not (name in self._wanted.carried or self._wanted.carry(name)):
@@ -106,91 +249,255 @@ class Locking:
         self._excluded.add(name)
         return True
 
-    def _frees(self, answer: UvAnswer) -> bool:
-        """Without a word, uv goes back by years to a version that does not need a package without a wheel."""
-        question = self._question()
-        rare = [line for line in question.requirements if line.partition("[")[0] not in WELL_KNOWN and "==" not in line]
-        alone = self._uv.answer(replace(question, requirements=rare, follows_needs=False))
-        for name, (newest, *_) in alone.packages.items():
-            if (version := answer.packages[name][0].wheel.version) == newest.wheel.version:
-                continue
-            refusal = self._uv.answer(replace(question, requirements=[f"{name}=={newest.wheel.version}"])).refusal
-            if any(map(self._carries, _NO_WHEEL.findall(refusal))):
+    def _next_release(self, name: str, bounds: str) -> Release | None:
+        """Return the newest one that has not been tried yet."""
+        tried = self._tried.get(name, [])
+        if len(tried) >= VERSIONS_MAX or name in self._declared.addresses or name in self.conda.distributions:
+            return None
+        others = [] if self._declared.pin(name) else [bounds]
+        others += [f"!={version}" for version in tried]
+        try:
+            date = self._own_dates.get(name, self._sources.as_of)
+            return self._files.newest(name, date, ",".join(filter(None, others)))
+        except InvalidSpecifier:
+            return None
+
+    def _repairs(self, name: str, bounds: str) -> bool:
+        release = self._next_release(name, bounds)
+        if not (release and (file := self._files.wheel_in(name, release))):
+            return False
+        self._tried.setdefault(name, []).append(release.version)
+        self._repaired.append(Described(name, release.version, needs_of(self._files.fetch(name, file))))
+        return True
+
+    def _supplies(self, name: str, bounds: str, may_use_conda: bool = True) -> bool:
+        """Make a wheel from the source archive, or else take the same version from conda-forge."""
+        release = self._next_release(name, bounds)
+        source = release and self._files.source_in(name, release)
+        if not (release and source) or self._files.wheel_in(name, release):
+            return False
+        self._tried.setdefault(name, []).append(release.version)
+        if (name in ONLY_FASTER or not is_compiled(release)) and self._makes_wheel(name, release.version, source):
+            return True
+        if not may_use_conda or name in self._wanted.optional:
+            return False
+        self._conda_pins[name] = release.version
+        try:
+            self._lock_conda()
+        except MissingPackage:
+            del self._conda_pins[name]
+            return self._supplies(name, bounds)
+        return True
+
+    def _makes_wheel(self, name: str, version: str, source: IndexFile) -> bool:
+        path = made_wheel_path(name, version, source.sha256)
+        if not path.is_file():
+            archive = self._files.fetch(name, source)
+            if not (made := make_wheel(archive, name, version, self._sources.catalog, self._sources.note)):
+                return False
+            path = made
+        entry = self._declared.entries.get(name)
+        described = Described(name, version, () if entry and entry.needs is not None else needs_of(path))
+        if self._declared.pin(name):
+            self._fixed[name] = described
+        else:
+            self._offered.append(described)
+        self._supplied[name, Version(version)] = local_wheel(path)
+        self._made_paths.add(self._supplied[name, Version(version)].path)
+        return True
+
+    def _moves_date(self, name: str, bounds: str) -> bool:
+        """A pinned package, or the runner of a notebook, may need one that was published after the date."""
+        if name in self._own_dates or name in (*self._wanted.named, *self._declared.required):
+            return False
+        try:
+            releases = self._files.releases(name, bounds)
+        except InvalidSpecifier:
+            return False
+        files = (self._files.wheel_in(name, release) for release in reversed(releases))
+        first = next((file for file in files if file and file.uploaded > self._sources.as_of), None)
+        if first:
+            self._own_dates[name] = f"{first.uploaded[:10]}T23:59:59Z"
+        return first is not None
+
+    def _keeps_both_pins(self, refusal: Refusal) -> bool:
+        """Until 2020, pip installed versions that contradict each other, and `pip freeze` wrote them down."""
+        declared = self._declared
+        for user, name, bounds in refusal.needs:
+            is_frozen = all(declared.pin(each) and each not in declared.block for each in (user, name))
+            is_accepted = self._sources.nearest and declared.pin(name)
+            if (
+                (is_frozen or is_accepted)
+                and name not in self._overridden
+                and not _contains(bounds, declared.pin(name))
+            ):
+                self._overridden.append(name)
+                self.warnings.append(f"{user} asks for {name}{bounds}, but gets your pin {declared.pin(name)}")
                 return True
-            if refusal:
-                fault = self._error(refusal)
-                self.notes.append(f"it uses {name} {version}, not {newest.wheel.version}: {fault.message}; {fault.fix}")
         return False
+
+    def _gives_way(self, refusal: Refusal) -> bool:
+        wanted, declared = self._wanted, self._declared
+        for name in sorted(wanted.optional & wanted.extras.keys() & refusal.words):
+            del wanted.extras[name]
+            if name not in INSTALLERS:
+                self.notes.append(f"{name} is left out: {refusal.error(declared).message}")
+            return True
+        blamed = [
+            *refusal.absent,
+            *refusal.without_wheel,
+            *(name for _, name, _ in refusal.needs),
+            *sorted(refusal.words),
+        ]
+        written = [name for name in dict.fromkeys(blamed) if declared.limits(name) or name in declared.required]
+        return any(map(self._gives_up, written))
+
+    def _gives_up(self, name: str) -> bool:
+        """With `--nearest-versions`, take the nearest version with a wheel. If that does not fit either, any version
+        will do. The last resort is to leave out a package that no step imports."""
+        declared, wanted = self._declared, self._wanted
+        if name in wanted.optional and wanted.extras.pop(name, None) is not None:
+            self.notes.append(
+                f"{name}{declared.limits(name)} is left out, because it has no wheel for {self._platform}"
+            )
+            return True
+        if not self._sources.nearest:
+            return False
+        is_first = name not in self._changed
+        self._changed.setdefault(name, declared.limits(name))
+        self._fixed.pop(name, None)
+        if is_first and (version := self._files.nearest(name)):
+            declared.set_pin(name, version)
+        elif not is_first and declared.limits(name):
+            declared.set_pin(name, "")
+        elif name in wanted.named or wanted.extras.pop(name, None) is None:
+            return False
+        else:
+            self._excluded.add(name)
+        return True
+
+    def _frees(self, answer: UvAnswer) -> bool:
+        """Without a word, uv goes back by years to a version that it can use, and whose needs it can use."""
+        question = self._question()
+        for name, newest in self._newest_versions(question, answer).items():
+            version = answer.packages[name][0].wheel.version if name in answer.packages else newest
+            if Version(version) >= Version(newest):
+                continue
+            probe = replace(question, requirements=[f"{name}=={newest}"])
+            refusal = Refusal(self._sources.uv.answer(probe).refusal)
+            if self._mends(refusal, may_use_conda=False):
+                return True
+            is_told = name in self._wanted.named if question.as_of else True
+            if refusal.text and is_told and (refusal.without_wheel or not self._declared.required):
+                line = f"it uses {name} {version}, not {newest}: {refusal.error(self._declared).message}"
+                self.notes += [] if line in self.notes else [line]
+        return False
+
+    def _newest_versions(self, question: UvQuestion, answer: UvAnswer) -> dict[str, str]:
+        """Today, well-known packages and their needs have wheels. At an earlier date, any package may lack one."""
+        settled = {*self._declared.addresses, *self.conda.distributions, *filter(self._declared.pin, answer.packages)}
+        if not question.as_of:
+            settled |= WELL_KNOWN.union(INSTALLERS)
+            rare = [line for line in question.requirements if line.partition("[")[0] not in settled]
+            alone = self._sources.uv.answer(replace(question, requirements=rare, follows_needs=False))
+            return {name: files[0].wheel.version for name, files in alone.packages.items()}
+        names = sorted(answer.packages.keys() - settled - question.own_dates.keys())
+        self._files.list_ahead(names)
+        return {name: release.version for name in names if (release := self._files.newest(name, question.as_of))}
 
     def _replaces(self, answer: UvAnswer) -> bool:
         """Another package may have asked for OpenCV with windows."""
-        names = HEADLESS.keys() & answer.packages.keys() - self._excluded
+        names = HEADLESS.keys() & answer.packages.keys() - self._excluded - self.conda.distributions.keys()
         for name in names:
             self._excluded.add(name)
             self._wanted.add(HEADLESS[name])
         return bool(names)
 
-    def _error(self, refusal: str) -> MissingPackage:
-        # A conflict also names the old versions without wheels that uv has tried.
-        asked = {name: f"{name}{self._bounds(name)}" for name in self._declared.bounds if self._bounds(name)}
-        clashes = [found for found in _DEPENDS.finditer(refusal) if found[1] in asked]
-        if clashes:
-            what = f"their versions conflict: {clashes[-1][0]}, but you ask for {asked[clashes[-1][1]]}"
-            fix = "allow more versions of one of them"
-        elif names := _NO_WHEEL.findall(refusal):
-            what = f"{names[0]}{self._bounds(names[0])} has no wheel for {PLATFORM}"
-            fix = "allow a version that has one; if it is pure Python, install it here; or use --container"
-        elif names := _absent(refusal):
-            what = f"the package index has no {names[0]}{self._bounds(names[0])}"
-            fix = "check its name and version, or name its file: NAME @ file:PATH.whl"
-        else:
-            steps = re.split(r"(?:And b|B)ecause ", refusal.partition(" hint: ")[0])[1:] or [refusal]
-            causes = dict.fromkeys(step.partition(", we can conclude")[0][:200] for step in (steps[0], steps[-1]))
-            what = f"their versions conflict: {', and '.join(causes)}"
-            fix = "allow more versions of one of them"
-        return MissingPackage(what, field="dependencies", fix=fix)
-
-    def _checked(self, name: str, found: list[FoundWheel]) -> FoundWheel:
+    def _choose_file(self, name: str, found: list[FoundWheel]) -> FoundWheel:
         best = found[0].wheel
-        place, text = self._declared.hashes(name, best.version)
+        if found[0].is_stand_in:
+            return self._supplied[name, Version(best.version)]
+        hashes = self._declared.hashes.get(name)
         if "#sha256=" in (address := self._declared.addresses.get(name, "")):
-            place, text = "its address", address
+            hashes = Hashes(hashes_in(address), "its address", address)
         for one in found:
-            if "sha256" not in text or one.wheel.sha256.hex() in text.lower():
+            if not hashes or one.wheel.sha256.hex() in hashes.allowed:
                 return one
-        if "--hash" in text or any(one.wheel.file_name in text.replace("%2B", "+") for one in found):
-            what = f"{best.file_name} has the SHA-256 {best.sha256.hex()[:16]}..., which is not that in {place}"
-            raise InvalidField(what, field="dependencies", fix=f"if you trust the file, lock again for {PLATFORM}")
-        self.notes.append(f"{place} lacks wheels for {PLATFORM}, so their hashes are those of the index")
-        return found[0]
+        assert hashes is not None
+        raise hash_mismatch(best.file_name, best.sha256.hex(), hashes)
+
+    def _require_hashes(self, wheels: dict[str, FoundWheel]) -> None:
+        """A file with hashes is meant to be complete. What only the job's runner needs is named, and does not stop it."""
+        declared, wanted = self._declared, self._wanted
+        if not declared.hashes:
+            return
+        place = next(iter(declared.hashes.values())).place
+        others = sorted(wheels.keys() - declared.hashes.keys() - declared.addresses.keys() - {*INSTALLERS})
+        if others and not self._sources.nearest:
+            question = self._question()
+            roots = {*declared.hashes, *(set(wanted.named) - declared.bounds.keys())} - wanted.for_runner
+            lines = [line for line in question.requirements if line.partition("[")[0] in roots]
+            needed = self._sources.uv.answer(replace(question, requirements=lines)).packages
+            if lacking := some([name for name in others if name in needed and name not in declared.bounds]):
+                what = f"it has hashes, but none for {lacking}, which the job needs"
+                raise UnmetPin(
+                    what, field=place, fix=f"lock the project again, or accept the index's files with {NEAREST}"
+                )
+        if others:
+            self.warnings.append(f"{place} has no hashes for {some(others)}, so their hashes are those of the index")
 
     def _drop_cuda(self, wheels: dict[str, FoundWheel]) -> None:
         """xgboost loads NCCL only for several GPUs. torch does not start without its CUDA libraries."""
-        cuda = [name for name in wheels if name.startswith("nvidia-") and name not in self._wanted.extras]
+        cuda = [name for name in wheels if name.startswith("nvidia-") and name not in self._wanted.named]
         size = f"{sum(wheels[name].wheel.size_bytes for name in cuda) / 1e6:,.0f} MB"
         if "xgboost" in wheels and len(cuda) == 1 and "nccl" in cuda[0]:
             del wheels[cuda[0]]
-            if self._uv.new:
+            if self._sources.uv.new:
                 self.notes.append(f"xgboost's {cuda[0]} ({size}) is left out, because a job has no GPU")
         elif cuda:
             fix = "name a build for CPUs; for torch, set UV_TORCH_BACKEND=cpu"
             self.notes.append(f"each provider fetches {size} for CUDA, though a job has no GPU; fix: {fix}")
 
+    def _report(self, wheels: dict[str, FoundWheel]) -> None:
+        versions = {**{name: found.wheel.version for name, found in wheels.items()}, **self.conda.distributions}
+        changes = [
+            f"{name} {versions[name]} (not {asked or 'as listed'})" if name in versions else f"no {name}{asked}"
+            for name, asked in self._changed.items()
+        ]
+        from_conda = [f"{name} {version}" for name, version in self._conda_pins.items()]
+        slower = [f"{name} {versions[name]}" for name in sorted(self.made & ONLY_FASTER)]
+        later = [f"{name} {versions[name]}" for name in self._own_dates if name in versions]
+        others = list(self._other_versions(wheels))
+        self.has_other_versions = bool(others)
+        for form, names in (
+            ("with --nearest-versions, it uses {}", changes),
+            (f"it takes {{}} from conda-forge, because the index has no wheel for {self._platform}", from_conda),
+            ("it needs {}, although --as-of is earlier", later),
+            (f"your versions have no wheels that fit {self._platform}, so it uses {{}}", some(others).splitlines()),
+        ):
+            self.warnings += [form.format(", ".join(names))] if names else []
+        if slower:
+            self.notes.append(f"it builds {some(slower)} from source, without the optional compiled parts")
+        if ruled_out := some(list(self._ruled_out(wheels))):
+            self.notes.append(f"it uses what the project asks for, not what your Python has: {ruled_out}")
+
     def _other_versions(self, wheels: dict[str, FoundWheel]) -> Iterator[str]:
         for name, found in sorted(wheels.items(), key=lambda item: item[0] not in self._wanted.named):
             version = found.wheel.version.partition("+")[0]
             own = self._wanted.preferred.get(name, version)
-            if not self._declared.allows(name, found.wheel.version):
-                yield f"{name} {version} (not {self._asked(name)})"
-            elif own != version and self._declared.allows(name, own) and name not in self._declared.addresses:
+            is_free = name not in (*self._declared.addresses, *INSTALLERS)
+            if own != version and is_free and self._declared.allows(name, own):
                 yield f"{name} {version} (not {own})"
 
     def _ruled_out(self, wheels: dict[str, FoundWheel]) -> Iterator[str]:
         for name in dict.fromkeys(self._wanted.named):
             own = self._wanted.preferred.get(name)
-            if own and name in wheels and name not in self._loosened and not self._declared.allows(name, own):
+            if own and name in wheels and name not in self._changed and not self._declared.allows(name, own):
                 yield f"{name} {wheels[name].wheel.version} (not {own})"
 
 
-def _absent(refusal: str) -> list[str]:
-    return ["".join(names) for names in _ABSENT.findall(refusal)]
+def _contains(bounds: str, version: str) -> bool:
+    try:
+        return SpecifierSet(bounds).contains(version, prereleases=True)
+    except (InvalidSpecifier, InvalidVersion):
+        return False

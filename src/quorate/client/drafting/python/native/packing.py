@@ -1,161 +1,264 @@
-"""Packs a script for the runtime native: checks it, locks its wheels, and makes the program."""
+"""Chooses the interpreters of a native job and locks its packages."""
 
 from __future__ import annotations
 
-import asyncio
+import os
 import sys
-from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from pathlib import Path
+from typing import NamedTuple
 
+from quorate.client.drafting.conda.needs import CondaLock, CondaNeeds
+from quorate.client.drafting.conda.project import CondaProject
 from quorate.client.drafting.excluded_files import some
-from quorate.client.drafting.input_sources import content_of
-from quorate.client.drafting.python.import_paths import advice_on_own
-from quorate.client.drafting.python.native.declared_packages import DeclaredPackages
-from quorate.client.drafting.python.native.imported_packages import CARRIED_BYTES_MAX, WantedPackages
+from quorate.client.drafting.python.native.catalog import Catalog
+from quorate.client.drafting.python.native.declared_packages import Declarations
+from quorate.client.drafting.python.native.imported_packages import WantedPackages
 from quorate.client.drafting.python.native.job_packages import JobNeeds, LockedPackages
-from quorate.client.drafting.python.native.locking import Locking
-from quorate.client.drafting.python.native.uv import FoundWheel, Uv
+from quorate.client.drafting.python.native.locking import Locking, PackageSources
+from quorate.client.drafting.python.native.own_wheels import require_same_as_installed, send_wheels, take_sealed_files
+from quorate.client.drafting.python.native.python_choice import (
+    AS_OF,
+    USABLE_SINCE,
+    PythonChoice,
+    choose_python,
+    python_of_date,
+)
+from quorate.client.drafting.python.native.step_imports import ImportFault, add_needs, needs_python
+from quorate.client.drafting.python.native.summary import describe_python
+from quorate.client.drafting.python.native.uv import FoundWheel, Uv, minor_of, root_python
+from quorate.client.drafting.python.native.yanked_files import warn_of_yanked
+from quorate.client.drafting.python.newer_syntax import OlderText
 from quorate.client.drafting.python.packages.choice import own_metadata
-from quorate.client.drafting.python.packages.collector import require_room, taken_line
-from quorate.client.drafting.python.packages.known import WELL_KNOWN, WITH_PANDAS, imported_on_demand
-from quorate.client.drafting.python.packages.package import Package
+from quorate.client.drafting.python.packages.environments import Environment, environments
 from quorate.client.drafting.python.packages.project import normalised
-from quorate.client.drafting.python.packages.wheels import package_in
-from quorate.client.drafting.python.preflight_checks import ImportedModule, ScriptFault
-from quorate.client.drafting.python.script import ReadScript
-from quorate.client.drafting.python.source_analysis import Reach
-from quorate.crypto.digests import blob_digest
+from quorate.client.drafting.python.packages.project_files import ProjectFiles
+from quorate.client.drafting.python.packages.python_requests import PythonRequest
+from quorate.client.drafting.version_options import last_commit_time
 from quorate.errors import BadScript, MissingPackage, UserError
 from quorate.execute.native.rootfs import PYTHON_VERSION
-from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
-from quorate.model.environment_lock import EnvironmentLock
-from quorate.model.program import DEPENDENCIES_MAX
+from quorate.model.environment_lock import PYTHON_VERSIONS, EnvironmentLock
 from quorate.model.workspace import PACKAGES, RunFile
 
-_OF_OTHER_VERSIONS = """
-    aifc asynchat asyncore audioop cgi cgitb chunk crypt distutils imghdr imp lib2to3 mailcap msilib nis nntplib
-    ossaudiodev pipes smtpd sndhdr spwd sunau telnetlib uu xdrlib annotationlib compression profiling
-"""
-_OF_OTHER_MACHINES = "idlelib msvcrt nt tkinter turtle turtledemo winreg winsound"
-_LACKING = frozenset(f"{_OF_OTHER_VERSIONS} {_OF_OTHER_MACHINES}".split())
-_PROVIDED = sys.stdlib_module_names - _LACKING | {"quorate", "__main__"}
+
+class _Attempt(NamedTuple):
+    """The packages for one version of Python."""
+
+    choice: PythonChoice
+    wanted: WantedPackages
+    locking: Locking
+    wheels: dict[str, FoundWheel]
+    faults: list[ImportFault]
 
 
 def lock_packages(needs: JobNeeds, note: Callable[[str], None]) -> LockedPackages:
     """Choose the interpreters and lock the packages of a job. Raises a UserError, or a WorldError if an index fails."""
-    read, modules = needs.steps[0], needs.modules
-    if (syntax := read.sources.own.needs) > tuple(map(int, PYTHON_VERSION.split("."))):
-        what = "it has the syntax of Python {}.{}, which the runtime native lacks".format(*syntax)
-        raise BadScript(what, field=read.script.path, fix=f"write it for Python {PYTHON_VERSION}")
-    read.report(read.sources.problems_of(is_native=True), note)
-    wanted, wheels = _locked(read, modules, note)
-    files = _carried_files(wanted, wheels, note) | read.guest_files()
-    if any(one.name == "importlib" for one in read.foreign):
-        files |= own_metadata(read.importer, wanted.declared.project)
-    lock = EnvironmentLock(conda=(), wheels=tuple(found.wheel for found in wheels.values()))
-    sent = sorted(_sent_wheels([found for found in wheels.values() if found.path], note), key=blob_digest)
-    versions = {name: package.version for name, package in wanted.carried.items()}
-    versions |= {name: found.wheel.version for name, found in wheels.items()}
-    return LockedPackages(
-        lock=lock,
-        files=tuple(RunFile(PACKAGES + path, content) for path, content in files.items()),
-        dependencies=tuple(sent),
-        versions=versions,
-        named=tuple(name for name in dict.fromkeys(wanted.named or wanted.extras) if name in versions),
-    )
-
-
-def _locked(
-    read: ReadScript, modules: Sequence[str], note: Callable[[str], None], *, remembers: bool = True
-) -> tuple[WantedPackages, dict[str, FoundWheel]]:
-    declared = DeclaredPackages(read.importer, is_notebook=bool(read.script.notebook))
-    wanted = WantedPackages(declared, read.importer.environments())
-    for name in declared.block:
-        wanted.add(name)
-    faults = dict(_add_imports(wanted, read, modules))
-    wanted.add_mentioned(read.code)
-    if wanted.extras.keys() & WITH_PANDAS.split():
-        wanted.add_if_used_here(
-            "pyarrow"
-        )  # pandas then keeps its strings in it, with other rules for case and patterns
-    uv = Uv(declared.folder, remembers=remembers)
-    locking = Locking(wanted, uv)
+    if not needs_python(needs):
+        conda = _lock_conda(ProjectFiles(needs.folder, needs.options).conda, CondaNeeds(), needs, note)
+        lock = EnvironmentLock(conda=conda.packages, wheels=())
+        return LockedPackages(lock, versions=_versions_in(conda), summary=conda.summary, warnings=conda.warnings)
+    for read in needs.steps:
+        read.report(read.sources.problems_of(is_native=True), note)
+    job = _PythonJob(needs, note, remembers=True)
     try:
-        wheels = locking.wheels()
+        return job.lock()
     except UserError:
-        if not uv.has_remembered:
+        if not job.has_remembered:
             raise
-        return _locked(read, modules, note, remembers=False)  # the index may have changed
-    read.report([fault for module, fault in faults.items() if normalised(module) not in wheels], note)
-    for line in (*locking.notes, *declared.notes):
-        note(line)
-    return wanted, wheels
+    return _PythonJob(needs, note, remembers=False).lock()  # the index may have changed
 
 
-def _add_imports(wanted: WantedPackages, read: ReadScript, modules: Sequence[str]) -> Iterator[tuple[str, ScriptFault]]:
-    """Yields each module for which there is no package."""
-    imports: dict[str, ImportedModule] = {}
-    for one in sorted(read.foreign, key=lambda one: -one.reach):
-        imports.setdefault(one.name, one)
-    for name in (*modules, *imported_on_demand({*imports, *modules}, read.code)):
-        if name not in read.importer.own:
-            imports.setdefault(name, ImportedModule(name, read.script.path, Reach.PERHAPS))
-    for name, place, reach in imports.values():
-        try:
-            if name in _PROVIDED or wanted.add_import(name, reach) or not reach or name.startswith("_"):
+class _PythonJob:
+    """Without `remembers`, earlier answers of the indexes do not count."""
+
+    def __init__(self, needs: JobNeeds, note: Callable[[str], None], *, remembers: bool) -> None:
+        self._needs = needs
+        self._note = note
+        blocks = [read for read in needs.steps if read.importer.has_block]
+        is_closed = bool(blocks) and len(blocks) == len(needs.steps) and needs.programs is None
+        is_closed = is_closed and not any(read.script.notebook for read in blocks)
+        self._files = ProjectFiles(needs.folder, needs.options, is_closed=is_closed)
+        importers = [read.importer for read in blocks]
+        self._declarations = Declarations(self._files, importers, needs.folder, needs.options.nearest)
+        self._is_function = any(read.importer.is_running for read in needs.steps)
+        self._environments = environments(needs.folder, is_running=self._is_function) if needs.folder else []
+        self._active = None if is_closed or needs.options.packages_from else self._find_active_environment()
+        self._uv = Uv(self._declarations.folder, remembers=remembers)
+        self._catalog = Catalog(self._uv, self._declarations.index_options, remembers=remembers)
+
+    @property
+    def has_remembered(self) -> bool:
+        return self._uv.has_remembered or self._catalog.has_remembered
+
+    def lock(self) -> LockedPackages:
+        attempt = self._find_packages()
+        choice, wanted, locking, wheels, faults = attempt
+        declared, conda = wanted.declared, locking.conda
+        versions = {name: package.version for name, package in wanted.carried.items()}
+        versions |= {name: found.wheel.version for name, found in wheels.items()} | dict(conda.distributions)
+        for read in self._needs.steps:
+            own = [(module, fault) for step, module, fault in faults if step is read]
+            read.report([fault for module, fault in own if normalised(module) not in versions], self._note)
+        require_same_as_installed(wanted, wheels, self._catalog)
+        warnings = [*choice.warnings, *declared.warnings, *wanted.warnings, *locking.warnings, *conda.warnings]
+        warnings += [*warn_of_yanked(wheels, declared, self._catalog), *self._warn_of_choices(choice)]
+        for line in (*locking.notes, *self._suggest_date(attempt)):
+            self._note(line)
+        files = take_sealed_files(wanted, wheels, locking.made, self._note)
+        for read in self._needs.steps:
+            files |= read.guest_files()
+            if any(one.name == "importlib" for one in read.foreign):
+                files |= own_metadata(read.importer, declared.project)
+        dependencies = send_wheels([found for found in wheels.values() if found.path], warnings.append)
+        named = tuple(name for name in dict.fromkeys(wanted.named or wanted.extras) if name in versions)
+        return LockedPackages(
+            lock=EnvironmentLock(conda=conda.packages, wheels=tuple(wheels[name].wheel for name in sorted(wheels))),
+            files=tuple(RunFile(PACKAGES + path, content) for path, content in files.items()),
+            dependencies=tuple(dependencies),
+            versions=_versions_in(conda) | versions,
+            named=named,
+            summary=(
+                ("python", self._describe(attempt, versions, named)),
+                *(one for one in conda.summary if one[0] != "python"),
+            ),
+            warnings=tuple(dict.fromkeys(warnings)),
+        )
+
+    def _find_packages(self) -> _Attempt:
+        """A function stays on the root if its packages can, because the providers of release 0.3.0 have only that."""
+        active, as_of = self._active, self._needs.options.as_of
+        hints = [PythonRequest(active.python, active.name)] if active and active.python else []
+        if self._is_function and hints:
+            with suppress(MissingPackage):
+                attempt = self._attempt([])
+                if not attempt.locking.has_other_versions or attempt.choice.is_required:
+                    return attempt
+        notebooks = [(read.script.notebook, read.script.path) for read in self._needs.steps if read.script.notebook]
+        hints += [
+            PythonRequest(notebook.python_version, path) for notebook, path in notebooks if notebook.python_version
+        ]
+        return self._attempt([*hints, *([python_of_date(as_of)] if as_of else [])])
+
+    def _attempt(self, hints: Sequence[PythonRequest]) -> _Attempt:
+        options, in_charge = self._needs.options, self._files.python_source is not None
+        choice = choose_python(self._declarations, list(self._syntax_needs()), hints, self._catalog)
+        if in_charge and not choice.is_required:
+            choice = self._let_conda_choose(choice)
+        declared = self._declarations.for_python(choice.assumed_version)
+        trusted = self._environments
+        if in_charge or options.as_of or options.packages_from or not choice.is_root:
+            trusted = [self._active] if self._active and not in_charge else []
+        wanted = WantedPackages(declared, self._environments, trusted, may_have_any=in_charge)
+        faults = add_needs(wanted, self._needs)
+
+        def lock_conda(pins: Mapping[str, str], constraints: Mapping[str, str]) -> CondaLock:
+            asked = CondaNeeds(
+                python=root_python() if choice.is_root and pins and not in_charge else choice.version,
+                is_python_required=in_charge or not choice.is_root or bool(pins),
+                python_packages=sorted({*wanted.named, *wanted.for_runner} - {*declared.bounds, *wanted.carried}),
+                python_pins=dict(pins),
+                python_constraints=constraints,
+                python_from=choice.place,
+            )
+            return _lock_conda(self._conda_project(), asked, self._needs, self._note)
+
+        as_of = options.as_of and max(
+            options.as_of.strftime("%Y-%m-%dT%H:%M:%SZ"), f"{USABLE_SINCE[choice.minor]}T00:00:00Z"
+        )
+        sources = PackageSources(
+            self._uv, self._catalog, lock_conda, self._note, in_charge, as_of or "", options.nearest
+        )
+        locking = Locking(wanted, sources)
+        return _Attempt(choice, wanted, locking, locking.wheels(), faults)
+
+    def _conda_project(self) -> CondaProject:
+        """An environment file that belongs to an outer project, or a script block of its own, keeps conda's Python out."""
+        needs = self._needs
+        if self._files.python_source:
+            return self._files.conda
+        if not (needs.r_files or needs.r_packages or needs.programs is not None):
+            return CondaProject()
+        project = ProjectFiles(needs.folder, needs.options).conda
+        return project._replace(python_source=None, environment=None) if project.python_source else project
+
+    def _let_conda_choose(self, choice: PythonChoice) -> PythonChoice:
+        """The packages of an environment file may exist for only some versions of Python."""
+        assert self._files.python_source is not None
+        lowest, highest = choice.allowed[0], int(choice.allowed[-1].partition(".")[2])
+
+        def solve(python: str) -> str:
+            asked = CondaNeeds(python=python, is_python_required=True)
+            return minor_of(_lock_conda(self._files.conda, asked, self._needs, self._note).python)
+
+        with suppress(MissingPackage):
+            return choice._replace(version=solve(choice.minor))
+        return choice._replace(version=solve(f">={lowest},<3.{highest + 1}"), place=self._files.python_source.name)
+
+    def _syntax_needs(self) -> Iterator[PythonRequest]:
+        for read in self._needs.steps:
+            syntax = read.sources.own.needs
+            if sys.version_info >= (3, 14):  # this interpreter reads that syntax without a word
+                with suppress(SyntaxError):
+                    syntax = max(syntax, (3, 14) if OlderText(read.code).needs >= (3, 14) else ())
+            if not syntax:
                 continue
-            if name in _LACKING or not wanted.guess(name):
-                yield name, ScriptFault(reach, _missing(name, place, read))
-        except MissingPackage as fault:
-            yield name, ScriptFault(reach, MissingPackage(fault.message, field=place, fix=fault.fix))
+            version = "{}.{}".format(*syntax)
+            if version not in PYTHON_VERSIONS:
+                what = f"it has the syntax of Python {version}, which the runtime native lacks"
+                raise BadScript(what, field=read.script.path, fix=f"write it for Python {PYTHON_VERSIONS[-1]}")
+            yield PythonRequest(f">={version}", f"the syntax of {read.script.path}")
+
+    def _find_active_environment(self) -> Environment | None:
+        """Return the environment that the user has activated, or the project's own, if a step imports from it."""
+        modules = {one.name for read in (*self._needs.steps, *self._needs.helpers) for one in read.foreign}
+        modules -= {*sys.stdlib_module_names, "quorate"}
+        named = (each for each in self._environments if each.name)
+        return next((each for each in named if any(map(each.place_of, sorted(modules)))), None)
+
+    def _warn_of_choices(self, choice: PythonChoice) -> Iterator[str]:
+        as_of = self._needs.options.as_of
+        if as_of and as_of.date().isoformat() < USABLE_SINCE[choice.minor] and not self._files.python_source:
+            since = USABLE_SINCE[choice.minor]
+            yield f"Python {choice.minor} had few wheels on {as_of.date()}, so unpinned packages are those of {since}"
+        if unread := ", ".join(map(str, self._files.unread())):
+            yield f"these environment files are not read: {unread}; to use one of them, add --packages-from FILE"
+
+    def _suggest_date(self, attempt: _Attempt) -> Iterator[str]:
+        """Asking git is cheap, and the index has said when each wheel was published."""
+        declared, folder = attempt.wanted.declared, self._needs.folder
+        if self._needs.options.as_of or self._is_function or not (folder and self._files.folders) or self._active:
+            return
+        if not any(os.path.lexists(each / ".git") for each in self._files.folders[-1:]):
+            return
+        free = {name: found for name, found in attempt.wheels.items() if found.uploaded and not declared.pin(name)}
+        named = [name for name in dict.fromkeys(attempt.wanted.named) if name in free]
+        if named and (commit := last_commit_time(folder)):
+            if newer := some([name for name in named if free[name].uploaded > commit.isoformat()]):
+                what = f"it takes versions of {newer} that are newer than the last commit ({commit.date()})"
+                yield f"{what}; for those of that day, add --as-of commit"
+
+    def _describe(self, attempt: _Attempt, versions: Mapping[str, str], named: Sequence[str]) -> str:
+        choice, declared, conda = attempt.choice, attempt.wanted.declared, attempt.locking.conda
+        if line := dict(conda.summary).get("python"):
+            others = len(versions) - len(conda.distributions)
+            return line + (f"; {others} more from pip's index" if others else "")
+        places = [declared.places[name] for name in (*named, *declared.required) if name in declared.places]
+        if choice.is_root and not any(map(declared.pin, versions)):  # as in release 0.3.0, a block is not named
+            places = [place for place in places if place not in {read.script.path for read in self._needs.steps}]
+        places += [self._active.name] if self._active and not places and not choice.is_root else []
+        places += [choice.place] if choice.place not in ("", AS_OF) and (places or not choice.is_root) else []
+        python = PYTHON_VERSION if choice.is_root else choice.version
+        return describe_python(python, versions, named, list(dict.fromkeys(places)), self._needs.options.as_of)
 
 
-def _missing(module: str, place: str, read: ReadScript) -> MissingPackage:
-    if module in _LACKING:
-        what = f"the runtime native (Python {PYTHON_VERSION}) has no module {module}"
-        return MissingPackage(what, field=place, fix="do without it, or use --container")
-    fix = advice_on_own(module, read.script.layout.within)
-    fix = fix or "install its package here, or name it in a `# /// script` block"
-    return MissingPackage(f"no package is known for the module {module}", field=place, fix=fix)
+def _lock_conda(project: CondaProject, asked: CondaNeeds, needs: JobNeeds, note: Callable[[str], None]) -> CondaLock:
+    if not (asked.is_python_required or needs.r_files or needs.r_packages or needs.programs is not None):
+        return CondaLock()
+    from quorate.client.drafting.conda.locking import lock_conda  # most scripts need only wheels
+
+    asked = asked._replace(r_files=needs.r_files, r_packages=needs.r_packages, programs=needs.programs)
+    return lock_conda(project, asked, needs.options, note)
 
 
-def _carried_files(
-    wanted: WantedPackages, wheels: dict[str, FoundWheel], note: Callable[[str], None]
-) -> dict[str, bytes]:
-    """Takes the user's own pure wheels out of `wheels`: as files they are sealed."""
-    for name, found in list(wheels.items()):
-        wanted.carried.pop(name, None)
-        if found.path.endswith("-none-any.whl") and name not in WELL_KNOWN:
-            with suppress(MissingPackage):  # whoever unpacks it says what is wrong
-                wanted.carried |= _if_small(package_in(Path(found.path)))
-        if name in wanted.carried:
-            del wheels[name]
-    require_room(wanted.carried)
-    if line := taken_line(wanted.carried.values()):
-        note(line)
-    return {path: content for package in wanted.carried.values() for path, content in package.read().items()}
-
-
-def _if_small(package: Package) -> dict[str, Package]:
-    return {package.name: package} if sum(package.sizes.values()) <= CARRIED_BYTES_MAX else {}
-
-
-def _sent_wheels(local: list[FoundWheel], note: Callable[[str], None]) -> list[bytes]:
-    """Each goes into the user's store, for a run here and for a node on this machine to lend. Those that fit travel."""
-    if not local:
-        return []
-    from quorate.execute.native.store import NativeStore  # it needs file locks, which not every client has
-
-    files = NativeStore().files
-    sent: list[bytes] = []
-    for found in sorted(local, key=lambda found: (found.wheel.package in WELL_KNOWN, found.wheel.size_bytes)):
-        if not files.path(found.wheel.sha256).exists():
-            with ThreadPoolExecutor(1) as thread:  # this one may run a loop already
-                thread.submit(asyncio.run, files.add(found.wheel, Path(found.path))).result()
-        if len(sent) < DEPENDENCIES_MAX and sum(map(len, sent)) + found.wheel.size_bytes <= GUARD.module_bytes:
-            sent.append(content_of(Path(found.path), "dependencies", GUARD.module_bytes))
-    names = some([found.wheel.package for found in local])
-    note(f"taking the wheels of {names} from this machine; wheels are not sealed")
-    return sent
+def _versions_in(conda: CondaLock) -> dict[str, str]:
+    return {package.package: package.version for package in conda.packages}

@@ -4,7 +4,11 @@
     collector        collects the packages of one job from the sources below
     importing_script the script that they are for
     inline_metadata  what the script declares in its `# /// script` block
-    project          what pyproject.toml, requirements.txt and a lock file declare
+    project          what pyproject.toml, requirements.txt and a Pipfile declare
+    lock_files       the versions, origins and hashes in a lock file
+    python_requests  the versions of Python that a project asks for
+    project_files    all files of a project that count, and those that do not
+    pin_checks       whether a runtime honours them
     environments     where the user's Pythons keep their packages
     installed        packages from there
     wheels           packages from pip's index, and their cache

@@ -5,11 +5,10 @@ All that the script's block declares travels. Beyond that, only an import that n
 
 from __future__ import annotations
 
-import re
 import sys
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from quorate.client.drafting.python.packages.environments import own_places, text_of
 from quorate.client.drafting.python.packages.importing_script import Importer
@@ -19,6 +18,9 @@ from quorate.client.drafting.python.preflight_checks import ImportedModule, Scri
 from quorate.client.drafting.python.source_analysis import Reach
 from quorate.execute.runtimes.published import PublishedRuntime, published
 
+if TYPE_CHECKING:
+    from quorate.client.drafting.python.packages.package import Package
+
 
 class ChosenPackages(NamedTuple):
     """`files` belong into the job's packages. The best of `runtimes` is the last. `refused` says for a module why its
@@ -27,6 +29,7 @@ class ChosenPackages(NamedTuple):
     files: dict[str, bytes]
     runtimes: list[PublishedRuntime]
     refused: dict[str, ScriptFault]
+    packages: Mapping[str, Package] = {}
 
 
 def packages_for(
@@ -49,13 +52,9 @@ def packages_for(
         lacking = [one for one in foreign if _is_in_none(one.name, gathering.runtimes)]
         refused = gathering.add_imports(lacking) if script.folder else {}
         gathering.report(note)
-        chosen = ChosenPackages(gathering.files(), gathering.runtimes, refused)
+        chosen = ChosenPackages(gathering.files(), gathering.runtimes, refused, gathering.packages)
     if "importlib" in strongest:
         chosen.files.update(own_metadata(script, project))
-    if project:
-        possible = _having_most(foreign, chosen.runtimes, {path.partition("/")[0] for path in chosen.files})
-        chosen = chosen._replace(runtimes=_by_python(project, chosen.runtimes, possible, note))
-        _note_versions(project, {package_of(one.name) for one in foreign if one.reach}, possible[-1], note)
     return chosen
 
 
@@ -101,35 +100,3 @@ def _having_most(
 ) -> list[PublishedRuntime]:
     needed = {one.name for one in imported if one.reach} - brought
     return [each for each in runtimes if not any(needed - each.modules > needed - other.modules for other in runtimes)]
-
-
-def _by_python(
-    project: Project, runtimes: list[PublishedRuntime], possible: list[PublishedRuntime], note: Callable[[str], None]
-) -> list[PublishedRuntime]:
-    """A project's `requires-python` says which runtime is better. It refuses none: few scripts depend on it."""
-    lowest = re.fullmatch(r"(?:>= *3\.(\d+)(?:\.0)?(?:, *<4(?:\.0)*)?)?", project.pythons)
-    if lowest and int(lowest[1] or 0) <= int(possible[-1].runtime.version.partition(".")[2]):
-        return runtimes  # the usual form, which is not worth the time to import `packaging`
-    from packaging.specifiers import InvalidSpecifier, SpecifierSet
-
-    try:
-        allowed = [each for each in possible if SpecifierSet(project.pythons).contains(each.runtime.version)]
-    except InvalidSpecifier:
-        return runtimes
-    if not allowed:
-        note(f"pyproject.toml asks for Python {project.pythons}; the script runs on {possible[-1].title}")
-    return sorted(runtimes, key=allowed.__contains__)
-
-
-def _note_versions(project: Project, names: set[str], runtime: PublishedRuntime, note: Callable[[str], None]) -> None:
-    """One line on the packages that the runtime has in another version than the project asks for."""
-    others = []
-    for name in sorted(names & runtime.packages.keys()):
-        if any(re.search("[<>=]", line) for line in project.bound_lines(name)):
-            from quorate.client.drafting.python.packages.package import allows, applies
-
-            version, bounds = runtime.packages[name], project.bounds(name)
-            unmet = [bound for bound in bounds if applies(bound, runtime) and not allows(bound, version)]
-            others += [f"{name} {version} (not {bound.specifier})" for bound in unmet[:1]]
-    if others:
-        note(f"the runtime has other versions than your project asks for, and uses them: {', '.join(others)}")

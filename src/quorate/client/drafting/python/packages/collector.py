@@ -48,6 +48,10 @@ class PackageGathering:
         self.runtimes = runtimes
 
     @property
+    def packages(self) -> dict[str, Package]:
+        return self._packages
+
+    @property
     def modules(self) -> set[str]:
         return {module for package in self._packages.values() for module in package.modules}
 

@@ -12,14 +12,17 @@ from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
 
-from quorate.client.drafting.python.packages.project import folders_above, normalised
+from quorate.client.drafting.python.packages.project import folders_above, is_own_checkout, normalised
 
 
 class Environment:
-    """`sites` are the folders of one Python, in the order in which it searches them."""
+    """`sites` are the folders of one Python, in the order in which it searches them. An environment that the user
+    has activated, or that lies in the project, has a `name` for messages and the minor version of its `python`."""
 
-    def __init__(self, sites: list[Path]) -> None:
+    def __init__(self, sites: list[Path], name: str = "", python: str = "") -> None:
         self._sites = sites
+        self.name = name
+        self.python = python
 
     @cached_property
     def folders(self) -> list[Path]:
@@ -74,7 +77,9 @@ def is_from_index(record: Path) -> bool:
 def environments(folder: Path, *, is_running: bool = False) -> list[Environment]:
     """Those that may run a script in `folder`, the likeliest first. One that `is_running` has this process's."""
     if is_running:
-        return [Environment([Path(entry).absolute() for entry in sys.path if entry])]
+        name = "" if is_own_checkout(Path(sys.prefix).parent) else "this Python"
+        python = "{}.{}".format(*sys.version_info) if name else ""
+        return [Environment([Path(entry).absolute() for entry in sys.path if entry], name, python)]
     prefixes = [Path(value) for value in [os.environ.get("VIRTUAL_ENV")] if value]
     conda = [Path(value) for value in [os.environ.get("CONDA_PREFIX")] if value]
     near = (each / name for each in folders_above(folder) for name in (".venv", "venv", "env"))
@@ -82,8 +87,20 @@ def environments(folder: Path, *, is_running: bool = False) -> list[Environment]
     programs = [prefix / "bin" / "python" for prefix in prefixes]
     programs += [_behind_shim(Path(each), folder) for each in map(shutil.which, ("python", "python3")) if each]
     first = [Path(entry).absolute() for entry in os.environ.get("PYTHONPATH", "").split(os.pathsep) if entry]
-    sites = dict.fromkeys(tuple(_sites(program)) for program in (*programs, Path(sys.executable)))
-    return [Environment([*first, *each]) for each in sites if each]
+    found: dict[tuple[Path, ...], Environment] = {}
+    for program in (*programs, Path(sys.executable)):
+        prefix = program.parent.parent
+        if (sites := tuple(_sites(program))) and sites not in found:
+            is_named = prefix in prefixes and not is_own_checkout(prefix.parent)
+            found[sites] = Environment([*first, *sites], *((prefix.name, _python_of(prefix)) if is_named else ()))
+    return list(found.values())
+
+
+def _python_of(prefix: Path) -> str:
+    """Return the minor version of the Python in a virtual or conda environment, if its records state it."""
+    records = "\n".join(path.name for path in prefix.glob("conda-meta/python-[0-9]*.json"))
+    found = re.search(r"(?m)^(?:version(?:_info)? *= *|python-)(\d+\.\d+)", text_of(prefix / "pyvenv.cfg") + records)
+    return found[1] if found else ""
 
 
 def own_places(modules: Iterable[str], among: list[Environment]) -> Iterator[Path]:

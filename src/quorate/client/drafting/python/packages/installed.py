@@ -13,6 +13,7 @@ from importlib.metadata import PathDistribution
 from pathlib import Path
 
 from quorate.client.drafting.python.packages.environments import Environment, text_of
+from quorate.client.drafting.python.packages.known import ONLY_FASTER
 from quorate.client.drafting.python.packages.package import COMPILED_FIX, Package, described, name_of
 from quorate.client.drafting.python.packages.project import normalised
 from quorate.client.drafting.python.source_analysis import parsed
@@ -22,12 +23,6 @@ from quorate.model.workspace import path_fault
 
 _LIBRARY = re.compile(r"\.(so(\.\d+)*|pyd|dylib)$")
 _LEFT_OUT = re.compile(r"(^|/)__pycache__/|\.(pyc|pth|js\.map)$|-info/(INSTALLER|RECORD|REQUESTED|direct_url\.json)$")
-_ONLY_FASTER = frozenset(
-    {"coverage", "dulwich", "fastavro", "frozenlist", "ijson", "immutables", "lazy-object-proxy", "msgpack"}
-    | {"multidict", "peewee", "pendulum", "propcache", "protobuf", "pymongo", "pyrsistent", "pyyaml", "rapidfuzz"}
-    | {"sqlalchemy", "wrapt", "yarl", "zope-interface"}
-)
-"""These work without their compiled part, though they import it in a roundabout way."""
 LIBRARIES_MAX = 4
 """A package with more is not searched for a way to do without them."""
 
@@ -86,7 +81,7 @@ def with_files(package: Package, site: Path, paths: list[str]) -> Package:
     known = set(paths)
     stems = [re.sub(r"\.[^/]*$", "", path) for path in filter(_LIBRARY.search, paths)]
     alone = [stem for stem in stems if f"{stem}.py" not in known and not stem.endswith("__mypyc")]
-    if alone and package.name not in _ONLY_FASTER:
+    if alone and package.name not in ONLY_FASTER:
         read_ones = [path for path in paths if path.endswith(".py") and not re.search(r"(^|/)tests?/", path)]
         sources = [text_of(site / path) for path in read_ones if len(alone) <= LIBRARIES_MAX]
         if not all(_is_optional(stem.rpartition("/")[2], sources) for stem in alone):

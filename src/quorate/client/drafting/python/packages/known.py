@@ -57,6 +57,26 @@ EDITIONS = {
 """Other packages with the same module."""
 HEADLESS = {name: f"{name}-headless" for name in ("opencv-python", "opencv-contrib-python")}
 """These need a desktop's libGL, which a job has not."""
+OF_OTHER_SYSTEMS = re.compile(
+    r"pywin32|pypiwin32|pywinpty|wincertstore|windows-curses|pyobjc.*|appscript|pkg-resources"
+)
+"""`pip freeze` lists these on Windows, on macOS, and by a fault of Ubuntu."""
+ONLY_FASTER = frozenset(
+    {
+        "coverage",
+        "dulwich",
+        "fastavro",
+        "frozenlist",
+        "ijson",
+        "immutables",
+        "lazy-object-proxy",
+        "markupsafe",
+        "msgpack",
+    }
+    | {"multidict", "peewee", "pendulum", "propcache", "protobuf", "pymongo", "pyrsistent", "pyyaml", "rapidfuzz"}
+    | {"scandir", "simplejson", "sqlalchemy", "tornado", "wrapt", "yarl", "zope-interface"}
+)
+"""These work without their compiled part, though they import it in a roundabout way."""
 WELL_KNOWN = frozenset(PACKAGE_OF.values()).union(*EDITIONS.values())
 
 WITH_PANDAS = "pandas geopandas seaborn statsmodels xarray dask"

@@ -20,7 +20,8 @@ COMPILED_FIX = "use a pure Python package or one that the runtime has, or --cont
 @dataclass(frozen=True)
 class Package:
     """`name` is normalised. `sizes` has the bytes of each file by its path in the job's packages, and `read` gets one.
-    `extras` are those that somebody asked for. `origin` is the folder in which it is installed, if it is."""
+    `extras` are those that somebody asked for. `origin` is the folder in which it is installed, if it is.
+    Otherwise `sha256` is the hash of its wheel."""
 
     name: str
     version: str = ""
@@ -30,6 +31,7 @@ class Package:
     read: Callable[[], dict[str, bytes]] = dict
     extras: frozenset[str] = frozenset()
     origin: str = ""
+    sha256: str = ""
 
     def __str__(self) -> str:
         return f"{self.name} {self.version}".strip()

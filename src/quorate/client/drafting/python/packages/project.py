@@ -1,4 +1,4 @@
-"""Reads what a project declares: pyproject.toml, with Poetry's tables, requirements.txt, and the pins of a lock file.
+"""Reads what a project declares: pyproject.toml, with Poetry's tables, requirements.txt, a Pipfile, and lock files.
 
 A project lists more than one script needs. So its lines stay text until one is asked for, and a line or a file that
 cannot be read stops nothing by itself.
@@ -10,8 +10,8 @@ import os
 import re
 import stat
 import tomllib
-from collections.abc import Iterator
-from contextlib import suppress
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -29,7 +29,14 @@ COMPILED = frozenset(
     | {"scikit-learn", "scipy", "statsmodels"}
 )
 """The larger runtime has these. Asking pip in vain for the smaller one would cost seconds."""
-LOCK_FILES = ("pylock.toml", "uv.lock", "poetry.lock")
+LOCK_FILES = ("pylock.toml", "uv.lock", "poetry.lock", "pdm.lock", "Pipfile.lock")
+BINDER_FOLDERS = ("binder", ".binder")
+OWN_NAME = "quorate"
+_CONDA_LIST = re.compile(r"(?m)^(@EXPLICIT|# *\$ conda create |[\w.-]+=\d[^=\s]*=\w+\s*$)")
+_LOCKED_VERSION = re.compile(
+    r'\[\[packages?]]\n(?:\w+ = .*\n)*?name = "(.+)"\n(?:\w+ = .*\n)*?version = "(.+)"'
+    r'|"([\w.-]+)": *\{[^{}]*"version": *"==([^"]+)"'
+)
 _NAME = re.compile(r"[A-Za-z0-9][\w.-]*(?=\s*($|[\[(<>=!~;@]))")
 _INCLUDE = re.compile(r"(-r|-c|--requirement|--constraint)[\s=]*(.+)")
 _SOURCE = re.compile(r"(-i|-f|--(?:extra-)?index-url|--find-links|--trusted-host|--no-index)[\s=]*(.*)")
@@ -52,20 +59,75 @@ def folders_above(folder: Path) -> Iterator[Path]:
             return
 
 
+def project_folders(folder: Path) -> list[Path]:
+    """Return the folders in which a project's files may lie, the nearest first. The examples in a checkout of Quorate
+    do not belong to the project that builds Quorate."""
+    folders = list(folders_above(folder))
+    return next((folders[:place] for place, each in enumerate(folders) if is_own_checkout(each)), folders)
+
+
+def is_own_checkout(folder: Path) -> bool:
+    with suppress(OSError), (folder / "pyproject.toml").open("rb") as file:
+        return bool(re.search(rb'(?m)^name *= *"%s"' % OWN_NAME.encode(), file.read(4096)))
+    return False
+
+
 def nearest_project(folder: Path) -> Project | None:
-    for each in folders_above(folder):
+    for each in project_folders(folder):
         project = Project(each)
-        for name, read in (("pyproject.toml", project.read_pyproject), ("requirements.txt", project.read_requirements)):
-            if os.path.isfile(each / name):
-                read(each / name)
-        is_locked = any(os.path.isfile(each / name) for name in LOCK_FILES)
-        if project.lines or project.name or project.faults or is_locked:
+        project.lock_paths = _lock_paths(each)
+        lists = (each / inner / "requirements.txt" for inner in ("", *BINDER_FOLDERS))
+        paths = [each / "pyproject.toml", next(filter(os.path.isfile, lists), None), each / "Pipfile"]
+        for path in paths:
+            if path and os.path.isfile(path):
+                project.read(path)
+        if project.lines or project.name or project.faults or project.lock_paths or project.pythons:
+            project.lock_paths = project.lock_paths or _workspace_lock(each)
             return project
     return None
 
 
+def project_of_file(path: Path) -> Project:
+    """Return the project that only this file describes. A lock needs the pyproject.toml beside it for its roots."""
+    project = Project(path.parent)
+    if path.suffix == ".lock" or path.name.startswith("pylock."):
+        beside = Project(path.parent)
+        if path.name in ("uv.lock", "poetry.lock", "pdm.lock") and os.path.isfile(path.parent / "pyproject.toml"):
+            beside.read(path.parent / "pyproject.toml")
+        project.name = beside.name
+        project.required = beside.required
+        project.lock_paths = [path]
+    else:
+        project.read(path)
+    return project
+
+
+def _lock_paths(folder: Path) -> list[Path]:
+    """Several files of the form pylock.NAME.toml are for different purposes, so only a single one counts."""
+    paths = [folder / name for name in LOCK_FILES if os.path.isfile(folder / name)]
+    named = [] if paths else sorted(folder.glob("pylock.*.toml"))
+    return paths or (named if len(named) == 1 else [])
+
+
+def _workspace_lock(member: Path) -> list[Path]:
+    """The members of a workspace of uv share one lock, which names their folders."""
+    for folder in project_folders(member)[1:]:
+        if os.path.isfile(folder / "uv.lock") and os.path.isfile(folder / "pyproject.toml"):
+            top = Project(folder)
+            top.read(folder / "pyproject.toml")
+            with suppress(AttributeError, TypeError, ValueError, NotImplementedError):
+                members, others = (top.uv_table.get("workspace", {}).get(key, ()) for key in ("members", "exclude"))
+                if _is_among(member, folder, members) and not _is_among(member, folder, others):
+                    return [folder / "uv.lock"]
+    return []
+
+
+def _is_among(member: Path, top: Path, patterns: Iterable[str]) -> bool:
+    return any(member in top.glob(pattern) for pattern in patterns if pattern != ".")
+
+
 class Project:
-    """`lines` has the requirements of each package by its normalised name, and `places` the name of their file.
+    """`lines` has the requirements of each package by its normalised name, and `places` the name of their first file.
     `faults` has each file and line that cannot be read, with the reason. `options` name indexes, as --NAME=VALUE."""
 
     def __init__(self, folder: Path) -> None:
@@ -80,7 +142,23 @@ class Project:
         self.hashes: dict[str, str] = {}
         self.options: list[str] = []
         self.uv_table: Any = {}
+        self.line_places: dict[str, str] = {}
+        self.lock_paths: list[Path] = []
+        self.files_read: list[Path] = []
+        self.python_place = "pyproject.toml"
+        self.index_names: dict[str, str] = {}
+        """The name of each index by its address. The variables with its password have that name."""
+        self.own_indexes: dict[str, str] = {}
+        """The address for each package that only one index may serve."""
         self._read: set[str] = set()
+
+    def read(self, path: Path) -> None:
+        if path.name == "Pipfile":
+            self.read_pipfile(path)
+        elif path.suffix == ".toml":
+            self.read_pyproject(path)
+        else:
+            self.read_requirements(path)
 
     def bound_lines(self, name: str) -> list[str]:
         """All that limits the version of a package, also if only another package needs it."""
@@ -100,28 +178,63 @@ class Project:
         """A lock file can have megabytes, which tomllib would read for a second. A package with several versions, for
         several Pythons, gets no pin."""
         versions: dict[str, list[str]] = {}
-        for path in [self.folder / name for name in LOCK_FILES if (self.folder / name).is_file()][:1]:
-            for name, version in re.findall(r'\[\[packages?]]\nname = "(.+)"\nversion = "(.+)"', self.text(path)):
-                versions.setdefault(normalised(name), []).append(f"{name}=={version}")
+        for path in self.lock_paths[:1]:
+            for found in _LOCKED_VERSION.findall(self.text(path)):
+                name, version = filter(None, found)
+                lines = versions.setdefault(normalised(name), [])
+                lines += [] if f"{name}=={version}" in lines else [f"{name}=={version}"]
         return {name: lines for name, lines in versions.items() if len(lines) == 1}
 
     def read_pyproject(self, path: Path) -> None:
-        try:
+        with self._reading_toml(path):
             tables = tomllib.loads(self.text(path))
             project, poetry = tables.get("project", {}), tables.get("tool", {}).get("poetry", {})
             self.name = normalised(project.get("name") or poetry.get("name") or "")
             self.uv_table = tables.get("tool", {}).get("uv", {})
-            self.options += [f"--index={one['url']}" for one in poetry.get("source", ()) if "url" in one]
             listed = dict(poetry.get("dependencies", {}))
-            self.pythons = str(project.get("requires-python") or _poetry_bounds(listed.pop("python", "*")))
-            for line in project.get("dependencies") or [_poetry_line(*entry) for entry in listed.items()]:
+            self._add_sources(poetry.get("source", ()), listed, "source")
+            self._add_sources(tables.get("tool", {}).get("pdm", {}).get("source", ()), {}, "")
+            self.pythons = str(project.get("requires-python") or poetry_bounds(listed.pop("python", "*")))
+            for line in project.get("dependencies", ()):
                 self._add(line, path, self.lines)
+            for name, wish in () if project.get("dependencies") else listed.items():
+                is_optional = isinstance(wish, dict) and bool(wish.get("optional"))
+                self._add(_poetry_line(name, wish), path, self.lines, is_optional=is_optional)
             # Groups and extras may exclude each other, so the first line of a package counts.
             groups = [*project.get("optional-dependencies", {}).values(), *tables.get("dependency-groups", {}).values()]
             for group in poetry.get("group", {}).values():
                 groups.append([_poetry_line(*entry) for entry in group.get("dependencies", {}).items()])
             for line in (line for group in groups for line in group if isinstance(line, str)):
                 self._add(line, path, self.lines, is_optional=True)
+
+    def read_pipfile(self, path: Path) -> None:
+        with self._reading_toml(path):
+            tables = tomllib.loads(self.text(path))
+            self._add_sources(tables.get("source", ()), tables.get("packages", {}), "index")
+            requires = tables.get("requires", {})
+            if python := requires.get("python_full_version") or requires.get("python_version"):
+                self.pythons = str(python)
+                self.python_place = path.name
+            for section in ("packages", "dev-packages"):
+                for name, wish in tables.get(section, {}).items():
+                    self._add(_pipenv_line(name, wish), path, self.lines, is_optional=section != "packages")
+
+    def _add_sources(self, sources: Iterable[Any], wishes: dict[str, Any], key: str) -> None:
+        """A table among `wishes` binds its package to the source that it names under `key`."""
+        addresses = {one.get("name"): os.path.expandvars(one["url"]) for one in sources if "url" in one}
+        self.index_names |= {address: name for name, address in addresses.items() if name}
+        for one in sources:
+            if "url" in one and one.get("priority") != "explicit":
+                self.options.append(f"--index={addresses[one.get('name')]}")
+        for name, wish in wishes.items():
+            if isinstance(wish, dict) and wish.get(key) in addresses.keys() - {None}:
+                self.own_indexes[normalised(name)] = addresses[wish[key]]
+
+    @contextmanager
+    def _reading_toml(self, path: Path) -> Iterator[None]:
+        self.files_read.append(path)
+        try:
+            yield
         except tomllib.TOMLDecodeError as fault:
             self.faults.append((path, str(fault)))
         except RecursionError:
@@ -133,7 +246,12 @@ class Project:
         if os.path.realpath(path) in self._read:
             return
         self._read.add(os.path.realpath(path))
-        for whole in self.text(path).replace("\\\n", " ").splitlines():
+        if not _CONDA_LIST.search(text := self.text(path)):
+            self.read_requirement_lines(text, path, only_limits=only_limits)
+
+    def read_requirement_lines(self, text: str, path: Path, *, only_limits: bool = False) -> None:
+        self.files_read.append(path)
+        for whole in text.replace("\\\n", " ").splitlines():
             line = re.sub(r"(^|\s)#.*|\s--(hash|config-settings|global-option)\b.*", "", whole).strip()
             if included := _INCLUDE.fullmatch(line):
                 limits = only_limits or included[1] in ("-c", "--constraint")
@@ -161,7 +279,8 @@ class Project:
         elif not (is_optional and normalised(named[0]) in lines):
             lines.setdefault(normalised(named[0]), []).append(line.strip())
             self.places.setdefault(normalised(named[0]), path.name)
-            if not is_optional:
+            self.line_places.setdefault(line.strip(), path.name)
+            if not is_optional and lines is self.lines:
                 self.required.add(normalised(named[0]))
 
     def text(self, path: Path) -> str:
@@ -177,6 +296,17 @@ class Project:
         return ""
 
 
+def _pipenv_line(name: str, wish: Any) -> str:
+    table = {"version": wish} if isinstance(wish, str) else wish
+    if address := table.get("git") or table.get("path") or table.get("file"):
+        return f"{name} @ {address if '://' in address else f'file:{address}'}"
+    extras = f"[{','.join(table['extras'])}]" if table.get("extras") else ""
+    markers = [f"{key} {table[key]}" for key in ("sys_platform", "os_name", "platform_system") if key in table]
+    markers += [f"({table['markers']})"] if "markers" in table else []
+    bounds = re.sub(r"^\*$", "", re.sub(r"^(?=\d)", "==", table.get("version", "*")))
+    return f"{name}{extras}{bounds}" + (f"; {' and '.join(markers)}" if markers else "")
+
+
 def _poetry_line(name: str, wish: Any) -> str:
     if isinstance(wish, list):  # one for each Python or platform
         return name
@@ -185,10 +315,10 @@ def _poetry_line(name: str, wish: Any) -> str:
         return f"{name} @ file:{address}"
     extras = f"[{','.join(table['extras'])}]" if table.get("extras") else ""
     marker = f"; {table['markers']}" if "markers" in table else ""
-    return f"{name}{extras}{_poetry_bounds(table.get('version', '*'))}{marker}"
+    return f"{name}{extras}{poetry_bounds(table.get('version', '*'))}{marker}"
 
 
-def _poetry_bounds(text: str) -> str:
+def poetry_bounds(text: str) -> str:
     """Poetry's `^1.2`, `~1.2` and `1.2` in the standard form. That has no `||`, so alternatives limit nothing."""
     bounds = []
     for sign, version in () if "|" in text else re.findall(r"([\^~<>=!]*)\s*(\d[\w.*+!-]*)", text):

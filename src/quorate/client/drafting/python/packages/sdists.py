@@ -45,7 +45,7 @@ def as_wheel(source: Path, name: str, folder: Path) -> Path | None:
     try:
         members = _members(source)
         stem = f"{name.replace('-', '_')}-{Version(described(members['PKG-INFO'].decode()).version)}"
-        files = _installed(members, f"{stem}.dist-info", folder)
+        files = installed_files(members, f"{stem}.dist-info", folder)
     except (ValueError, KeyError):
         return None
     wheel = folder / f"{stem}-py3-none-any.whl"
@@ -62,7 +62,8 @@ def _members(source: Path) -> dict[str, bytes]:
     return {one.relative_to(source).as_posix(): one.read_bytes() for one in files}
 
 
-def _installed(members: dict[str, bytes], info: str, folder: Path) -> dict[str, bytes]:
+def installed_files(members: dict[str, bytes], info: str, folder: Path) -> dict[str, bytes]:
+    """Return what to install of an archive. Raises ValueError or KeyError if only a build could tell."""
     recipe = b"\n".join(members.get(name, b"") for name in ("setup.py", "setup.cfg", "pyproject.toml"))
     if _BUILD_STEP.search(recipe) or any(path.endswith(_COMPILED) for path in members):
         raise ValueError("needs a build")

@@ -15,6 +15,7 @@ VARIABLES = {
     "default-index": "UV_DEFAULT_INDEX",
     "index": "UV_INDEX",
     "exclude-newer": "UV_EXCLUDE_NEWER",
+    "index-strategy": "UV_INDEX_STRATEGY",
     "trusted-host": "UV_INSECURE_HOST",
     "cert": "SSL_CERT_FILE",
     "client-cert": "SSL_CLIENT_CERT",

@@ -6,6 +6,7 @@ nor the packages in it. Each of its answers is kept, also a no, so a repeated re
 
 from __future__ import annotations
 
+import hashlib
 import re
 import subprocess
 import tempfile
@@ -142,7 +143,8 @@ def package_in(wheel: Path) -> Package:
         with _opened(wheel) as archive:
             return {path: archive.open(entry).read(entry.file_size) for path, entry in entries.items()}
 
-    return replace(package, sizes={path: entry.file_size for path, entry in entries.items()}, read=read)
+    sizes = {path: entry.file_size for path, entry in entries.items()}
+    return replace(package, sizes=sizes, read=read, sha256=hashlib.sha256(wheel.read_bytes()).hexdigest())
 
 
 def _placed(archive: zipfile.ZipFile) -> dict[str, zipfile.ZipInfo]:

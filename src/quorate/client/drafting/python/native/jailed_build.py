@@ -1,0 +1,72 @@
+"""Runs the setup.py of a source archive in a jail, with the root's Python. The jail has no network and no compiler."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+
+from quorate.execute.engine import FUEL_MAX, Limits
+from quorate.execute.native.install import install_root
+from quorate.execute.native.store import NativeStore
+from quorate.execute.native.wheel_trees import PLAIN
+from quorate.execute.sandbox.command import JailCommand, JailMount
+from quorate.execute.sandbox.supervisors import JailSupervisors
+from quorate.model.trap import RunStatus
+from quorate.model.units import MIB
+from quorate.model.workspace import RunFile
+
+LIMITS = Limits(memory_bytes=1024 * MIB, fuel=FUEL_MAX, run_ms=120_000, output_bytes=64 * MIB)
+_BUILD = b"""
+import os, sys, types, zipfile
+
+output = os.fdopen(os.dup(1), "wb")
+os.dup2(2, 1)
+zipfile.ZipFile("setuptools.whl").extractall("/tmp/tools")
+zipfile.ZipFile("source.zip").extractall("/tmp/source")
+sys.path.insert(0, "/tmp/tools")
+os.chdir("/tmp/source")
+import setuptools.build_meta
+
+# Old scripts use these two names, which setuptools and Python have dropped since.
+setuptools.Feature = lambda *arguments, **options: None
+def load_source(name, path):
+    module = sys.modules[name] = types.ModuleType(name)
+    module.__file__ = path
+    exec(compile(open(path, "rb").read(), path, "exec"), vars(module))
+    return module
+sys.modules["imp"] = types.ModuleType("imp")
+sys.modules["imp"].load_source = load_source
+
+backend = setuptools.build_meta.__legacy__
+name = backend.build_wheel("/tmp/built")
+output.write(open(os.path.join("/tmp/built", name), "rb").read())
+output.close()
+"""
+
+
+def build_in_jail(archives: Mapping[str, bytes], note: Callable[[str], None]) -> bytes | None:
+    """`archives` has source.zip and setuptools.whl. Returns the wheel, or None if the build fails. Its bytes are a
+    stranger's. Raises WorldError."""
+    with ThreadPoolExecutor(1) as thread:  # this one may run a loop already
+        return thread.submit(asyncio.run, _build(archives, note)).result()
+
+
+async def _build(archives: Mapping[str, bytes], note: Callable[[str], None]) -> bytes | None:
+    store = NativeStore()
+    await install_root(store, note)
+    files = {**archives, "build.py": _BUILD}
+    command = JailCommand(
+        argv=("/usr/bin/python3", "-B", "-Wignore", "-Xutf8", "-P", "build.py"),
+        limits=LIMITS,
+        environment=("PYTHONHASHSEED=0", "PATH=/usr/bin", "HOME=/tmp"),
+        files=tuple(RunFile(path, files[path]) for path in sorted(files)),
+        mounts=(JailMount(f"{store.root.name}/{PLAIN}", "/usr"),),
+        links={"/lib64": "usr/lib64"},
+    )
+    with JailSupervisors() as supervisors:
+        ended = await supervisors.run(store.folder, command)
+    if os.environ.get("PINS_DEBUG"):
+        print(ended.status, ended.log[-700:].decode())
+    return ended.output if ended.status is RunStatus.SUCCESS and ended.output else None

@@ -1,0 +1,91 @@
+"""Keeps a script out of a runtime in WebAssembly that would run other code than its project names. The versions of
+such a runtime are fixed, so the script then runs natively, or not at all."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Collection, Iterator, Mapping
+from typing import TYPE_CHECKING
+
+from quorate.client.drafting.python.packages.lock_files import hashes_in
+from quorate.client.drafting.python.packages.project import Project
+from quorate.client.drafting.python.packages.project_files import NEAREST, ProjectFiles
+from quorate.client.drafting.python.packages.python_requests import PythonRequest
+from quorate.client.drafting.version_options import UnmetPin
+from quorate.client.notes import ImportantNote
+from quorate.execute.runtimes.published import PublishedRuntime
+
+if TYPE_CHECKING:
+    from quorate.client.drafting.python.packages.package import Package
+
+_BENEATH = {"numpy": "contourpy matplotlib pandas scikit-learn scipy statsmodels", "scipy": "scikit-learn statsmodels"}
+"""Each computes for the packages beside it, so its version counts although the script does not import it."""
+
+
+class PinChecks:
+    """The script imports the packages `imported`, and brings the `packages`. `kernel` is a notebook's Python."""
+
+    def __init__(
+        self,
+        files: ProjectFiles,
+        imported: Collection[str],
+        packages: Mapping[str, Package],
+        kernel: PythonRequest | None,
+    ) -> None:
+        self._files = files
+        self._imported = {*imported, *(name for name, users in _BENEATH.items() if set(imported) & set(users.split()))}
+        self._packages = packages
+        self._kernel = kernel
+
+    def fitting(
+        self, runtimes: list[PublishedRuntime], nearest: bool, note: Callable[[str], None]
+    ) -> list[PublishedRuntime]:
+        """Return those that honour the project. The best of `runtimes` is the first. Raises UnmetPin if none does,
+        unless the user accepts the `nearest` versions."""
+        faults = [list(self._find_faults(runtime)) for runtime in runtimes]
+        if fitting := [runtime for runtime, found in zip(runtimes, faults, strict=True) if not found]:
+            return fitting
+        if not nearest:
+            raise UnmetPin(
+                faults[0][0], field="dependencies", fix=f"use the runtime native, or accept that with {NEAREST}"
+            )
+        note(ImportantNote(f"with --nearest-versions, it runs although {'; '.join(faults[0])}"))
+        return runtimes[:1]
+
+    def _find_faults(self, runtime: PublishedRuntime) -> Iterator[str]:
+        files = self._files
+        for request in files.python_requests:
+            if not request.allows(runtime.runtime.version):
+                yield f"{request}, but the runtime is {runtime.title}"
+        if self._kernel and self._kernel.versions.startswith("2") and not files.python_requests:
+            yield f"{self._kernel.place} is for Python {self._kernel.versions}, but the runtime is {runtime.title}"
+        if files.python_source and (self._imported or self._packages):
+            yield f"{files.python_source.name} names packages of conda, which WebAssembly cannot run"
+        if project := files.project:
+            yield from self._find_other_versions(project, runtime)
+            yield from self._find_other_files(project)
+
+    def _find_other_versions(self, project: Project, runtime: PublishedRuntime) -> Iterator[str]:
+        versions = {name: runtime.packages[name] for name in sorted(self._imported & runtime.packages.keys())}
+        versions |= {name: package.version for name, package in self._packages.items()}
+        for name, version in versions.items():
+            if any(re.search("[<>=]", line) for line in project.bound_lines(name)):
+                from quorate.client.drafting.python.packages.package import allows, applies  # slow to import
+
+                unmet = [
+                    bound for bound in project.bounds(name) if applies(bound, runtime) and not allows(bound, version)
+                ]
+                for bound in unmet[:1]:
+                    yield f"the project asks for {name}{bound.specifier}, but the runtime {runtime.name} would use {version}"
+
+    def _find_other_files(self, project: Project) -> Iterator[str]:
+        """These packages were fetched by name from the index of this machine's pip."""
+        table = project.uv_table if isinstance(project.uv_table, dict) else {}
+        has_index = bool(table.get("index")) or any("index" in one and "//pypi." not in one for one in project.options)
+        for name, package in self._packages.items():
+            texts = [entry.text for lock in self._files.locks for entry in lock.entries if entry.name == name]
+            allowed = hashes_in(" ".join([project.hashes.get(name, ""), *texts]))
+            if package.sha256 and allowed and package.sha256 not in allowed:
+                yield f"the wheel of {package} for WebAssembly has a hash that the project does not list"
+            elif package.sha256 and not allowed and (has_index or name in project.own_indexes):
+                yield f"the project has its own index, but for WebAssembly {package} would come from that of pip"

@@ -1,0 +1,152 @@
+"""Gathers the files that decide on the Python and the packages of a job, for both lanes."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import cached_property
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from quorate.client.drafting.python.packages.lock_files import LockFile, read_lock_file
+from quorate.client.drafting.python.packages.project import (
+    BINDER_FOLDERS,
+    Project,
+    nearest_project,
+    project_folders,
+    project_of_file,
+)
+from quorate.client.drafting.python.packages.python_requests import (
+    VERSION_FILES,
+    PythonRequest,
+    request_in,
+    version_files,
+)
+from quorate.client.drafting.version_options import UnmetPin, VersionOptions
+
+if TYPE_CHECKING:
+    from quorate.client.drafting.conda.project import CondaProject
+
+NEAREST = "--nearest-versions (nearest_versions=True for a function)"
+"""How a fix names the option with which pins may give way."""
+_ENVIRONMENT_FILE = re.compile(
+    r"(?i)(.*requirements.*\.(txt|in|lock)|pylock\.(.*\.)?toml|(uv|poetry|pdm|pixi|pipfile)\.lock|pipfile|pixi\.toml"
+    r"|(.*[-_.])?(env|environment|conda)([-_.].*)?\.ya?ml|conda-.*\.lock|setup\.py|\.python-version)"
+)
+_FOR_CONDA = re.compile(r"environment\.ya?ml|conda-.*|(spec-file|explicit|requirements)\.txt")
+
+
+class ProjectFiles:
+    """The search starts in `folder`. Without one, or with a script block that `is_closed`, no file of a project counts.
+    Reading raises a UserError."""
+
+    def __init__(self, folder: Path | None, options: VersionOptions, *, is_closed: bool = False) -> None:
+        self._options = options
+        self._start = None if is_closed else folder
+        self.folders = project_folders(folder) if folder and not is_closed else []
+
+    @cached_property
+    def _listed(self) -> Project | None:
+        if chosen := self._options.packages_from:
+            is_for_others = chosen in self.conda.files_read or chosen.name in VERSION_FILES
+            return None if is_for_others else project_of_file(chosen)
+        project = nearest_project(self._start) if self._start else None
+        source = self.conda.python_source if self._has_conda_file and project else None
+        if project and source and project.folder in _owner_of(source).parents:
+            return None  # the environment file belongs to a project inside that one
+        return project
+
+    @cached_property
+    def project(self) -> Project | None:
+        """What the project lists for pip, also in an environment file of conda."""
+        project = self._listed
+        if (source := self.python_source) and self.conda.pip_lines:
+            project = project or Project(source.parent)
+            lines = (re.sub(r"^-r\s+file:", "-r ", line) for line in self.conda.pip_lines)
+            project.read_requirement_lines("\n".join(lines), source)
+        return project
+
+    @cached_property
+    def conda(self) -> CondaProject:
+        from quorate.client.drafting.conda.project import read_conda_project  # a small script must not wait for YAML
+
+        return read_conda_project(self.folders, self._options)
+
+    @cached_property
+    def python_source(self) -> Path | None:
+        """The environment file of conda that governs Python, unless a nearer project has its own files."""
+        source = self.conda.python_source if self._has_conda_file else None
+        return None if source and self._listed and _owner_of(source) in self._listed.folder.parents else source
+
+    @cached_property
+    def locks(self) -> list[LockFile]:
+        project = self.project
+        return [_read_lock(project, path) for path in project.lock_paths] if project else []
+
+    @cached_property
+    def python_requests(self) -> list[PythonRequest]:
+        requests = [request for path in self._version_files if (request := request_in(path))]
+        requests += [PythonRequest(lock.pythons, lock.path.name) for lock in self.locks if lock.pythons]
+        if self.project and self.project.pythons:
+            requests.append(PythonRequest(self.project.pythons, self.project.python_place))
+        if self.python_source and self.conda.python:
+            requests.append(PythonRequest(self.conda.python, self.python_source.name))
+        return requests
+
+    def unread(self) -> list[Path]:
+        """Return the environment files near the project that did not count, by their paths from its folder."""
+        read = {path for path in self._version_files if request_in(path)}
+        read |= {*self.project.files_read, *self.project.lock_paths} if self.project else set()
+        if self._has_conda_file and (self.python_source or not self.conda.python_source):
+            read |= set(self.conda.files_read)
+        top = self.project.folder if self.project else self.python_source and _owner_of(self.python_source)
+        folders = self.folders[: self.folders.index(top) + 1] if top in self.folders else self.folders
+        real = set(map(os.path.realpath, read))
+        found = (path for folder in folders for path in _environment_files(folder))
+        return [path.relative_to(folders[-1]) for path in found if os.path.realpath(path) not in real]
+
+    @cached_property
+    def _version_files(self) -> list[Path]:
+        if chosen := self._options.packages_from:
+            return [chosen] if chosen.name in VERSION_FILES else []
+        return list(version_files(self.folders))
+
+    @cached_property
+    def _has_conda_file(self) -> bool:
+        paths = (path for folder in self.folders for path in _files_near(folder, BINDER_FOLDERS))
+        return bool(self._options.packages_from) or any(_FOR_CONDA.fullmatch(path.name) for path in paths)
+
+
+def _read_lock(project: Project, path: Path) -> LockFile:
+    text = project.text(path)
+    for reason in [reason for place, reason in project.faults if place == path]:
+        raise UnmetPin(f"cannot be read: {reason}", field=path.name, fix="lock the project again")
+    return read_lock_file(path, text)
+
+
+def _owner_of(path: Path) -> Path:
+    return path.parent.parent if path.parent.name in BINDER_FOLDERS else path.parent
+
+
+def _files_near(folder: Path, subfolders: tuple[str, ...]) -> Iterator[Path]:
+    """A folder of data can have very many files, so only short lists of names become paths."""
+    for inner in ("", *subfolders):
+        with suppress(OSError):
+            names = os.listdir(folder / inner)
+            is_for_lists = inner == "requirements"
+            names = [
+                name
+                for name in names
+                if is_for_lists or _ENVIRONMENT_FILE.fullmatch(name) or _FOR_CONDA.fullmatch(name)
+            ]
+            yield from (folder / inner / name for name in sorted(names))
+
+
+def _environment_files(folder: Path) -> Iterator[Path]:
+    for path in _files_near(folder, (*BINDER_FOLDERS, "requirements", "envs")):
+        is_list = path.parent.name == "requirements" and path.suffix == ".txt"
+        if (is_list or _ENVIRONMENT_FILE.fullmatch(path.name)) and os.path.isfile(path):
+            if path.name != "setup.py" or "install_requires" in path.read_text(errors="replace"):
+                yield path
