@@ -88,8 +88,11 @@ class NativeJob:
             return None
         start = step.start._replace(main=("_starter.ipython_notebook",)) if step.kind == "notebook" else step.start
         files = (*(RunFile(*file) for file in self._files.items()), *packing.files)
-        parts = {**surroundings.parts, **step.parts}
-        starter = starter_file(start, surroundings.place, parts, files, is_native=True)
+        place, parts = surroundings.place, {**surroundings.parts, **step.parts}
+        if step.kind != "function":  # a function keeps the settings that name its unfinished maps
+            place |= {"kind": step.kind, "skips_missing": self._request.needed == "skip"}
+            parts["missed_packages"] = None
+        starter = starter_file(start, place, parts, files, is_native=True)
         choices = _choices(WheelLock(wheels=locked.lock.wheels), locked.dependencies, makers)
         return packing._replace(choices=choices, files=(*packing.files, starter))
 
