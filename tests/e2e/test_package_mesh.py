@@ -17,8 +17,10 @@ import pytest
 from msgspec.structs import replace
 from tests.support.api_certificates import api_certificate
 from tests.support.commands import is_refused, quorate
+from tests.support.conda_archives import Member, build_conda
 from tests.support.loopback_index import LoopbackIndex, built, loopback_index
 from tests.support.native import STORE, native_visible
+from tests.support.native_steps import steps_task
 from tests.support.network import QUICK_REFUNDS, Network, running, until
 from tests.support.policy_texts import ANYTHING, policy_text, rule
 from tests.support.wheels import needing
@@ -29,10 +31,12 @@ from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.package_download import from_peers
 from quorate.client.tenant_join import join_tenant
 from quorate.errors import QuorateError
+from quorate.execute.native.local_tools import ZSTD_WHEEL
 from quorate.execute.native.program import NO_WHEELS, entry, native_program
 from quorate.execute.native.rootfs import root_packages
 from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.file_store import PackageFiles
+from quorate.model.environment_lock import EnvironmentLock
 from quorate.model.wheel_lock import Wheel, WheelLock
 from quorate.node.config import TcpListener
 from quorate.node.deployment.agents import stop_agents
@@ -72,6 +76,7 @@ budget = 1_000_000
 def network(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Network]:
     """Both paths are relative, and each process works in its own folder. The user has the index of the node."""
     with native_visible(), contextlib.ExitStack() as held:
+        asyncio.run(STORE.files.fetch(ZSTD_WHEEL))  # while this process still has its real index
         for name in ("provider-1", "provider-2", "node"):
             INDEXES[name] = held.enter_context(loopback_index())
         patch = held.enter_context(pytest.MonkeyPatch.context())
@@ -168,6 +173,23 @@ def test_a_wheel_of_the_owner_goes_only_to_members_of_the_owners_jobs(network: N
     shutil.rmtree(files.path(wheel.sha256).parent)
     with pytest.raises(QuorateError, match=r"inhouse 1 was not fetched: .*; fix: "):
         ran(network, wheel, 2)
+
+
+def test_a_conda_package_and_its_decompressor_come_through_the_requester(network: Network) -> None:
+    """No channel has the package, and the third provider has no index."""
+    package, content = build_conda("relayed-1-0", [Member("share/words", b"from conda")])
+    lock = EnvironmentLock(conda=(package,), wheels=())
+    workspace = steps_task(["show.sh"], {"show.sh": "cat /usr/local/share/words"}, lock).workspace
+    builder = Builder().program(*native_program(lock)).public_input(b"").workspace(workspace)
+    draft = builder.everyday(AskedLimits(fuel=10**11)).proof("trust").operators("operator-3").away().build()
+    INDEXES["node"].files[ZSTD_WHEEL.file_name] = STORE.files.path(ZSTD_WHEEL.sha256).read_bytes()
+    client = network.client()
+    with pytest.raises(QuorateError, match="relayed 1 was not fetched"):
+        client.wait(client.submit(draft), 120).decrypt()
+    Path(package.file_name).write_bytes(content)
+    asyncio.run(store_of(network, "node").files.add(package, Path(package.file_name)))
+    assert client.wait(client.submit(draft), 120).decrypt() == b"from conda"
+    assert downloaders(ZSTD_WHEEL) == ["node"]
 
 
 def test_a_local_wheel_travels_with_the_job(network: Network) -> None:

@@ -104,10 +104,10 @@ class Tree:
 
 
 class Unpacked(NamedTuple):
-    """`index` and `link` are the contents of info/index.json and info/link.json. `relocated` has the paths in the tree
-    of the files in which the prefix was replaced."""
+    """`identity` and `link` are the contents of info/index.json and info/link.json. `relocated` has the paths in the
+    tree of the files in which the prefix was replaced."""
 
-    index: dict[str, Any]
+    identity: dict[str, Any]
     link: dict[str, Any]
     relocated: set[str]
 

@@ -56,10 +56,10 @@ def prepare_conda(package: str, target: str, stem: str, room_bytes: int) -> int:
     tree = conda_unpack.Tree(target, room_bytes)
     try:
         unpacked = conda_unpack.unpack(package, tree, conda_unpack.Layout(PREFIX.encode(), place_file))
-        content = "-".join(str(unpacked.index.get(key)) for key in ("name", "version", "build"))
+        content = "-".join(str(unpacked.identity.get(key)) for key in ("name", "version", "build"))
         if content != stem:
             raise ValueError(f"it contains the package {content[:80]}")
-        if (subdir := unpacked.index.get("subdir")) not in ("linux-64", "noarch", None):
+        if (subdir := unpacked.identity.get("subdir")) not in ("linux-64", "noarch", None):
             raise ValueError(f"it is a package for {str(subdir)[:80]}")
         add_entry_points(tree, unpacked.link)
     except conda_unpack.NoRoomError as lack:

@@ -60,7 +60,7 @@ class LocalPackages:
         self._elsewhere = elsewhere
         self._allowance = allowance
         self._jails = asyncio.Semaphore(JAILS_AT_ONCE)
-        self._packages = (*lock.wheels, *lock.conda) if lock.python else lock.conda
+        self._packages: tuple[PinnedPackage, ...] = (*lock.wheels, *lock.conda) if lock.python else lock.conda
         self._bytecode: dict[PinnedPackage, str] = {}
 
     async def hold_parts(self, held: contextlib.ExitStack) -> None:

@@ -143,11 +143,12 @@ class FolderCache:
     def _scan_quickly(self) -> dict[str, CacheRecord]:
         """Return the records in no order, and remove abandoned drafts. An environment reserves room hundreds of times.
         The record of a finished entry never changes, so it is read only once."""
+        earlier = self._known  # other threads replace it
         known, records = {}, {}
         for entry in list(os.scandir(self.folder)):
             key = (entry.name, entry.inode())
-            if key in self._known:
-                records[entry.name] = known[key] = self._known[key]
+            if key in earlier:
+                records[entry.name] = known[key] = earlier[key]
             elif entry.is_dir() and not entry.name.endswith(DRAFT):
                 records[entry.name] = known[key] = _read_record(Path(entry.path))
             elif entry.is_dir() and not self.evict(entry.name):

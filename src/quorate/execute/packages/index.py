@@ -166,9 +166,9 @@ class _Download:
 def _name_cause(fault: Exception) -> str:
     if isinstance(fault, urllib.error.HTTPError):
         fault.close()
-        return {401: pip.REFUSED, 403: pip.REFUSED, 404: pip.NOT_FOUND, 410: pip.NOT_FOUND}.get(
-            fault.code, pip.NO_ANSWER
-        )
+        if fault.code in (401, 403, 407):
+            return pip.REFUSED
+        return pip.NO_ANSWER if fault.code in (408, 429) or fault.code >= 500 else pip.NOT_FOUND
     reason = fault.reason if isinstance(fault, urllib.error.URLError) else fault
     if isinstance(reason, ssl.SSLCertVerificationError):
         return pip.NOT_TRUSTED
