@@ -42,6 +42,9 @@ RECORDS = [
     record("pytables", "3.6", "python", "pandas <1.5"),
     record("flit_core", "3.0", "python"),
     record("cupy", "1.0", "python", "__cuda"),
+    *(record("libgfortran", version) for version in ("3.0.0", "15.1")),
+    record("scipy", "1.1", "python", "libgfortran >=3.0"),
+    record("r-base", "3.4.1"),
     record("r-base", "3.6.1", "glib"),
     record("r-base", "3.6.3", "glib", day="2021-01-01"),
     record("r-base", "4.4.1", "gcc_impl_linux-64", day="2024-06-01"),
@@ -151,6 +154,23 @@ def test_installs_all_that_the_environment_declares_with_openblas(project):
     assert lock.distributions == {"pandas": "1.0.5", "tables": "3.6"}
     assert lock.summary == (("python", "3.8.20 with pandas 1.0.5 and 1 more, from environment.yml"),)
     assert "mkl" not in versions_of(lock)
+
+
+def test_an_old_build_gets_the_fortran_library_that_it_can_load(project):
+    project.declare("scipy")
+    assert versions_of(project.lock_python())["libgfortran"] == "3.0.0"
+
+
+def test_a_version_under_pip_replaces_that_of_conda(project):
+    project.declare("python=3.8", "pandas=1.0.1", {"pip": ["Pandas==1.2.0"]})
+    assert project.lock_python(python_constraints={"pandas": "1.2.0"}).distributions == {}
+
+
+def test_r_is_never_older_than_the_first_that_runs(project):
+    assert versions_of(project.lock("1", as_of="2015-01-01"))["r-base"] == "3.6.3"
+    project.write_renv_lock("3.4.1")
+    with pytest.raises(UnmetPin, match=r"a job cannot run R 3\.4\.1, only 3\.5 and later"):
+        project.lock("1")
 
 
 def test_keeps_mkl_if_it_is_pinned(project):

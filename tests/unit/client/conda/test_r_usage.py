@@ -25,7 +25,7 @@ def packages_of(files: str | dict[str, str]) -> str:
         ("# library(aa)\nx <- 'library(bb) # '; y <- \"\\\" cc::f\"; r'(' dd::g)'; z$library(ee)", ""),
         ("if (x)\n  library(aa)\nlibrary(bb)", "aa? bb"),
         ("if (x) {\n 1\n} else {\n library(aa)\n}\nf <- function()\n{\n bb::g()\n}\ntry(library(cc))", "aa? bb? cc?"),
-        ("for (p in ps) eval(substitute(library(pkg), list(pkg = p)))", "pkg?"),
+        ("for (p in c('aa')) eval(substitute(library(pkg), list(pkg = p)))", "aa?"),
         ("ps <- c('aa', 'bb')\ncolumns <- c('cc')\nlapply(ps, library, character.only = TRUE)", "aa bb"),
         ("for (p in c('aa', 'bb')) if (!require(p, character.only = T)) install.packages(p)", "aa? bb?"),
         (

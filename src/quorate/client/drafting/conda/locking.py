@@ -155,7 +155,13 @@ class _CondaJob:
         if unusable and not is_export:
             what = f"{some(unusable)} are left out, because a job runs on Linux and has no compiler"
             self.warnings.append(f"{source}: {what}")
-        yield from (one for one in requirements if one.name not in unusable)
+        # conda runs pip last, so a version under `pip:` replaces the one that conda has installed.
+        pip_pins = (re.match(r"([\w.-]+)(?:\[.*\])? *==", line) for line in environment.pip_lines)
+        replaced = {pypi_name(conda_name(pin[1])) for pin in pip_pins if pin}
+        for one in requirements:
+            is_replaced = pypi_name(one.name) in replaced and not system_packages.is_program_or_library(one.name)
+            if one.name not in unusable and not is_replaced:
+                yield one
 
     def _python_requirement(self) -> Requirement:
         version = self._needs.python
@@ -165,7 +171,7 @@ class _CondaJob:
 
     def _with_python(self, declared: list[Requirement]) -> list[Requirement]:
         """The caller has weighed all files that name a version of Python, so its choice wins over the file's."""
-        needs, source = self._needs, self._needs.python_from
+        needs, source = self._needs, "the list for pip"
         wanted = list(declared)
         is_governed = self._environment is not None and self._project.python_source is not None
         if needs.is_python_required or needs.python_pins:

@@ -8,7 +8,7 @@ from itertools import zip_longest
 
 from quorate.client.drafting.conda.channel import Build
 from quorate.client.drafting.conda.requirement import CONTAINER_FIX, PYTHON, R_BASE, Requirement
-from quorate.client.drafting.conda.search import SUPPORTED_PYTHON, Search, Wish
+from quorate.client.drafting.conda.search import OLDEST_R, SUPPORTED, Search, Wish
 from quorate.client.drafting.conda.system_packages import is_system_package
 from quorate.client.drafting.excluded_files import some
 from quorate.client.drafting.version_options import UnmetPin
@@ -46,7 +46,7 @@ class PinnedVersions:
         builds = self._search.channel.builds_of(name)
         if name in self._requirements and self._requirements[name].is_from_pypi:
             return [build for build in builds if build.interpreter == PYTHON]
-        return [build for build in builds if name != PYTHON or build.matches(SUPPORTED_PYTHON)]
+        return [build for build in builds if name not in SUPPORTED or build.matches(SUPPORTED[name])]
 
     def _grant_stage(self, requirements: Sequence[Requirement]) -> None:
         wishes = [self._flexible_wish(one) for one in requirements]
@@ -103,6 +103,8 @@ class PinnedVersions:
             what = f"conda-forge has {one.shown}, but no build of it fits the other packages and a job's machine"
         elif one.name == PYTHON and not any(minor in one.version for minor in PYTHON_VERSIONS):
             what = f"a job cannot run {one.shown}, only {PYTHON_VERSIONS[0]} to {PYTHON_VERSIONS[-1]}"
+        elif one.name == R_BASE and one.is_exact and _numbers_of(one.version) < _numbers_of(OLDEST_R):
+            what = f"a job cannot run {one.shown}, only {OLDEST_R} and later"
         elif builds:
             wanted = f"{one.shown} {one.build}" if "*" in one.build else one.shown
             nearest = ", ".join(map(one.format_version, nearest_versions(one, builds)[:3]))

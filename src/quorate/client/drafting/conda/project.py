@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from quorate.client.drafting.conda.environment_files import LIST_MARK, EnvironmentFile, read_environment_file
 from quorate.client.drafting.conda.requirement import PYTHON, R_BASE
-from quorate.client.drafting.conda.system_packages import is_system_package, is_well_known_program
+from quorate.client.drafting.conda.system_packages import is_program_or_library
 from quorate.client.drafting.version_options import VersionOptions
 from quorate.model.text_encodings import plain_bytes
 
@@ -97,7 +97,7 @@ def _governs_python(environment: EnvironmentFile) -> bool:
     if environment.pip_lines or PYTHON in names:
         return True
     others = [name for name in names if name not in ("r", R_BASE) and not name.startswith(("r-", "bioconductor-"))]
-    return any(not is_system_package(name) and not is_well_known_program(name) for name in others)
+    return not all(map(is_program_or_library, others))
 
 
 def _is_conda_list(path: Path) -> bool:

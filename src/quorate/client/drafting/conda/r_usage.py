@@ -109,14 +109,16 @@ class RUsage:
         for token, following in zip(statement.tokens, statement.tokens[1:], strict=False):
             if following.is_sign("::", ":::"):
                 self.uses.append(Use(token.text, f"{path}:{token.line}", token.is_sure))
+        is_template = "substitute" in _names_in(statement)  # then a bare name may stand for another
         for call in statement.calls:
             place = f"{path}:{call.function.line}"
             is_sure = call.function.is_sure and call.function.text in _STOPS_IF_MISSING
-            self.uses += (Use(name, place, is_sure) for name in _stated_packages(call))
+            self.uses += (Use(name, place, is_sure) for name in _stated_packages(call) if not is_template or is_sure)
             self._read_installer(place, call, statement)
             if call.function.text not in self._assignments:
                 self.obstacles += _obstacles_of(place, call)
-        if _loads_computed_names(statement) or any(token.text in self._own_loaders for token in statement.tokens):
+        names = _names_in(statement)
+        if _loads_computed_names(statement) or names & self._own_loaders or (is_template and names & _LOADERS):
             self.uses += self._computed_packages(path, statement)
 
     def _read_installer(self, place: str, call: Call, statement: Statement) -> None:

@@ -6,9 +6,12 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from quorate.client.drafting.conda.channel import Build, CondaForge
+from quorate.client.drafting.conda.requirement import PYTHON, R_BASE
 from quorate.model.environment_lock import PYTHON_VERSIONS
 
-SUPPORTED_PYTHON = f"python >={PYTHON_VERSIONS[0]},<={PYTHON_VERSIONS[-1]}.999"
+OLDEST_R = "3.5"
+"""conda-forge's older builds of R need libraries that only Anaconda's channel has."""
+SUPPORTED = {PYTHON: f"python >={PYTHON_VERSIONS[0]},<={PYTHON_VERSIONS[-1]}.999", R_BASE: f"r-base >={OLDEST_R}"}
 _ONLY_CPYTHON = 'python_abi[build="^.*_cp3[0-9]+m?$"]'
 """This excludes PyPy and the builds without a GIL, which the wheels of a job do not fit."""
 
@@ -31,7 +34,7 @@ class Search:
         self.roots: set[str] = set()
         self._fixed = fixed
         self._specs: list[str] = []
-        self._constraints = [SUPPORTED_PYTHON, _ONLY_CPYTHON]
+        self._constraints = [*SUPPORTED.values(), _ONLY_CPYTHON]
 
     def grant_all(self, wishes: Sequence[Wish]) -> bool:
         """Grant the best specification of every wish, or change nothing and return False."""

@@ -67,6 +67,9 @@ class _Solver:
         # MKL is large, and chooses its code by the processor's vendor.
         if "mkl" in search.solution and not any("mkl" in one.spec for one in firm):
             search.grant_what_fits([Wish("libblas", ["libblas * *openblas"], installs=False)])
+        # Files from before 2019 ask for any libgfortran, but can load only the version of their time.
+        if any(spec == "libgfortran >=3.0" for build in search.solution.values() for _, spec in build.depends):
+            search.grant_what_fits([Wish("libgfortran", ["libgfortran 3.*"], installs=False)])
         without_bindings = self._needed_builds(_FOR_BINDINGS)
         return self._needed_builds(()) if PYTHON in without_bindings else without_bindings
 
@@ -176,15 +179,17 @@ class _Solver:
             yield f"{source or 'dependencies'}: with --nearest-versions, {'; '.join(lines)}"
 
     def _later_versions(self, builds: dict[str, Build]) -> Iterator[str]:
+        asked = {one.name: one for one in self._requirements}
         for name, dated in self._dated.items():
-            interpreter = [one for one in self._requirements if one.name == name]
-            unpinned = [one for one in (*interpreter, *self._packages_for(name)) if not one.is_exact]
-            named = [one for one in unpinned if one.name in builds and (one.need != "optional" or one.if_missing)]
-            later = [
-                f"{one.title} {one.format_version(builds[one.name].version)}"
-                for one in named
-                if dated.is_later(builds[one.name])
-            ]
-            if later and name in builds:
+            if name not in self._search.roots:
+                continue
+            packages = [build for build in builds.values() if build.interpreter == name]
+            packages.sort(key=lambda build: (build.name not in asked, build.name))
+            later = []
+            for build in (builds[name], *packages):
+                one = asked.get(build.name, Requirement(build.name, label=build.name.removeprefix("r-")))
+                if not one.is_exact and dated.is_later(build):
+                    later.append(f"{one.title} {one.format_version(build.version)}")
+            if later:
                 day = format_day(self._question.times_s[name])
-                yield f"conda-forge has no versions of {day} that fit, so these are later: {some(later, 20)}"
+                yield f"conda-forge has no versions of {day} that fit, so these are later: {some(later, 10)}"

@@ -17,7 +17,7 @@ from quorate.errors import MissingPackage, UserError
 from quorate.execute.packages.conda import MIRROR_VARIABLE
 from quorate.execute.wasm.code_cache import cache_folder
 
-FORMAT = 1
+FORMAT = 2
 """Raise this when the same question must get another answer, so that stored answers no longer count."""
 
 

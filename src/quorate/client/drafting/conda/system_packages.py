@@ -94,6 +94,10 @@ def is_well_known_program(name: str) -> bool:
     return name in _PROGRAMS_OF_PACKAGE or name in (*SHELL_TOOLS, "bash", "coreutils", "git", "grep", "sed", "wget")
 
 
+def is_program_or_library(name: str) -> bool:
+    return is_system_package(name) or is_well_known_program(name)
+
+
 def is_export(requirements: Sequence[Requirement]) -> bool:
     """Whether conda wrote the list. People do not pin several system libraries by hand."""
     return sum(one.is_exact and bool(_LIBRARIES.fullmatch(one.name)) for one in requirements) >= EXPORT_LIBRARIES_MIN
