@@ -14,7 +14,7 @@ from quorate.execute.native import conda_unpack
 from quorate.execute.native.jailed_local import FILE_TIME_S, prepare_conda
 from quorate.model.units import MIB
 
-OLD = "/home/builder/placehold_placehold"
+OLD = "/opt/builder/placehold_placehold"
 Unpack = Callable[..., Path]
 
 
