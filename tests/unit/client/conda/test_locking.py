@@ -290,7 +290,10 @@ def test_a_date_leaves_pins_alone(project):
 def test_suggests_a_date_only_if_it_would_choose_differently(project, monkeypatch, year, is_suggested):
     monkeypatch.setattr(summary, "last_commit_time", lambda folder: datetime(year, 1, 1, tzinfo=UTC))
     project.lock("library(dplyr)")
-    assert ["--as-of commit" in line for line in project.notes] == [True] * is_suggested
+    project.declare("python=3.8", "pandas")
+    project.lock_python()
+    named = [line.partition(" that are newer than the last commit")[0] for line in project.notes]
+    assert named == (["it takes versions of R, dplyr", "it takes versions of pandas"] if is_suggested else [])
 
 
 def test_python_is_constrained_only_if_a_package_brings_it(project):

@@ -41,9 +41,7 @@ def lock_conda(
         return CondaLock()
     answer = answer_question(question, note)
     versions = {package.package: package.version for package in answer.packages}
-    r_pins = [one for one in question.requirements if one.name.startswith("r-") and one.is_exact]
-    is_unpinned_r = job.usage and not r_pins and R_BASE not in question.times_s
-    if is_unpinned_r and project.folder and (advice := suggest_date(answer, job.requirements, project.folder)):
+    if project.folder and (advice := suggest_date(answer, job.undated_packages(answer), project.folder)):
         note(advice)
     return CondaLock(
         packages=answer.packages,
@@ -107,6 +105,14 @@ class _CondaJob:
         programs = {system_packages.PACKAGE_OF_PROGRAM.get(name, "") for name in self._needs.programs or ()}
         if named := sorted(programs & versions.keys()):
             yield "programs", f"{some([f'{name} {versions[name]}' for name in named])}, from conda-forge"
+
+    def undated_packages(self, answer: Answer) -> list[Requirement]:
+        """Return the packages that the job names and whose version neither a pin nor a date has decided."""
+        if self._options.as_of or self._declared.snapshot:
+            return []
+        named = [one for one in self.requirements if not one.is_exact and (one.need != "optional" or one.if_missing)]
+        for_python = answer.for_python if self._project.python_source else ()
+        return [one for one in named if one.name.startswith("r-") or one.name in for_python]
 
     def warn_of_missing(self, answer: Answer, versions: Mapping[str, str]) -> Iterator[str]:
         for one in self.requirements:

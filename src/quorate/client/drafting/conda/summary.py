@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from quorate.client.drafting.conda.question import Answer
-from quorate.client.drafting.conda.requirement import R_BASE, Requirement
+from quorate.client.drafting.conda.requirement import Requirement
 from quorate.client.drafting.excluded_files import some
 from quorate.client.drafting.version_options import last_commit_time
 
@@ -33,14 +33,11 @@ def format_day(time_s: int) -> str:
     return datetime.fromtimestamp(time_s, UTC).date().isoformat()
 
 
-def suggest_date(answer: Answer, requirements: Sequence[Requirement], folder: Path) -> str:
-    """Return advice to use `--as-of` if R or a package that the code names is newer than the project's last commit."""
-    named = [one for one in requirements if one.name.startswith("r-") and (one.name == R_BASE or one.if_missing)]
-    commit = last_commit_time(folder)
-    later = [one.title for one in named if commit and answer.released_s.get(one.name, 0) > commit.timestamp()]
+def suggest_date(answer: Answer, unpinned: Sequence[Requirement], folder: Path) -> str:
+    """Return advice to use `--as-of` if one of the `unpinned` packages is newer than the project's last commit."""
+    commit = last_commit_time(folder) if unpinned else None
+    later = [one.title for one in unpinned if commit and answer.released_s.get(one.name, 0) > commit.timestamp()]
     if not commit or not later:
         return ""
-    return (
-        f"the project pins no versions, and {some(later, 3)} had older ones at its last commit on {commit.date()}; "
-        "--as-of commit takes those"
-    )
+    what = f"it takes versions of {some(later, 3)} that are newer than the last commit ({commit.date()})"
+    return f"{what}; for those of that day, add --as-of commit"
