@@ -139,7 +139,7 @@ def test_a_native_notebook_runs_on_ipython() -> None:
     shown = [[one.get("text") or one.get("ename") or one.data["text/plain"] for one in cell] for cell in outputs]
     assert shown == [
         [],
-        ["2", "<object object>"],
+        ["2", "<object>"],
         ["a,b\r\n"],
         ["out\n", "err\n"],
         ["3"],

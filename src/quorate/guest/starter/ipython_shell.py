@@ -86,6 +86,7 @@ def start_shell() -> Any:
     shell = ZMQInteractiveShell.instance(
         config=config, ipython_dir=_PROFILE_FOLDER, displayhook_class=_ResultHook, display_pub_class=_Publisher
     )
+    sys.modules["ipykernel.zmqshell"] = sys.modules[__name__]  # others look for this name, or import the class from it
     shell.set_hook("show_in_pager", lambda *arguments, **options: None)  # Jupyter keeps help texts out of the file too
     shell.extension_manager.load_extension("storemagic")
     shell.push({"exit": sys.exit, "quit": sys.exit}, interactive=False)
