@@ -1,5 +1,6 @@
 """A job with R, a shell script, make or several steps is drafted with the right files, settings and packages."""
 
+import json
 import os
 import subprocess
 from datetime import UTC, datetime
@@ -231,3 +232,18 @@ def test_commit_means_the_time_of_the_last_commit(monkeypatch):
 def test_a_step_gets_the_options_that_quorate_does_not_know(typed, words):
     write({"fit.R": "", "Makefile": "all:"})
     assert divided(typed.split()) == words.split()
+
+
+@pytest.mark.parametrize(("line", "programs"), [("!mkdir -p out", None), ("!ls | awk 1", {"ls", "awk"})])
+def test_a_notebook_gets_conda_programs_only_if_a_shell_line_needs_them(asked, line, programs):
+    cell = {"cell_type": "code", "metadata": {}, "source": line, "outputs": [], "execution_count": None}
+    write({"job.ipynb": json.dumps({"cells": [cell], "metadata": {}, "nbformat": 4, "nbformat_minor": 4})})
+    draft_of("job.ipynb")
+    assert asked[0].programs == programs
+
+
+@pytest.mark.parametrize(("source", "is_used"), [("'''We make sure.'''", False), ("run(['make', 'all'])", True)])
+def test_a_sent_makefile_counts_only_if_a_step_starts_make(asked, source, is_used):
+    write({"job.py": source, "Makefile": "all:\n\tjq . a.json"})
+    draft_of("job.py", folders=["."])
+    assert ("jq" in (asked[0].programs or ())) == is_used

@@ -11,6 +11,7 @@ from quorate.client.drafting.excluded_files import some
 EXPORT_LIBRARIES_MIN = 3
 SHELL_TOOLS = ("diffutils", "findutils", "gawk", "make", "tar", "which")
 """Shell scripts take these for granted, and the root of the runtime lacks them."""
+PROGRAMS_OF_SHELL_TOOLS = ("awk", "cmp", "diff", "find", "gawk", "make", "tar", "which", "xargs")
 _PROGRAMS_OF_PACKAGE = {
     "bc": "bc dc",
     "datamash": "datamash",

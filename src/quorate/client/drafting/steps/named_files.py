@@ -33,6 +33,7 @@ _COMMAND = re.compile(
     r"(?m)(?:^|[|;&`]|\$\((?:shell )?|\b(?:then|do|else|time|xargs|exec) |=)[ \t@+-]*([a-zA-Z][\w.+-]*)"
 )
 _INLINE_IMPORT = re.compile(r"(?m)(?:\bpython[\d.]* +-m +|(?:^|[\"';]) *(?:import|from) +)([a-zA-Z]\w*)")
+_STARTS_MAKE = re.compile(r"""(?m)(^[\t@!]*|[;&|] *|[(\[]["'])make\b|\$[({]MAKE[)}]""")
 _PROJECT_ROOT = re.compile(r"\bhere\b|rprojroot")
 
 
@@ -95,7 +96,7 @@ def is_mentioned(path: str, text: str) -> bool:
     """Whether the text names this source file, or a pattern for the files with its suffix."""
     name, suffix = Path(path).name, Path(path).suffix
     if name in MAKEFILES:
-        return bool(re.search(r"(?i)\bmake\b", text))
+        return bool(_STARTS_MAKE.search(text))
     module = re.escape(path.removesuffix(".py").replace("/", "."))
     is_module = suffix == ".py" and re.search(rf"""-m["', ]+{module}\b""", text)
     is_matched = suffix and re.search(rf"(\*|%|\$\w+|\$\{{\w+\}}|\\){re.escape(suffix)}\b", text)

@@ -10,6 +10,7 @@ from typing import get_args
 
 import msgspec
 
+from quorate.client.drafting.conda.system_packages import COMPILER_PROGRAMS, PACKAGE_OF_PROGRAM, PROGRAMS_OF_SHELL_TOOLS
 from quorate.client.drafting.files import listed
 from quorate.client.drafting.python.entry_points import script_of
 from quorate.client.drafting.python.host_settings import JobSurroundings
@@ -38,6 +39,8 @@ from quorate.model.run_settings import SETTINGS_FILE, FileTime, Observer, RunSet
 from quorate.model.units import Millis
 from quorate.model.wheel_lock import WheelLock
 from quorate.model.workspace import PACKAGES, RunFile
+
+_PROGRAMS_BEYOND_ROOT = frozenset({*PACKAGE_OF_PROGRAM, *COMPILER_PROGRAMS, *PROGRAMS_OF_SHELL_TOOLS, "Rscript"})
 
 
 class NativeJob:
@@ -103,10 +106,14 @@ class NativeJob:
         kinds = {path: kind_of_file(Path(name_of(path))) for path in sources}
         kinds |= {step.path: step.kind for step in self._steps}
         shell_texts = {path: text_of(sources[path]) for path in sources if kinds[path] in ("shell", "make")}
+        for read in (*(step.read for step in self._steps), *helpers):
+            notebook = read.script.notebook if read else None
+            # Most shell lines of notebooks need only the programs of the root, and so no conda packages.
+            if read and notebook and programs_named_in(notebook.shell_text) & _PROGRAMS_BEYOND_ROOT:
+                shell_texts[read.script.path] = notebook.shell_text
         shell_text = "\n".join(shell_texts.values())
-        r_paths = [
-            path for path in sources if kinds[path] in ("r", "r_markdown") or "Rscript" in shell_texts.get(path, "")
-        ]
+        r_files = {path: sources[path] for path in sources if kinds[path] in ("r", "r_markdown")}
+        r_files |= {path: text.encode() for path, text in shell_texts.items() if "Rscript" in text}
         own_names = {name.removesuffix(".py") for path in self._files for name in path.split("/")}
         return JobNeeds(
             folder=first.script.importer.folder if first.script else first.source and first.source.resolve().parent,
@@ -114,7 +121,7 @@ class NativeJob:
             steps=tuple(step.read for step in self._steps if step.read),
             helpers=helpers,
             modules=(*self._modules, *sorted(modules_named_in(shell_text) - own_names)),
-            r_files={path: sources[path] for path in r_paths},
+            r_files=r_files,
             programs=frozenset(programs_named_in(shell_text)) if shell_texts else None,
         )
 
