@@ -35,7 +35,7 @@ from quorate.model.wheel_lock import Wheel
 
 PAGE_BYTES_MAX = 64 * MIB
 TRIES = 2
-_LINK = re.compile(r"""href\s*=\s*(?:"([^"]*)"|'([^']*)'|([^\s>]+))""", re.IGNORECASE)
+_LINK = re.compile(r"""href\s*=\s*(?:"([^"]*)"|'([^']*)'|([^\s>]+))|"url"\s*:\s*"([^"]*)\"""", re.IGNORECASE)
 _UNUSUAL_PROXY = "the proxy is not supported"
 _CONTEXT_LOCK = threading.Lock()
 _LEFT_TO_PIP = (pip.REFUSED, pip.NOT_TRUSTED, _UNUSUAL_PROXY)
@@ -133,7 +133,7 @@ class _Download:
         host = parts.netloc.rpartition("@")[2]
         request = urllib.request.Request(parts._replace(netloc=host).geturl(), headers={"User-Agent": "quorate"})
         if is_page:
-            request.add_header("Accept", "application/vnd.pypi.simple.v1+html, text/html;q=0.9")
+            request.add_header("Accept", "application/vnd.pypi.simple.v1+html, text/html;q=0.9, */*;q=0.1")
             request.add_header("Accept-Encoding", "gzip")
         if password := _find_password(address, source):
             # A redirect must not carry the password to another host.

@@ -95,6 +95,19 @@ class Catalog:
             keep_json(self._path_of(name, bounds, index), found)
         return found
 
+    def has_failed(self, attempt: str) -> bool:
+        """Whether a build or a search on conda-forge has failed in an earlier run. Repeating it would take seconds."""
+        is_kept = self._remembers and self._path_of("failed", attempt, "").exists()
+        self.has_remembered |= is_kept
+        return is_kept
+
+    def record_outcome(self, attempt: str, *, has_failed: bool) -> None:
+        if has_failed:
+            keep_json(self._path_of("failed", attempt, ""), [])
+        else:
+            with suppress(OSError):
+                self._path_of("failed", attempt, "").unlink()
+
     def is_shared(self, index: str) -> bool:
         """Whether this is the public index, or one that this machine uses for all projects."""
         known = [address for kind, address in (*self._list_sources(None), *self._list_sources([])) if "index" in kind]

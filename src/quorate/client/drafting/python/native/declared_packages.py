@@ -155,7 +155,7 @@ class DeclaredPackages:
 
     def index_of(self, name: str) -> str:
         """Return the only index that may serve a package, if there is one."""
-        return self.own_indexes.get(name) or (self.entries[name].index if name in self.entries else "")
+        return self.own_indexes.get(name) or (self.entries[name].index_address if name in self.entries else "")
 
     def with_locked_needs(self, roots: Iterable[str]) -> set[str]:
         """Return the packages with all that they need according to the lock."""
@@ -218,9 +218,11 @@ class DeclaredPackages:
             elif entry.version:
                 self._add_line(f"{name}=={entry.version}", place)
                 self.places[name] = place
-            if entry.index and "://" not in entry.index:
-                entry = entry._replace(index=(lock.path.parent / entry.index).absolute().as_uri())
-            self.entries.setdefault(name, entry._replace(index=self._with_login(os.path.expandvars(entry.index))))
+            if entry.index_address and "://" not in entry.index_address:
+                entry = entry._replace(index_address=(lock.path.parent / entry.index_address).absolute().as_uri())
+            self.entries.setdefault(
+                name, entry._replace(index_address=self._with_login(os.path.expandvars(entry.index_address)))
+            )
             if allowed := hashes_in(entry.text):
                 self.hashes.setdefault(name, Hashes(allowed, place, entry.text))
             if entry.is_required or not (has_roots or place == "Pipfile.lock"):

@@ -11,7 +11,7 @@ import re
 import tempfile
 import tomllib
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -104,7 +104,7 @@ class Downloads:
 
         try:
             response = self._request(address, headers)
-            with response or suppress():
+            with response or nullcontext():
                 yield response
         except (OSError, HTTPException, ValueError, EOFError) as fault:
             if getattr(fault, "code", 0) in (401, 403):
@@ -145,7 +145,11 @@ class Downloads:
         import ssl
         from urllib.request import HTTPSHandler, ProxyHandler, build_opener, getproxies
 
-        context = ssl.create_default_context(cafile=self._variables.get("SSL_CERT_FILE") or None)
+        bundle = self._variables.get("SSL_CERT_FILE", "")
+        is_folder = os.path.isdir(bundle)
+        context = ssl.create_default_context(
+            cafile=None if is_folder else bundle or None, capath=bundle if is_folder else None
+        )
         if certificate := self._variables.get("SSL_CLIENT_CERT"):
             context.load_cert_chain(certificate)
         if not is_checked:  # the user has named this host as trusted

@@ -22,7 +22,7 @@ from quorate.client.drafting.python.import_paths import advice_on_own
 from quorate.client.drafting.python.native.declared_packages import DeclaredPackages
 from quorate.client.drafting.python.packages.environments import Environment, is_from_index, text_of
 from quorate.client.drafting.python.packages.installed import files_below, installed, owners_of, with_files
-from quorate.client.drafting.python.packages.known import EDITIONS, HEADLESS, PACKAGE_OF, WELL_KNOWN
+from quorate.client.drafting.python.packages.known import EDITIONS, HEADLESS, LESS_USED, PACKAGE_OF, WELL_KNOWN
 from quorate.client.drafting.python.packages.package import Package, described, name_of
 from quorate.client.drafting.python.packages.project import normalised
 from quorate.client.drafting.python.packages.project_files import NEAREST
@@ -90,7 +90,7 @@ class WantedPackages:
         if environment in self._trusted and not self.declared.is_closed:
             self.preferred = _versions(environment) | self.preferred
             self._imported_from |= dict.fromkeys(owners if environment.name else (), environment)
-        names = named or owners or usual
+        names = named or owners or usual or self._less_used(module)
         for name in names[:1] if module in EDITIONS else names:
             self.add(name, environment, is_optional=reach is not Reach.SURELY)
             self.named += [name] if reach is Reach.SURELY else []
@@ -208,6 +208,13 @@ class WantedPackages:
         is_settled = self.declared.pin(name) or name in self.declared.addresses
         among = self._environments if is_settled else self._trusted
         return name not in self.carried and any(self._carry_from(name, each) for each in among)
+
+    def _less_used(self, module: str) -> list[str]:
+        """A project that lists other packages may have the module from one of those."""
+        name, declared = LESS_USED.get(module, ""), self.declared
+        is_own = declared.folder and advice_on_own(module, [declared.folder])
+        has_other = any(normalised(module) in other for other in declared.names if other != name)
+        return [name] if name and (name in declared.names or not (is_own or has_other or declared.hashes)) else []
 
     def _is_named(self, name: str) -> bool:
         project = self.declared.project

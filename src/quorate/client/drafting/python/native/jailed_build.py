@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 
@@ -19,7 +18,7 @@ from quorate.model.workspace import RunFile
 
 LIMITS = Limits(memory_bytes=1024 * MIB, fuel=FUEL_MAX, run_ms=120_000, output_bytes=64 * MIB)
 _BUILD = b"""
-import os, sys, types, zipfile
+import os, re, sys, types, zipfile
 
 output = os.fdopen(os.dup(1), "wb")
 os.dup2(2, 1)
@@ -29,7 +28,14 @@ sys.path.insert(0, "/tmp/tools")
 os.chdir("/tmp/source")
 import setuptools.build_meta
 
-# Old scripts use these two names, which setuptools and Python have dropped since.
+# Old scripts use what setuptools and Python have dropped since: flags at the end of a pattern, Feature, and imp.
+compile_pattern = re._compile
+def move_flags(pattern, flags):
+    if isinstance(pattern, str):
+        pattern = flags_to_front(r"\\2\\1", pattern)
+    return compile_pattern(pattern, flags)
+flags_to_front = re.compile(r"(?s)\\A(.+)(\\(\\?[imsx]+\\))\\Z").sub
+re._compile = move_flags
 setuptools.Feature = lambda *arguments, **options: None
 def load_source(name, path):
     module = sys.modules[name] = types.ModuleType(name)
@@ -67,6 +73,4 @@ async def _build(archives: Mapping[str, bytes], note: Callable[[str], None]) -> 
     )
     with JailSupervisors() as supervisors:
         ended = await supervisors.run(store.folder, command)
-    if os.environ.get("PINS_DEBUG"):
-        print(ended.status, ended.log[-700:].decode())
     return ended.output if ended.status is RunStatus.SUCCESS and ended.output else None

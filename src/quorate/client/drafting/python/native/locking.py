@@ -15,6 +15,7 @@ from packaging.specifiers import InvalidSpecifier, SpecifierSet
 from packaging.version import InvalidVersion, Version
 
 from quorate.client.drafting.conda.needs import CondaLock
+from quorate.client.drafting.conda.python_names import pypi_name
 from quorate.client.drafting.excluded_files import some
 from quorate.client.drafting.python.native.catalog import Catalog, IndexFile, Release
 from quorate.client.drafting.python.native.declared_packages import Hashes
@@ -109,12 +110,25 @@ class Locking:
         self._sources.uv.keep()
         return wheels
 
-    def _lock_conda(self) -> None:
-        names = self._declared.bounds if self._conda_pins or self._sources.in_charge else {}
-        constraints = {
-            name: pin for name in names if (pin := self._declared.pin(name)) and name not in self._conda_pins
+    def _lock_conda(self, *, is_loose: bool = False) -> None:
+        """conda-forge lacks some patch releases. If `is_loose`, it solves with others, and wheels take their place."""
+        declared = self._declared
+        names = declared.bounds.keys() - self._conda_pins.keys() if self._conda_pins or self._sources.in_charge else ()
+        pins = {name: pin for name in sorted(names) if (pin := declared.pin(name))}
+        conda = self._sources.lock_conda(
+            self._conda_pins, {name: f"{minor_of(pin)}.*" for name, pin in pins.items()} if is_loose else pins
+        )
+        others = {
+            name
+            for name in names
+            if not declared.allows(name, conda.distributions.get(name, "")) and name in conda.distributions
         }
-        self.conda = self._sources.lock_conda(self._conda_pins, constraints)
+        others = set() if self._sources.in_charge and not is_loose else others
+        self._wanted.extras |= {name: set() for name in others - self._wanted.extras.keys()}
+        self.conda = conda._replace(
+            packages=tuple(package for package in conda.packages if pypi_name(package.package) not in others),
+            distributions={name: version for name, version in conda.distributions.items() if name not in others},
+        )
 
     def _settle_pins(self) -> None:
         """uv would stop at the first pin without a wheel, and would not look at the origins that a lock names."""
@@ -281,19 +295,32 @@ class Locking:
             return True
         if not may_use_conda or name in self._wanted.optional:
             return False
-        self._conda_pins[name] = release.version
-        try:
-            self._lock_conda()
-        except MissingPackage:
-            del self._conda_pins[name]
-            return self._supplies(name, bounds)
-        return True
+        return self._takes_from_conda(name, release.version) or self._supplies(name, bounds)
+
+    def _takes_from_conda(self, name: str, version: str) -> bool:
+        catalog, declared = self._sources.catalog, self._declared
+        limits = sorted(name + declared.limits(name) for name in declared.bounds)
+        self._conda_pins[name] = version
+        for is_loose in (False, True):
+            attempt = f"conda {self._conda_pins} {declared.python} {limits} {self._sources.as_of} {is_loose}"
+            if not catalog.has_failed(attempt):
+                with suppress(MissingPackage):
+                    self._lock_conda(is_loose=is_loose)
+                    catalog.record_outcome(attempt, has_failed=False)
+                    return True
+                catalog.record_outcome(attempt, has_failed=True)
+        del self._conda_pins[name]
+        return False
 
     def _makes_wheel(self, name: str, version: str, source: IndexFile) -> bool:
         path = made_wheel_path(name, version, source.sha256)
+        catalog, attempt = self._sources.catalog, f"build {source.address} {source.sha256}"
         if not path.is_file():
-            archive = self._files.fetch(name, source)
-            if not (made := make_wheel(archive, name, version, self._sources.catalog, self._sources.note)):
+            if catalog.has_failed(attempt):
+                return False
+            made = make_wheel(self._files.fetch(name, source), name, version, catalog, self._sources.note)
+            catalog.record_outcome(attempt, has_failed=made is None)
+            if made is None:
                 return False
             path = made
         entry = self._declared.entries.get(name)
@@ -385,9 +412,10 @@ class Locking:
                 continue
             probe = replace(question, requirements=[f"{name}=={newest}"])
             refusal = Refusal(self._sources.uv.answer(probe).refusal)
-            if self._mends(refusal, may_use_conda=False):
+            is_listed = name in (*self._wanted.named, *self._declared.required)
+            if self._mends(refusal, may_use_conda=is_listed and bool(question.as_of or question.python)):
                 return True
-            is_told = name in self._wanted.named if question.as_of else True
+            is_told = is_listed or not question.as_of
             if refusal.text and is_told and (refusal.without_wheel or not self._declared.required):
                 line = f"it uses {name} {version}, not {newest}: {refusal.error(self._declared).message}"
                 self.notes += [] if line in self.notes else [line]
@@ -427,7 +455,7 @@ class Locking:
         raise hash_mismatch(best.file_name, best.sha256.hex(), hashes)
 
     def _require_hashes(self, wheels: dict[str, FoundWheel]) -> None:
-        """A file with hashes is meant to be complete. What only the job's runner needs is named, and does not stop it."""
+        """A file with hashes is meant to be complete. What only the job's runner needs is merely named."""
         declared, wanted = self._declared, self._wanted
         if not declared.hashes:
             return
@@ -467,11 +495,18 @@ class Locking:
         from_conda = [f"{name} {version}" for name, version in self._conda_pins.items()]
         slower = [f"{name} {versions[name]}" for name in sorted(self.made & ONLY_FASTER)]
         later = [f"{name} {versions[name]}" for name in self._own_dates if name in versions]
+        usable = {(one.name, one.version) for one in (*self._offered, *self._repaired)} | self._conda_pins.items()
+        older = [
+            f"{name} {versions[name]} (not {tried[0]})"
+            for name, tried in self._tried.items()
+            if name in versions.keys() - {*self._changed, *self._fixed} and (name, tried[0]) not in usable
+        ]
         others = list(self._other_versions(wheels))
         self.has_other_versions = bool(others)
         for form, names in (
             ("with --nearest-versions, it uses {}", changes),
             (f"it takes {{}} from conda-forge, because the index has no wheel for {self._platform}", from_conda),
+            (f"newer versions have no wheel for {self._platform} and cannot be built, so it uses {{}}", older),
             ("it needs {}, although --as-of is earlier", later),
             (f"your versions have no wheels that fit {self._platform}, so it uses {{}}", some(others).splitlines()),
         ):

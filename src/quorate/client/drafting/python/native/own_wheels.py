@@ -43,8 +43,8 @@ _ZIP_FAULTS = (OSError, ValueError, EOFError, RuntimeError, zipfile.BadZipFile, 
 def take_sealed_files(
     wanted: WantedPackages, wheels: dict[str, FoundWheel], made: Collection[str], note: Callable[[str], None]
 ) -> dict[str, bytes]:
-    """Return the files of the packages that can be sealed, and take them out of `wheels`. An installed package with data
-    files is added there instead. The wheels of the `made` packages came from source archives. Raises a UserError."""
+    """Return the files of the packages that can be sealed, and take them out of `wheels`. An installed package with
+    data files is added there instead. The wheels of `made` came from source archives. Raises a UserError."""
     contents: dict[str, dict[str, bytes]] = {}
     carried = [package for name, package in wanted.carried.items() if name not in wheels]
     require_room({package.name: package for package in carried})
@@ -67,8 +67,8 @@ def take_sealed_files(
 
 
 def send_wheels(local: list[FoundWheel], warn: Callable[[str], None]) -> list[bytes]:
-    """Put each into the user's store, for a run here and for a node on this machine to lend. Return those that fit into
-    the job."""
+    """Put each into the user's store, for a run here and for a node on this machine to lend. Return those that fit
+    into the job."""
     if not local:
         return []
     from quorate.execute.native.store import NativeStore  # it needs file locks, which not every client has
@@ -81,9 +81,8 @@ def send_wheels(local: list[FoundWheel], warn: Callable[[str], None]) -> list[by
                 thread.submit(asyncio.run, files.add(found.wheel, Path(found.path))).result()
         if len(sent) < DEPENDENCIES_MAX and sum(map(len, sent)) + found.wheel.size_bytes <= GUARD.module_bytes:
             sent.append(content_of(Path(found.path), "dependencies", GUARD.module_bytes))
-    warn(
-        f"taking the wheels of {some([found.wheel.package for found in local])} from this machine; wheels are not sealed"
-    )
+    names = some([found.wheel.package for found in local])
+    warn(f"taking the wheels of {names} from this machine; wheels are not sealed")
     return sorted(sent, key=blob_digest)
 
 
@@ -106,7 +105,7 @@ def require_same_as_installed(wanted: WantedPackages, wheels: Mapping[str, Found
         differing = sorted(inner for inner in own if own[inner] != theirs.get(inner))
         # A build for another platform has a few generated sources of its own.
         if len(differing) > (0 if has_same_tag else len(own) // 2):
-            what = f"the index's {name} {found.wheel.version} is not the one that you have installed: {differing[0]} differs"
+            what = f"the index's {name} {found.wheel.version} is not your installed one: {differing[0]} differs"
             raise UnmetPin(
                 what, field="dependencies", fix=f"name its index in the project, or its file: {name} @ file:PATH.whl"
             )

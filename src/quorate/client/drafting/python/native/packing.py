@@ -172,7 +172,7 @@ class _PythonJob:
         return _Attempt(choice, wanted, locking, locking.wheels(), faults)
 
     def _conda_project(self) -> CondaProject:
-        """An environment file that belongs to an outer project, or a script block of its own, keeps conda's Python out."""
+        """A nearer project, or a script's own block, keeps the Python of an environment file out."""
         needs = self._needs
         if self._files.python_source:
             return self._files.conda
@@ -190,8 +190,11 @@ class _PythonJob:
             asked = CondaNeeds(python=python, is_python_required=True)
             return minor_of(_lock_conda(self._files.conda, asked, self._needs, self._note).python)
 
-        with suppress(MissingPackage):
-            return choice._replace(version=solve(choice.minor))
+        attempt = f"conda {choice.minor} {self._files.conda.environment} {self._needs.options}"
+        if not self._catalog.has_failed(attempt):
+            with suppress(MissingPackage):
+                return choice._replace(version=solve(choice.minor))
+            self._catalog.record_outcome(attempt, has_failed=True)
         return choice._replace(version=solve(f">={lowest},<3.{highest + 1}"), place=self._files.python_source.name)
 
     def _syntax_needs(self) -> Iterator[PythonRequest]:
@@ -232,10 +235,10 @@ class _PythonJob:
             return
         free = {name: found for name, found in attempt.wheels.items() if found.uploaded and not declared.pin(name)}
         named = [name for name in dict.fromkeys(attempt.wanted.named) if name in free]
-        if named and (commit := last_commit_time(folder)):
-            if newer := some([name for name in named if free[name].uploaded > commit.isoformat()]):
-                what = f"it takes versions of {newer} that are newer than the last commit ({commit.date()})"
-                yield f"{what}; for those of that day, add --as-of commit"
+        commit = last_commit_time(folder) if named else None
+        if commit and (newer := some([name for name in named if free[name].uploaded > commit.isoformat()])):
+            what = f"it takes versions of {newer} that are newer than the last commit ({commit.date()})"
+            yield f"{what}; for those of that day, add --as-of commit"
 
     def _describe(self, attempt: _Attempt, versions: Mapping[str, str], named: Sequence[str]) -> str:
         choice, declared, conda = attempt.choice, attempt.wanted.declared, attempt.locking.conda

@@ -86,7 +86,8 @@ def choose_python(
     if deciding and len(allowed) == 1:
         return PythonChoice(allowed[0], deciding.place, True, tuple(warnings))
     hint = next((one for one in hints if not requests or one.plain in allowed or one.place == AS_OF), None)
-    hint = hint and _require_supported(hint, declarations.nearest, warnings)
+    # A hint is a record and no pin, so it may give way. But Python 2 divides whole numbers differently.
+    hint = hint and _require_supported(hint, declarations.nearest or hint.plain.startswith("3."), warnings)
     aim = PYTHON_VERSIONS.index(hint.plain if hint else PYTHON_VERSION)
     candidates = sorted(allowed, key=lambda minor: abs(PYTHON_VERSIONS.index(minor) - aim))
     best, pin_place = _best_for_pins(candidates, declarations, catalog, has_hint=hint is not None)

@@ -12,7 +12,8 @@ from quorate.errors import MissingPackage
 
 _BOUNDS = r"[<>=!~][^\s]*[\w*]"
 _NO_WHEEL = re.compile(
-    rf"(?:Wheels are (?:required|available) for|found wheels for) `([\w-]+)|([\w-]+){_BOUNDS} ha(?:s|ve) no usable wheels"
+    rf"(?:Wheels are (?:required|available) for|found wheels for) `([\w-]+)"
+    rf"|([\w-]+){_BOUNDS} ha(?:s|ve) no usable wheels"
 )
 _INVALID = re.compile(rf"([\w-]+){_BOUNDS} ha(?:s|ve) invalid metadata|Metadata for `([\w-]+)`")
 _ABSENT = re.compile(r"([\w-]+)(?:\[\S*\])? was not found in|there (?:is|are) no versions? of ([\w-]+)")

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import io
 import os
+import posixpath
 import re
 import tarfile
 import tempfile
@@ -114,6 +115,12 @@ def _members_of(source: Path | IO[bytes]) -> Iterator[tuple[str, int, Callable[[
         for member in tar:
             file = tar.extractfile(member) if member.isfile() else None
             yield member.name, member.size, file.read if file else None
+        # A link counts as a copy of the file in the archive that it points to.
+        files = {member.name: member for member in tar.getmembers() if member.isfile()}
+        for link in (member for member in tar.getmembers() if member.linkname):
+            target = posixpath.join(posixpath.dirname(link.name) if link.issym() else "", link.linkname)
+            if (original := files.get(posixpath.normpath(target))) and (file := tar.extractfile(original)):
+                yield link.name, original.size, file.read
 
 
 def _without_top_folder(members: dict[str, bytes]) -> dict[str, bytes]:

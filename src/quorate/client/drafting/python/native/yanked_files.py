@@ -1,4 +1,4 @@
-"""Warns of wheels that their authors have withdrawn. A lock is kept for good, so the index is asked again now and then."""
+"""Warns of wheels that their authors have withdrawn. A lock is kept, so the index is asked again each week."""
 
 from __future__ import annotations
 

@@ -29,15 +29,16 @@ class LockedNeed(NamedTuple):
 
 
 class LockEntry(NamedTuple):
-    """`text` has its files and hashes. `address` is empty for a package of an index, and `index` if the lock names
-    none. The entry counts where `marker` holds. One that `is_required` is installed although nothing needs it.
+    """`text` has its files and hashes. `address` is empty for a package of an index, and `index_address` if the
+    lock names none.
+    The entry counts where `marker` holds. One that `is_required` is installed although nothing needs it.
     `needs` is None if the lock does not say what the package needs."""
 
     name: str
     version: str
     text: str
     address: str = ""
-    index: str = ""
+    index_address: str = ""
     marker: str = ""
     is_required: bool = False
     needs: tuple[LockedNeed, ...] | None = ()
@@ -107,7 +108,7 @@ def _read_pipenv_lock(path: Path, text: str) -> LockFile:
                 version=table.get("version", "").lstrip("="),
                 text=json.dumps(table),
                 address=address_in(table),
-                index=indexes.get(table.get("index")) or next(iter(indexes.values()), ""),
+                index_address=indexes.get(table.get("index")) or next(iter(indexes.values()), ""),
                 marker=str(table.get("markers") or ""),
                 is_required=section == "default",
                 needs=others if has_hashes else None,
@@ -136,8 +137,8 @@ def _read_toml_lock(path: Path, text: str) -> LockFile:
         if "lock-version" in head or path.name.startswith("pylock."):
             marker = _without_groups(entry.marker, head.get("default-groups", ()))
             entry = entry._replace(marker=marker, is_required=True, needs=())
-        if entry.index and "reference" in table.get("source", {}):
-            indexes[entry.index] = table["source"]["reference"]
+        if entry.index_address and "reference" in table.get("source", {}):
+            indexes[entry.index_address] = table["source"]["reference"]
         entries.append(entry)
     pythons = head.get("requires-python") or poetry_bounds(head.get("metadata", {}).get("python-versions", "*"))
     return LockFile(path, tuple(entries), str(pythons), indexes)
@@ -158,7 +159,7 @@ def _entry_of(table: dict[str, Any], text: str) -> LockEntry:
         version=str(table.get("version", "")),
         text=text,
         address="" if is_index else address_in(source),
-        index=str(source["url"] if is_index else source.get("registry") or table.get("index") or ""),
+        index_address=str(source["url"] if is_index else source.get("registry") or table.get("index") or ""),
         marker=" or ".join(f"({marker})" for marker in markers),
         needs=tuple(_needs_of(table)),
     )

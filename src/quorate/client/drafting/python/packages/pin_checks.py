@@ -76,7 +76,7 @@ class PinChecks:
                     bound for bound in project.bounds(name) if applies(bound, runtime) and not allows(bound, version)
                 ]
                 for bound in unmet[:1]:
-                    yield f"the project asks for {name}{bound.specifier}, but the runtime {runtime.name} would use {version}"
+                    yield f"the project asks for {name}{bound.specifier}, but WebAssembly would use {version}"
 
     def _find_other_files(self, project: Project) -> Iterator[str]:
         """These packages were fetched by name from the index of this machine's pip."""

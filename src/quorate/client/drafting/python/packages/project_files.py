@@ -10,6 +10,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from quorate.client.drafting.python.packages.environments import text_of
 from quorate.client.drafting.python.packages.lock_files import LockFile, read_lock_file
 from quorate.client.drafting.python.packages.project import (
     BINDER_FOLDERS,
@@ -147,6 +148,7 @@ def _files_near(folder: Path, subfolders: tuple[str, ...]) -> Iterator[Path]:
 def _environment_files(folder: Path) -> Iterator[Path]:
     for path in _files_near(folder, (*BINDER_FOLDERS, "requirements", "envs")):
         is_list = path.parent.name == "requirements" and path.suffix == ".txt"
-        if (is_list or _ENVIRONMENT_FILE.fullmatch(path.name)) and os.path.isfile(path):
-            if path.name != "setup.py" or "install_requires" in path.read_text(errors="replace"):
-                yield path
+        if not ((is_list or _ENVIRONMENT_FILE.fullmatch(path.name)) and os.path.isfile(path)):
+            continue
+        if path.name != "setup.py" or "install_requires" in text_of(path):
+            yield path
