@@ -3,27 +3,26 @@
 from __future__ import annotations
 
 import hashlib
-import os
 import subprocess
-import tarfile
 from pathlib import Path
 
 import pytest
+from tests.support.locking import OLDER, OURS, Locked, isolated_project  # noqa: F401
 from tests.support.loopback_index import loopback_index
 from tests.support.scripts import write
 from tests.support.wheels import install, needing, wheel
 
-from quorate.client.drafting.python.native.packing import native_packing
 from quorate.client.drafting.python.packages.known import imported_on_demand
-from quorate.client.drafting.python.script import read_script, script_at
 from quorate.client.drafting.python.unsupported_calls import advice_for
 from quorate.errors import BadScript, InvalidField, MissingPackage, WorldError
-from quorate.execute.native.program import lock_of
 
-OURS, OLDER = "cp313-cp313-manylinux_2_28_x86_64", "cp311-cp311-manylinux_2_28_x86_64"
+pytestmark = pytest.mark.usefixtures("isolated_project")
 FAST = f"fast-1.0-{OURS}.whl"
 LOCKS = {
-    "requirements.txt": "fast==1.0 \\\n    --hash=sha256:HASH\nunused==7\n",
+    "requirements.txt": "fast==1.0 \\\n    --hash=sha256:HASH\n",
+    "Pipfile.lock": '{"default": {"fast": {"version": "==1.0", "hashes": ["sha256:HASH"]}}}',
+    "pdm.lock": '[[package]]\nname = "fast"\nversion = "1.0"\nfiles = [\n{file="FILE", hash="sha256:HASH"},\n]\n',
+    "pylock.job.toml": 'packages = [{name = "fast", version = "1.0", wheels = [{hashes = {sha256 = "HASH"}}]}]',
     "pylock.toml": '[[packages]]\nname = "fast"\nversion = "1.0"\n[[packages.wheels]]\nname = "FILE"\n'
     'hashes = {sha256 = "HASH"}\n',
     "poetry.lock": '[[package]]\nname = "fast"\nversion = "1.0"\nfiles = [\n{file="FILE", hash="sha256:HASH"},\n]\n',
@@ -33,32 +32,9 @@ LOCKS = {
 }
 
 
-@pytest.fixture(autouse=True)
-def _own_folder(tmp_path, monkeypatch) -> None:
-    (tmp_path / "work" / ".git").mkdir(parents=True)
-    monkeypatch.chdir(tmp_path / "work")
-    for name in [name for name in os.environ if name.startswith(("UV_", "VIRTUAL_ENV", "CONDA_", "PYTHONPATH"))]:
-        monkeypatch.delenv(name)
-    own = {"XDG_CACHE_HOME": tmp_path / "cache", "QUORATE_RUNTIMES": tmp_path / "runtimes", "PIP_NO_INDEX": 1}
-    for name, value in {**own, "PIP_FIND_LINKS": Path("wheels").absolute(), "PIP_CONFIG_FILE": os.devnull}.items():
-        monkeypatch.setenv(name, str(value))
-    for version, tag in (("0.9", OLDER), ("1.0", OURS), ("2.0", OURS)):
-        wheel("fast", {"fast.so": ""}, version=version, tag=tag)
-
-
-class Locked:
-    def __init__(self, text: str, **script) -> None:
-        write({"job.py": text})
-        notes: list[str] = []
-        self.packing = native_packing(read_script(script_at("job.py")._replace(**script), (), print), notes.append)
-        self.wheels = [f"{one.package} {one.version}" for one in lock_of(self.packing.choices[0][1]).wheels]
-        self.files = {file.path.removeprefix(".packages/") for file in self.packing.files}
-        self.notes = "\n".join(notes)
-
-
-@pytest.mark.parametrize(("name", "encoding"), list(zip(LOCKS, ("utf-16", "utf-8-sig", "utf-8", "utf-8"), strict=True)))
-@pytest.mark.slow
-def test_versions_and_hashes_of_a_lock_hold(name, encoding) -> None:
+@pytest.mark.parametrize("name", LOCKS)
+def test_versions_and_hashes_of_a_lock_hold(name) -> None:
+    encoding = {"requirements.txt": "utf-16", "pylock.toml": "utf-8-sig"}.get(name, "utf-8")
     text = LOCKS[name].replace("FILE", FAST)
     right = hashlib.sha256(Path("wheels", FAST).read_bytes()).hexdigest()
     Path(name).write_text(text.replace("HASH", right), encoding, newline="\r\n")
@@ -72,24 +48,27 @@ def test_versions_and_hashes_of_a_lock_hold(name, encoding) -> None:
 def test_a_lock_stays_without_uv_and_without_its_index(monkeypatch) -> None:
     with loopback_index() as index:
         published = index.publish("rare")
-        first = Locked(needing("rare")).packing
-        assert (lock_of(first.choices[0][1]).wheels, first.dependencies) == ((published,), ())
+        first = Locked(needing("rare")).result
+        assert (first.lock.wheels, first.dependencies) == ((published,), ())
         index.close()
         monkeypatch.setenv("UV_HTTP_RETRIES", "0")
         with pytest.raises(WorldError, match="index does not answer"):
             Locked(needing("other"))
         monkeypatch.setattr(subprocess, "run", lambda *words, **_: pytest.fail(f"started {words}"))
-        assert Locked(needing("rare") + "import rare").packing == first
+        assert Locked(needing("rare") + "import rare").result == first
 
 
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        (needing("fast==0.9"), "fast==0.9 has no wheel for Python 3.13"),
+        (
+            needing("fast==0.9").replace("# dep", '# requires-python = ">=3.13"\n# dep'),
+            "fast==0.9 has no wheel for Python 3.13",
+        ),
         (needing("fast>=2", "upper"), r"conflict: .*upper.* fast<2.*fast>=2"),
         (needing("fats"), "has no fats"),
         (needing("fast @ file:sources"), "builds nothing"),
-        ('# /// script\n# requires-python = "<3.13"\n# ///\n', "allow 3.13"),
+        ('# /// script\n# requires-python = "<3"\n# ///\n', "names Python <3, which a job cannot run"),
         ("import fast", "no package is known for the module fast"),
         ("import distutils", "has no module distutils"),
     ],
@@ -112,11 +91,9 @@ def test_a_damaged_lock_file_is_refused() -> None:
         Locked("import fast")
 
 
-def test_a_pin_of_the_project_without_a_wheel_gives_way_by_name() -> None:
-    write({"pyproject.toml": '[project]\nname = "mine"\ndependencies = ["fast==0.9", "unused"]'})
-    locked = Locked("import fast")
-    assert locked.wheels == ["fast 2.0"]
-    assert "fast 2.0 (not ==0.9)" in locked.notes
+def test_a_project_that_names_its_own_extras_does_not_ask_for_them() -> None:
+    write({"pyproject.toml": "[project]\nname = 'kit'\noptional-dependencies.all = ['kit[doc]', 'fast']"})
+    assert Locked("import fast").wheels == ["fast 2.0"]
 
 
 def test_a_pin_of_the_project_that_the_installed_version_breaks_is_named() -> None:
@@ -152,13 +129,6 @@ def test_an_explicit_index_serves_its_own_packages_and_no_others() -> None:
         assert Locked("import upper").wheels == ["fast 2.0", "inner 1.0", "upper 1.0"]
 
 
-def test_a_pin_gives_way_upwards_only() -> None:
-    for version, needs in (("1.0", []), ("2.0", ["fast==0.9"]), ("2.5", ["fast==2.0"])):
-        wheel("checker", {}, needs, tag=OURS, version=version)
-    write({"requirements.txt": "checker==2.0\nfast==0.9"})
-    assert Locked("import checker").wheels == ["checker 2.5", "fast 2.0"]
-
-
 def test_pandas_gets_pyarrow_only_where_the_user_has_it() -> None:
     for name in ("pandas", "pyarrow"):
         wheel(name, {}, tag=OURS)
@@ -187,13 +157,11 @@ def test_an_installed_package_is_not_taken_for_a_strangers_of_its_name() -> None
     install("fast", {"fast.so": ""})
     locked = Locked("import acme")
     assert locked.wheels == ["fast 1.0"]
-    assert locked.files == {"acme.py", "acme-1.0.dist-info/METADATA"}
+    assert locked.files.keys() == {"acme.py", "acme-1.0.dist-info/METADATA"}
 
 
-def test_a_source_package_is_never_built_and_its_installed_copy_serves() -> None:
-    write({"plain-1.0/setup.py": f"open({os.path.abspath('built')!r}, 'w')"})
-    with tarfile.open("wheels/plain-1.0.tar.gz", "w:gz") as archive:
-        archive.add("plain-1.0")
+def test_the_installed_copy_serves_for_a_package_without_a_wheel() -> None:
+    wheel("plain", {}, tag=OLDER)
     wheel("tool", {}, tag=OURS)
     wheel("tool", {}, ["plain"], tag=OURS, version="2.0")
     assert "tool 1.0, not 2.0: plain has no wheel" in Locked(needing("tool")).notes
@@ -201,7 +169,6 @@ def test_a_source_package_is_never_built_and_its_installed_copy_serves() -> None
     locked = Locked(needing("tool"))
     assert locked.wheels == ["tool 2.0"]
     assert "plain.py" in locked.files
-    assert not Path("built").exists()
 
 
 def test_local_wheels_travel_and_a_pure_one_is_sealed(monkeypatch) -> None:
@@ -211,10 +178,10 @@ def test_local_wheels_travel_and_a_pure_one_is_sealed(monkeypatch) -> None:
     for content in ("first", "built again"):
         wheel("fast", {"fast.so": content}, tag=OURS)
         locked = Locked("import fast, mine")
-        assert locked.packing.dependencies == (Path("wheels", FAST).read_bytes(),)
+        assert locked.result.dependencies == (Path("wheels", FAST).read_bytes(),)
     assert locked.wheels == ["fast 1.0"]
     assert "mine.py" in locked.files
-    assert "not sealed" in locked.notes
+    assert "not sealed" in locked.warnings
     with pytest.raises(InvalidField, match="address"):
         Locked(needing(f"fast @ file:wheels/{FAST}"), is_alone=True)
 

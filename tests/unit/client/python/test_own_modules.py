@@ -8,7 +8,6 @@ from tests.support.scripts import write
 from quorate.client.array_elements import Element
 from quorate.client.draft_origin import Origin
 from quorate.client.drafting.python.entry_points import script_of
-from quorate.client.drafting.python.native.declared_packages import DeclaredPackages
 from quorate.client.drafting.python.script import own_modules, packed_script
 from quorate.client.drafting.python.unsupported_calls import advice_for
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
@@ -99,11 +98,6 @@ def test_a_file_is_missed_beside_a_package_from_above_the_working_folder(tmp_pat
     record = b"missing\0/kit/rates.txt\0missing\0kit/other.txt\0missing\0/notes.txt\0"
     unsent = RunRecord(origin, [Element(0, "success", 0, b"", record=record)]).unsent()
     assert unsent == [("kit/rates.txt", "../kit/rates.txt")]
-
-
-def test_a_project_that_names_its_own_extras_does_not_ask_for_them() -> None:
-    write({"a.py": "", "pyproject.toml": "[project]\nname = 'kit'\noptional-dependencies.all = ['kit[doc]', 'six']"})
-    assert list(DeclaredPackages(script_of("a.py").importer).bounds) == ["six"]
 
 
 def test_a_file_is_missed_beside_a_single_module_from_above() -> None:

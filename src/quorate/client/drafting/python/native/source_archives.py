@@ -33,6 +33,7 @@ SETUPTOOLS = "70.3.0"
 """It builds wheels without further packages, and still has the commands that old scripts extend."""
 _WHEEL = b"Wheel-Version: 1.0\nGenerator: quorate\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
 _FAULTS = (ValueError, KeyError, OSError, EOFError, RuntimeError, tarfile.TarError, zipfile.BadZipFile, zlib.error)
+_FOR_BUILD = re.compile(r"setup\.(py|cfg)|pyproject\.toml|.*\.(c|cpp|pyx)")
 _NEEDS_COMPILER = re.compile(rb"ext_modules|cffi_modules|cythonize|rust_extensions|use_2to3\W+True")
 
 
@@ -54,6 +55,9 @@ def make_wheel(archive: Path, name: str, version: str, catalog: Catalog, note: C
             )
             is_pure = files is not None and b"-none-any" in files.get(f"{info}/WHEEL", b"")
             files = files if is_pure or name in ONLY_FASTER else None
+        if files is None and name in ONLY_FASTER:  # its build does nothing but try to compile
+            plain = {inner: members[inner] for inner in members if not _FOR_BUILD.fullmatch(inner)}
+            files = _listed_files(plain, info)
         if files is None or any(inner.endswith(".so") for inner in files):
             return None
         # Without the tool that reads it from git, a build may not know its version.
