@@ -27,7 +27,8 @@ _NATIVE = (
     *("chunk", "chunk_template", "saved_files"),
     *("for_cv2", "for_multiprocessing_connection", "for_webbrowser"),
     *("for_multiprocessing_process", "listed_patterns", "missed_packages", "r_startup", "step_failures"),
-    *("commands",),
+    *("commands", "denied_network"),
+    *("for_jupyter__core", "for_jupyter__client_manager", "jupyter_kernel", "jupyter_messages"),
 )
 """All other modules imitate what WebAssembly lacks."""
 
@@ -47,8 +48,12 @@ def plain_sources(is_native: bool) -> StarterSources:
     core = texts.pop("__init__")
     shared = (*_IN_EACH_RUN, *_IN_BOTH)
     modules = {name: text for name, text in texts.items() if name in shared or (name in _NATIVE) == is_native}
-    adapted = [name.removeprefix("for_").replace("_", ".") for name in modules if name.startswith("for_")]
+    adapted = [_adapted_module(name) for name in modules if name.startswith("for_")]
     return StarterSources(core, modules, adapted)
+
+
+def _adapted_module(adapter: str) -> str:
+    return adapter.removeprefix("for_").replace("_", ".").replace("..", "_")
 
 
 @cache

@@ -6,7 +6,8 @@ What runs in the job's own Python must work from Python 3.6 on. Each run compile
 others are compiled when they are needed:
 
     NAME.py        a part. `begin(value)` runs before the script, if the client gives it a value.
-    for_NAME.py    an adapter. `adapt(module)` runs when the module NAME is imported; `_` stands for a dot.
+    for_NAME.py    an adapter. `adapt(module)` runs when the module NAME is imported. In NAME, `_` stands for a dot,
+                   and `__` for an underscore.
 """
 
 import os
@@ -161,7 +162,7 @@ def source_of(name: str) -> str:
 
 
 def adapt(name: str) -> None:
-    (added_adapters.get(name) or part("for_" + name.replace(".", "_")).adapt)(sys.modules[name])
+    (added_adapters.get(name) or part("for_" + name.replace("_", "__").replace(".", "_")).adapt)(sys.modules[name])
 
 
 def without_own_frames(fault: BaseException) -> "TracebackType | None":

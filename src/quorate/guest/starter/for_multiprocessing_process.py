@@ -1,4 +1,4 @@
-"""Records a worker that dies because a module was not found. It prints its traceback itself, and skips `atexit`."""
+"""Records a worker that dies for lack of a module or the network. It prints its traceback, and skips `atexit`."""
 
 from . import part
 

@@ -21,7 +21,7 @@ def main() -> None:
     for cell in notebook["cells"]:
         _clear(cell)
     os.chdir(os.path.dirname(path))
-    shell = _start_shell()
+    shell = start_shell()
     try:
         _run_cells(shell, name, notebook["cells"])
         vars(sys).pop("last_value", None)  # the error of a cell that may raise has not ended this process
@@ -39,7 +39,7 @@ def _clear(cell: Any) -> None:
             cell[name] = empty
 
 
-def _start_shell() -> Any:
+def start_shell() -> Any:
     """As in Jupyter, the user's modules cannot replace those that IPython imports, and imports follow `%cd`."""
     folders = sys.path[:]
     sys.path[:] = [folder for folder in folders if folder.startswith(("/usr/", PACKAGES))]
@@ -75,14 +75,19 @@ def _plain_traceback(fault: BaseException) -> str:
     return "".join(traceback.format_exception(type(fault), fault, step))
 
 
+def widget_state() -> Any:
+    widgets = sys.modules.get("ipywidgets")
+    state = widgets.Widget.get_manager_state() if widgets and hasattr(widgets.Widget, "get_manager_state") else {}
+    return part("ipython_outputs").as_json(state)
+
+
 def _save(notebook: Any, path: str) -> None:
     for cell in notebook["cells"]:
         if "outputs" in cell:
             cell["outputs"] = part("ipython_outputs").stored_form(cell["outputs"])
-    widgets = sys.modules.get("ipywidgets")
-    state = widgets.Widget.get_manager_state() if widgets and hasattr(widgets.Widget, "get_manager_state") else {}
+    state = widget_state()
     notebook["metadata"].pop("widgets", None)
     if state.get("state"):
-        notebook["metadata"]["widgets"] = {_WIDGET_STATE: part("ipython_outputs").as_json(state)}
+        notebook["metadata"]["widgets"] = {_WIDGET_STATE: state}
     with open(path, "w", encoding="utf-8", errors="replace") as file:
         file.write(json.dumps(notebook, indent=1, sort_keys=True, ensure_ascii=False) + "\n")

@@ -22,12 +22,14 @@ class _Area:
 
 _areas = [_Area()]
 """The last one gets the outputs."""
-_displays: "dict[str, list[Any]]" = {}
+displays: "dict[str, list[Any]]" = {}
 """The outputs that a later call may update, by their display id."""
 
 
 class CellStream:
     """Text goes into the cell, and also to the job's own stream."""
+
+    writes_to_job = True
 
     def __init__(self, name: str) -> None:
         self._name = name
@@ -38,7 +40,7 @@ class CellStream:
         return len(text)
 
     def write_each(self, to_job: str, to_cell: str) -> None:
-        self._stream.write(to_job)
+        self._stream.write(to_job if self.writes_to_job else "")
         if to_cell:
             add({"output_type": "stream", "name": self._name, "text": [to_cell]})
 
@@ -81,13 +83,13 @@ def clear(wait: bool = False) -> None:
 
 def display(data: Any, metadata: Any, display_id: "str | None" = None, is_update: bool = False) -> None:
     content = content_of(data, metadata)
-    for earlier in _displays.get(display_id or "", ()):
+    for earlier in displays.get(display_id or "", ()):
         earlier.update(content)
     if not is_update:
         output = {"output_type": "display_data", **content}
         add(output)
         if display_id:
-            _displays.setdefault(display_id, []).append(output)
+            displays.setdefault(display_id, []).append(output)
 
 
 def content_of(data: Any, metadata: Any) -> "dict[str, Any]":

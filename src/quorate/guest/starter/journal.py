@@ -9,8 +9,8 @@ from . import FOLDER, JOURNAL, lookups, part, record, working_folder
 
 _OF_SHIM = {"R": "read", "S": "stat", "W": "write", "M": "mkdir"}
 """The shim appends these kinds, and D, F, G and L, with absolute paths. Its `journal.c` explains them."""
-LACKS = ("X", "N", "python_package", "r_package")
-"""A program, a host or a package that a process has missed."""
+LACKS = ("X", "N", "K", "python_package", "r_package", "kernel", "kernel_option")
+"""A program, a host, the network, a package, or a kernel or its option that a process has missed."""
 _MARKERS = (".git", ".svn")
 """Such a folder marks the root of a project, so the job needs only its name."""
 
@@ -95,10 +95,19 @@ def _tidy() -> None:
         record[name] = sorted(place for place in record.get(name, ()) if not working_folder.is_temporary(_whole(place)))
     record["listed"] += {lookups.beside(place) for place in record["missing"][lookups.PATHS_MAX :]}
     record["folders"] = [place for place in record["folders"] if not os.path.isdir(_whole(place))]
-    record["removed"] = [place for place in record.get("removed", ()) if _whole(place) in working_folder.arrived]
+    record["removed"] = _removed_files()
     record["copied"] = [place for place in record.get("copied", ()) if os.path.exists(_whole(place))]
     for name in sorted(record):
         record[name] = sorted(record.pop(name))[: lookups.PATHS_MAX]
+
+
+def _removed_files() -> "list[str]":
+    """Python tells what it removes or renames. Of other programs it is only known which sent files are gone."""
+    arrived = working_folder.arrived
+    told = [place for place in record.get("removed", ()) if _whole(place) in arrived]
+    others = arrived - set(map(_whole, told)) - set(map(os.path.dirname, arrived))
+    gone = (os.path.relpath(path, FOLDER) for path in others if not os.path.lexists(path))
+    return told + [place for place in gone if not lookups.is_of_system(place)]
 
 
 def _whole(place: str) -> str:

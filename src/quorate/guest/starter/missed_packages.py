@@ -1,9 +1,9 @@
-"""Records that a Python process has died because a module was not found. Its parent may ignore the exit code."""
+"""Records that a Python process has died for lack of a module or of the network. Its parent may ignore the exit code."""
 
 import atexit
 import sys
 
-from . import append
+from . import append, part
 
 
 def begin(_: None) -> None:
@@ -13,6 +13,8 @@ def begin(_: None) -> None:
 def record_if_missed(fault: "BaseException | None") -> None:
     if isinstance(fault, ModuleNotFoundError):
         append("python_package", fault.name or str(fault))
+    elif fault is not None and part("denied_network").is_denial(fault):
+        append("K", "Python")
 
 
 def _check_at_exit() -> None:

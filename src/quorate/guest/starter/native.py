@@ -100,18 +100,18 @@ def _start_step(number: int, step: "dict[str, Any]") -> None:
         os.execve(
             OWN_PYTHON, [OWN_PYTHON, STARTER, str(number), os.environ["PYTHONUSERBASE"], *sys.argv[1:]], variables
         )
-    _become_script()
+    become_script()
 
 
 def take_over(steps: "list[dict[str, Any]]") -> "dict[str, Any]":
     """Return the step that `_start_step` has handed to the job's own Python."""
     number, os.environ["PYTHONUSERBASE"] = sys.argv[1:3]
     del sys.argv[1:3]
-    _become_script()
+    become_script()
     return steps[int(number)]
 
 
-def _become_script() -> None:
+def become_script() -> None:
     """Ask the shim to give this process the main clock, and mark its forks as workers."""
     if hasattr(sys, "audit"):
         sys.audit("job.script")

@@ -1,4 +1,4 @@
-"""Says why a step has failed. A step that lacked a package or a program fails even if it has ignored that."""
+"""Says why a step has failed. A step that lacked a package, a program or the network fails even if it ignores that."""
 
 import os
 
@@ -14,7 +14,15 @@ _SEND_DOWNLOAD = "download the file beforehand, and let the step read it"
 def lack_of(kind: str, is_command: bool, entries: "list[tuple[str, str]]") -> str:
     """Return what the step lacked and the fix, or an empty string. `entries` are its part of the journal. They are
     sorted, because parallel processes append in any order. A Python step gets only a note about a missing program."""
-    for name, text in sorted(entries):
+    # The name of a host says more than the death that follows.
+    for name, text in sorted(entries, key=lambda entry: (entry[0] == "K", entry)):
+        if name == "K":
+            return f"needs the network in {text}, but a job has none; fix: {_SEND_DOWNLOAD}, {_SKIP}"
+        if name == "kernel":
+            fix = "choose the kernel python3 in the notebook or in the command that runs it"
+            return f"needs the Jupyter kernel {text}, which the job lacks; fix: {fix}, {_SKIP}"
+        if name == "kernel_option":
+            return f"passes {text} to a Jupyter kernel, which a job does not support; fix: remove it, {_SKIP}"
         if name == "python_package":
             fix = "add its package to requirements.txt or environment.yml"
             return f"needs the Python module {text}, which the job lacks; fix: {fix}, {_SKIP}"

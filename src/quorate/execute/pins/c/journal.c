@@ -6,12 +6,14 @@
      W  written anew                 F  a folder whose files make has listed
      G  an expanded pattern          D  a missing folder in which something was to be created
 
-   Two kinds have a name in place of the path: X, a program that was not found, and N, a host. */
+   Three kinds have a name in place of the path: X, a program that was not found; N, a host; and K, the language of a
+   process that has failed after it was denied the network. */
 #include "shim.h"
 
 #include <dirent.h>
 #include <netdb.h>
 #include <stdio.h>
+#include <sys/socket.h>
 
 #define JOURNAL "/tmp/.journal"
 /* A Python without audit events asks for this path in place of raising `job.script`. */
@@ -111,10 +113,33 @@ EXPORT int execvp(const char *name, char *const arguments[]) {
     return -1;
 }
 
+static _Atomic bool was_denied_network;
+
+static void record_failure_without_network(int status, void *unused) {
+    if (status)
+        append('K', "R");
+}
+
+/* R's errors do not tell their cause. Python's do, so the starter records those. */
+static void watch_exit_of_r(void) {
+    if (!strcmp(program_invocation_short_name, "R") && !settings()->has_image &&
+        !atomic_exchange(&was_denied_network, true))
+        on_exit(record_failure_without_network, NULL);
+}
+
+EXPORT int socket(int family, int type, int protocol) {
+    long result = KERNEL(socket, family, type, protocol);
+    if (result == -EPERM && (family == AF_INET || family == AF_INET6))
+        watch_exit_of_r();
+    return with_errno(result);
+}
+
 EXPORT int getaddrinfo(const char *host, const char *service, const struct addrinfo *hints, struct addrinfo **found) {
     int error = NEXT(getaddrinfo)(host, service, hints, found);
     if (error && host && strchr(host, '.') && !is_python() && !settings()->has_image)
         append('N', host);
+    if (error)
+        watch_exit_of_r();
     return error;
 }
 

@@ -39,7 +39,9 @@ _OF_SOME_VERSIONS = {
 _VERSIONS_OF = {module: minors for minors, modules in _OF_SOME_VERSIONS.items() for module in modules.split()}
 _INTERPRETER = re.compile(r"python[\d.]*|pip3?|uv|pipenv|poetry")
 _PACKAGES_OF_PROGRAM = {
-    **dict.fromkeys(("jupyter", "jupyter-nbconvert"), ("nbconvert", "ipykernel")),
+    **dict.fromkeys(("jupyter", "jupyter-nbconvert", "nbconvert"), ("nbconvert", "ipykernel")),
+    **dict.fromkeys(("jupyter-execute", "nbclient"), ("nbclient", "ipykernel")),
+    "nbexec": ("nbexec", "ipykernel"),
     **dict.fromkeys(("pytest", "py.test"), ("pytest",)),
     **dict.fromkeys(
         ("in2csv", "csvcut", "csvgrep", "csvjoin", "csvlook", "csvsort", "csvsql", "csvstack"), ("csvkit",)
@@ -72,7 +74,7 @@ def add_needs(wanted: WantedPackages, needs: JobNeeds) -> list[ImportFault]:
         wanted.add_mentioned(read.code)
         for name in read.script.notebook.runner_packages if read.script.notebook else ():
             wanted.add_for_runner(name, is_optional=read not in needs.steps or name != "ipython")
-    for program in sorted(needs.programs or ()):
+    for program in sorted({*(needs.programs or ()), *needs.modules}):
         for name in _PACKAGES_OF_PROGRAM.get(program, ()):
             wanted.add_for_runner(name, is_optional=True)
     if wanted.extras.keys() & WITH_PANDAS.split():
