@@ -107,23 +107,22 @@ def test_a_refusal_names_requires_python_if_that_is_the_cause(rest) -> None:
         Packed(f'# /// script\n# requires-python = ">=3.11,<3.14"\n# {rest}')
 
 
-def test_a_pin_of_the_runtimes_package_stops_a_block_but_not_a_project(monkeypatch) -> None:
+def test_a_pin_of_the_runtimes_package_stops_a_block_and_a_project_that_imports_it(monkeypatch) -> None:
     forbid_pip(monkeypatch)
     with pytest.raises(MissingPackage, match=f"fix: write pandas=={PANDAS}, or pandas alone"):
         Packed(needing("pandas==2.3.3"))
     assert Packed(needing(f"pandas=={PANDAS}")).runtimes == ["python"]
     write({"requirements.txt": "pandas==2.3.3\nscipy==1.0\ntorch\nnot a line"})
-    (note,) = Packed("import pandas").notes
-    assert note.endswith(f": pandas {PANDAS} (not ==2.3.3)")
+    with pytest.raises(MissingPackage, match=f"pandas==2.3.3, but WebAssembly would use {PANDAS}"):
+        Packed("import pandas")
     assert Packed("import csv\ntry: import torch\nexcept ImportError: pass").notes == []
 
 
-def test_the_python_of_a_project_is_preferred_and_stops_nothing() -> None:
+def test_the_python_of_a_project_limits_the_runtimes() -> None:
     write({"pyproject.toml": '[project]\nname = "a"\nrequires-python = ">=3.11,<3.14"'})
-    assert Packed("import csv").runtimes == ["python-small", "python"]
-    assert Packed("import pandas").notes == [
-        "pyproject.toml asks for Python >=3.11,<3.14; the script runs on python 3.15"
-    ]
+    assert Packed("import csv").runtimes == ["python-small"]
+    with pytest.raises(MissingPackage, match=r"asks for Python >=3\.11,<3\.14, but the runtime is python 3\.15"):
+        Packed("import pandas")
 
 
 def test_a_script_that_needs_no_package_imports_no_resolver() -> None:

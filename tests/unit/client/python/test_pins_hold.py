@@ -152,6 +152,19 @@ def test_a_lock_gives_what_the_requirements_need_and_no_more(name, text) -> None
     assert Locked("import upper").wheels == ["fast 1.0", "plugin 1.0", "upper 1.0"]
 
 
+def test_of_poetrys_versions_for_several_pythons_the_needed_one_counts() -> None:
+    wheel("upper", {}, tag=OURS)
+    needs = 'fast = [{version = ">=2", python = "<3.10"}, {version = "<2", markers = "python_version >= \'3.10\'"}]\n'
+    lock = f'[[package]]\nname = "upper"\nversion = "1.0"\n[package.dependencies]\n{needs}'
+    lock += "".join(f'[[package]]\nname = "fast"\nversion = "{version}"\n' for version in ("2.0", "1.0"))
+    lock += '[metadata]\npython-versions = "^3.8"\n[metadata.files]\nupper = [\n{hash = "sha256:HASH"},\n]\n'
+    write({"poetry.lock": lock.replace("HASH", hash_of(f"wheels/upper-1.0-{OURS}.whl"))})
+    assert Locked("import upper").wheels == ["fast 1.0", "upper 1.0"]
+    write({"poetry.lock": lock.replace("HASH", "0" * 64)})
+    with pytest.raises(InvalidField, match=r"not that in poetry\.lock"):
+        Locked("import upper")
+
+
 def test_the_member_of_a_workspace_uses_the_lock_above_it() -> None:
     write({"pyproject.toml": '[tool.uv.workspace]\nmembers = ["jobs/*"]'})
     write({"jobs/a/pyproject.toml": '[project]\nname = "a"\ndependencies = ["fast"]'})

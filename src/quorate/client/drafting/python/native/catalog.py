@@ -23,6 +23,7 @@ from packaging.version import InvalidVersion, Version
 from quorate.client.drafting.python.native.downloads import INDEX_FIX, Downloads, hash_of, without_login
 from quorate.client.drafting.python.native.uv import Uv, keep_json
 from quorate.client.drafting.python.packages.project import normalised
+from quorate.client.drafting.python.packages.uv_settings import is_public_index, is_same_index
 from quorate.errors import WorldError
 from quorate.execute.wasm.code_cache import cache_folder
 
@@ -67,7 +68,7 @@ class Catalog:
         self._remembers = remembers
         self._releases: dict[tuple[str, str, str], list[Release]] = {}
         self._pages: dict[str, list[IndexFile]] = {}
-        self._sources: dict[tuple[str, ...] | None, list[tuple[str, str]]] = {}
+        self._sources: dict[tuple[str, ...], list[tuple[str, str]]] = {}
         self._asking_uv = threading.Lock()
         self._downloads: dict[str, Downloads] = {}
         self.has_remembered = False
@@ -110,8 +111,8 @@ class Catalog:
 
     def is_shared(self, index: str) -> bool:
         """Whether this is the public index, or one that this machine uses for all projects."""
-        known = [address for kind, address in (*self._list_sources(None), *self._list_sources([])) if "index" in kind]
-        return _place_of(index) in map(_place_of, known)
+        own = [address for kind, address in self._list_sources([]) if "index" in kind]
+        return is_public_index(index) or any(is_same_index(index, address) for address in own)
 
     def downloads(self, index: str = "") -> Downloads:
         if index not in self._downloads:
@@ -135,8 +136,8 @@ class Catalog:
     def _settings(self) -> bytes:
         return msgspec.json.encode((self._options, self._uv.settings_of(self._options)))
 
-    def _list_sources(self, options: list[str] | None) -> list[tuple[str, str]]:
-        key = None if options is None else tuple(options)
+    def _list_sources(self, options: list[str]) -> list[tuple[str, str]]:
+        key = tuple(options)
         with self._asking_uv:
             if key not in self._sources:
                 self._sources[key] = self._uv.list_sources(options)
@@ -144,7 +145,7 @@ class Catalog:
 
     def _list_files(self, name: str, index: str) -> list[IndexFile]:
         """A project that names the public index gets this machine's mirror of it."""
-        is_public = bool(index) and _place_of(index) in (_place_of(address) for _, address in self._list_sources(None))
+        is_public = bool(index) and is_public_index(index)
         if index and not is_public:
             return self._list_index(index, name) or (self._list_page(index, False) if index.startswith("file:") else [])
         sources = self._list_sources([] if is_public else self._options)
@@ -219,8 +220,3 @@ def _version_in(file_name: str, name: str) -> Version | None:
     with suppress(InvalidVersion):
         return Version(rest.partition("-")[0] if rest.endswith(".whl") else "".join(stems))
     return None
-
-
-def _place_of(index: str) -> str:
-    """Old projects name the public index by its former host, which had one more label."""
-    return without_login(index).partition("://")[2].rstrip("/").replace(".python.org/", ".org/")

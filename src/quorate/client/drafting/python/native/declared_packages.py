@@ -6,6 +6,7 @@ import os
 import re
 from collections.abc import Iterable, Sequence
 from functools import cache
+from itertools import permutations
 from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import unquote
@@ -30,6 +31,7 @@ from quorate.client.drafting.python.packages.package import allows, name_of
 from quorate.client.drafting.python.packages.project import Project, normalised
 from quorate.client.drafting.python.packages.project_files import NEAREST, ProjectFiles
 from quorate.client.drafting.python.packages.python_requests import PythonRequest
+from quorate.client.drafting.python.packages.uv_settings import current_address
 from quorate.client.drafting.version_options import UnmetPin
 from quorate.errors import InvalidField, MissingPackage
 
@@ -41,7 +43,6 @@ _JOB = {
     "platform_system": "Linux",
     "platform_machine": "x86_64",
 }
-_FORMER_INDEX = re.compile(r"(?<=//pypi)\.python(?=\.org/)")
 _parse_requirement = cache(Requirement)
 
 
@@ -193,7 +194,7 @@ class DeclaredPackages:
                 self.hashes[name] = Hashes(hashes_in(project.hashes[name]), self.places[name], project.hashes[name])
         self.required += [HEADLESS.get(name, name) for name in sorted(project.required - project.lines.keys())]
         for kind, _, value in (option.partition("=") for option in project.options):
-            self.options.append(f"{kind}={self._with_login(_FORMER_INDEX.sub('', value))}")
+            self.options.append(f"{kind}={self._with_login(current_address(value))}")
         if any(option.startswith("--extra-index-url") for option in self.options):
             self.options.append(BEST_MATCH)
         self.own_indexes |= {name: self._with_login(address) for name, address in project.own_indexes.items()}
@@ -232,13 +233,13 @@ class DeclaredPackages:
         """Raises UnmetPin if a pin contradicts another line."""
         for name, bounds in self.bounds.items():
             pairs = list(zip(bounds, self._bound_places[name], strict=True)) if len(bounds) > 1 else []
-            for pinned, pin_place in (pair for pair in pairs if _pin_in(pair[0])):
-                for other, place in pairs:
-                    if not allows(other, _pin_in(pinned)) and not (_pin_in(other) and allows(pinned, _pin_in(other))):
-                        what = f"{pin_place} has {name}{pinned.specifier}, but {place} has {name}{other.specifier}"
-                        fix = "correct one of them"
-                        fix += ", or name the file that counts with --packages-from FILE" if place != pin_place else ""
-                        raise UnmetPin(what, field="dependencies", fix=fix)
+            for (pinned, pin_place), (other, place) in permutations(pairs, 2):
+                if _pin_in(pinned) and not (
+                    allows(other, _pin_in(pinned)) or (_pin_in(other) and allows(pinned, _pin_in(other)))
+                ):
+                    what = f"{pin_place} has {name}{pinned.specifier}, but {place} has {name}{other.specifier}"
+                    choose = ", or name the file that counts with --packages-from FILE" if place != pin_place else ""
+                    raise UnmetPin(what, field="dependencies", fix=f"correct one of them{choose}")
 
     def _leave_out_other_systems(self) -> None:
         """`pip freeze` writes no markers, so its list has packages that exist only on the author's system."""

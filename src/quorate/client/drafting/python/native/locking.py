@@ -463,10 +463,15 @@ class Locking:
         others = sorted(wheels.keys() - declared.hashes.keys() - declared.addresses.keys() - {*INSTALLERS})
         if others and not self._sources.nearest:
             question = self._question()
-            roots = {*declared.hashes, *(set(wanted.named) - declared.bounds.keys())} - wanted.for_runner
+            # pip refuses a line without a hash in a list that has hashes.
+            listed = {name for name in others if declared.places.get(name) == place and name not in declared.entries}
+            listed -= set(HEADLESS.values())
+            roots = {*declared.hashes, *listed, *(set(wanted.named) - declared.bounds.keys())} - wanted.for_runner
             lines = [line for line in question.requirements if line.partition("[")[0] in roots]
             needed = self._sources.uv.answer(replace(question, requirements=lines)).packages
-            if lacking := some([name for name in others if name in needed and name not in declared.bounds]):
+            if lacking := some(
+                [name for name in others if name in needed and (name in listed or name not in declared.bounds)]
+            ):
                 what = f"it has hashes, but none for {lacking}, which the job needs"
                 raise UnmetPin(
                     what, field=place, fix=f"lock the project again, or accept the index's files with {NEAREST}"

@@ -36,7 +36,6 @@ from quorate.client.drafting.python.packages.project_files import ProjectFiles
 from quorate.client.drafting.python.packages.python_requests import PythonRequest
 from quorate.client.drafting.version_options import last_commit_time
 from quorate.errors import BadScript, MissingPackage, UserError
-from quorate.execute.native.rootfs import PYTHON_VERSION
 from quorate.model.environment_lock import PYTHON_VERSIONS, EnvironmentLock
 from quorate.model.workspace import PACKAGES, RunFile
 
@@ -133,7 +132,11 @@ class _PythonJob:
                 attempt = self._attempt([])
                 if not attempt.locking.has_other_versions or attempt.choice.is_required:
                     return attempt
-        notebooks = [(read.script.notebook, read.script.path) for read in self._needs.steps if read.script.notebook]
+        notebooks = [
+            (read.script.notebook, read.script.path)
+            for read in (*self._needs.steps, *self._needs.helpers)
+            if read.script.notebook
+        ]
         hints += [
             PythonRequest(notebook.python_version, path) for notebook, path in notebooks if notebook.python_version
         ]
@@ -250,7 +253,7 @@ class _PythonJob:
             places = [place for place in places if place not in {read.script.path for read in self._needs.steps}]
         places += [self._active.name] if self._active and not places and not choice.is_root else []
         places += [choice.place] if choice.place not in ("", AS_OF) and (places or not choice.is_root) else []
-        python = PYTHON_VERSION if choice.is_root else choice.version
+        python = choice.minor if choice.is_root or choice.version == choice.minor else conda.python
         return describe_python(python, versions, named, list(dict.fromkeys(places)), self._needs.options.as_of)
 
 

@@ -37,7 +37,7 @@ _OF_SOME_VERSIONS = {
 }
 """The modules of the standard library that only these minor versions have in a job."""
 _VERSIONS_OF = {module: minors for minors, modules in _OF_SOME_VERSIONS.items() for module in modules.split()}
-_INTERPRETER = re.compile(r"python[\d.]*|pip3?|uv|pipenv|poetry")
+_INTERPRETER = re.compile(r"python[\d.]*|pip3?|uv|pipenv|poetry|nbexec")
 _PACKAGES_OF_PROGRAM = {
     **dict.fromkeys(("jupyter", "jupyter-nbconvert", "nbconvert"), ("nbconvert", "ipykernel")),
     **dict.fromkeys(("jupyter-execute", "nbclient"), ("nbclient", "ipykernel")),
@@ -72,6 +72,8 @@ def add_needs(wanted: WantedPackages, needs: JobNeeds) -> list[ImportFault]:
     wanted.add_required()
     for read in (*needs.steps, *needs.helpers):
         wanted.add_mentioned(read.code)
+        if re.search(r"\b(papermill|nbclient|ExecutePreprocessor)\b", read.code):  # they do not require a kernel
+            wanted.add_for_runner("ipykernel", is_optional=True)
         for name in read.script.notebook.runner_packages if read.script.notebook else ():
             wanted.add_for_runner(name, is_optional=read not in needs.steps or name != "ipython")
     for program in sorted({*(needs.programs or ()), *needs.modules}):

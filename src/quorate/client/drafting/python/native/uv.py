@@ -23,14 +23,13 @@ import msgspec
 from uv import find_uv_bin
 
 from quorate.client.drafting.python.native.downloads import INDEX_FIX, PASSWORD_FIX, Downloads, hash_of, without_login
-from quorate.client.drafting.python.packages.uv_settings import pip_options, uv_settings
+from quorate.client.drafting.python.packages.uv_settings import UV_S, pip_options, uv_settings
 from quorate.errors import MissingPackage, WorldError
 from quorate.execute.native.rootfs import PYTHON_VERSION, root_packages
 from quorate.execute.native.wheel_tags import supported_tags
 from quorate.execute.wasm.code_cache import cache_folder
 from quorate.model.wheel_lock import Wheel
 
-UV_S = 300
 NO_RANK = 10**6
 _COMPILE = (
     *("pip", "compile", "--only-binary=:all:", "--no-python-downloads", "--color=never", "--quiet"),
@@ -134,19 +133,16 @@ class Uv:
         variables = {**os.environ, **uv_settings([*self._pip_options, *options])[0]}
         return Downloads(variables, [*indexes, *self._pip_options], self._folder)
 
-    def list_sources(self, options: list[str] | None) -> list[tuple[str, str]]:
+    def list_sources(self, options: list[str]) -> list[tuple[str, str]]:
         """Return the indexes and the pages of links that uv would ask with these options of a project, as pairs such as
-        ("--index-url", ADDRESS). With None, no settings count, so the only pair is that of the public index."""
-        variables, lines = uv_settings([] if options is None else [*self._pip_options, *options])
-        own = {name: text for name, text in os.environ.items() if options is not None or not name.startswith("UV_")}
+        ("--index-url", ADDRESS)."""
+        variables, lines = uv_settings([*self._pip_options, *options])
         command = [find_uv_bin(), *_COMPILE, "-", "--offline", "--emit-index-url", "--emit-find-links", "--no-header"]
         command.remove("--quiet")
-        if options is None:
-            command.append("--no-config")
         with tempfile.TemporaryDirectory(prefix="quorate-") as scratch:
             folder = self._folder if self._folder and os.path.isfile(self._folder / "uv.toml") else Path(scratch)
             done = subprocess.run(
-                command, input=b"", cwd=folder, env=own | variables, capture_output=True, timeout=UV_S
+                command, input=b"", cwd=folder, env=os.environ | variables, capture_output=True, timeout=UV_S
             )
         if done.returncode:
             _refusal(done.stderr.decode(errors="replace"))
@@ -168,12 +164,12 @@ class Uv:
     def _key(self, question: UvQuestion) -> str:
         """A question that release 0.3.0 could ask has the same key, so that an unfinished map finds its jobs again."""
         fields = {
-            name: value
+            name: msgspec.Raw(msgspec.json.encode(value, order="deterministic"))
             for name, value in msgspec.structs.asdict(question).items()
             if value or name not in _NEWER_FIELDS
         }
         known = (PYTHON_VERSION, fields, *self.settings_of(question.options))
-        return hashlib.sha256(msgspec.json.encode(known, order="deterministic")).hexdigest()
+        return hashlib.sha256(msgspec.json.encode(known)).hexdigest()
 
     def _ask(self, question: UvQuestion, scratch: Path) -> UvAnswer:
         variables, lines = uv_settings([*self._pip_options, *question.options])

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from quorate.client.drafting.python.packages.project import normalised, poetry_bounds
+from quorate.client.drafting.python.packages.project import normalised, poetry_bounds, poetry_marker
 from quorate.client.drafting.version_options import UnmetPin
 
 _FILES = re.compile(r"(?ms)^(wheels|files) = \[$.*?^\]|^(sdist = \{|wheels = \[\{)[^\n]*[\]}]$")
@@ -20,12 +20,14 @@ _REQUIREMENT = re.compile(r"\s*([\w.-]+)\s*(?:\[([^\]]*)\])?[^;]*(?:;(.*))?", re
 
 
 class LockedNeed(NamedTuple):
-    """A package needs `name` with `extras` where `marker` holds. With an `extra`, only those who ask for it do."""
+    """A package needs `name` with `extras` where `marker` holds. With an `extra`, only those who ask for it do.
+    Poetry also states `bounds`."""
 
     name: str
     extras: tuple[str, ...] = ()
     marker: str = ""
     extra: str = ""
+    bounds: str = ""
 
 
 class LockEntry(NamedTuple):
@@ -63,13 +65,38 @@ class LockFile(NamedTuple):
 
     def entries_for(self, holds: Callable[[str], bool]) -> dict[str, LockEntry]:
         """Return by package the entries whose markers hold. PDM has one more entry for each set of extras."""
-        entries: dict[str, LockEntry] = {}
-        for entry in self.entries:
-            if holds(entry.marker):
-                first = entries.setdefault(entry.name, entry)
-                if first is not entry and first.version == entry.version and first.needs is not None:
-                    entries[entry.name] = first._replace(needs=(*first.needs, *(entry.needs or ())))
+        holding = [entry for entry in self.entries if holds(entry.marker)]
+        by_name: dict[str, list[LockEntry]] = {}
+        for entry in holding:
+            by_name.setdefault(entry.name, []).append(entry)
+        entries = {}
+        for name, several in by_name.items():
+            entries[name] = several[0]
+            if several[1:]:
+                needs = (
+                    need for entry in holding for need in entry.needs or () if need.name == name and not need.extra
+                )
+                chosen = _best_version(several, [need.bounds for need in needs if holds(need.marker)])
+                entries[name] = chosen[0]._replace(needs=tuple(need for entry in chosen for need in entry.needs or ()))
         return entries
+
+
+def _best_version(several: list[LockEntry], bounds: list[str]) -> list[LockEntry]:
+    """Older locks of Poetry have a version for each Python, and only the bounds of other packages tell them apart."""
+    from packaging.specifiers import SpecifierSet  # slow to import
+    from packaging.version import Version
+
+    try:
+        best = max(
+            several,
+            key=lambda entry: (
+                sum(SpecifierSet(one).contains(entry.version, True) for one in bounds),
+                Version(entry.version),
+            ),
+        )
+    except ValueError:
+        best = several[0]
+    return [entry for entry in several if entry.version == best.version]
 
 
 def read_lock_file(path: Path, text: str) -> LockFile:
@@ -183,16 +210,20 @@ def _needs_of(table: dict[str, Any]) -> Iterator[LockedNeed]:
 
 def _poetry_needs(listed: dict[str, Any], extras: dict[str, list[str]]) -> Iterator[LockedNeed]:
     for name, given in listed.items():
+        wanting = [
+            extra
+            for extra, lines in extras.items()
+            if normalised(name) in (_need_in_line(line, "").name for line in lines)
+        ]
         for wish in given if isinstance(given, list) else [given]:
-            table = wish if isinstance(wish, dict) else {}
+            table = wish if isinstance(wish, dict) else {"version": wish}
+            own_extras = tuple(map(normalised, table.get("extras", ())))
             need = LockedNeed(
-                normalised(name), tuple(map(normalised, table.get("extras", ()))), table.get("markers", "")
+                normalised(name), own_extras, poetry_marker(table), "", poetry_bounds(table.get("version", "*"))
             )
-            if not table.get("optional"):
-                yield need
-            for extra, lines in extras.items() if table.get("optional") else ():
-                if need.name in (_need_in_line(line, extra).name for line in lines):
-                    yield need._replace(extra=normalised(extra))
+            yield from (
+                need._replace(extra=normalised(extra)) for extra in (wanting if table.get("optional") else [""])
+            )
 
 
 def _need_in_line(line: str, extra: str) -> LockedNeed:

@@ -11,6 +11,7 @@ from quorate.client.drafting.python.packages.lock_files import hashes_in
 from quorate.client.drafting.python.packages.project import Project
 from quorate.client.drafting.python.packages.project_files import NEAREST, ProjectFiles
 from quorate.client.drafting.python.packages.python_requests import PythonRequest
+from quorate.client.drafting.python.packages.uv_settings import is_public_index
 from quorate.client.drafting.version_options import UnmetPin
 from quorate.client.notes import ImportantNote
 from quorate.execute.runtimes.published import PublishedRuntime
@@ -80,12 +81,19 @@ class PinChecks:
 
     def _find_other_files(self, project: Project) -> Iterator[str]:
         """These packages were fetched by name from the index of this machine's pip."""
-        table = project.uv_table if isinstance(project.uv_table, dict) else {}
-        has_index = bool(table.get("index")) or any("index" in one and "//pypi." not in one for one in project.options)
         for name, package in self._packages.items():
             texts = [entry.text for lock in self._files.locks for entry in lock.entries if entry.name == name]
             allowed = hashes_in(" ".join([project.hashes.get(name, ""), *texts]))
             if package.sha256 and allowed and package.sha256 not in allowed:
                 yield f"the wheel of {package} for WebAssembly has a hash that the project does not list"
-            elif package.sha256 and not allowed and (has_index or name in project.own_indexes):
+            elif package.sha256 and not allowed and (name in project.own_indexes or _has_own_index(project)):
                 yield f"the project has its own index, but for WebAssembly {package} would come from that of pip"
+
+
+def _has_own_index(project: Project) -> bool:
+    indexes = [
+        address for kind, _, address in (one.partition("=") for one in project.options) if "index" in kind and address
+    ]
+    return (isinstance(project.uv_table, dict) and "index" in project.uv_table) or not all(
+        map(is_public_index, indexes)
+    )

@@ -75,7 +75,6 @@ def is_own_checkout(folder: Path) -> bool:
 def nearest_project(folder: Path) -> Project | None:
     for each in project_folders(folder):
         project = Project(each)
-        project.lock_paths = _lock_paths(each)
         lists = (each / inner / "requirements.txt" for inner in ("", *BINDER_FOLDERS))
         paths = [each / "pyproject.toml", next(filter(os.path.isfile, lists), None), each / "Pipfile"]
         for path in paths:
@@ -98,15 +97,9 @@ def project_of_file(path: Path) -> Project:
         project.required = beside.required
         project.lock_paths = [path]
     else:
+        project.lock_paths = []
         project.read(path)
     return project
-
-
-def _lock_paths(folder: Path) -> list[Path]:
-    """Several files of the form pylock.NAME.toml are for different purposes, so only a single one counts."""
-    paths = [folder / name for name in LOCK_FILES if os.path.isfile(folder / name)]
-    named = [] if paths else sorted(folder.glob("pylock.*.toml"))
-    return paths or (named if len(named) == 1 else [])
 
 
 def _workspace_lock(member: Path) -> list[Path]:
@@ -115,7 +108,7 @@ def _workspace_lock(member: Path) -> list[Path]:
         if os.path.isfile(folder / "uv.lock") and os.path.isfile(folder / "pyproject.toml"):
             top = Project(folder)
             top.read(folder / "pyproject.toml")
-            with suppress(AttributeError, TypeError, ValueError, NotImplementedError):
+            with suppress(AttributeError, TypeError, ValueError):
                 members, others = (top.uv_table.get("workspace", {}).get(key, ()) for key in ("members", "exclude"))
                 if _is_among(member, folder, members) and not _is_among(member, folder, others):
                     return [folder / "uv.lock"]
@@ -123,7 +116,7 @@ def _workspace_lock(member: Path) -> list[Path]:
 
 
 def _is_among(member: Path, top: Path, patterns: Iterable[str]) -> bool:
-    return any(member in top.glob(pattern) for pattern in patterns if pattern != ".")
+    return any(member in top.glob(pattern) for pattern in patterns if pattern != "." and not os.path.isabs(pattern))
 
 
 class Project:
@@ -143,7 +136,6 @@ class Project:
         self.options: list[str] = []
         self.uv_table: Any = {}
         self.line_places: dict[str, str] = {}
-        self.lock_paths: list[Path] = []
         self.files_read: list[Path] = []
         self.python_place = "pyproject.toml"
         self.index_names: dict[str, str] = {}
@@ -151,6 +143,13 @@ class Project:
         self.own_indexes: dict[str, str] = {}
         """The address for each package that only one index may serve."""
         self._read: set[str] = set()
+
+    @cached_property
+    def lock_paths(self) -> list[Path]:
+        """Several files of the form pylock.NAME.toml are for different purposes, so only a single one counts."""
+        paths = [self.folder / name for name in LOCK_FILES if os.path.isfile(self.folder / name)]
+        named = [] if paths else sorted(self.folder.glob("pylock.*.toml"))
+        return paths or (named if len(named) == 1 else [])
 
     def read(self, path: Path) -> None:
         if path.name == "Pipfile":
@@ -314,8 +313,16 @@ def _poetry_line(name: str, wish: Any) -> str:
     if address := table.get("git") or table.get("path") or table.get("url"):
         return f"{name} @ file:{address}"
     extras = f"[{','.join(table['extras'])}]" if table.get("extras") else ""
-    marker = f"; {table['markers']}" if "markers" in table else ""
+    marker = f"; {poetry_marker(table)}" if poetry_marker(table) else ""
     return f"{name}{extras}{poetry_bounds(table.get('version', '*'))}{marker}"
+
+
+def poetry_marker(table: dict[str, Any]) -> str:
+    """Return the conditions in Poetry's table for a dependency as one marker."""
+    bounds = re.findall(r"([<>=!]+)([^,]+)", poetry_bounds(table.get("python", "*")))
+    parts = [f"python_{'full_' * (version.count('.') > 1)}version {sign} '{version}'" for sign, version in bounds]
+    parts += [f"sys_platform == '{table['platform']}'"] if "platform" in table else []
+    return " and ".join([*parts, *([f"({table['markers']})"] if "markers" in table else [])])
 
 
 def poetry_bounds(text: str) -> str:

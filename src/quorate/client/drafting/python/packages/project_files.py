@@ -36,7 +36,9 @@ _ENVIRONMENT_FILE = re.compile(
     r"(?i)(.*requirements.*\.(txt|in|lock)|pylock\.(.*\.)?toml|(uv|poetry|pdm|pixi|pipfile)\.lock|pipfile|pixi\.toml"
     r"|(.*[-_.])?(env|environment|conda)([-_.].*)?\.ya?ml|conda-.*\.lock|setup\.py|\.python-version)"
 )
-_FOR_CONDA = re.compile(r"environment\.ya?ml|conda-.*|(spec-file|explicit|requirements)\.txt")
+_FOLDERS_OF_LISTS = ("requirements", "env", "envs", "environment", "environments")
+_ANY_LIST = re.compile(r".*\.(txt|ya?ml)")
+_FOR_CONDA = re.compile(r"environment\.ya?ml|conda-.*\.(lock|txt)|(spec-file|explicit|requirements)\.txt")
 
 
 class ProjectFiles:
@@ -64,7 +66,9 @@ class ProjectFiles:
         """What the project lists for pip, also in an environment file of conda."""
         project = self._listed
         if (source := self.python_source) and self.conda.pip_lines:
-            project = project or Project(source.parent)
+            if project is None:
+                project = Project(source.parent)
+                project.lock_paths = []
             lines = (re.sub(r"^-r\s+file:", "-r ", line) for line in self.conda.pip_lines)
             project.read_requirement_lines("\n".join(lines), source)
         return project
@@ -103,7 +107,9 @@ class ProjectFiles:
         if self._has_conda_file and (self.python_source or not self.conda.python_source):
             read |= set(self.conda.files_read)
         top = self.project.folder if self.project else self.python_source and _owner_of(self.python_source)
-        folders = self.folders[: self.folders.index(top) + 1] if top in self.folders else self.folders
+        is_repository = any(os.path.lexists(folder / ".git") for folder in self.folders[-1:])
+        is_limited = top in self.folders and not is_repository  # the home folder may have any files
+        folders = self.folders[: self.folders.index(top) + 1] if top and is_limited else self.folders
         real = set(map(os.path.realpath, read))
         found = (path for folder in folders for path in _environment_files(folder))
         return [path.relative_to(folders[-1]) for path in found if os.path.realpath(path) not in real]
@@ -132,23 +138,15 @@ def _owner_of(path: Path) -> Path:
 
 
 def _files_near(folder: Path, subfolders: tuple[str, ...]) -> Iterator[Path]:
-    """A folder of data can have very many files, so only short lists of names become paths."""
+    """Yield those that look like environment files. A folder of data can have very many others."""
     for inner in ("", *subfolders):
+        patterns = (_ENVIRONMENT_FILE, _FOR_CONDA, *([_ANY_LIST] if inner in _FOLDERS_OF_LISTS else []))
         with suppress(OSError):
-            names = os.listdir(folder / inner)
-            is_for_lists = inner == "requirements"
-            names = [
-                name
-                for name in names
-                if is_for_lists or _ENVIRONMENT_FILE.fullmatch(name) or _FOR_CONDA.fullmatch(name)
-            ]
+            names = [name for name in os.listdir(folder / inner) if any(one.fullmatch(name) for one in patterns)]
             yield from (folder / inner / name for name in sorted(names))
 
 
 def _environment_files(folder: Path) -> Iterator[Path]:
-    for path in _files_near(folder, (*BINDER_FOLDERS, "requirements", "envs")):
-        is_list = path.parent.name == "requirements" and path.suffix == ".txt"
-        if not ((is_list or _ENVIRONMENT_FILE.fullmatch(path.name)) and os.path.isfile(path)):
-            continue
+    for path in filter(os.path.isfile, _files_near(folder, (*BINDER_FOLDERS, *_FOLDERS_OF_LISTS))):
         if path.name != "setup.py" or "install_requires" in text_of(path):
             yield path

@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import configparser
 import os
+import re
+import subprocess
 import sys
+from functools import cache
 from pathlib import Path
 
 from quorate.errors import WorldError
 
+UV_S = 300
 VARIABLES = {
     "index-url": "UV_INDEX_URL",
     "extra-index-url": "UV_EXTRA_INDEX_URL",
@@ -39,6 +43,34 @@ def pip_options() -> list[str]:
     found = {name.lower().replace("_", "-"): text for name, text in items}
     names = [*(name for name, variable in VARIABLES.items() if variable not in os.environ), "find-links", "no-index"]
     return [f"--{name}={value}" for name in names for value in found.get(name, "").split()]
+
+
+@cache
+def public_index() -> str:
+    """Return the address that uv and pip use if nothing is set up."""
+    from uv import find_uv_bin
+
+    command = [find_uv_bin(), "pip", "compile", "-", "--offline", "--no-config", "--no-header", "--emit-index-url"]
+    variables = {name: text for name, text in os.environ.items() if not name.startswith("UV_")}
+    done = subprocess.run(
+        [*command, f"--python={sys.executable}"], input=b"", env=variables, capture_output=True, timeout=UV_S
+    )
+    return "".join(re.findall(r"--index-url (\S+)", done.stdout.decode()))
+
+
+def current_address(index: str) -> str:
+    """Old projects name the public index by its former host, which had one more label."""
+    shorter = index.replace(".python.", ".")
+    return public_index() if shorter != index and is_same_index(shorter, public_index()) else index
+
+
+def is_same_index(one: str, other: str) -> bool:
+    """The scheme and a password do not count."""
+    return len({re.sub(r"^\w+://([^/]*@)?", "", address).rstrip("/") for address in (one, other)}) == 1
+
+
+def is_public_index(address: str) -> bool:
+    return is_same_index(current_address(address), public_index())
 
 
 def uv_settings(options: list[str]) -> tuple[dict[str, str], list[str]]:
