@@ -272,6 +272,22 @@ def test_the_installed_optional_dependencies_of_an_import_come_along() -> None:
     assert Locked("import pandas").wheels == ["bottleneck 1.0", "fast 1.0", "pandas 1.0"]
 
 
+def test_a_lock_gets_no_pyarrow_from_the_users_python() -> None:
+    for name in ("pandas", "pyarrow"):
+        wheel(name, {}, tag=OURS)
+        install(name, {f"{name}.so": ""})
+    write({"requirements.txt": f"pandas==1.0 --hash=sha256:{hash_of(f'wheels/pandas-1.0-{OURS}.whl')}"})
+    assert Locked("import pandas").wheels == ["pandas 1.0"]
+
+
+def test_a_package_from_a_repository_is_never_replaced_by_the_indexs() -> None:
+    write({"requirements.txt": "fast @ git+https://example.org/fast.git"})
+    with pytest.raises(UnmetPin, match="fast comes from a folder or a repository"):
+        Locked("print(1)")
+    locked = Locked("print(1)", nearest=True)
+    assert (locked.wheels, "fast is not installed" in locked.warnings) == ([], True)
+
+
 def test_the_date_limits_only_what_is_not_pinned(index) -> None:
     wheel("plugin", {}, tag=OURS)
     for name in (f"fast-2.0-{OURS}.whl", f"plugin-1.0-{OURS}.whl"):

@@ -43,6 +43,8 @@ _JOB = {
     "platform_system": "Linux",
     "platform_machine": "x86_64",
 }
+_CONDA_BUILD = re.compile(r"file://.*[_-]\d{10,13}/work(/.*)?")
+"""`pip freeze` writes such addresses in an environment of conda."""
 _parse_requirement = cache(Requirement)
 
 
@@ -286,6 +288,12 @@ class DeclaredPackages:
                 raise UnmetPin(what, field=place, fix=f"correct that line, or ignore it with {NEAREST}") from None
             self.warnings.append(f"{place}: {what}, and limits no version")
             return False
+        if _CONDA_BUILD.fullmatch(need.url or "") and not os.path.exists(str(need.url).removeprefix("file://")):
+            what = f"it names the folder in which conda built {need.name}, and no version"
+            if not self.nearest:
+                raise UnmetPin(what, field=place, fix=f"write it with `pip list --format=freeze`, or add {NEAREST}")
+            self.warnings.append(f"{place}: lines that name conda's build folders limit no version")
+            need = Requirement(need.name)
         if counts := self.holds(need.marker):
             self._add(need, place)
         return counts

@@ -149,14 +149,12 @@ class WantedPackages:
         except MissingPackage as fault:
             address = declared.addresses.get(name, "")
             is_own_folder = address.startswith("file:") and os.path.isdir(unquote(urlsplit(address).path))
-            if declared.nearest and not is_own_folder:
-                declared.set_pin(name, "")
-                self.add(name, is_optional=True)
-                self.warnings.append(f"with --nearest-versions, {name} comes from the index if it is there")
-            elif is_optional or is_own_folder:
+            if (
+                is_optional or is_own_folder or declared.nearest
+            ):  # a package of its name on the index may be a stranger's
                 self.warnings.append(f"{name} is not installed in the job: it has only the modules that a step imports")
             else:
-                fix = f"{fault.fix}; or take it from the index with {NEAREST}"
+                fix = f"{fault.fix}; or leave it out with {NEAREST}"
                 raise UnmetPin(fault.message, field=declared.places.get(name, "dependencies"), fix=fix) from None
 
     def add_mentioned(self, code: str) -> None:
@@ -168,8 +166,14 @@ class WantedPackages:
                     self.add(name, is_optional=True)
 
     def add_if_used_here(self, name: str) -> None:
-        """For a package whose mere presence changes what another one computes."""
-        if self._is_named(name) or name in self.preferred:
+        """For a package whose mere presence changes what another one computes. A project with pins has said whether
+        it is there, unless its own environment has it."""
+        declared = self.declared
+        if declared.entries or any(map(declared.pin, declared.required)):
+            is_used = not declared.hashes and any(each.name and name in each.records for each in self._trusted)
+        else:
+            is_used = self._is_named(name) or name in self.preferred
+        if is_used:
             self.add(name, is_optional=True)
 
     def guess(self, module: str) -> bool:

@@ -100,6 +100,10 @@ class PinnedFiles:
             return Fit.GOOD
         return Fit.SLOWER if name in ONLY_FASTER else Fit.BAD
 
+    def published(self, name: str) -> str:
+        """Return when the newest release within the bounds appeared, if the index says so."""
+        return min((file.uploaded for release in self.releases(name)[:1] for file in release.files), default="")
+
     def nearest(self, name: str) -> str:
         """Return the version with a wheel that is nearest to the bounds, or nothing. Of the next newer and the next
         older one, that which shares more leading numbers wins, and otherwise the newer."""

@@ -65,10 +65,13 @@ class PythonChoice(NamedTuple):
 
 
 def python_of_date(moment: datetime) -> PythonRequest:
+    return PythonRequest(_python_of_day(moment.date().isoformat()), AS_OF)
+
+
+def _python_of_day(day: str) -> str:
     """A date never selects a newer version than the root, which needs no download."""
     older = PYTHON_VERSIONS[: PYTHON_VERSIONS.index(PYTHON_VERSION) + 1]
-    usable = [minor for minor in older if USABLE_SINCE[minor] <= moment.date().isoformat()]
-    return PythonRequest(usable[-1] if usable else older[0], AS_OF)
+    return next((minor for minor in reversed(older) if USABLE_SINCE[minor] <= day), older[0])
 
 
 def choose_python(
@@ -122,6 +125,10 @@ def _best_for_pins(
         if not any(scores[minor]):
             break
     best = min(scores, key=scores.__getitem__)
+    published = max((files.published(name) for name in names), default="")
+    if scores[best][0] and published and not has_hint:  # none fits, and the Python of the pins' time comes nearest
+        aim = PYTHON_VERSIONS.index(_python_of_day(published[:10]))
+        best = min(scores, key=lambda minor: (scores[minor][0], abs(PYTHON_VERSIONS.index(minor) - aim)))
     return best, place if best != candidates[0] else ""
 
 
