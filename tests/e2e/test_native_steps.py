@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import socket
+
 import msgspec
 import pytest
 from tests.support.emulated import emulated
@@ -98,6 +100,34 @@ def test_a_driver_that_ignores_a_child_without_its_module_fails(name: str) -> No
     done = run_steps(["a.py"], {"a.py": DRIVERS[name], "child.py": "import sys; sys.excepthook = print; import absent"})
     assert done.exit_code == 1
     assert done.log.decode().splitlines()[-1].startswith("quorate: a.py needs the Python module absent, which")
+
+
+@pytest.mark.parametrize(
+    "child",
+    [
+        "import socket; socket.socket()",
+        "import urllib.request; urllib.request.urlopen('http://127.0.0.1:{port}/a.csv')",
+        "import socket; raise socket.gaierror(socket.EAI_AGAIN, 'as for a name')",
+        "import multiprocessing, socket; multiprocessing.Process(target=socket.socket).start()",
+    ],
+)
+def test_a_shell_script_that_ignores_a_python_that_died_without_the_network_fails(child: str) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        source = child.format(port=server.getsockname()[1])
+        done = run_steps(["a.sh"], {"a.sh": "python3 child.py; true", "child.py": source})
+    assert done.exit_code == 1
+    assert done.log.decode().splitlines()[-1].startswith("quorate: a.sh needs the network in Python, but a job has")
+
+
+def test_a_python_that_handles_the_lack_of_the_network_may_die_of_something_else() -> None:
+    child = "import socket\ntry: socket.socket()\nexcept OSError: pass\nraise PermissionError(1, 'its own')"
+    assert run_steps(["a.sh"], {"a.sh": "python3 child.py; true", "child.py": child}).exit_code == 0
+
+
+def test_the_record_has_the_sent_files_that_a_shell_script_has_not_written_again() -> None:
+    sent = dict.fromkeys(["out/again", "out/gone", "moved", "folder/inner", "kept"], "old")
+    done = run_steps(["a.sh"], {"a.sh": "rm out/*; echo > out/again; mv moved other; rm -r folder", **sent})
+    assert record_of(done)["removed"] == ["folder/inner", "moved", "out/gone"]
 
 
 def test_a_lack_is_no_failure_if_it_is_handled_or_accepted() -> None:

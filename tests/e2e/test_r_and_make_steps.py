@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import socket
 from functools import cache
 
 import pytest
@@ -107,6 +108,19 @@ def test_a_script_that_goes_on_without_its_package_fails(source: str) -> None:
     done = run_r(source)
     assert done.exit_code == 1
     assert last_line(done).startswith("quorate: a.R needs the R package absent, which the job lacks; fix: add r-absent")
+
+
+@pytest.mark.parametrize("call", ["serverSocket({port})", "readLines('http://127.0.0.1:{port}/a.csv')"])
+def test_a_driver_that_ignores_an_r_that_died_without_the_network_fails(call: str) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        files = {"a.py": "import os; os.system('Rscript a.R')", "a.R": call.format(port=server.getsockname()[1])}
+        done = run_steps(["a.py"], files, lock())
+    assert done.exit_code == 1
+    assert last_line(done).startswith("quorate: a.py needs the network in R, but a job has none")
+
+
+def test_a_script_may_handle_a_denied_socket() -> None:
+    assert run_r("try(serverSocket(0))").exit_code == 0
 
 
 def test_a_cluster_is_refused_with_its_alternative() -> None:

@@ -49,7 +49,7 @@ def _execute(shell: Any, request: "dict[str, Any]") -> "dict[str, Any]":
     reply = {"status": "ok", "execution_count": count, "payload": [], "user_expressions": {}}
     if fault is not None:
         missed_packages.record_if_missed(fault)  # even if the tool allows errors: the user's own run has not this one
-        trace = next((output["traceback"] for output in reversed(outputs) if "traceback" in output), [])
+        trace: Any = next((output["traceback"] for output in reversed(outputs) if "traceback" in output), [])
         reply.update(status="error", ename=type(fault).__name__, evalue=str(fault), traceback=trace)
     broadcasts = [("execute_input", {"code": code, "execution_count": count}), *_output_messages(outputs)]
     return {"reply": reply, "broadcasts": [*broadcasts, *_widget_messages()]}

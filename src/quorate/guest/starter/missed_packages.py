@@ -1,4 +1,4 @@
-"""Records that a Python process has died for lack of a module or of the network. Its parent may ignore the exit code."""
+"""Records that a Python process has died for lack of a module or the network. Its parent may ignore the exit code."""
 
 import atexit
 import sys
