@@ -28,6 +28,7 @@ from quorate.model.contract_call import Balance, CallArgument, CallOutcome, Cont
 from quorate.model.contract_declaration import Declaration
 from quorate.model.dataset import CHUNK_BYTES, ChunkList, DataFile, DataSet
 from quorate.model.demands import Proof
+from quorate.model.environment_lock import CondaPackage
 from quorate.model.identity import KeyBundle, Suite
 from quorate.model.job import ARRAY_FUEL_MAX, ARRAY_OUTPUT_BYTES_MAX, ELEMENTS_MAX, InputPart, Job, JobCore
 from quorate.model.job_labels import Cause
@@ -36,6 +37,7 @@ from quorate.model.mpc_owners import Consent, DataOwner, OwnersProposal
 from quorate.model.network import Genesis
 from quorate.model.offer import PRICED_ROWS, Prices
 from quorate.model.program import Program
+from quorate.model.run_settings import RunSettings
 from quorate.model.signature import Signature
 from quorate.model.tensors import Tensor
 from quorate.model.units import MicroCredits
@@ -363,6 +365,8 @@ BOUND: dict[type, Any] = {
     Tensor: _of_tensor,
     Wheel: lambda made, place, full: {"file_name": f"p{place.count('1')}-1.0-py3-none-any.whl", "size_bytes": 1000},
     Workspace: _of_workspace,
+    CondaPackage: lambda made, place, full: {"file_name": f"p{place.count('1')}-1.0-0.conda", "size_bytes": 1000},
+    RunSettings: lambda made, place, full: {"folder": "/work/é", "home": "/_home", "clock_ms": 10**12 * full},
 }
 
 

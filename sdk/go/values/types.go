@@ -1014,6 +1014,14 @@ type Commit struct {
 
 func (Commit) ValueNoun() string { return "commit" }
 
+// One file of a conda package. A job names no channel and no address: each provider asks its own sources.
+type CondaPackage struct {
+	Subdir    string `json:"subdir"`
+	FileName  string `json:"file_name"`
+	Sha256    Digest `json:"sha256"`
+	SizeBytes int64  `json:"size_bytes"`
+}
+
 // The owner at position `owner` of a proposal has sealed these three parts for it. Where tables are joined, `rows` is
 // a keyed digest of the sorted keys of its rows. Otherwise it is zero.
 type Consent struct {
@@ -1427,6 +1435,16 @@ type Envelope struct {
 
 func (Envelope) ValueNoun() string { return "envelope" }
 
+// Every package that a job of the second native edition can use. The bytes of this value are the job's program. If
+// `conda` has the package `python`, the wheels are installed for that interpreter. Otherwise they are installed for
+// the interpreter of the edition.
+type EnvironmentLock struct {
+	Conda  []CondaPackage `json:"conda"`
+	Wheels []Wheel        `json:"wheels"`
+}
+
+func (EnvironmentLock) ValueNoun() string { return "environment_lock" }
+
 // Proves that an account signed two different statements for the same (network, agreement, round, phase). It loses its
 // bond for this (R8).
 type Equivocation struct {
@@ -1542,6 +1560,12 @@ type Expire struct {
 }
 
 func (Expire) ValueNoun() string { return "expire" }
+
+// The modification time that a file or folder of the job has on the user's machine.
+type FileTime struct {
+	Path       string `json:"path"`
+	ModifiedNs int64  `json:"modified_ns"`
+}
 
 // A file or a folder. `size_bytes` of a folder is what everything in it counts towards the limit of the state.
 type FolderItem struct {
@@ -3545,6 +3569,35 @@ type RunInput struct {
 
 func (RunInput) ValueNoun() string { return "run_input" }
 
+// The `steps` run in order until one fails. Their random numbers follow from `seed`, the job's arguments and the
+// standard input. Their clock starts at `clock_ms`, or at the job's `started_ms` if that is 0. The job's files are
+// moved to `folder`. `home` and `empty_folders` are created, and each of the `root_names` can also be opened as
+// `/NAME`. Python looks in `import_folders` after the installed packages. `preloaded_modules` are imported once for
+// all calls of a function. `patterns` are the file patterns that the user's code contains. `zone_name` and the TZif
+// file `zone` give the time zone; both are empty for UTC. Without `file_times`, each file has the time of the clock,
+// so `make` remakes every target. The `observers` add to the record of the run, and the `findings` are copied into it.
+// Unless the job `skips_missing`, it fails if one of its processes lacked a package.
+type RunSettings struct {
+	Steps            []Step     `json:"steps"`
+	Seed             Digest     `json:"seed"`
+	ClockMs          int64      `json:"clock_ms"`
+	Folder           string     `json:"folder"`
+	Home             string     `json:"home"`
+	EmptyFolders     []string   `json:"empty_folders"`
+	RootNames        []string   `json:"root_names"`
+	ImportFolders    []string   `json:"import_folders"`
+	PreloadedModules []string   `json:"preloaded_modules"`
+	Patterns         []string   `json:"patterns"`
+	ZoneName         string     `json:"zone_name"`
+	Zone             []byte     `json:"zone"`
+	FileTimes        []FileTime `json:"file_times"`
+	Observers        []string   `json:"observers"`
+	Findings         []string   `json:"findings"`
+	SkipsMissing     bool       `json:"skips_missing"`
+}
+
+func (RunSettings) ValueNoun() string { return "run_settings" }
+
 // `fuel` is rounded up as in a claim, and processor time counts as fuel. The guest has run for `run_ms`.
 type RunUse struct {
 	Fuel  int64 `json:"fuel"`
@@ -4108,6 +4161,17 @@ func (Started) ValueNoun() string { return "started" }
 type StateChange struct {
 	Key   []byte  `json:"key"`
 	Value *[]byte `json:"value"`
+}
+
+// One program of a job. `path` is its file, and is empty for `make`. A step of the kind `module` runs `module` as
+// `python -m` does. Python looks for imports in `import_folders` first. The first step also gets the arguments of the
+// job.
+type Step struct {
+	Kind          string   `json:"kind"`
+	Path          string   `json:"path"`
+	Module        string   `json:"module"`
+	Arguments     []string `json:"arguments"`
+	ImportFolders []string `json:"import_folders"`
 }
 
 // A member gives notice: it stops the job at the program's next save, and at the latest after `notice_ms`.
@@ -6110,6 +6174,7 @@ var Nouns = map[string]func() Value{
 	"endorse":             func() Value { return new(Endorse) },
 	"engine_answer":       func() Value { return new(EngineAnswer) },
 	"envelope":            func() Value { return new(Envelope) },
+	"environment_lock":    func() Value { return new(EnvironmentLock) },
 	"equivocation":        func() Value { return new(Equivocation) },
 	"escrow_opened":       func() Value { return new(EscrowOpened) },
 	"events_shown":        func() Value { return new(EventsShown) },
@@ -6245,6 +6310,7 @@ var Nouns = map[string]func() Value{
 	"round_abort":         func() Value { return new(RoundAbort) },
 	"round_close":         func() Value { return new(RoundClose) },
 	"run_input":           func() Value { return new(RunInput) },
+	"run_settings":        func() Value { return new(RunSettings) },
 	"runtime":             func() Value { return new(Runtime) },
 	"score_news":          func() Value { return new(ScoreNews) },
 	"sealed_call":         func() Value { return new(SealedCall) },

@@ -1114,6 +1114,16 @@ export interface Commit {
 }
 
 /**
+ * One file of a conda package. A job names no channel and no address: each provider asks its own sources.
+ */
+export interface CondaPackage {
+  readonly subdir: "linux-64" | "noarch";
+  readonly file_name: string;
+  readonly sha256: Uint8Array;
+  readonly size_bytes: bigint;
+}
+
+/**
  * The owner at position `owner` of a proposal has sealed these three parts for it. Where tables are joined, `rows` is
  * a keyed digest of the sorted keys of its rows. Otherwise it is zero.
  */
@@ -1581,6 +1591,17 @@ export interface Envelope {
 }
 
 /**
+ * Every package that a job of the second native edition can use. The bytes of this value are the job's program. If
+ * `conda` has the package `python`, the wheels are installed for that interpreter. Otherwise they are installed for
+ * the interpreter of the edition.
+ */
+export interface EnvironmentLock {
+  readonly type: "environment_lock";
+  readonly conda: ReadonlyArray<CondaPackage>;
+  readonly wheels: ReadonlyArray<Wheel>;
+}
+
+/**
  * Proves that an account signed two different statements for the same (network, agreement, round, phase). It loses its
  * bond for this (R8).
  */
@@ -1708,6 +1729,14 @@ export interface Expire {
   readonly type: "expire";
   readonly network: Uint8Array;
   readonly agreement: Uint8Array;
+}
+
+/**
+ * The modification time that a file or folder of the job has on the user's machine.
+ */
+export interface FileTime {
+  readonly path: string;
+  readonly modified_ns: bigint;
 }
 
 /**
@@ -3950,6 +3979,36 @@ export interface RunInput {
 }
 
 /**
+ * The `steps` run in order until one fails. Their random numbers follow from `seed`, the job's arguments and the
+ * standard input. Their clock starts at `clock_ms`, or at the job's `started_ms` if that is 0. The job's files are
+ * moved to `folder`. `home` and `empty_folders` are created, and each of the `root_names` can also be opened as
+ * `/NAME`. Python looks in `import_folders` after the installed packages. `preloaded_modules` are imported once for
+ * all calls of a function. `patterns` are the file patterns that the user's code contains. `zone_name` and the TZif
+ * file `zone` give the time zone; both are empty for UTC. Without `file_times`, each file has the time of the clock,
+ * so `make` remakes every target. The `observers` add to the record of the run, and the `findings` are copied into it.
+ * Unless the job `skips_missing`, it fails if one of its processes lacked a package.
+ */
+export interface RunSettings {
+  readonly type: "run_settings";
+  readonly steps: ReadonlyArray<Step>;
+  readonly seed: Uint8Array;
+  readonly clock_ms: bigint;
+  readonly folder: string;
+  readonly home: string;
+  readonly empty_folders: ReadonlyArray<string>;
+  readonly root_names: ReadonlyArray<string>;
+  readonly import_folders: ReadonlyArray<string>;
+  readonly preloaded_modules: ReadonlyArray<string>;
+  readonly patterns: ReadonlyArray<string>;
+  readonly zone_name: string;
+  readonly zone: Uint8Array;
+  readonly file_times: ReadonlyArray<FileTime>;
+  readonly observers: ReadonlyArray<"processor_count" | "unseeded_random" | "variables">;
+  readonly findings: ReadonlyArray<"random" | "zone">;
+  readonly skips_missing: boolean;
+}
+
+/**
  * `fuel` is rounded up as in a claim, and processor time counts as fuel. The guest has run for `run_ms`.
  */
 export interface RunUse {
@@ -4570,6 +4629,19 @@ export interface Started {
 export interface StateChange {
   readonly key: Uint8Array;
   readonly value: Uint8Array | null;
+}
+
+/**
+ * One program of a job. `path` is its file, and is empty for `make`. A step of the kind `module` runs `module` as
+ * `python -m` does. Python looks for imports in `import_folders` first. The first step also gets the arguments of the
+ * job.
+ */
+export interface Step {
+  readonly kind: "function" | "make" | "module" | "notebook" | "python" | "r" | "r_markdown" | "shell";
+  readonly path: string;
+  readonly module: string;
+  readonly arguments: ReadonlyArray<string>;
+  readonly import_folders: ReadonlyArray<string>;
 }
 
 /**
@@ -6896,6 +6968,7 @@ export interface Nouns {
   endorse: Endorse;
   engine_answer: EngineAnswer;
   envelope: Envelope;
+  environment_lock: EnvironmentLock;
   equivocation: Equivocation;
   escrow_opened: EscrowOpened;
   events_shown: EventsShown;
@@ -7031,6 +7104,7 @@ export interface Nouns {
   round_abort: RoundAbort;
   round_close: RoundClose;
   run_input: RunInput;
+  run_settings: RunSettings;
   runtime: Runtime;
   score_news: ScoreNews;
   sealed_call: SealedCall;
