@@ -17,7 +17,7 @@ from quorate.model.codec import encode
 from quorate.model.run_settings import SETTINGS_FILE, RunSettings, Step
 from quorate.model.workspace import RunFile
 
-KINDS = {".py": "python", ".R": "r", ".Rmd": "r_markdown", ".sh": "shell", "": "make"}
+KINDS = {".py": "python", ".R": "r", ".Rmd": "r_markdown", ".ipynb": "r_notebook", ".sh": "shell", "": "make"}
 SETTINGS = {
     "seed": bytes(32),
     "clock_ms": 0,

@@ -19,7 +19,9 @@ STEPS_MAX = 64
 CLOCK_MS_MAX = 2**62 // 10**6
 """The shim counts nanoseconds in 64 bits."""
 
-StepKind: TypeAlias = Literal["python", "module", "notebook", "function", "r", "r_markdown", "shell", "make"]
+StepKind: TypeAlias = Literal[
+    "python", "module", "notebook", "function", "r", "r_markdown", "r_notebook", "shell", "make"
+]
 Observer: TypeAlias = Literal["processor_count", "unseeded_random", "variables"]
 Finding: TypeAlias = Literal["random", "zone"]
 FilePaths: TypeAlias = Annotated[tuple[FilePath, ...], msgspec.Meta(max_length=FILES_MAX)]

@@ -86,7 +86,7 @@ def test_what_a_cell_installs_travels(tmp_path, monkeypatch) -> None:
         ("print(1)", "a.ipynb: is no JSON"),
         ("[1]", "a.ipynb: is JSON, but no notebook"),
         ('{"nbformat": 4, "cells": 3}', "a.ipynb: is no valid notebook"),
-        (notebook_of("1", language_info={"name": "R"}), "its kernel runs R"),
+        (notebook_of("1", language_info={"name": "julia"}), "its kernel runs julia"),
         (notebook_of("1", "x = 1\n!echo it's"), "cell 3, line 2: WebAssembly has no shell for !echo; fix: use the run"),
         (notebook_of("names = !ls"), "cell 2, line 1: WebAssembly has no shell for !ls"),
         (notebook_of("%%bash\nls"), "cell 2: WebAssembly has no shell for %%bash"),

@@ -81,8 +81,13 @@ def _move_into_the_past(file_times: "dict[str, int]") -> None:
 
 
 def execute(kind: str, script: str, arguments: "list[str]") -> None:
-    """Replace this process with the program of the step."""
-    words = [*_command(kind, f"./{script}" if script.startswith("-") else script), *arguments]
+    """Run the program of the step in place of this process, so this function does not return."""
+    if kind == "r_notebook":
+        os._exit(part("r_notebook").run_notebook(script, arguments))
+    replace_process([*_command(kind, f"./{script}" if script.startswith("-") else script), *arguments])
+
+
+def replace_process(words: "list[str]") -> None:
     for number in (_signal.SIGPIPE, _signal.SIGXFSZ):  # Python ignores them, so `sort | head` would complain
         _signal.signal(number, _signal.SIG_DFL)
     try:

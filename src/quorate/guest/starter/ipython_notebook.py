@@ -19,7 +19,7 @@ def main() -> None:
     with open(path, encoding="utf-8-sig") as file:
         notebook = json.load(file)
     for cell in notebook["cells"]:
-        _clear(cell)
+        clear_cell(cell)
     os.chdir(os.path.dirname(path))
     shell = start_shell()
     try:
@@ -27,10 +27,10 @@ def main() -> None:
         vars(sys).pop("last_value", None)  # the error of a cell that may raise has not ended this process
     finally:
         if os.getpid() == process:  # a cell may have forked
-            _save(notebook, path)
+            save_notebook(notebook, path)
 
 
-def _clear(cell: Any) -> None:
+def clear_cell(cell: Any) -> None:
     cell["source"] = "".join(cell["source"]).splitlines(keepends=True)
     cell.setdefault("metadata", {}).pop("execution", None)
     for name, empty in (("outputs", ()), ("execution_count", None)):
@@ -81,7 +81,7 @@ def widget_state() -> Any:
     return part("ipython_outputs").as_json(state)
 
 
-def _save(notebook: Any, path: str) -> None:
+def save_notebook(notebook: Any, path: str) -> None:
     for cell in notebook["cells"]:
         if "outputs" in cell:
             cell["outputs"] = part("ipython_outputs").stored_form(cell["outputs"])

@@ -5,6 +5,7 @@ import os
 _COMPILERS = ("cc", "c++", "gcc", "g++", "gfortran", "f77", "f95", "clang", "clang++", "rustc", "javac")
 _DOWNLOADERS = ("curl", "wget")
 _INSTALLERS = ("pip", "pip3", "conda", "mamba", "micromamba", "uv", "poetry", "pipenv", "apt", "apt-get", "sudo")
+_R_KINDS = ("r", "r_markdown", "r_notebook")
 _PROBES_OF_R = ("timedatectl", "lscpu", "fc-list", "sysctl", "ldconfig", "lsb_release", "hostname", "free", "ps")
 """R and its packages ask these about the machine, and do without."""
 _SKIP = "or accept the result with --skip-missing"
@@ -31,7 +32,7 @@ def lack_of(kind: str, is_command: bool, entries: "list[tuple[str, str]]") -> st
             return f"needs the R package {text}, which the job lacks; fix: {fix}, {_SKIP}"
         if name == "N" and is_command:
             return f"tried to reach {text}, but a job has no network; fix: {_SEND_DOWNLOAD}"
-        if name == "X" and is_command and not (kind in ("r", "r_markdown") and os.path.basename(text) in _PROBES_OF_R):
+        if name == "X" and is_command and not (kind in _R_KINDS and os.path.basename(text) in _PROBES_OF_R):
             return _lack_of_program(text)
     return ""
 

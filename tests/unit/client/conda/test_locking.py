@@ -12,6 +12,7 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 from tests.support.listed_channel import record, write_channel
+from tests.support.r_notebooks import r_notebook
 
 from quorate.client.drafting.conda import summary
 from quorate.client.drafting.conda.locking import lock_conda
@@ -60,6 +61,8 @@ RECORDS = [
     record("r-ancient", "1.0", R36),
     record("r-reticulate", "1.0", "r-base", "python"),
     record("r-rmarkdown", "2.0", "r-base"),
+    record("r-irkernel", "1.0", "r-base"),
+    record("r-recent", "1.0", "r-base >=4.4"),
 ]
 
 
@@ -397,3 +400,38 @@ def test_a_dead_channel_gives_one_line_without_its_password(project, served):
     with pytest.raises(WorldError, match=f"the mirror in {MIRROR_VARIABLE} cannot be read") as raised:
         project.lock_python()
     assert "secret" not in str(raised.value)
+
+
+def lock_notebook(project, *cells, version, **options):
+    return project.lock(r_files={"a.ipynb": r_notebook(*cells, version=version).encode()}, **options)
+
+
+@pytest.mark.parametrize(
+    ("code", "version", "as_of", "chosen", "is_warned"),
+    [
+        ("library(dplyr)", "3.6.1", "", "3.6.3", False),
+        ("library(dplyr)", "3.6.1", "2026-01-01", "3.6.3", False),
+        ("library(dplyr)", "unknown", "", "4.5.1", False),
+        ("library(dplyr)", "3.4.1", "", "3.6.3", True),
+        ("library(recent)", "3.6.1", "", "4.4.1", True),
+        ("require(recent)", "3.6.1", "", "4.4.1", True),
+        ("1", "4.9.0", "", "4.5.1", True),
+    ],
+)
+def test_a_notebook_gets_the_r_that_saved_it_or_a_warning(project, code, version, as_of, chosen, is_warned):
+    lock = lock_notebook(project, code, version=version, as_of=as_of)
+    assert (versions_of(lock)["r-base"], versions_of(lock)["r-irkernel"]) == (chosen, "1.0")
+    assert any(f"a.ipynb: it was saved with R {version[:3]}," in line for line in lock.warnings) == is_warned
+
+
+def test_the_r_of_the_project_outranks_that_of_a_notebook(project):
+    project.declare("r-base=4.4")
+    lock = lock_notebook(project, "1", version="3.6.1")
+    assert (versions_of(lock)["r-base"], lock.warnings) == ("4.4.1", ())
+
+
+def test_a_notebook_is_refused_only_for_a_cell_that_must_succeed(project):
+    cells = [("makeCluster(2)", "skip-execution"), ("library(absent)", "raises-exception")]
+    assert "absent" in lock_notebook(project, *cells, version="").warnings[0]
+    with pytest.raises(BadScript, match=r"a\.ipynb, cell 3:2: makeCluster"):
+        lock_notebook(project, *cells, "1\nmakeCluster(2)", version="")

@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
+from tests.support.r_notebooks import r_notebook
 from tests.support.scripts import write
 
 from quorate.cli.script_arguments import divided
@@ -63,6 +64,9 @@ def sent_with(program, **request):
         ("fit.R", 'setwd("data"); readLines("codes.txt")', "data/codes.txt"),
         ("fit.R", 'list.files("data/raw")', "data/raw/feb.csv data/raw/jan.csv"),
         ("fit.R", 'write.csv(x, "out/old.csv")', ""),
+        ("fit.R", "read.csv(paste0('data/raw/', month, '.csv'))", "data/raw/feb.csv data/raw/jan.csv"),
+        ("fit.R", 'read.csv(sprintf("data/raw/j%s.csv", rest))', "data/raw/jan.csv"),
+        ("fit.R", 'write.csv(x, paste0("out/", name, ".csv")); cat(paste0("a", x))', ""),
         ("report.Rmd", "```{r}\nread.csv('b.csv')\n```", "b.csv"),
         ("all.sh", "sort < a.csv | head > b.csv", "a.csv"),
         ("all.sh", "for f in data/raw/*.csv; do wc $f; done", "data/raw/feb.csv data/raw/jan.csv"),
@@ -247,3 +251,27 @@ def test_a_sent_makefile_counts_only_if_a_step_starts_make(asked, source, is_use
     write({"job.py": source, "Makefile": "all:\n\tjq . a.json"})
     draft_of("job.py", folders=["."])
     assert ("jq" in (asked[0].programs or ())) == is_used
+
+
+def test_a_notebook_in_r_is_a_step_whose_files_start_from_its_folder(asked):
+    cells = ('readLines("codes.txt")\nsource("tools.R")', 'read.csv("a.csv")', ('"raw/jan.csv"', "skip-execution"))
+    write({"data/fit.ipynb": r_notebook(*cells), "data/tools.R": "library(lme4)", "data/.Rprofile": "", "a.py": ""})
+    assert sent_with("data/fit.ipynb") == "data/.Rprofile data/codes.txt data/tools.R"
+    assert (set(asked[0].r_files), asked[0].steps) == ({"data/fit.ipynb", "data/tools.R"}, ())
+    steps = settings_of(workspace_of("a.py", then=["data/fit.ipynb"])).steps
+    assert [step.kind for step in steps] == ["python", "r_notebook"]
+
+
+@pytest.mark.parametrize(
+    ("content", "said"),
+    [
+        (r_notebook("1", kernel="julia-1.9", language="julia"), r"its kernel runs julia \(julia-1.9\)"),
+        (r_notebook("1", kernel="xr"), r"its kernel runs R \(xr\)"),
+        (r_notebook("1").replace('"source": "1"', '"source": 1'), "is no valid notebook"),
+    ],
+    ids=["julia", "xeus", "malformed"],
+)
+def test_other_kernels_and_malformed_notebooks_in_r_are_refused(content, said):
+    write({"a.ipynb": content})
+    with pytest.raises(BadScript, match=said):
+        draft_of("a.ipynb")

@@ -84,6 +84,7 @@ class _CondaJob:
             nearest=self._options.nearest,
             may_be_foreign=is_export and environment is not None and ANACONDA in environment.channels,
             is_explicit=environment is not None and environment.is_explicit,
+            recorded_r=self._recorded_r(),
         )
 
     def summarise(self, answer: Answer, versions: Mapping[str, str]) -> Iterator[tuple[str, str]]:
@@ -99,6 +100,9 @@ class _CondaJob:
             packages = {name: version for name, version in versions.items() if name[:2] == "r-" and name != R_BASE}
             has_r = environment is not None and _names_r(environment)
             files = [*([environment.path.name] if environment and has_r else []), *self._declared.sources]
+            files += [path for path, minor in self._recorded_r().items() if versions[R_BASE].startswith(f"{minor}.")][
+                :1
+            ]
             origin = " and ".join(files) or ("its library() calls" if self.usage.uses else CONDA_FORGE)
             origin += dates.get(R_BASE, "") + (builds if has_r else "")
             yield "R", describe_interpreter(versions[R_BASE], packages, self.requirements, origin)
@@ -124,6 +128,11 @@ class _CondaJob:
         for package, origin in self.usage.origins.items() if self.usage else ():
             if origin != "Bioconductor" and (version := versions.get(f"r-{package.lower()}")):
                 yield f"the code would install {package} from {origin}, but the job has {version} from conda-forge"
+
+    def _recorded_r(self) -> dict[str, str]:
+        """What a notebook has recorded counts only if the project names neither a version of R nor a date."""
+        is_pinned = any(one.name == R_BASE and one.is_exact for one in self.requirements)
+        return self.usage.recorded_r if self.usage and not (is_pinned or self._declared.snapshot) else {}
 
     def _choose_environment(self) -> EnvironmentFile | None:
         """An environment file counts unless it is only for a language that the job does not use."""

@@ -13,7 +13,8 @@ class Question(msgspec.Struct, frozen=True):
     package needs it. `times_s` has, by interpreter, the time whose versions are taken where nothing is pinned.
 
     `may_be_foreign` says that the requirements are an export of an environment that may have had Anaconda's builds.
-    With `is_explicit`, they name the exact files of a working environment."""
+    With `is_explicit`, they name the exact files of a working environment. `recorded_r` has the minor version of R
+    that saved each notebook, by its path."""
 
     requirements: tuple[Requirement, ...]
     python_if_brought: Requirement | None = None
@@ -21,6 +22,7 @@ class Question(msgspec.Struct, frozen=True):
     nearest: bool = False
     may_be_foreign: bool = False
     is_explicit: bool = False
+    recorded_r: dict[str, str] = {}
 
 
 class Answer(msgspec.Struct, frozen=True):

@@ -12,6 +12,13 @@ from typing import NamedTuple
 
 from quorate.client.drafting.conda import r_knowledge
 from quorate.client.drafting.conda.r_markdown import Document, read_document
+from quorate.client.drafting.conda.r_notebook import (
+    NOTEBOOK_SUFFIX,
+    is_r_notebook,
+    read_cells,
+    read_code,
+    read_r_version,
+)
 from quorate.client.drafting.conda.r_syntax import Call, Statement, Token, parse_statements
 from quorate.model.text_encodings import plain_bytes
 
@@ -45,13 +52,15 @@ class Obstacle(NamedTuple):
 
 class RUsage:
     """What the R code of a job uses. `guesses` are packages that it may need without naming them. `origins` says where
-    the code installs a package from, if that is not CRAN, and `versions` has those that it asks for."""
+    the code installs a package from, if that is not CRAN, and `versions` has those that it asks for.
+    `recorded_r` has the minor version of R that saved each notebook, by its path."""
 
     def __init__(self, files: Mapping[str, bytes]) -> None:
         self.uses: list[Use] = []
         self.obstacles: list[Obstacle] = []
         self.origins: dict[str, str] = {}
         self.versions: dict[str, str] = {}
+        self.recorded_r: dict[str, str] = {}
         texts = {path: plain_bytes(content).decode(errors="replace") for path, content in files.items()}
         code = self._parse_files(texts)
         statements = [statement for found in code.values() for statement in found]
@@ -80,6 +89,10 @@ class RUsage:
                 document = read_document(text, is_sure)
                 self._read_document(path, document, is_sure, is_step=name not in mentioned)
                 code[path] = document.statements()
+            elif path.lower().endswith(NOTEBOOK_SUFFIX) and is_r_notebook(text.encode()):
+                code |= self._read_notebook(path, text.encode())
+                mentioned += read_code(text.encode()).decode()
+                continue
             elif _is_r_script(path, text):
                 code[path] = parse_statements(text, is_sure=is_sure)
             else:
@@ -87,6 +100,14 @@ class RUsage:
                 self.uses += (Use(first or second, path, False) for first, second in _IN_SHELL.findall(commands))
             mentioned += text
         return code
+
+    def _read_notebook(self, path: str, content: bytes) -> dict[str, list[Statement]]:
+        """Return the statements of each cell by its name in messages."""
+        self.uses.append(Use("IRkernel", path, True))
+        if version := read_r_version(content):
+            self.recorded_r[path] = version
+        cells = read_cells(content)
+        return {f"{path}, cell {cell.number}": parse_statements(cell.code, is_sure=cell.is_sure) for cell in cells}
 
     def _read_document(self, path: str, document: Document, is_sure: bool, is_step: bool) -> None:
         """A program that renders the document can choose another format than the header has."""

@@ -1,4 +1,4 @@
-"""Answers a question: the pins come first, then the date, then what is optional."""
+"""Answers a question: the pins come first, then the R of a notebook, then the date, then what is optional."""
 
 from __future__ import annotations
 
@@ -56,8 +56,9 @@ class _Solver:
         firm = [one for one in self._requirements if one.need != "optional"]
         pins = PinnedVersions(search, firm, self._question.nearest)
         pins.grant()
+        decided = [R_BASE] if self._question.recorded_r and self._choose_recorded_r(pins) else []
         for name, dated in self._dated.items():
-            if name in search.roots:
+            if name in search.roots and name not in decided:
                 named = [one.name for one in self._packages_for(name) if one.need != "optional" or one.if_missing]
                 dated.choose_interpreter(self._allowed_builds(name, pins), named)
         self._add_optional()
@@ -85,7 +86,12 @@ class _Solver:
             ),
             released_s={one.name: self._release_time(build) for one, build in chosen},
             has_other_builds=any(one.build and not build.matches(one.spec) for one, build in chosen),
-            warnings=(*self._warnings, *self._changed_pins(builds), *self._later_versions(builds)),
+            warnings=(
+                *self._warnings,
+                *self._changed_pins(builds),
+                *self._changed_r(builds),
+                *self._later_versions(builds),
+            ),
         )
 
     def _match_pypi_names(self, requirements: Sequence[Requirement]) -> Iterator[Requirement]:
@@ -127,6 +133,17 @@ class _Solver:
         spec = next((one.spec for one in self._requirements if one.name == interpreter), interpreter)
         allowed = [build for build in pins.usable_builds(interpreter) if build.matches(spec)]
         return allowed or [self._search.solution[interpreter]]
+
+    def _choose_recorded_r(self, pins: PinnedVersions) -> bool:
+        """Fix the R of the first notebook, or the next one that has the packages that the code names. Return whether
+        there is such a version."""
+        recorded = _split_minor(next(iter(self._question.recorded_r.values())))
+        minors = dict.fromkeys(build.minor for build in self._allowed_builds(R_BASE, pins))
+        wishes = [Wish(R_BASE, [f"{R_BASE} {minor}.*"]) for minor in minors if _split_minor(minor) >= recorded]
+        optional = (one for one in self._packages_for(R_BASE) if one.need == "optional" and one.if_missing)
+        named = [Wish(one.name, [one.spec]) for one in optional]
+        attempts = ([wish, *packages] for packages in ([named, []] if named else [[]]) for wish in wishes)
+        return any(map(self._search.grant_all, attempts))
 
     def _add_optional(self) -> None:
         """An optional package must not take the job back to old versions. But the newest R often lacks packages that
@@ -178,6 +195,12 @@ class _Solver:
         for source, lines in changes.items():
             yield f"{source or 'dependencies'}: with --nearest-versions, {'; '.join(lines)}"
 
+    def _changed_r(self, builds: dict[str, Build]) -> Iterator[str]:
+        for path, minor in self._question.recorded_r.items():
+            if minor != builds[R_BASE].minor:
+                what = f"it was saved with R {minor}, but runs on R {builds[R_BASE].version}"
+                yield f"{path}: {what}, which fits the job's packages and other steps; pin r-base to choose another"
+
     def _later_versions(self, builds: dict[str, Build]) -> Iterator[str]:
         asked = {one.name: one for one in self._requirements}
         for name, dated in self._dated.items():
@@ -193,3 +216,7 @@ class _Solver:
             if later:
                 day = format_day(self._question.times_s[name])
                 yield f"conda-forge has no versions of {day} that fit, so these are later: {some(later, 10)}"
+
+
+def _split_minor(minor: str) -> tuple[int, ...]:
+    return tuple(map(int, minor.split(".")))

@@ -34,6 +34,7 @@ class Notebook:
 
     def __init__(self, path: str, content: bytes) -> None:
         notebook, is_repaired = _read(path, content)
+        _require_python(path, notebook["metadata"])
         self.text = json.dumps(notebook)
         self.source = self.text.encode() if is_repaired else content
         self.python_version = _python_version(path, notebook["metadata"])
@@ -77,6 +78,12 @@ class Notebook:
         return f"{path}, cell {cell}, line {int(found[1]) - self._lines_before[cell - 1]}"
 
 
+def repair_notebook(path: str, content: bytes) -> bytes:
+    """Return the file that a job gets for a notebook of any kernel. Raises BadScript if it is not valid."""
+    notebook, is_repaired = _read(path, content)
+    return json.dumps(notebook).encode() if is_repaired else content
+
+
 def _read(path: str, content: bytes) -> tuple[Any, bool]:
     """Also returns whether the format or the ids of the cells had to be changed, which the job cannot do."""
     fix = "open it in Jupyter and save it again; a script ends with .py"
@@ -95,12 +102,16 @@ def _read(path: str, content: bytes) -> tuple[Any, bool]:
     except Exception as fault:  # nbformat raises what its code meets in a malformed file
         reason = str(fault).partition("\n")[0][:120]
         raise BadScript(f"is no valid notebook: {reason}", field=path, fix=fix) from None
-    about = notebook["metadata"]
-    language = about.get("kernelspec", {}).get("language") or about.get("language_info", {}).get("name") or "python"
-    if not str(language).lower().startswith("python"):
-        fix = "give a notebook in Python; other languages need --container"
-        raise BadScript(f"its kernel runs {str(language)[:40]}", field=path, fix=fix)
     return notebook, is_repaired
+
+
+def _require_python(path: str, metadata: Any) -> None:
+    kernel = metadata.get("kernelspec", {})
+    language = str(kernel.get("language") or metadata.get("language_info", {}).get("name") or "python")
+    if not language.lower().startswith("python"):
+        name = f" ({str(kernel['name'])[:40]})" if kernel.get("name") else ""
+        fix = "give a notebook in Python, or in R with the kernel ir; other kernels need --container"
+        raise BadScript(f"its kernel runs {language[:40]}{name}", field=path, fix=fix)
 
 
 def _repair_ids(notebook: Any, *, is_converted: bool) -> bool:

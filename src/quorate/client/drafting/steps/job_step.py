@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from quorate.client.drafting.conda.r_notebook import NOTEBOOK_SUFFIX, is_r_notebook
 from quorate.client.drafting.files import Named, placed
 from quorate.client.drafting.python.entry_points import is_python
 from quorate.client.drafting.python.script import MODULE, ReadScript, Script
@@ -25,7 +26,14 @@ MAKEFILES = ("GNUmakefile", "makefile", "Makefile")
 """In the order in which GNU make looks for them."""
 INTERPRETER = re.compile(r"python(3(\.\d+)?)?|Rscript|bash|sh")
 """Users may type these words before a script. The kind of a step follows from its file."""
-LANGUAGES = {"r": "an R script", "r_markdown": "R Markdown", "shell": "a shell script", "make": "make"}
+R_KINDS = ("r", "r_markdown", "r_notebook")
+LANGUAGES = {
+    "r": "an R script",
+    "r_markdown": "R Markdown",
+    "r_notebook": "a notebook in R",
+    "shell": "a shell script",
+    "make": "make",
+}
 _KIND_OF_SUFFIX: Mapping[str, StepKind] = {
     ".r": "r",
     ".rmd": "r_markdown",
@@ -74,7 +82,14 @@ def command_kind(program: Named, arguments: Sequence[str] = ()) -> StepKind | No
     """Return the kind of a step that is not written in Python. Without a Makefile, `make` is the name of a function."""
     if os.fspath(program) == MAKE and not os.path.isfile(MAKE):
         return "make" if makefile_of(arguments) else None
-    return kind_of_file(Path(program))
+    return "r_notebook" if _has_r_kernel(Path(program)) else kind_of_file(Path(program))
+
+
+def _has_r_kernel(path: Path) -> bool:
+    if path.suffix.lower() != NOTEBOOK_SUFFIX or not (os.path.isfile(path) and os.access(path, os.R_OK)):
+        return False
+    with path.open("rb") as file:
+        return is_r_notebook(file.read(INPUT_BYTES_MAX))
 
 
 def is_step(program: Named, arguments: Sequence[str] = ()) -> bool:
@@ -103,7 +118,12 @@ def command_step(kind: StepKind, program: Named, arguments: Sequence[str]) -> Jo
         raise UnreadableFile(f"{source} does not exist", field="program", fix="name a file that you can read")
     path = source.name if path_fault(path) else path
     own_arguments = ("-f", path) if kind == "make" and not is_make_command else ()
-    return JobStep(kind, path, source, {path: command_source(source)}, own_arguments)
+    content = command_source(source)
+    if kind == "r_notebook":
+        from quorate.client.drafting.python.notebooks import repair_notebook  # nbformat is slow to import
+
+        content = repair_notebook(path, content)
+    return JobStep(kind, path, source, {path: content}, own_arguments)
 
 
 def command_source(source: bytes | Path) -> bytes:

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.client.drafting.excluded_files import Sieve
-from quorate.client.drafting.steps.job_step import MAKEFILES, kind_of_file
+from quorate.client.drafting.steps.job_step import MAKEFILES, R_KINDS, kind_of_file
 from quorate.model.text_encodings import plain_bytes
 from quorate.model.units import MIB
 from quorate.model.workspace import FILES_MAX
@@ -34,6 +34,8 @@ _COMMAND = re.compile(
 )
 _INLINE_IMPORT = re.compile(r"(?m)(?:\bpython[\d.]* +-m +|(?:^|[\"';]) *(?:import|from) +)([a-zA-Z]\w*)")
 _STARTS_MAKE = re.compile(r"""(?m)(^[\t@!]*|[;&|] *|[(\[]["'])make\b|\$[({]MAKE[)}]""")
+_PASTED = re.compile(r"\b(?:paste0|str_c)\(([^()\n]{1,400})\)")
+_PLACEHOLDER = re.compile(r"%\d{0,2}[sd]|\{\w{1,80}\}")
 _PROJECT_ROOT = re.compile(r"\bhere\b|rprojroot")
 
 
@@ -54,11 +56,15 @@ def text_of(content: bytes) -> str:
     return _COMMENT.sub("", plain_bytes(content[:SOURCE_BYTES_MAX]).decode(errors="replace"))
 
 
-def files_named_in(source: Path, content: bytes) -> NamedFiles:
-    """A name may start from the current folder, from the folder of the source, or from a folder that the text names."""
-    kind, text = kind_of_file(source), text_of(content)
+def files_named_in(source: Path, content: bytes, kind: str | None = None) -> NamedFiles:
+    """A name may start from the current folder, from the folder of the source, or from a folder that the text names.
+    Without `kind`, the name of the source says what it is."""
+    kind, text = kind or kind_of_file(source), text_of(content)
     names = list(islice(dict.fromkeys(_names(text, kind)), NAMES_MAX))
     bases = list(dict.fromkeys((Path(), Path(os.path.relpath(source.parent)))))
+    working_folder = bases[-1] if kind == "r_notebook" else Path()
+    if kind == "r_notebook" and not _PROJECT_ROOT.search(text):
+        bases = [working_folder]
     folders = _folders(bases, [name for name, _ in names])
     found = NamedFiles([], [], [folder for folder in folders if folder.parts[:1] != ("..",)])
     for name, use in names:
@@ -72,8 +78,8 @@ def files_named_in(source: Path, content: bytes) -> NamedFiles:
                 found.matched.extend(_matches(base, name))
     if kind == "make":  # make lists its folder before it looks for any file there
         found.matched.extend(_matches(bases[-1], "*"))
-    if kind in ("r", "r_markdown"):
-        found.stated.extend(filter(os.path.isfile, [Path(".Rprofile")]))
+    if kind in R_KINDS:
+        found.stated.extend(filter(os.path.isfile, [working_folder / ".Rprofile"]))
         if _PROJECT_ROOT.search(text):
             roots = [*glob.glob("*.Rproj"), *glob.glob(".here")] or filter(os.path.isfile, ("renv.lock", "DESCRIPTION"))
             found.stated.extend(map(Path, roots))
@@ -117,7 +123,18 @@ def _names(text: str, kind: str | None) -> Iterator[tuple[str, str]]:
             yield from ((name, "read") for name in _relative((*quoted, *words)))
         else:
             commands = (word for one in quoted if " " in one for word in one.split() if "." in word[1:-1])
-            yield from ((name, use) for name in _relative((*quoted, *commands)))
+            patterns = _composed_patterns(line, quoted) if kind in R_KINDS else ()
+            yield from ((name, use) for name in _relative((*quoted, *commands, *patterns)))
+
+
+def _composed_patterns(line: str, quoted: list[str]) -> list[str]:
+    """Return patterns for the names that R builds, as in `paste0("in/", month, ".csv")` or with `sprintf` and `glue`.
+    Otherwise a loop over such files would need one run for each of them."""
+    patterns = [_PLACEHOLDER.sub("*", text) for text in quoted]
+    for arguments in _PASTED.findall(line):
+        literals = (_QUOTED.fullmatch(argument.strip()) for argument in arguments.split(","))
+        patterns.append("".join(found[1] or found[2] if found else "*" for found in literals))
+    return [pattern for pattern in patterns if "*" in pattern and re.search(r"\.\w+$", pattern)]
 
 
 def _relative(names: Iterable[str]) -> Iterator[str]:

@@ -10,6 +10,7 @@ from typing import get_args
 
 import msgspec
 
+from quorate.client.drafting.conda.r_notebook import read_code
 from quorate.client.drafting.conda.system_packages import COMPILER_PROGRAMS, PACKAGE_OF_PROGRAM, PROGRAMS_OF_SHELL_TOOLS
 from quorate.client.drafting.files import listed
 from quorate.client.drafting.python.entry_points import script_of
@@ -19,7 +20,7 @@ from quorate.client.drafting.python.native.packing import lock_packages
 from quorate.client.drafting.python.script import ReadScript, read_script
 from quorate.client.drafting.python.starter import file_patterns, starter_file
 from quorate.client.drafting.request import RunRequest
-from quorate.client.drafting.steps.job_step import JobStep, kind_of_file
+from quorate.client.drafting.steps.job_step import R_KINDS, JobStep, kind_of_file
 from quorate.client.drafting.steps.named_files import (
     PYTHON_SUFFIXES,
     is_mentioned,
@@ -102,6 +103,8 @@ class NativeJob:
     def _needs(self) -> JobNeeds:
         first = self._steps[0]
         sources = {path: content for step in self._steps for path, content in step.files.items()}
+        r_notebooks = {step.path: sources[step.path] for step in self._steps if step.kind == "r_notebook"}
+        sources |= {path: read_code(content) for path, content in r_notebooks.items()}
         helpers = tuple(self._read_helpers(sources))
         kinds = {path: kind_of_file(Path(name_of(path))) for path in sources}
         kinds |= {step.path: step.kind for step in self._steps}
@@ -112,7 +115,7 @@ class NativeJob:
             if read and notebook and programs_named_in(notebook.shell_text) & _PROGRAMS_BEYOND_ROOT:
                 shell_texts[read.script.path] = notebook.shell_text
         shell_text = "\n".join(shell_texts.values())
-        r_files = {path: sources[path] for path in sources if kinds[path] in ("r", "r_markdown")}
+        r_files = {path: sources[path] for path in sources if kinds[path] in R_KINDS} | r_notebooks
         r_files |= {path: text.encode() for path, text in shell_texts.items() if "Rscript" in text}
         own_names = {name.removesuffix(".py") for path in self._files for name in path.split("/")}
         return JobNeeds(

@@ -9,6 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
+from quorate.client.drafting.conda.r_notebook import read_code
 from quorate.client.drafting.excluded_files import Sieve
 from quorate.client.drafting.file_consent import Need, with_needs
 from quorate.client.drafting.files import LocalFile, listed, named_as, placed
@@ -79,10 +80,14 @@ class _TextSearch:
         words += self._request.arguments if not steps[0].script else ()
         yield from self._needs_of(filter(os.path.isfile, (Path(word.rpartition("=")[2]) for word in words)), True)
         searched = set(due)
+        notebooks = {step.source: step.files[step.path] for step in commands if step.kind == "r_notebook"}
         while due:
             source = due.popleft()
-            with source.open("rb") as file:
-                named = files_named_in(source, file.read(SOURCE_BYTES_MAX))
+            if source in notebooks:
+                named = files_named_in(source, read_code(notebooks[source]), "r_notebook")
+            else:
+                with source.open("rb") as file:
+                    named = files_named_in(source, file.read(SOURCE_BYTES_MAX))
             self.folders.update(path for path in map(self._path_of, named.folders) if not path_fault(path))
             yield from self._needs_of(named.stated, is_stated=True)
             yield from self._needs_of(named.matched, is_stated=False)
