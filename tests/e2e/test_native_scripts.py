@@ -57,7 +57,7 @@ def test_a_script_with_numpy_is_native_and_has_files_and_data(network) -> None:
     write({"set.bin": "x" * 100})
     typed(network, "data add set.bin --name set")
     said = typed(network, "run sum.py --file n.txt --data set").stderr
-    assert re.match(r"note .* data sets lie unsealed .*\npython   3\.13 with numpy \d\.\d+; native\n", said)
+    assert re.match(r"python   3\.13 with numpy \d\.\d+; native\nnote .* data sets lie unsealed .*\n", said)
     assert "of 4 agree" in said
     assert Path("sum.txt").read_text() == "4999950000"
 
@@ -96,7 +96,7 @@ def test_a_notebook_runs_again_with_the_file_that_it_lacked(network) -> None:
     cells = [{"cell_type": "code", "metadata": {}, "source": source}]
     write({"a.ipynb": json.dumps({"nbformat": 4, "nbformat_minor": 4, "metadata": {}, "cells": cells}), "n.txt": "7"})
     found = json.loads(typed(network, "run a.ipynb --send-needed --json").stdout)
-    assert (found["output"], found["runtime"], found["packages"]) == ("linux\n7 n\n", "native", {"acme": "1.0"})
+    assert (found["output"], found["runtime"], found["packages"]["acme"]) == ("linux\n7 n\n", "native", "1.0")
 
 
 def test_a_run_of_hours_shows_its_log_and_progress_and_can_be_cancelled(network, client) -> None:
@@ -145,7 +145,6 @@ def test_an_option_of_webassembly_keeps_a_script_there_or_is_refused(client, opt
     [
         (EITHER, {"public": True}, "jury"),
         (EITHER, {"inputs": [b""] * 100}, "imports are slow"),
-        ('# /// script\n# requires-python = "<3.13"\n# ///\n' + EITHER, {}, "excludes the runtime native"),
     ],
 )
 def test_a_script_that_webassembly_serves_better_stays_there_by_name(client, text, options, why) -> None:

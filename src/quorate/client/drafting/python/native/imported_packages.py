@@ -34,9 +34,10 @@ from quorate.model.units import MIB
 CARRIED_BYTES_MAX = 8 * MIB
 """Files travel with each job, and a wheel only once."""
 GUESSES_MAX = 8
-_FOR_DEVELOPERS = re.compile(
-    r"""extra *== *["'][\w-]*(all|dev|docs?|test(s|ing)?|lint|typing|build|full|complete)["']"""
+_OTHER_EXTRAS = re.compile(
+    r"(.*-)?(all|full|complete|dev|docs?|test(s|ing)?|lint|typing|build|clipboard|gui|qt\w*|aws|s3|gcp|gcs|azure|jupyter)"
 )
+"""These name everything at once, or are for developers, desktops and networks."""
 _UNDECLARED_OPTIONS = {"pandas": ("bottleneck", "numexpr")}
 """Older versions use these when they are installed, without saying so in their metadata."""
 
@@ -81,7 +82,7 @@ class WantedPackages:
         usual = [PACKAGE_OF[module]] if module in PACKAGE_OF else []
         alike = [form.format(normalised(module)) for form in ("{}", "py{}", "python-{}")]
         named = [name for name in (*EDITIONS.get(module, ()), *owners, *(usual or alike)) if self._is_named(name)]
-        if environment not in self._trusted and (named or usual or self._may_have_any):
+        if environment not in self._trusted and (named or usual or module in LESS_USED or self._may_have_any):
             environment, place, owners = None, None, []
         if place and not (owners or named or usual):
             loose = with_files(Package(normalised(module)), place.parent, list(files_below(place)))
@@ -119,27 +120,26 @@ class WantedPackages:
         self.add(name, is_optional=is_optional)
 
     def add_optional_dependencies(self) -> None:
-        """Add what the imported packages use only if it is installed, as far as the user's environment has it."""
-        due = list(self._imported_from.items())
-        for name, environment in due:
-            needs = (
-                described(text_of(environment.records[name] / "METADATA")).needs if name in environment.records else ()
-            )
-            others = [name_of(need) for need in needs if not _FOR_DEVELOPERS.search(str(need.marker))]
-            for other in (*others, *_UNDECLARED_OPTIONS.get(name, ())):
-                if other in environment.records and other not in dict(due):
-                    due.append((other, environment))
-                    is_needed = any(name_of(need) == other and self.declared.holds(need.marker) for need in needs)
-                    self._add_if_optional(other, environment, is_needed=is_needed)
+        """Add what the imported packages and their needs use only if it is installed, as far as the user's environment
+        has it. The options of these options would bring most of a large environment, so they are left out."""
+        due = dict(self._imported_from)
+        names = list(due)
+        for name in names:
+            environment = due[name]
+            record = environment.records.get(name)
+            needs = described(text_of(record / "METADATA")).needs if record else ()
+            needed = {name_of(need) for need in needs if self.declared.holds(need.marker)} & environment.records.keys()
+            names += sorted(needed - due.keys())
+            due = dict.fromkeys(needed, environment) | due
+            options = {name_of(need) for need in needs if _is_for_computing(str(need.marker))}
+            for other in sorted(options.union(_UNDECLARED_OPTIONS.get(name, ())) & environment.records.keys() - needed):
+                self._add_option(other, environment)
 
-    def _add_if_optional(self, name: str, environment: Environment, *, is_needed: bool) -> None:
-        if not is_needed and (self._is_named(name) or not self.declared.hashes):
+    def _add_option(self, name: str, environment: Environment) -> None:
+        own = None if is_from_index(environment.records[name]) else environment
+        if self._is_named(name) or not self.declared.hashes:
             with suppress(MissingPackage):
-                self.add(
-                    HEADLESS.get(name, name),
-                    None if is_from_index(environment.records[name]) else environment,
-                    is_optional=True,
-                )
+                self.add(HEADLESS.get(name, name), own, is_optional=True)
 
     def _add_listed(self, name: str, *, is_optional: bool) -> None:
         declared = self.declared
@@ -272,6 +272,10 @@ class WantedPackages:
                     self.declared.bounds.setdefault(other, []).append(need)
                 self.add(HEADLESS.get(other, other), environment)
         return True
+
+
+def _is_for_computing(marker: str) -> bool:
+    return any(not _OTHER_EXTRAS.fullmatch(extra) for extra in re.findall(r'extra == "([^"]+)"', marker))
 
 
 def is_wheel(address: str) -> bool:
