@@ -4637,7 +4637,7 @@ export interface StateChange {
  * job.
  */
 export interface Step {
-  readonly kind: "function" | "make" | "module" | "notebook" | "python" | "r" | "r_markdown" | "shell";
+  readonly kind: "function" | "make" | "module" | "notebook" | "python" | "r" | "r_markdown" | "r_notebook" | "shell";
   readonly path: string;
   readonly module: string;
   readonly arguments: ReadonlyArray<string>;
