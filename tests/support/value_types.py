@@ -366,7 +366,7 @@ BOUND: dict[type, Any] = {
     Wheel: lambda made, place, full: {"file_name": f"p{place.count('1')}-1.0-py3-none-any.whl", "size_bytes": 1000},
     Workspace: _of_workspace,
     CondaPackage: lambda made, place, full: {"file_name": f"p{place.count('1')}-1.0-0.conda", "size_bytes": 1000},
-    RunSettings: lambda made, place, full: {"folder": "/work/é", "home": "/_home", "clock_ms": 10**12 * full},
+    RunSettings: lambda made, place, full: {"folder": "/_/é", "home": "/_home", "clock_ms": 10**12 * full},
 }
 
 

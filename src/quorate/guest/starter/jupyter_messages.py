@@ -39,7 +39,7 @@ class _Conversation:
             kernel.stop()
         else:
             append("kernel_option", kind)
-            raise NotImplementedError(f"the kernel of a job does not answer a {kind}")
+            raise ValueError(f"the kernel of a job does not answer a {kind}")
         self._add(self.broadcasts, request, "status", {"execution_state": "idle"})
 
     def _add(self, messages: Any, request: Any, kind: str, content: Any, buffers: Any = ()) -> None:

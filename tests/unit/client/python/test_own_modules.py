@@ -6,7 +6,7 @@ import pytest
 from tests.support.scripts import write
 
 from quorate.client.array_elements import Element
-from quorate.client.draft_origin import Origin
+from quorate.client.draft_origin import Origin, Unsent
 from quorate.client.drafting.python.entry_points import script_of
 from quorate.client.drafting.python.script import own_modules, packed_script
 from quorate.client.drafting.python.unsupported_calls import advice_for
@@ -97,7 +97,7 @@ def test_a_file_is_missed_beside_a_package_from_above_the_working_folder(tmp_pat
     origin = Origin(folder=bytes(tmp_path / "work"), sent=moved, renamed=moved, read_ns=0)
     record = b"missing\0/kit/rates.txt\0missing\0kit/other.txt\0missing\0/notes.txt\0"
     unsent = RunRecord(origin, [Element(0, "success", 0, b"", record=record)]).unsent()
-    assert unsent == [("kit/rates.txt", "../kit/rates.txt")]
+    assert unsent == [Unsent("kit/rates.txt", "../kit/rates.txt")]
 
 
 def test_a_file_is_missed_beside_a_single_module_from_above() -> None:
@@ -111,7 +111,7 @@ def test_a_file_is_missed_beside_a_single_module_from_above() -> None:
     )
     origin = builder_of(RunRequest(program="a.py", runtime="python-small")).build().origin
     run = Element(0, "success", 0, b"", record=b"missing\0/rates.txt\0")
-    assert RunRecord(origin, [run]).unsent() == [("rates.txt", "../rates.txt")]
+    assert RunRecord(origin, [run]).unsent() == [Unsent("rates.txt", "../rates.txt")]
 
 
 def test_a_long_circle_of_imports_ends() -> None:
@@ -137,7 +137,7 @@ def test_newer_syntax_chooses_the_runtime_and_hides_no_error() -> None:
     ],
 )
 def test_what_is_no_python_program_is_refused(program, said) -> None:
-    write({"kit/__init__.py": "", "kit/a.py": "", "tool": "#!/bin/sh\nimport a.png"})
+    write({"kit/__init__.py": "", "kit/a.py": "", "tool": "#!/usr/bin/perl\nimport a.png"})
     with pytest.raises(UserError, match=said):
         builder_of(RunRequest(program=program))
 

@@ -356,6 +356,14 @@ def test_a_compiled_source_archive_comes_from_conda_forge_or_stops() -> None:
         Locked(needing("rare==1.0"))
 
 
+def test_conda_forge_takes_the_place_of_a_hashed_archive_only_with_the_option() -> None:
+    archive = source_archive("compiled", {"part.c": "", "setup.py": "setup(ext_modules=[])"})
+    write({"requirements.txt": f"compiled==1.0 --hash=sha256:{hashlib.sha256(archive.read_bytes()).hexdigest()}"})
+    with pytest.raises(UnmetPin, match="cannot build the file that its hash names"):
+        Locked("print(1)")
+    assert "it takes compiled 1.0 from conda-forge" in Locked("print(1)", nearest=True).warnings
+
+
 def test_an_archive_that_unpacks_to_too_much_is_not_read(monkeypatch) -> None:
     monkeypatch.setattr(source_archives, "UNPACKED_BYTES_MAX", 1000)
     with pytest.raises(ValueError, match="too large"):

@@ -13,7 +13,7 @@ from tests.support.wheels import install, needing, wheel
 
 from quorate.client.drafting.python.native.job_packages import JobNeeds
 from quorate.client.drafting.python.native.packing import lock_packages
-from quorate.client.drafting.python.script import packed_script, script_at
+from quorate.client.drafting.python.script import packed_script, read_script, script_at
 from quorate.client.drafting.version_options import UnmetPin, VersionOptions
 from quorate.errors import BadScript, MissingPackage
 
@@ -127,3 +127,10 @@ def test_webassembly_does_not_replace_what_the_project_names(files, said) -> Non
     notes: list[str] = []
     packed_script(script_at("job.py")._replace(versions=VersionOptions(nearest=True)), "", (), notes.append)
     assert notes[-1].startswith("with --nearest-versions")
+
+
+def test_a_function_is_refused_on_a_python_that_cannot_run_it() -> None:
+    write({".python-version": "3.8", "job.py": "def f(): pass"})
+    read = read_script(script_at("job.py")._replace(function="f"), (), print)
+    with pytest.raises(UnmetPin, match=r"a function with @quorate\.job .*>=3\.11"):
+        lock_packages(JobNeeds(Path.cwd(), steps=(read,)), print)

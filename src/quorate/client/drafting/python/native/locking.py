@@ -181,6 +181,9 @@ class Locking:
         elif name in declared.hashes and self._files.has_wheel_without_hash(releases[0]):
             what = f"it has no hash for the wheel of {asked} for {self._platform}"
             fix = f"lock the project again for that platform, or accept the index's hash with {NEAREST}"
+        elif self._tried.get(name) and name in declared.hashes:
+            what = f"{asked} has no wheel for {self._platform}, and a job cannot build the file that its hash names"
+            fix = f"accept the build of conda-forge, or else the nearest version, with {NEAREST}"
         elif self._tried.get(name):
             what = (
                 f"{asked} has no wheel for {self._platform}, a job cannot build it, and conda-forge has none that fits"
@@ -295,7 +298,10 @@ class Locking:
         self._tried.setdefault(name, []).append(release.version)
         if (name in ONLY_FASTER or not is_compiled(release)) and self._makes_wheel(name, release.version, source):
             return True
-        if not may_use_conda or name in self._wanted.optional:
+        # conda-forge's package is another file than a hash names, and may be a stranger's if the index is private.
+        is_private = not source.is_shared and bool(self._declared.index_of(name) or self._declared.options)
+        is_bound = is_private or (name in self._declared.hashes and not self._sources.nearest)
+        if not may_use_conda or is_bound or name in self._wanted.optional:
             return False
         return self._takes_from_conda(name, release.version) or self._supplies(name, bounds)
 

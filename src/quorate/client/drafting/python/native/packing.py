@@ -39,6 +39,8 @@ from quorate.errors import BadScript, MissingPackage, UserError
 from quorate.model.environment_lock import PYTHON_VERSIONS, EnvironmentLock
 from quorate.model.workspace import PACKAGES, RunFile
 
+FUNCTION_PYTHON_MIN = "3.11"
+
 
 class _Attempt(NamedTuple):
     """The packages for one version of Python."""
@@ -201,6 +203,8 @@ class _PythonJob:
         return choice._replace(version=solve(f">={lowest},<3.{highest + 1}"), place=self._files.python_source.name)
 
     def _syntax_needs(self) -> Iterator[PythonRequest]:
+        if self._is_function:  # the package `quorate` in a job has the syntax of the Pythons that can call it
+            yield PythonRequest(f">={FUNCTION_PYTHON_MIN}", "a function with @quorate.job")
         for read in self._needs.steps:
             syntax = read.sources.own.needs
             if sys.version_info >= (3, 14):  # this interpreter reads that syntax without a word
