@@ -18,6 +18,7 @@ from quorate.execute.engine import Limits
 from quorate.execute.native.command import LINKS
 from quorate.execute.native.install import tree_digest
 from quorate.execute.native.local_tools import ZSTD_WHEEL
+from quorate.execute.native.program import RECIPE
 from quorate.execute.native.store import NativeStore
 from quorate.execute.pins.pinning import pinned
 from quorate.execute.sandbox.command import JailCommand
@@ -188,3 +189,20 @@ async def test_unpacking_uses_up_the_allowance(provider):
     allowance = Allowance(Cap("preparing", most=1, hourly=1), lambda: time.monotonic_ns() // 10**6)
     with pytest.raises(QuotaReached, match="share of preparing"):
         await provider.prepare(provider.publish("charged-1-0", Member("a")), allowance=allowance)
+
+
+async def test_the_same_lock_gives_the_tree_of_this_recipe(provider):
+    """If this fails on purpose, raise `RECIPE`: providers with the old tree in their caches must not share a vote."""
+    prefix = {"_path": "etc/settings", "prefix_placeholder": "/the/build/prefix", "file_mode": "text"}
+    package = provider.publish(
+        "fixed-1-0",
+        Member("etc/settings", b"/the/build/prefix/lib"),
+        Member("site-packages/fixed.py", b"def main(): return {'a', 'b'}"),
+        *(Member(name) for name in ("include/a.h", "lib/liba.a", "man/a.1", "share/fonts/a.ttf")),
+        make_link("bin/link", "../etc/settings"),
+        make_json("info/paths.json", paths=[prefix]),
+        make_json("info/link.json", noarch={"type": "python", "entry_points": ["fixed = fixed:main"]}),
+    )
+    wheel = provider.index.publish("steady", {"steady.py": "x = 1"})
+    mount = await provider.prepare(package, provider.publish_python(), wheels=(wheel,))
+    assert (RECIPE, tree_digest(provider.store.folder / mount.source / "local")[:16]) == (1, "52774f5fce182132")

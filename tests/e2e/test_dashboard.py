@@ -266,7 +266,7 @@ def test_a_job_is_sent_once_and_only_at_its_price(board: Dashboard, client: Quor
         ({"arguments": "'"}, {}, "arguments:"),
         ({}, {"file": ("../out", b"")}, "cannot name a file"),
         ({}, {"program": ("a.py", b"open('in.csv')")}, "a.py reads in.csv, which is not among the files"),
-        ({"skip-missing": "yes"}, {}, "ordinary Python script"),
+        ({"skip-missing": "yes"}, {}, "only of scripts"),
         ({}, {"program": ("a.txt", b"words")}, "program: a.txt"),
     ],
 )

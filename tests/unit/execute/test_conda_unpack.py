@@ -11,7 +11,7 @@ import pytest
 from tests.support.conda_archives import SUFFIXES, Member, build_conda, compress, make_json, make_link, pack_tar
 
 from quorate.execute.native import conda_unpack
-from quorate.execute.native.jailed_local import FILE_TIME_S, prepare_conda
+from quorate.execute.native.jailed_local import PACKAGE_TIME_S, prepare_conda
 from quorate.model.units import MIB
 
 OLD = "/opt/builder/placehold_placehold"
@@ -95,7 +95,7 @@ def test_bytecode_is_kept_only_for_its_own_source(unpack: Unpack) -> None:
     )
     assert {path.name: path.read_bytes() for path in (target / "p/__pycache__").iterdir()} == {
         "same.cpython-38.pyc": b"MAGI\1\0\0\0TIME" + size + b"code",
-        "same.cpython-36.pyc": b"MAGI" + FILE_TIME_S.to_bytes(4, "little") + size + b"code",
+        "same.cpython-36.pyc": b"MAGI" + PACKAGE_TIME_S.to_bytes(4, "little") + size + b"code",
     }
 
 

@@ -133,9 +133,9 @@ def refuse_script_options(needed: str, seed: int | None) -> None:
     for name, is_given in (("send-needed", needed == "send"), ("skip-missing", needed == "skip")):
         if is_given:
             fix = "leave it out, and name the program's files with --file or --dir"
-            raise InvalidField("Quorate finds only the files of an ordinary Python script", field=name, fix=fix)
+            raise InvalidField("Quorate finds the files only of scripts, notebooks and make", field=name, fix=fix)
     if seed is not None:
-        raise InvalidField("only an ordinary Python script has a seed", field="seed", fix="leave it out")
+        raise InvalidField("only scripts, notebooks and make have a seed", field="seed", fix="leave it out")
 
 
 def refuse_step_options(then: Sequence[str], versions: VersionOptions) -> None:

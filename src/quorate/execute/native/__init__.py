@@ -1,4 +1,10 @@
-"""Runs scripts in real CPython with ordinary wheels, in `execute/sandbox/` and under `execute/pins/` (ADR 0151).
+"""Runs Python, R and shell scripts as ordinary processes, in `execute/sandbox/` and under `execute/pins/` (ADR 0170).
 
-`program` names a job's wheels, `store` keeps them and the interpreter, and `engine` is the provider's side.
+program, command, edition_starter   the editions, and the command that a task becomes
+engine, selftest, data_sets         the provider's side
+rootfs, root_layout, install        the root at /usr, which all editions share
+store, wheel_trees, jailed          the cache, and wheels for the root's Python
+local_packages, environment_tree    the conda packages and wheels at /usr/local
+local_tools, jailed_local           their unpacking in a jail, with conda_unpack
+bytecode                            their .pyc files, which only the job's own Python can write
 """

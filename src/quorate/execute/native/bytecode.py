@@ -22,7 +22,7 @@ from quorate.execute.engine import OUTPUT_BYTES_MAX
 from quorate.execute.native.conda_unpack import BLOCK_BYTES
 from quorate.execute.native.environment_tree import place_of
 from quorate.execute.native.jailed import SOURCE_BYTES_MAX, bytecode_bytes_max
-from quorate.execute.native.jailed_local import ANY_SITE, FILE_TIME_S, PREFIX
+from quorate.execute.native.jailed_local import ANY_SITE, PACKAGE_TIME_S, PREFIX
 from quorate.execute.native.wheel_trees import LIMITS, TREE, normalise
 from quorate.execute.packages.cache import in_thread
 from quorate.execute.pins.pinning import pinned
@@ -41,7 +41,7 @@ words = sys.stdin.buffer.read().decode().split("\\0")
 for path, name, bytes_max in zip(words[::3], words[1::3], words[2::3]):
     with open(b"/in/" + path.encode(), "rb") as file:
         source = file.read()
-    fields = ({FILE_TIME_S}, len(source)) if sys.version_info < (3, 7) else (1, 0, 0)
+    fields = ({PACKAGE_TIME_S}, len(source)) if sys.version_info < (3, 7) else (1, 0, 0)
     try:
         code = marshal.dumps(compile(source, name, "exec", dont_inherit=True))
         code = MAGIC_NUMBER + b"".join(field.to_bytes(4, "little") for field in fields) + code
@@ -115,7 +115,7 @@ class Compiler(NamedTuple):
             limits=msgspec.structs.replace(LIMITS, output_bytes=sum(map(_output_bytes_max, batch))),
             environment=("LANG=C.UTF-8", "PYTHONHOME=/python"),
             stdin="\0".join(word for row in rows for word in row).encode(),
-            started_ms=FILE_TIME_S * 1000,
+            started_ms=PACKAGE_TIME_S * 1000,
             mounts=tuple(JailMount(str(source.relative_to(base)), place) for place, source in folders.items()),
             links={"/lib64": "usr/lib64", "/lib": "usr/lib", "/bin": "usr/bin"},
         )

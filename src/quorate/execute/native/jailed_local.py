@@ -30,7 +30,7 @@ PREFIX = "/usr/local"
 PYTHON = f"{PREFIX}/bin/python3"
 ANY_SITE = "site-packages"
 """The folder in which a `noarch: python` package has its modules. An environment links it to that of its Python."""
-FILE_TIME_S = 1_000_000_002
+PACKAGE_TIME_S = 1_000_000_002
 """The time of every file below /usr/local. The shim shows it unchanged (`pins/c/status.c`), because Python 3.6 uses a
 .pyc file only if it names the time of its source."""
 LEFT_OUT = re.compile(
@@ -103,7 +103,7 @@ def adopt_bytecode(path: str, source: str, minor: int) -> bool:
     with open(path, "r+b") as file:
         header = file.read(16)
         if minor < 7:
-            fields, is_current = FILE_TIME_S.to_bytes(4, "little"), header[8:12] == size
+            fields, is_current = PACKAGE_TIME_S.to_bytes(4, "little"), header[8:12] == size
         else:
             fields, is_current = jailed.UNCHECKED_HASH, header[4:8] == jailed.UNCHECKED_HASH or header[12:] == size
         if is_current:
@@ -146,7 +146,7 @@ def finish_files(folder: str) -> None:
             finish_files(entry.path)
         elif not entry.is_symlink() and jailed.is_program(entry.path):
             rewrite_program(entry.path)
-        os.utime(entry.path, (FILE_TIME_S, FILE_TIME_S), follow_symlinks=False)
+        os.utime(entry.path, (PACKAGE_TIME_S, PACKAGE_TIME_S), follow_symlinks=False)
 
 
 def rewrite_program(path: str) -> None:

@@ -18,6 +18,7 @@ from quorate.execute.allowance import Allowance, charged
 from quorate.execute.native import bytecode, local_tools
 from quorate.execute.native.conda_unpack import BLOCK_BYTES
 from quorate.execute.native.environment_tree import EnvironmentTree
+from quorate.execute.native.program import RECIPE
 from quorate.execute.native.rootfs import root_digest
 from quorate.execute.native.wheel_trees import TREE
 from quorate.execute.packages.cache import CacheRecord, for_each, in_thread
@@ -28,8 +29,6 @@ from quorate.model.codec import encode
 from quorate.model.environment_lock import CondaPackage, EnvironmentLock
 from quorate.model.units import MIB
 
-RECIPE = 1
-"""Raise it, and `program.RECIPE`, when the same lock gives another tree below /usr/local."""
 DOWNLOADS_AT_ONCE = 8
 OPEN_FILES = 16_384
 JAILS_AT_ONCE = min(4, 1 + (os.cpu_count() or 1))
