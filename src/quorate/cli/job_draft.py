@@ -235,7 +235,10 @@ def _refuse_script_options(options: JobOptions) -> None:
 
 
 def _versions(options: JobOptions, program: Path | str) -> VersionOptions:
-    return version_options(options.as_of, options.nearest_versions, options.packages_from, Path(program).parent)
+    if options.python_version and not re.fullmatch(r"\d\.\d\d?", options.python_version):
+        raise InvalidField(f"{options.python_version[:40]!r} is not a version", field="python-version", fix="write 3.8")
+    given = version_options(options.as_of, options.nearest_versions, options.packages_from, Path(program).parent)
+    return given._replace(python=options.python_version)
 
 
 def _needed(options: JobOptions) -> Literal["ask", "send", "skip"]:

@@ -131,6 +131,8 @@ class JobOptions(TableOptions):
     newest version of that day."""
     nearest_versions: Annotated[bool, Parameter(group=WHAT)] = False
     """Accept the nearest version that a job can run in place of a pinned one that it cannot. Results may change."""
+    python_version: Annotated[str, Parameter(group=WHAT)] = ""
+    """The version of Python, such as 3.8, for a project that names none. `python3.8 SCRIPT` means the same."""
     packages_from: Annotated[Path | None, Parameter(group=WHAT)] = None
     """The one environment file to read, such as environment.yml (default: those of the project)."""
     container: Annotated[str, Parameter(group=WHAT)] = ""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import dataclasses
 import inspect
+import itertools
 import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -67,7 +68,10 @@ def divided(given: list[str]) -> list[str]:
     program = typed_path(program)
     if is_plain or not _is_script(program, list(_items(command.head, known))):
         return given
+    _refuse_words_after_step(command, subcommand)
     _refuse_doubts(command, program, known, subcommand)
+    if command.program[1:] and (version := re.fullmatch(r"python(3\.\d+)", command.program[0])):
+        command = command._replace(head=[*command.head, f"--python-version={version[1]}"])
     return command.words(program=[program]) if _is_script(program, command.between) else given
 
 
@@ -124,6 +128,14 @@ def _is_script(program: str, items: Sequence[Phrase]) -> bool:
 
     is_other = any(_OTHER_KINDS.match(" ".join(item.words)) for item in items if item.option)
     return not is_other and (program == MAKE or is_step(program)) and not is_contract(Path(program))
+
+
+def _refuse_words_after_step(command: Command, subcommand: str) -> None:
+    """They look like the arguments of that step, but the first step would get them."""
+    items = itertools.dropwhile(lambda item: item.option != "--then", command.between)
+    if stray := next((item.words[0] for item in items if not item.option), None):
+        fix = f'quote it with its step, as in --then "fit.R {stray}", or put it before --then for the first step'
+        raise WrongUsage(f"{stray}: it is not clear which step gets this word", subcommand, fix=fix)
 
 
 def _refuse_doubts(command: Command, program: str, known: Mapping[str, bool], subcommand: str) -> None:

@@ -140,8 +140,13 @@ def refuse_script_options(needed: str, seed: int | None) -> None:
 
 def refuse_step_options(then: Sequence[str], versions: VersionOptions) -> None:
     """For a program that is no script."""
-    given = {"then": then, "as-of": versions.as_of, "nearest-versions": versions.nearest}
-    for name, value in (given | {"packages-from": versions.packages_from}).items():
+    for name, value in (
+        ("then", then),
+        ("as-of", versions.as_of),
+        ("nearest-versions", versions.nearest),
+        ("packages-from", versions.packages_from),
+        ("python-version", versions.python),
+    ):
         if value:
             raise InvalidField("it is for Python, R, shell scripts and make", field=name, fix="leave it out")
 

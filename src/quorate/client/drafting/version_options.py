@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
 
+from quorate.client.drafting.excluded_files import some
 from quorate.errors import InvalidField, MissingPackage, UnreadableFile
 
 GIT_S = 10
@@ -23,11 +24,13 @@ class UnmetPin(MissingPackage):
 class VersionOptions(NamedTuple):
     """`as_of` (`--as-of`) has a time zone. What the project has not pinned gets the newest version of that time.
     With `nearest` (`--nearest-versions`), a pin that cannot be met gives way to the nearest version that a job can run.
-    `packages_from` (`--packages-from`) is the one environment file to read, in place of those that the project has."""
+    `packages_from` (`--packages-from`) is the one environment file to read, in place of those that the project has.
+    `python` (`--python-version`) is a minor version of Python that the command names."""
 
     as_of: datetime | None = None
     nearest: bool = False
     packages_from: Path | None = None
+    python: str = ""
 
 
 def version_options(as_of: str, nearest: bool, packages_from: Path | None, folder: Path) -> VersionOptions:
@@ -48,6 +51,12 @@ def last_commit_time(folder: Path) -> datetime | None:
         return datetime.fromisoformat(done.stdout.decode().strip()).astimezone(UTC)
     except (OSError, ValueError, subprocess.TimeoutExpired):
         return None
+
+
+def suggest_commit_date(packages: list[str], commit: datetime) -> str:
+    """Return the advice for unpinned `packages` whose versions were published after the project's last `commit`."""
+    what = f"it takes versions of {some(packages, 3)} that are newer than the last commit ({commit.date()})"
+    return f"{what}; for those of that day, add --as-of commit"
 
 
 def _moment(text: str, folder: Path) -> datetime:

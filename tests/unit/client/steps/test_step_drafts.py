@@ -10,7 +10,10 @@ import pytest
 from tests.support.r_notebooks import r_notebook
 from tests.support.scripts import write
 
+from quorate.cli.job_draft import request_of
+from quorate.cli.job_options import JobOptions
 from quorate.cli.script_arguments import divided
+from quorate.cli.usage_errors import WrongUsage
 from quorate.client.drafting.lane_choice import packed_draft
 from quorate.client.drafting.python.native.job_packages import LockedPackages
 from quorate.client.drafting.request_to_job import RunRequest, builder_of, is_function
@@ -138,6 +141,7 @@ def test_each_step_has_its_kind_and_arguments():
         ("a.csv", InvalidField, "cannot be a step"),
         ("", InvalidField, "cannot be a step"),
         ("fit.R 'open", InvalidField, "close the quotes"),
+        ("python3.8 clean.py", InvalidField, "--python-version"),
         ("absent.R", UnreadableFile, "does not exist"),
     ],
 )
@@ -231,10 +235,11 @@ def test_commit_means_the_time_of_the_last_commit(monkeypatch):
     [
         ("run Rscript fit.R --n 5 --here", "run --here -- fit.R --n 5"),
         ("run make -k figures --as-of commit", "run --as-of commit -- make -k figures"),
+        ("run python3.8 job.py 1", "run --python-version=3.8 -- job.py 1"),
     ],
 )
 def test_a_step_gets_the_options_that_quorate_does_not_know(typed, words):
-    write({"fit.R": "", "Makefile": "all:"})
+    write({"fit.R": "", "Makefile": "all:", "job.py": ""})
     assert divided(typed.split()) == words.split()
 
 
@@ -275,3 +280,17 @@ def test_other_kernels_and_malformed_notebooks_in_r_are_refused(content, said):
     write({"a.ipynb": content})
     with pytest.raises(BadScript, match=said):
         draft_of("a.ipynb")
+
+
+def test_a_word_after_a_step_is_not_given_to_the_first_step():
+    write({"a.py": "", "b.py": ""})
+    with pytest.raises(WrongUsage, match="100: it is not clear which step"):
+        divided(["run", "a.py", "--then", "b.py", "100"])
+
+
+def test_the_options_for_versions_reach_the_request():
+    write({"job.py": "", "old.txt": ""})
+    given = {"as_of": "2019-03-01", "nearest_versions": True, "packages_from": Path("old.txt"), "python_version": "3.8"}
+    request = request_of(JobOptions(input=Path("a.csv"), then=("job.py",), **given), ["job.py"])
+    day = datetime(2019, 3, 1, 23, 59, 59, tzinfo=UTC)
+    assert (request.versions, request.then) == (VersionOptions(day, True, Path.cwd() / "old.txt", "3.8"), ["job.py"])

@@ -138,6 +138,9 @@ def split_command(command: str) -> tuple[str, tuple[str, ...]]:
     except ValueError as fault:
         raise InvalidField(f"{command[:80]!r}: {fault}", field="then", fix="close the quotes") from None
     if words[1:] and INTERPRETER.fullmatch(words[0]) and not os.path.lexists(words[0]):
+        if "." in words[0]:
+            fix = "write python, and name the version for the whole job with --python-version"
+            raise InvalidField(f"a step cannot have its own {words[0]}", field="then", fix=fix)
         del words[0]
     if words[1:] and words[0] == MODULE:
         words[:2] = [f"{MODULE} {words[1]}"]
