@@ -44,10 +44,14 @@ def version_options(as_of: str, nearest: bool, packages_from: Path | None, folde
 
 def last_commit_time(folder: Path) -> datetime | None:
     """Return None if the folder is in no git repository, or if git is not installed."""
-    # Without these settings, the configuration of a stranger's repository could make git start a program.
+    # Without these settings, the configuration of a stranger's repository could make git start a program,
+    # to check a signature or to fetch a missing commit.
     command = ("git", "-c", "log.showSignature=false", "--no-pager", "log", "-1", "--format=%cI")
+    variables = {**os.environ, "GIT_ALLOW_PROTOCOL": "", "GIT_NO_LAZY_FETCH": "1"}
     try:
-        done = subprocess.run(command, cwd=folder, stdin=subprocess.DEVNULL, capture_output=True, timeout=GIT_S)
+        done = subprocess.run(
+            command, cwd=folder, env=variables, stdin=subprocess.DEVNULL, capture_output=True, timeout=GIT_S
+        )
         return datetime.fromisoformat(done.stdout.decode().strip()).astimezone(UTC)
     except (OSError, ValueError, subprocess.TimeoutExpired):
         return None

@@ -18,7 +18,7 @@ from quorate.client.drafting.lane_choice import packed_draft
 from quorate.client.drafting.python.native.job_packages import LockedPackages
 from quorate.client.drafting.request_to_job import RunRequest, builder_of, is_function
 from quorate.client.drafting.steps import native_packing
-from quorate.client.drafting.version_options import VersionOptions, version_options
+from quorate.client.drafting.version_options import VersionOptions, last_commit_time, version_options
 from quorate.errors import BadScript, InvalidField, UnreadableFile, UnsentFiles
 from quorate.execute.native import host_requirements
 from quorate.execute.native.edition_starter import settings_of
@@ -75,10 +75,13 @@ def sent_with(program, **request):
         ("all.sh", "for f in data/raw/*.csv; do wc $f; done", "data/raw/feb.csv data/raw/jan.csv"),
         ("all.sh", 'cat "$HERE/a.csv"; cd data; cat codes.txt', "a.csv data/codes.txt"),
         ("all.sh", "cat /etc/passwd ~/.profile", ""),
+        ("all.sh", "#!/bin/sh\necho '#' $# a.csv # it's not b.csv", "a.csv"),
+        ("all.sh", "tar --exclude=b.csv -cf all.tar a.csv", "a.csv"),
+        ("all.sh", "echo .env .git/config .venv/a.csv", ""),
     ],
 )
 def test_the_files_that_a_text_names_are_sent(name, text, files):
-    write({name: text})
+    write({name: text, ".env": "KEY=1", ".git/config": "", ".venv/a.csv": ""})
     assert sent_with(name) == files
 
 
@@ -294,3 +297,17 @@ def test_the_options_for_versions_reach_the_request():
     request = request_of(JobOptions(input=Path("a.csv"), then=("job.py",), **given), ["job.py"])
     day = datetime(2019, 3, 1, 23, 59, 59, tzinfo=UTC)
     assert (request.versions, request.then) == (VersionOptions(day, True, Path.cwd() / "old.txt", "3.8"), ["job.py"])
+
+
+def test_a_public_job_sends_no_data_unasked_that_only_its_text_names():
+    write({"all.sh": "echo not a.csv; sh more.sh", "more.sh": ""})
+    assert sent_with("all.sh", public=True) == "more.sh"
+
+
+def test_the_settings_of_a_repository_cannot_make_git_start_a_program():
+    subprocess.run(["git", "init", "--quiet", "--initial-branch=main"], check=True)
+    remote = '[remote "origin"]\npromisor = true\nurl = .\nuploadpack = "touch started; false"'
+    settings = f"[core]\nrepositoryformatversion = 1\n[extensions]\npartialClone = origin\n{remote}\n"
+    write({".git/config": settings, ".git/refs/heads/main": "1" * 40 + "\n"})
+    assert last_commit_time(Path()) is None
+    assert not Path("started").exists()

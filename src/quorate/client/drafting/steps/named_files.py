@@ -22,12 +22,15 @@ from quorate.model.workspace import FILES_MAX
 SOURCE_BYTES_MAX = 4 * MIB
 NAMES_MAX, FOLDERS_MAX, NAME_CHARACTERS_MAX = 5_000, 32, 200
 PYTHON_SUFFIXES = (".py", ".ipynb")
-_COMMENT = re.compile(r"(?m)^[ \t]*#(?!!).*")
+LINE_CHARACTERS_MAX = 2_000
+"""The rest of a longer line is not searched, which keeps the time of each pattern linear in the size of the text."""
+_CODE_BEFORE_COMMENT = re.compile(r"""((?:[^"'#]|"[^"]*"|'[^']*'|(?<=\S)#|^#!)*+)#""")
+_EXCLUSION = re.compile(r"--(exclude|ignore)[\w-]*[= ]\S+")
 _QUOTED = re.compile(r"""\\?"([^"\\\n]{1,200})\\?"|'([^'\n]{1,200})'""")
 _VARIABLE = re.compile(r"\$\(\w+\)|\$\{[^}\n]{0,80}\}|\$\w+|%")
 _WORD = re.compile(r"""[^\s"'`=<>|;&():,]+""")
 _REDIRECTION = re.compile(r"(?<!>)>(?!>) *\S+")
-_WRITES = re.compile(r"\b(f?write[\w.]*|save(RDS|fig|\.image)?|ggsave|sink|pdf|png|jpeg|tiff|svg|to_\w+) ?\(")
+_WRITES = re.compile(r"\b(f?write[\w.]{0,20}|save(RDS|fig|\.image)?|ggsave|sink|pdf|png|jpeg|tiff|svg|to_\w+) ?\(")
 _LISTS = re.compile(r"\b(list\.files|dir|dir_ls|listdir) ?\(")
 _COMMAND = re.compile(
     r"(?m)(?:^|[|;&`]|\$\((?:shell )?|\b(?:then|do|else|time|xargs|exec) |=)[ \t@+-]*([a-zA-Z][\w.+-]*)"
@@ -53,7 +56,10 @@ def is_code(path: Path) -> bool:
 
 
 def text_of(content: bytes) -> str:
-    return _COMMENT.sub("", plain_bytes(content[:SOURCE_BYTES_MAX]).decode(errors="replace"))
+    """Return the source without its comments."""
+    lines = plain_bytes(content[:SOURCE_BYTES_MAX]).decode(errors="replace").split("\n")
+    shortened = (line[:LINE_CHARACTERS_MAX] for line in lines)
+    return "\n".join(code[1] if (code := _CODE_BEFORE_COMMENT.match(line)) else line for line in shortened)
 
 
 def files_named_in(source: Path, content: bytes, kind: str | None = None) -> NamedFiles:
@@ -70,7 +76,7 @@ def files_named_in(source: Path, content: bytes, kind: str | None = None) -> Nam
     for name, use in names:
         for base in (*bases, *folders) if use != "write" else ():
             path = Path(os.path.normpath(base / name))
-            if os.path.isfile(path):
+            if os.path.isfile(path) and _is_ordinary(path):
                 found.stated.append(path)
             elif use == "list" and base in bases and os.path.isdir(path):
                 found.matched.extend(_matches(path, "*"))
@@ -111,7 +117,7 @@ def is_mentioned(path: str, text: str) -> bool:
 
 def _names(text: str, kind: str | None) -> Iterator[tuple[str, str]]:
     """Yield each text that may be a relative path, with what its line seems to do: read, write or list."""
-    for line in text.splitlines():
+    for line in _EXCLUSION.sub("", text).splitlines():
         use = "write" if _WRITES.search(line) else "list" if _LISTS.search(line) else "read"
         quoted = [double or single for double, single in _QUOTED.findall(line)]
         if kind in ("shell", "make"):
@@ -156,4 +162,12 @@ def _folders(bases: list[Path], names: list[str]) -> list[Path]:
 def _matches(folder: Path, pattern: str) -> Iterator[Path]:
     names = islice(glob.iglob(glob.escape(pattern).replace("[*]", "*"), root_dir=folder), FILES_MAX + 1)
     paths = (Path(os.path.normpath(folder / name)) for name in sorted(names))
-    return (path for path in paths if os.path.isfile(path) and Sieve().passes(path, Path(), is_folder=False))
+    return (path for path in paths if os.path.isfile(path) and _is_ordinary(path))
+
+
+def _is_ordinary(file: Path) -> bool:
+    """A word in a text does not show that a file is read. So keys, and files in the folders of tools such as `.git`,
+    are sent only if the user names them, or if a run has looked for them."""
+    sieve = Sieve()
+    is_in_plain_folder = all(sieve.passes(folder, Path(), is_folder=True) for folder in file.parents[:-1])
+    return is_in_plain_folder and sieve.passes(file, Path(), is_folder=False)

@@ -89,12 +89,16 @@ class _TextSearch:
                 with source.open("rb") as file:
                     named = files_named_in(source, file.read(SOURCE_BYTES_MAX))
             self.folders.update(path for path in map(self._path_of, named.folders) if not path_fault(path))
-            yield from self._needs_of(named.stated, is_stated=True)
-            yield from self._needs_of(named.matched, is_stated=False)
+            yield from self._needs_of(filter(self._may_guess, named.stated), is_stated=True)
+            yield from self._needs_of(filter(self._may_guess, named.matched), is_stated=False)
             for path in (*named.stated, *named.matched):
                 if path not in searched and is_code(path) and os.access(path, os.R_OK):
                     searched.add(path)
                     due.append(path)
+
+    def _may_guess(self, source: Path) -> bool:
+        """Data is not published unasked merely because a text has its name. The run shows whether it is read."""
+        return not (self._request.public and self._request.needed == "send") or is_code(source)
 
     def _needs_of(self, sources: Iterable[Path], is_stated: bool) -> Iterator[Need]:
         for source in sources:
