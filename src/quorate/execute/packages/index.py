@@ -7,28 +7,23 @@ start. So it is asked only where this module cannot connect: for a keyring, a SO
 from __future__ import annotations
 
 import asyncio
-import base64
 import concurrent.futures
-import contextlib
-import functools
 import gzip
 import hashlib
 import html
 import http.client
-import netrc
-import os
 import re
 import ssl
 import threading
 import urllib.error
-import urllib.request
 import zlib
 from pathlib import Path
 from typing import IO
 from urllib.parse import unquote, urldefrag, urljoin, urlsplit
 
-from quorate.errors import DISK_FULL_CODES
+from quorate.errors import DISK_FULL_CODES, WorldError
 from quorate.execute.packages import pip
+from quorate.execute.packages.connections import UnreadableCertificate, UnsupportedProxy, open_address
 from quorate.execute.packages.index_settings import IndexSettings, read_index_settings
 from quorate.model.units import MIB
 from quorate.model.wheel_lock import Wheel
@@ -37,7 +32,7 @@ PAGE_BYTES_MAX = 64 * MIB
 TRIES = 2
 _LINK = re.compile(r"""href\s*=\s*(?:"([^"]*)"|'([^']*)'|([^\s>]+))|"url"\s*:\s*"([^"]*)\"""", re.IGNORECASE)
 _UNUSUAL_PROXY = "the proxy is not supported"
-_CONTEXT_LOCK = threading.Lock()
+_PAGE_HEADERS = {"Accept": "application/vnd.pypi.simple.v1+html, text/html;q=0.9, */*;q=0.1", "Accept-Encoding": "gzip"}
 _LEFT_TO_PIP = (pip.REFUSED, pip.NOT_TRUSTED, _UNUSUAL_PROXY)
 
 
@@ -47,7 +42,10 @@ class _DownloadError(Exception):
 
 async def download(wheel: Wheel, folder: Path) -> str:
     """Put the file into `folder`, where the caller checks its hash. Return why that failed, or nothing."""
-    settings = await read_index_settings(folder)
+    try:
+        settings = await read_index_settings(folder)
+    except WorldError:
+        return "the settings of pip cannot be read"
     outcome: concurrent.futures.Future[str] = concurrent.futures.Future()
     outcome.set_running_or_notify_cancel()
 
@@ -129,25 +127,8 @@ class _Download:
         raise _DownloadError(pip.NOT_FOUND)
 
     def _open(self, address: str, source: str, is_page: bool = False) -> http.client.HTTPResponse:
-        parts = urlsplit(address)
-        host = parts.netloc.rpartition("@")[2]
-        request = urllib.request.Request(parts._replace(netloc=host).geturl(), headers={"User-Agent": "quorate"})
-        if is_page:
-            request.add_header("Accept", "application/vnd.pypi.simple.v1+html, text/html;q=0.9, */*;q=0.1")
-            request.add_header("Accept-Encoding", "gzip")
-        if password := _find_password(address, source):
-            # A redirect must not carry the password to another host.
-            request.add_unredirected_header("Authorization", f"Basic {base64.b64encode(password.encode()).decode()}")
-        settings = self._settings
-        proxies = dict.fromkeys(("http", "https"), settings.proxy) if settings.proxy else urllib.request.getproxies()
-        if proxies.get(parts.scheme, "").startswith(("socks", "https:")):
-            raise _DownloadError(_UNUSUAL_PROXY)
-        is_trusted = not {host, parts.hostname}.isdisjoint(settings.trusted_hosts)
-        with _CONTEXT_LOCK:
-            context = _make_context(settings.certificate, settings.client_certificate, is_trusted)
-        handlers = (urllib.request.ProxyHandler(proxies), urllib.request.HTTPSHandler(context=context))
-        answer: http.client.HTTPResponse = urllib.request.build_opener(*handlers).open(request, timeout=pip.SILENCE_S)
-        return answer
+        headers = _PAGE_HEADERS if is_page else {}
+        return open_address(address, self._settings.connection, headers, [source], pip.SILENCE_S)
 
     def _copy(self, answer: IO[bytes]) -> None:
         """The hash is checked here too, so that another source is tried if this one has another file of that name."""
@@ -170,43 +151,10 @@ def _name_cause(fault: Exception) -> str:
             return pip.REFUSED
         return pip.NO_ANSWER if fault.code in (408, 429) or fault.code >= 500 else pip.NOT_FOUND
     reason = fault.reason if isinstance(fault, urllib.error.URLError) else fault
-    if isinstance(reason, ssl.SSLCertVerificationError):
+    if isinstance(reason, UnsupportedProxy):
+        return _UNUSUAL_PROXY
+    if isinstance(reason, ssl.SSLCertVerificationError | UnreadableCertificate):
         return pip.NOT_TRUSTED
     if isinstance(reason, FileNotFoundError | NotADirectoryError):
         return pip.NOT_FOUND
     return pip.ALTERED if isinstance(reason, http.client.IncompleteRead) else pip.NO_ANSWER
-
-
-def _find_password(address: str, source: str) -> str:
-    """Return USER:PASSWORD from the address, from a source on the same host, or from .netrc."""
-    wanted = urlsplit(address)
-    for parts in (wanted, urlsplit(source)):
-        if parts.username and (parts.scheme, parts.hostname, parts.port) == (
-            wanted.scheme,
-            wanted.hostname,
-            wanted.port,
-        ):
-            return f"{unquote(parts.username)}:{unquote(parts.password or '')}"
-    with contextlib.suppress(OSError, netrc.NetrcParseError):
-        known = netrc.netrc(os.path.expanduser(os.environ.get("NETRC", "~/.netrc")))
-        if wanted.hostname and (entry := known.authenticators(wanted.hostname)):
-            return f"{entry[0] or entry[1]}:{entry[2]}"
-    return ""
-
-
-@functools.cache
-def _make_context(certificate: str, client_certificate: str, is_trusted: bool) -> ssl.SSLContext:
-    """Loading the certificates takes longer than the download of a small wheel, so it happens once."""
-    try:
-        if os.path.isdir(certificate):
-            context = ssl.create_default_context(capath=certificate)
-        else:
-            context = ssl.create_default_context(cafile=certificate or None)
-        if client_certificate:
-            context.load_cert_chain(client_certificate)
-    except OSError:
-        raise _DownloadError(pip.NOT_TRUSTED) from None
-    if is_trusted:
-        context.check_hostname = False
-        context.verify_mode = ssl.CERT_NONE
-    return context

@@ -39,7 +39,7 @@ def test_reads_an_environment_file_as_editors_save_it(tmp_path, encoding):
     (tmp_path / "environment.yml").write_bytes(ENVIRONMENT.replace("\n", "\r\n").encode(encoding))
     project = read(tmp_path)
     assert (project.python_source, project.python) == (tmp_path / "environment.yml", "3.10.*")
-    assert project.pip_lines == ("-r more.txt", "six==1.0")
+    assert project.pip_sections == ((project.python_source, ("-r more.txt", "six==1.0")),)
 
 
 def test_the_nearest_folder_wins_and_binder_counts(tmp_path):
@@ -72,7 +72,7 @@ def test_recognises_the_list_of_conda_under_the_name_of_pip(tmp_path):
     text = "# $ conda create --name <env> --file <this file>\npython=3.8.5=h1_0\nsix=1.0=pypi_0\n"
     (tmp_path / "requirements.txt").write_text(text)
     project = read(tmp_path)
-    assert (project.python, project.pip_lines) == ("==3.8.5", ("six==1.0",))
+    assert (project.python, project.pip_sections[0][1]) == ("==3.8.5", ("six==1.0",))
 
 
 @pytest.mark.parametrize(

@@ -174,7 +174,7 @@ def test_poetrys_versions_get_their_standard_form() -> None:
     lines = 'python = "^3.10"\na = "^0.2.3"\nb = "~1.2"\nc = "1.4"\nd = {version = "*", extras = ["x"]}\ne = ">=1, <2"'
     write({"pyproject.toml": f"[tool.poetry.dependencies]\n{lines}"})
     project = nearest_project(Path.cwd())
-    assert project.pythons == ">=3.10,<4"
+    assert project.pythons == [(">=3.10,<4", "pyproject.toml")]
     assert [line for (line,) in project.lines.values()] == ["a>=0.2.3,<0.3", "b>=1.2,<1.3", "c==1.4", "d[x]", "e>=1,<2"]
 
 

@@ -178,7 +178,8 @@ def test_a_pin_that_cannot_be_met_stops_or_takes_the_nearest_version() -> None:
         Locked("import fast")
     locked = Locked("import fast", nearest=True)
     assert locked.wheels == ["fast 1.0"]
-    assert "it uses fast 1.0 (not ==0.9), no gone==1" in locked.warnings
+    assert "it uses fast 1.0 (not ==0.9)" in locked.warnings
+    assert "it leaves out gone==1, because" in locked.warnings
 
 
 def test_a_frozen_list_keeps_pins_that_contradict_each_other() -> None:

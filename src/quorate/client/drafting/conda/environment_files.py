@@ -10,13 +10,13 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from quorate.client.drafting.conda.requirement import Requirement, parse_requirement
+from quorate.client.drafting.project_layout import is_conda_list
 from quorate.errors import InvalidField
 from quorate.files.saved_text import read_text
 from quorate.model.units import MIB
 
 FILE_BYTES_MAX = 16 * MIB
 CONDA_FORGE, ANACONDA = "conda-forge", "defaults"
-LIST_MARK = re.compile(r"^(@EXPLICIT\s*$|# \$ conda create --name <env> --file)", re.MULTILINE)
 _PARTS_OF_ANACONDA = re.compile(r"defaults?|anaconda|main|free|r|msys2|pro")
 _NO_CHANNELS = ("nodefaults", "pypi")
 """An export lists `pypi` among the channels if pip has installed something."""
@@ -42,7 +42,7 @@ class EnvironmentFile(NamedTuple):
 def read_environment_file(path: Path) -> EnvironmentFile:
     """Raises a UserError if the file cannot be read or has another form."""
     text = read_text(path, path.name, FILE_BYTES_MAX)
-    is_yaml = path.suffix.lower() in (".yml", ".yaml") and not LIST_MARK.search(text)
+    is_yaml = path.suffix.lower() in (".yml", ".yaml") and not is_conda_list(text)
     return _read_yaml(path, text) if is_yaml else _read_list(path, text)
 
 

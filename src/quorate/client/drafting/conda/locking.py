@@ -60,13 +60,13 @@ class _CondaJob:
         self._needs = needs
         self._options = options
         self.warnings: list[str] = []
-        self.usage = RUsage(needs.r_files) if needs.r_files or needs.r_packages else None
+        self.usage = RUsage(needs.r_files) if needs.r_files else None
         self._environment = self._choose_environment()
         self._declared = self._read_r_declarations()
         wanted = list(self._environment_requirements(self._environment)) if self._environment else []
         if self.usage:
             self.warnings += check_r_job(self.usage, self._declared, options.nearest)
-            wanted = [*wanted, *r_requirements(self.usage, self._declared, needs.r_packages)]
+            wanted = [*wanted, *r_requirements(self.usage, self._declared)]
         wanted = self._with_python(wanted)
         if needs.programs is not None:
             wanted += self._program_requirements(needs.programs)

@@ -16,14 +16,13 @@ class CondaNeeds(NamedTuple):
     conda-forge has them. `python_pins` are exact versions that must come from conda-forge, because they have no wheel.
     `python_constraints` are exact versions that hold if conda brings the package.
 
-    `r_files` has the content of each file with R code by its path in the job, and `r_packages` names further R
-    packages. Shell scripts and Makefiles seem to start the `programs`; that is None if the job has no such file."""
+    `r_files` has the content of each file with R code by its path in the job. Shell scripts and Makefiles seem to
+    start the `programs`; that is None if the job has no such file."""
 
     python: str = ""
     is_python_required: bool = False
     python_packages: Collection[str] = ()
     r_files: Mapping[str, bytes] = {}
-    r_packages: Collection[str] = ()
     programs: Collection[str] | None = None
     python_pins: Mapping[str, str] = {}
     python_constraints: Mapping[str, str] = {}

@@ -8,13 +8,13 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.client.drafting.conda.environment_files import LIST_MARK, EnvironmentFile, read_environment_file
+from quorate.client.drafting.conda.environment_files import FILE_BYTES_MAX, EnvironmentFile, read_environment_file
 from quorate.client.drafting.conda.requirement import PYTHON, R_BASE
 from quorate.client.drafting.conda.system_packages import is_program_or_library
+from quorate.client.drafting.project_layout import BINDER_FOLDERS, is_conda_list
 from quorate.client.drafting.version_options import VersionOptions
 from quorate.model.text_encodings import plain_bytes
 
-_SUBFOLDERS = ("", "binder", ".binder")
 _LISTS = ("conda-linux-64.lock", "spec-file.txt", "explicit.txt", "conda-requirements.txt", "requirements.txt")
 _ENVIRONMENTS = ("environment.yml", "environment.yaml")
 _R_FILES = ("renv.lock", "install.R", "install.r", "DESCRIPTION", "runtime.txt")
@@ -23,7 +23,7 @@ _R_FILES = ("renv.lock", "install.R", "install.r", "DESCRIPTION", "runtime.txt")
 class CondaProject(NamedTuple):
     """`files_read` are the files that this package takes care of. `python_source` is the environment file, if it
     governs Python. Then `python` is its specification of the version, such as `3.8.*`, `==3.8.5`, `>=3.7` or nothing,
-    and `pip_lines` are the lines of its `pip:` section, whose paths are relative to the file's folder.
+    and `pip_sections` has the lines for pip of each environment file. Their paths are relative to that file's folder.
 
     `r_files` are read only for a job with R code, so that a fault in them does not stop other jobs. `folder` is the
     nearest folder that was searched."""
@@ -31,7 +31,7 @@ class CondaProject(NamedTuple):
     files_read: tuple[Path, ...] = ()
     python_source: Path | None = None
     python: str = ""
-    pip_lines: tuple[str, ...] = ()
+    pip_sections: tuple[tuple[Path, tuple[str, ...]], ...] = ()
     environment: EnvironmentFile | None = None
     r_files: tuple[Path, ...] = ()
     folder: Path | None = None
@@ -48,20 +48,22 @@ def read_conda_project(folders: Sequence[Path], options: VersionOptions) -> Cond
         listings = [_list_files(folder) for folder in folders]
         r_files = next(filter(None, map(_find_r_files, listings)), ())
         paths = next(filter(None, map(_find_environments, listings)), [])
-    environment = _read_environment(paths)
+    files = list(map(read_environment_file, paths))
+    environment = _merge_files(files)
     project = CondaProject(
         files_read=(*paths, *r_files), environment=environment, r_files=r_files, folder=next(iter(folders), None)
     )
     if environment is None or not _governs_python(environment):
         return project
     python = next((one.version for one in environment.requirements if one.name == PYTHON), "")
-    return project._replace(python_source=environment.path, python=python, pip_lines=environment.pip_lines)
+    pip_sections = tuple((file.path, file.pip_lines) for file in files if file.pip_lines)
+    return project._replace(python_source=environment.path, python=python, pip_sections=pip_sections)
 
 
 def _list_files(folder: Path) -> dict[str, Path]:
     """Return the files of the folder and of its folders for Binder by name. Those of the folder itself win."""
     files: dict[str, Path] = {}
-    for subfolder in _SUBFOLDERS:
+    for subfolder in ("", *BINDER_FOLDERS):
         if not subfolder or os.path.isdir(folder / subfolder):
             paths = (folder / subfolder / name for name in (*_LISTS, *_ENVIRONMENTS, *_R_FILES))
             files = {path.name: path for path in paths if os.path.isfile(path)} | files
@@ -77,16 +79,17 @@ def _find_environments(files: dict[str, Path]) -> list[Path]:
     return [*lists, *(files[name] for name in _ENVIRONMENTS if name in files)]
 
 
-def _read_environment(paths: Sequence[Path]) -> EnvironmentFile | None:
+def _merge_files(files: Sequence[EnvironmentFile]) -> EnvironmentFile | None:
     """A list of exact packages comes first. The other files add what it lacks, and `locking` compares their pins."""
-    if not paths:
+    if not files:
         return None
-    first, *others = map(read_environment_file, paths)
+    first, *others = files
     for other in others:
         first = first._replace(
             requirements=(*first.requirements, *other.requirements),
             channels=first.channels if first.is_explicit else tuple(dict.fromkeys(first.channels + other.channels)),
-            pip_lines=first.pip_lines or other.pip_lines,
+            pip_lines=first.pip_lines + other.pip_lines,
+            variables=first.variables + other.variables,
         )
     return first
 
@@ -101,7 +104,7 @@ def _governs_python(environment: EnvironmentFile) -> bool:
 
 
 def _is_conda_list(path: Path) -> bool:
-    return bool(LIST_MARK.search(_start_of(path)))
+    return is_conda_list(_start_of(path, FILE_BYTES_MAX))
 
 
 def _is_r_file(path: Path) -> bool:
@@ -112,7 +115,7 @@ def _is_r_file(path: Path) -> bool:
     return path.name in _R_FILES
 
 
-def _start_of(path: Path) -> str:
+def _start_of(path: Path, size_bytes: int = 4096) -> str:
     with suppress(OSError), path.open("rb") as file:
-        return plain_bytes(file.read(4096)).decode(errors="replace")
+        return plain_bytes(file.read(size_bytes)).decode(errors="replace")
     return ""

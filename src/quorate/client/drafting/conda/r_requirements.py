@@ -2,27 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 
 from msgspec.structs import replace
 
 from quorate.client.drafting.conda.r_declarations import RDeclarations
-from quorate.client.drafting.conda.r_knowledge import BASE_PACKAGES, BIOCONDUCTOR_PACKAGES
-from quorate.client.drafting.conda.r_usage import RUsage, Use
+from quorate.client.drafting.conda.r_knowledge import BIOCONDUCTOR_PACKAGES
+from quorate.client.drafting.conda.r_usage import RUsage
 from quorate.client.drafting.conda.requirement import CONTAINER_FIX, R_BASE, Need, Requirement, r_requirement
 from quorate.client.drafting.excluded_files import some
 from quorate.client.drafting.version_options import UnmetPin
 from quorate.errors import BadScript, MissingPackage
 
 
-def r_requirements(usage: RUsage, declared: RDeclarations, further: Collection[str]) -> Iterator[Requirement]:
-    """Yield the requirements of an R job, which also needs the `further` packages."""
+def r_requirements(usage: RUsage, declared: RDeclarations) -> Iterator[Requirement]:
+    """Yield the requirements of an R job."""
     yield Requirement(R_BASE)
     # R starts `which` while it loads its package utils.
     yield Requirement("which", need="optional", if_missing="conda-forge does not have the program which")
     foreign = {*declared.origins, declared.own_package}
-    uses = [*usage.uses, *(Use(name, "", True) for name in further if name not in BASE_PACKAGES)]
-    for package, place, is_sure in uses:
+    for package, place, is_sure in usage.uses:
         if package in foreign:
             continue
         version = f"=={usage.versions[package]}" if package in usage.versions else ""
@@ -32,7 +31,7 @@ def r_requirements(usage: RUsage, declared: RDeclarations, further: Collection[s
     for one in declared.requirements:
         yield replace(one, if_missing=_why_missing(one.label, usage)) if one.need == "optional" else one
     yield from (r_requirement(package, "optional", "") for package in usage.guesses if package not in foreign)
-    if any(use.package == "rmarkdown" for use in uses):
+    if any(use.package == "rmarkdown" for use in usage.uses):
         yield Requirement("pandoc", need="optional")
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import hashlib
 import importlib.util
 import os
-import tempfile
 from collections.abc import Callable
 from contextlib import suppress
 
@@ -13,6 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from quorate.client.drafting.conda.question import Answer, Question
+from quorate.client.drafting.stored_json import store_json
 from quorate.errors import MissingPackage, UserError
 from quorate.execute.packages.conda import MIRROR_VARIABLE
 from quorate.execute.wasm.code_cache import cache_folder
@@ -27,11 +27,7 @@ def answer_question(question: Question, note: Callable[[str], None]) -> Answer:
     with suppress(OSError, msgspec.MsgspecError, UserError):
         return msgspec.json.decode(path.read_bytes(), type=Answer)
     answer = _solve(question, note)
-    with suppress(OSError):  # without a cache, each run solves
-        path.parent.mkdir(parents=True, exist_ok=True)
-        with tempfile.NamedTemporaryFile(dir=path.parent, delete=False) as file:
-            file.write(msgspec.json.encode(answer))
-        os.replace(file.name, path)
+    store_json(path, answer)
     return answer
 
 

@@ -8,8 +8,7 @@ from pathlib import Path
 
 from quorate.client.drafting.conda.question import Answer
 from quorate.client.drafting.conda.requirement import Requirement
-from quorate.client.drafting.excluded_files import some
-from quorate.client.drafting.version_options import last_commit_time
+from quorate.client.drafting.version_options import last_commit_time, suggest_commit_date
 
 _WELL_KNOWN = ("pandas", "numpy", "r-tidyverse", "r-dplyr", "r-data.table", "r-ggplot2")
 
@@ -37,7 +36,4 @@ def suggest_date(answer: Answer, unpinned: Sequence[Requirement], folder: Path) 
     """Return advice to use `--as-of` if one of the `unpinned` packages is newer than the project's last commit."""
     commit = last_commit_time(folder) if unpinned else None
     later = [one.title for one in unpinned if commit and answer.released_s.get(one.name, 0) > commit.timestamp()]
-    if not commit or not later:
-        return ""
-    what = f"it takes versions of {some(later, 3)} that are newer than the last commit ({commit.date()})"
-    return f"{what}; for those of that day, add --as-of commit"
+    return suggest_commit_date(later, commit) if commit and later else ""

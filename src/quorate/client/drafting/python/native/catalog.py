@@ -21,9 +21,10 @@ from packaging.specifiers import SpecifierSet
 from packaging.version import InvalidVersion, Version
 
 from quorate.client.drafting.python.native.downloads import INDEX_FIX, Downloads, hash_of, without_login
-from quorate.client.drafting.python.native.uv import Uv, keep_json
+from quorate.client.drafting.python.native.uv import Uv
 from quorate.client.drafting.python.packages.project import normalised
 from quorate.client.drafting.python.packages.uv_settings import is_public_index, is_same_index
+from quorate.client.drafting.stored_json import store_json
 from quorate.errors import WorldError
 from quorate.execute.wasm.code_cache import cache_folder
 
@@ -93,7 +94,7 @@ class Catalog:
         versions = sorted(SpecifierSet(bounds).filter(by_version), reverse=True)
         found = [Release(str(version), tuple(map(_with_local_hash, by_version[version]))) for version in versions]
         if found:
-            keep_json(self._path_of(name, bounds, index), found)
+            store_json(self._path_of(name, bounds, index), found)
         return found
 
     def has_failed(self, attempt: str) -> bool:
@@ -104,7 +105,7 @@ class Catalog:
 
     def record_outcome(self, attempt: str, *, has_failed: bool) -> None:
         if has_failed:
-            keep_json(self._path_of("failed", attempt, ""), [])
+            store_json(self._path_of("failed", attempt, ""), [])
         else:
             with suppress(OSError):
                 self._path_of("failed", attempt, "").unlink()

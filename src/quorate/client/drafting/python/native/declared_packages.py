@@ -25,11 +25,10 @@ from quorate.client.drafting.python.packages.lock_files import (
     LockFile,
     address_in,
     hashes_in,
-    read_lock_file,
 )
 from quorate.client.drafting.python.packages.package import allows, name_of
-from quorate.client.drafting.python.packages.project import Project, normalised
-from quorate.client.drafting.python.packages.project_files import NEAREST, ProjectFiles
+from quorate.client.drafting.python.packages.project import Project, normalised, seems_to_limit
+from quorate.client.drafting.python.packages.project_files import NEAREST, ProjectFiles, read_project_lock
 from quorate.client.drafting.python.packages.python_requests import PythonRequest
 from quorate.client.drafting.python.packages.uv_settings import current_address
 from quorate.client.drafting.version_options import UnmetPin
@@ -69,7 +68,7 @@ class Declarations:
         self._by_python: dict[str, DeclaredPackages] = {}
         for script in blocks:
             if script.folder and os.path.isfile(path := script.folder / f"{Path(script.path).name}.lock"):
-                self.locks.append(read_lock_file(path, Project(script.folder).text(path)))
+                self.locks.append(read_project_lock(Project(script.folder), path))
 
     @property
     def python_requests(self) -> list[PythonRequest]:
@@ -182,6 +181,10 @@ class DeclaredPackages:
         self._read_uv_table(uv_table(script.path, script.source), script.path)
 
     def _read_project(self, project: Project) -> None:
+        if project.lost_bounds and not self.nearest:
+            path, reason = project.lost_bounds[0]
+            fix = f"correct that file, or ignore what cannot be read with {NEAREST}"
+            raise UnmetPin(f"it may limit versions, but cannot be read in full: {reason}", field=path.name, fix=fix)
         self._index_names |= project.index_names
         for name in dict.fromkeys((*project.lines, *project.constraints)):
             if name in (project.name, "quorate"):  # an extra such as `all` names the others, with their tools for tests
@@ -284,7 +287,7 @@ class DeclaredPackages:
             need = _parse_requirement(line)
         except InvalidRequirement:
             what = f"{line.partition('@')[0][:60]!r} is not a requirement"
-            if re.search(r"=\s*\d", line) and not self.nearest:
+            if seems_to_limit(line) and not self.nearest:
                 raise UnmetPin(what, field=place, fix=f"correct that line, or ignore it with {NEAREST}") from None
             self.warnings.append(f"{place}: {what}, and limits no version")
             return False

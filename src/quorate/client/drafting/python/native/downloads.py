@@ -4,7 +4,6 @@ uv cannot download a file without unpacking it. pip runs a source archive, and r
 
 from __future__ import annotations
 
-import base64
 import hashlib
 import os
 import re
@@ -18,13 +17,13 @@ from typing import TYPE_CHECKING
 from urllib.parse import quote, unquote, urlsplit
 
 from quorate.errors import InvalidField, WorldError
+from quorate.execute.packages.pip_settings import read_pip_options
 from quorate.execute.wasm.code_cache import cache_folder
 from quorate.model.units import MIB
 from quorate.model.wheel_lock import WHEELS_BYTES_MAX
 
 if TYPE_CHECKING:
     from http.client import HTTPResponse
-    from urllib.request import OpenerDirector
 
 SILENCE_S = 30
 TRIES = 2
@@ -54,6 +53,7 @@ class Downloads:
 
     def __init__(self, variables: Mapping[str, str], indexes: list[str], folder: Path | None) -> None:
         self._variables = variables
+        self._pip_options = read_pip_options()
         self._indexes = indexes
         self._folder = folder
 
@@ -115,18 +115,15 @@ class Downloads:
 
     def _request(self, address: str, headers: dict[str, str], tries: int = TRIES) -> HTTPResponse | None:
         from urllib.error import HTTPError
-        from urllib.request import Request
+
+        from quorate.execute.packages.connections import connection_settings, open_address  # slow to import
 
         parts = urlsplit(address)
         if parts.scheme not in ("http", "https"):
             raise ValueError(f"{parts.scheme}: is not a kind of address that an index can have")
-        request = Request(without_login(address), headers={"User-Agent": "quorate", **headers})
-        if login := self._login_for(address):  # a redirection must not take it to another host
-            request.add_unredirected_header("Authorization", f"Basic {base64.b64encode(login.encode()).decode()}")
-        is_trusted = {parts.hostname, parts.netloc} & set(self._variables.get("UV_INSECURE_HOST", "").split())
-        opener = self._build_opener(is_checked=False) if is_trusted else self._opener
+        settings = connection_settings(self._pip_options, self._variables)
         try:
-            response: HTTPResponse = opener.open(request, timeout=SILENCE_S)
+            return open_address(address, settings, headers, self._known_indexes, SILENCE_S)
         except OSError as fault:
             if isinstance(fault, HTTPError):
                 fault.close()
@@ -135,45 +132,6 @@ class Downloads:
             if tries <= 1 or getattr(fault, "code", 500) < 500:
                 raise
             return self._request(address, headers, tries - 1)
-        return response
-
-    @cached_property
-    def _opener(self) -> OpenerDirector:
-        return self._build_opener(is_checked=True)
-
-    def _build_opener(self, *, is_checked: bool) -> OpenerDirector:
-        import ssl
-        from urllib.request import HTTPSHandler, ProxyHandler, build_opener, getproxies
-
-        bundle = self._variables.get("SSL_CERT_FILE", "")
-        is_folder = os.path.isdir(bundle)
-        context = ssl.create_default_context(
-            cafile=None if is_folder else bundle or None, capath=bundle if is_folder else None
-        )
-        if certificate := self._variables.get("SSL_CLIENT_CERT"):
-            context.load_cert_chain(certificate)
-        if not is_checked:  # the user has named this host as trusted
-            context.check_hostname = False
-            context.verify_mode = ssl.CERT_NONE
-        proxy = self._variables.get("ALL_PROXY")
-        proxies = ({"http": proxy, "https": proxy} if proxy else {}) | getproxies()
-        return build_opener(HTTPSHandler(context=context), ProxyHandler(proxies))
-
-    def _login_for(self, address: str) -> str:
-        import netrc
-
-        wanted = urlsplit(address)
-        for known in map(urlsplit, (address, *self._known_indexes)):
-            if known.username and (known.scheme, known.hostname, known.port) == (
-                wanted.scheme,
-                wanted.hostname,
-                wanted.port,
-            ):
-                return f"{unquote(known.username)}:{unquote(known.password or '')}"
-        with suppress(OSError, netrc.NetrcParseError):
-            if entry := netrc.netrc(os.environ.get("NETRC")).authenticators(wanted.hostname or ""):
-                return f"{entry[0]}:{entry[2]}"
-        return ""
 
     @cached_property
     def _known_indexes(self) -> list[str]:

@@ -17,8 +17,8 @@ class JobNeeds(NamedTuple):
 
     `steps` are the Python programs that the user has named, and `helpers` are other Python files of the job, which a
     step may start. The job may import `modules` although no source names them. `r_files` has the content of each file
-    with R code by its path in the job, and `r_packages` names further R packages. Shell scripts and Makefiles of the
-    job seem to start the `programs`; that is None if the job has no such file."""
+    with R code by its path in the job. Shell scripts and Makefiles of the job seem to start the `programs`; that is
+    None if the job has no such file."""
 
     folder: Path | None
     options: VersionOptions = VersionOptions()
@@ -26,7 +26,6 @@ class JobNeeds(NamedTuple):
     helpers: tuple[ReadScript, ...] = ()
     modules: tuple[str, ...] = ()
     r_files: Mapping[str, bytes] = {}
-    r_packages: tuple[str, ...] = ()
     programs: frozenset[str] | None = None
 
 

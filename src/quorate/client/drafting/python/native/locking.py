@@ -1,7 +1,8 @@
 """Turns the packages that a job wants into wheels and conda packages.
 
 uv chooses among wheels only, so it never builds. Where it finds no solution, the missing piece is supplied, and uv is
-asked again. A version that the user has written down changes only with `--nearest-versions`."""
+asked again. A version that the user has written down changes only with `--nearest-versions`. Each method whose name
+begins with `_try` may change the next question, and returns whether it did."""
 
 from __future__ import annotations
 
@@ -97,7 +98,7 @@ class Locking:
         if not self.conda.packages:
             self._lock_conda()
         answer = self._sources.uv.answer(self._question())
-        while self._must_ask_again(answer):
+        while self._try_improving_question(answer):
             answer = self._sources.uv.answer(self._question())
         if answer.refusal:
             raise Refusal(answer.refusal).error(self._declared)
@@ -164,7 +165,7 @@ class Locking:
             self._supplied[name, Version(newest.version)] = self._files.locked_wheel(name, file)
         elif file and not file.is_shared and declared.index_of(name):
             declared.addresses[name] = file.address + (f"#sha256={file.sha256}" if file.sha256 else "")
-        elif not (file or self._carries(name) or self._supplies(name, "") or self._gives_up(name)):
+        elif not (file or self._try_carrying(name) or self._try_supplying(name, "") or self._try_relaxing(name)):
             raise self._unmet(name, releases)
 
     def _numpy_limit(self, name: str) -> str:
@@ -234,17 +235,19 @@ class Locking:
                 if re.fullmatch(r"[a-z0-9]([\w-]*[a-z0-9])?", name):
                     yield name, Described(name, str(Version(version)))
 
-    def _must_ask_again(self, answer: UvAnswer) -> bool:
+    def _try_improving_question(self, answer: UvAnswer) -> bool:
         refusal = Refusal(answer.refusal)
         needed = {*answer.packages, *refusal.absent}
         if unbound := (needed & self._declared.own_indexes.keys()) - self._wanted.extras.keys() - self._excluded:
             self._wanted.extras |= {name: set() for name in unbound}  # or uv would take them from another index
             return True
         if answer.refusal:
-            return self._mends(refusal) or self._keeps_both_pins(refusal) or self._gives_way(refusal)
-        return self._takes_locked(answer) or self._replaces(answer) or self._frees(answer)
+            return self._try_mending(refusal) or self._try_keeping_both_pins(refusal) or self._try_relaxing_any(refusal)
+        return (
+            self._try_locked_entries(answer) or self._try_headless_editions(answer) or self._try_newer_versions(answer)
+        )
 
-    def _takes_locked(self, answer: UvAnswer) -> bool:
+    def _try_locked_entries(self, answer: UvAnswer) -> bool:
         """A package outside the lock may need one that the lock has, with its own origin and hashes."""
         names = sorted(answer.packages.keys() & self._declared.entries.keys() - self._wanted.extras.keys())
         for name in names:
@@ -253,16 +256,16 @@ class Locking:
                 self._settle_pin(name)
         return bool(names)
 
-    def _mends(self, refusal: Refusal, *, may_use_conda: bool = True) -> bool:
+    def _try_mending(self, refusal: Refusal, *, may_use_conda: bool = True) -> bool:
         """Supply a version that uv cannot use as the index has it. Returns whether there was one."""
         return (
-            any(map(self._carries, (*refusal.without_wheel, *refusal.absent)))
-            or any(self._repairs(name, refusal.bounds_on(name)) for name in refusal.invalid)
-            or any(self._supplies(name, refusal.bounds_on(name), may_use_conda) for name in refusal.without_wheel)
-            or any(self._moves_date(name, refusal.bounds_on(name)) for name in refusal.too_new)
+            any(map(self._try_carrying, (*refusal.without_wheel, *refusal.absent)))
+            or any(self._try_repairing(name, refusal.bounds_on(name)) for name in refusal.invalid)
+            or any(self._try_supplying(name, refusal.bounds_on(name), may_use_conda) for name in refusal.without_wheel)
+            or any(self._try_later_date(name, refusal.bounds_on(name)) for name in refusal.too_new)
         )
 
-    def _carries(self, name: str) -> bool:
+    def _try_carrying(self, name: str) -> bool:
         if name in self._excluded or not (name in self._wanted.carried or self._wanted.carry(name)):
             return False
         self._excluded.add(name)
@@ -281,7 +284,7 @@ class Locking:
         except InvalidSpecifier:
             return None
 
-    def _repairs(self, name: str, bounds: str) -> bool:
+    def _try_repairing(self, name: str, bounds: str) -> bool:
         release = self._next_release(name, bounds)
         if not (release and (file := self._files.wheel_in(name, release))):
             return False
@@ -289,23 +292,23 @@ class Locking:
         self._repaired.append(Described(name, release.version, needs_of(self._files.fetch(name, file))))
         return True
 
-    def _supplies(self, name: str, bounds: str, may_use_conda: bool = True) -> bool:
+    def _try_supplying(self, name: str, bounds: str, may_use_conda: bool = True) -> bool:
         """Make a wheel from the source archive, or else take the same version from conda-forge."""
         release = self._next_release(name, bounds)
         source = release and self._files.source_in(name, release)
         if not (release and source) or self._files.wheel_in(name, release):
             return False
         self._tried.setdefault(name, []).append(release.version)
-        if (name in ONLY_FASTER or not is_compiled(release)) and self._makes_wheel(name, release.version, source):
+        if (name in ONLY_FASTER or not is_compiled(release)) and self._try_making_wheel(name, release.version, source):
             return True
         # conda-forge's package is another file than a hash names, and may be a stranger's if the index is private.
         is_private = not source.is_shared and bool(self._declared.index_of(name) or self._declared.options)
         is_bound = is_private or (name in self._declared.hashes and not self._sources.nearest)
         if not may_use_conda or is_bound or name in self._wanted.optional:
             return False
-        return self._takes_from_conda(name, release.version) or self._supplies(name, bounds)
+        return self._try_conda_forge(name, release.version) or self._try_supplying(name, bounds)
 
-    def _takes_from_conda(self, name: str, version: str) -> bool:
+    def _try_conda_forge(self, name: str, version: str) -> bool:
         catalog, declared = self._sources.catalog, self._declared
         limits = sorted(name + declared.limits(name) for name in declared.bounds)
         self._conda_pins[name] = version
@@ -320,7 +323,7 @@ class Locking:
         del self._conda_pins[name]
         return False
 
-    def _makes_wheel(self, name: str, version: str, source: IndexFile) -> bool:
+    def _try_making_wheel(self, name: str, version: str, source: IndexFile) -> bool:
         path = made_wheel_path(name, version, source.sha256)
         catalog, attempt = self._sources.catalog, f"build {source.address} {source.sha256}"
         if not path.is_file():
@@ -341,7 +344,7 @@ class Locking:
         self._made_paths.add(self._supplied[name, Version(version)].path)
         return True
 
-    def _moves_date(self, name: str, bounds: str) -> bool:
+    def _try_later_date(self, name: str, bounds: str) -> bool:
         """A pinned package, or the runner of a notebook, may need one that was published after the date."""
         if name in self._own_dates or name in (*self._wanted.named, *self._declared.required):
             return False
@@ -355,7 +358,7 @@ class Locking:
             self._own_dates[name] = f"{first.uploaded[:10]}T23:59:59Z"
         return first is not None
 
-    def _keeps_both_pins(self, refusal: Refusal) -> bool:
+    def _try_keeping_both_pins(self, refusal: Refusal) -> bool:
         """Until 2020, pip installed versions that contradict each other, and `pip freeze` wrote them down."""
         declared = self._declared
         for user, name, bounds in refusal.needs:
@@ -371,7 +374,7 @@ class Locking:
                 return True
         return False
 
-    def _gives_way(self, refusal: Refusal) -> bool:
+    def _try_relaxing_any(self, refusal: Refusal) -> bool:
         wanted, declared = self._wanted, self._declared
         for name in sorted(wanted.optional & wanted.extras.keys() & refusal.words):
             del wanted.extras[name]
@@ -385,9 +388,9 @@ class Locking:
             *sorted(refusal.words),
         ]
         written = [name for name in dict.fromkeys(blamed) if declared.limits(name) or name in declared.required]
-        return any(map(self._gives_up, written))
+        return any(map(self._try_relaxing, written))
 
-    def _gives_up(self, name: str) -> bool:
+    def _try_relaxing(self, name: str) -> bool:
         """With `--nearest-versions`, take the nearest version with a wheel. If that does not fit either, any version
         will do. The last resort is to leave out a package that no step imports."""
         declared, wanted = self._declared, self._wanted
@@ -411,7 +414,7 @@ class Locking:
             self._excluded.add(name)
         return True
 
-    def _frees(self, answer: UvAnswer) -> bool:
+    def _try_newer_versions(self, answer: UvAnswer) -> bool:
         """Without a word, uv goes back by years to a version that it can use, and whose needs it can use."""
         question = self._question()
         for name, newest in self._newest_versions(question, answer).items():
@@ -421,7 +424,7 @@ class Locking:
             probe = replace(question, requirements=[f"{name}=={newest}"])
             refusal = Refusal(self._sources.uv.answer(probe).refusal)
             is_listed = name in (*self._wanted.named, *self._declared.required)
-            if self._mends(refusal, may_use_conda=is_listed and bool(question.as_of or question.python)):
+            if self._try_mending(refusal, may_use_conda=is_listed and bool(question.as_of or question.python)):
                 return True
             is_told = is_listed or not question.as_of
             if refusal.text and is_told and (refusal.without_wheel or not self._declared.required):
@@ -441,7 +444,7 @@ class Locking:
         self._files.list_ahead(names)
         return {name: release.version for name in names if (release := self._files.newest(name, question.as_of))}
 
-    def _replaces(self, answer: UvAnswer) -> bool:
+    def _try_headless_editions(self, answer: UvAnswer) -> bool:
         """Another package may have asked for OpenCV with windows."""
         names = HEADLESS.keys() & answer.packages.keys() - self._excluded - self.conda.distributions.keys()
         for name in names:
@@ -501,10 +504,11 @@ class Locking:
 
     def _report(self, wheels: dict[str, FoundWheel]) -> None:
         versions = {**{name: found.wheel.version for name, found in wheels.items()}, **self.conda.distributions}
+        changed = self._changed.items()
         changes = [
-            f"{name} {versions[name]} (not {asked or 'as listed'})" if name in versions else f"no {name}{asked}"
-            for name, asked in self._changed.items()
+            f"{name} {versions[name]} (not {asked or 'as listed'})" for name, asked in changed if name in versions
         ]
+        left_out = [name + asked for name, asked in changed if name not in versions]
         from_conda = [f"{name} {version}" for name, version in self._conda_pins.items()]
         slower = [f"{name} {versions[name]}" for name in sorted(self.made & ONLY_FASTER)]
         later = [f"{name} {versions[name]}" for name in self._own_dates if name in versions]
@@ -518,6 +522,7 @@ class Locking:
         self.has_other_versions = bool(others)
         for form, names in (
             ("with --nearest-versions, it uses {}", changes),
+            ("with --nearest-versions, it leaves out {}, because no version can run in a job", left_out),
             (f"it takes {{}} from conda-forge, because the index has no wheel for {self._platform}", from_conda),
             (f"newer versions have no wheel for {self._platform} and cannot be built, so it uses {{}}", older),
             ("it needs {}, although --as-of is earlier", later),

@@ -10,7 +10,6 @@ from typing import NamedTuple
 
 from quorate.client.drafting.conda.needs import CondaLock, CondaNeeds
 from quorate.client.drafting.conda.project import CondaProject
-from quorate.client.drafting.excluded_files import some
 from quorate.client.drafting.python.native.catalog import Catalog
 from quorate.client.drafting.python.native.declared_packages import Declarations
 from quorate.client.drafting.python.native.imported_packages import WantedPackages
@@ -34,7 +33,7 @@ from quorate.client.drafting.python.packages.environments import Environment, en
 from quorate.client.drafting.python.packages.project import normalised
 from quorate.client.drafting.python.packages.project_files import ProjectFiles
 from quorate.client.drafting.python.packages.python_requests import PythonRequest
-from quorate.client.drafting.version_options import last_commit_time
+from quorate.client.drafting.version_options import last_commit_time, suggest_commit_date
 from quorate.errors import BadScript, MissingPackage, UserError
 from quorate.model.environment_lock import PYTHON_VERSIONS, EnvironmentLock
 from quorate.model.workspace import PACKAGES, RunFile
@@ -181,7 +180,7 @@ class _PythonJob:
         needs = self._needs
         if self._files.python_source:
             return self._files.conda
-        if not (needs.r_files or needs.r_packages or needs.programs is not None):
+        if not (needs.r_files or needs.programs is not None):
             return CondaProject()
         project = ProjectFiles(needs.folder, needs.options).conda
         return project._replace(python_source=None, environment=None) if project.python_source else project
@@ -243,9 +242,8 @@ class _PythonJob:
         free = {name: found for name, found in attempt.wheels.items() if found.uploaded and not declared.pin(name)}
         named = [name for name in dict.fromkeys(attempt.wanted.named) if name in free]
         commit = last_commit_time(folder) if named else None
-        if commit and (newer := some([name for name in named if free[name].uploaded > commit.isoformat()])):
-            what = f"it takes versions of {newer} that are newer than the last commit ({commit.date()})"
-            yield f"{what}; for those of that day, add --as-of commit"
+        if commit and (newer := [name for name in named if free[name].uploaded > commit.isoformat()]):
+            yield suggest_commit_date(newer, commit)
 
     def _describe(self, attempt: _Attempt, versions: Mapping[str, str], named: Sequence[str]) -> str:
         choice, declared, conda = attempt.choice, attempt.wanted.declared, attempt.locking.conda
@@ -262,11 +260,11 @@ class _PythonJob:
 
 
 def _lock_conda(project: CondaProject, asked: CondaNeeds, needs: JobNeeds, note: Callable[[str], None]) -> CondaLock:
-    if not (asked.is_python_required or needs.r_files or needs.r_packages or needs.programs is not None):
+    if not (asked.is_python_required or needs.r_files or needs.programs is not None):
         return CondaLock()
     from quorate.client.drafting.conda.locking import lock_conda  # most scripts need only wheels
 
-    asked = asked._replace(r_files=needs.r_files, r_packages=needs.r_packages, programs=needs.programs)
+    asked = asked._replace(r_files=needs.r_files, programs=needs.programs)
     return lock_conda(project, asked, needs.options, note)
 
 

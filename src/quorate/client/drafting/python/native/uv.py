@@ -24,6 +24,7 @@ from uv import find_uv_bin
 
 from quorate.client.drafting.python.native.downloads import INDEX_FIX, PASSWORD_FIX, Downloads, hash_of, without_login
 from quorate.client.drafting.python.packages.uv_settings import UV_S, pip_options, uv_settings
+from quorate.client.drafting.stored_json import store_json
 from quorate.errors import MissingPackage, WorldError
 from quorate.execute.native.rootfs import PYTHON_VERSION, root_packages
 from quorate.execute.native.wheel_tags import supported_tags
@@ -127,7 +128,7 @@ class Uv:
     def keep(self) -> None:
         """Call it once a lock stands. Only the refusals on the way to one are worth keeping."""
         for path, answer in self.new.items():
-            keep_json(path, answer)
+            store_json(path, answer)
 
     def downloads(self, options: list[str], indexes: Iterable[str] = ()) -> Downloads:
         variables = {**os.environ, **uv_settings([*self._pip_options, *options])[0]}
@@ -238,14 +239,6 @@ def root_python() -> str:
 
 def minor_of(python: str) -> str:
     return ".".join(python.split(".")[:2])
-
-
-def keep_json(path: Path, value: object) -> None:
-    with suppress(OSError):  # without a cache, each run asks
-        path.parent.mkdir(parents=True, exist_ok=True)
-        with tempfile.NamedTemporaryFile(dir=path.parent, delete=False) as file:
-            file.write(msgspec.json.encode(value))
-        os.replace(file.name, path)
 
 
 def _command_for(question: UvQuestion, scratch: Path) -> list[str]:

@@ -13,7 +13,8 @@ import msgspec
 from quorate.client.drafting.python.native.catalog import Catalog, Release
 from quorate.client.drafting.python.native.declared_packages import DeclaredPackages
 from quorate.client.drafting.python.native.pinned_files import PAGES_AT_ONCE
-from quorate.client.drafting.python.native.uv import FoundWheel, keep_json
+from quorate.client.drafting.python.native.uv import FoundWheel
+from quorate.client.drafting.stored_json import store_json
 from quorate.errors import WorldError
 from quorate.execute.wasm.code_cache import cache_folder
 
@@ -47,5 +48,5 @@ def warn_of_yanked(wheels: Mapping[str, FoundWheel], declared: DeclaredPackages,
             for file in release.files
             if file.yanked and file.name == listed[name].file_name
         ]
-    keep_json(path, lines)
+    store_json(path, lines)
     return lines

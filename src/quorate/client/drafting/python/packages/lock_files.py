@@ -10,7 +10,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from quorate.client.drafting.python.packages.project import normalised, poetry_bounds, poetry_marker
+from quorate.client.drafting.python.packages.poetry_syntax import poetry_bounds, poetry_marker
+from quorate.client.drafting.python.packages.project import normalised
 from quorate.client.drafting.version_options import UnmetPin
 
 _FILES = re.compile(r"(?ms)^(wheels|files) = \[$.*?^\]|^(sdist = \{|wheels = \[\{)[^\n]*[\]}]$")
@@ -90,7 +91,7 @@ def _best_version(several: list[LockEntry], bounds: list[str]) -> list[LockEntry
         best = max(
             several,
             key=lambda entry: (
-                sum(SpecifierSet(one).contains(entry.version, True) for one in bounds),
+                sum(any(SpecifierSet(one).contains(entry.version, True) for one in each.split("|")) for each in bounds),
                 Version(entry.version),
             ),
         )

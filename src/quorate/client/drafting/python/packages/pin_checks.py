@@ -3,12 +3,11 @@ such a runtime are fixed, so the script then runs natively, or not at all."""
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import TYPE_CHECKING
 
 from quorate.client.drafting.python.packages.lock_files import hashes_in
-from quorate.client.drafting.python.packages.project import Project
+from quorate.client.drafting.python.packages.project import Project, seems_to_limit
 from quorate.client.drafting.python.packages.project_files import NEAREST, ProjectFiles
 from quorate.client.drafting.python.packages.python_requests import PythonRequest
 from quorate.client.drafting.python.packages.uv_settings import is_public_index
@@ -69,15 +68,28 @@ class PinChecks:
     def _find_other_versions(self, project: Project, runtime: PublishedRuntime) -> Iterator[str]:
         versions = {name: runtime.packages[name] for name in sorted(self._imported & runtime.packages.keys())}
         versions |= {name: package.version for name, package in self._packages.items()}
+        for path, reason in project.lost_bounds[:1] if versions else ():
+            yield f"{path.name} may limit versions, but cannot be read in full: {reason}"
         for name, version in versions.items():
-            if any(re.search("[<>=]", line) for line in project.bound_lines(name)):
+            yield from self._find_other_locked_versions(project, name, version)
+            if any(map(seems_to_limit, project.bound_lines(name))):
                 from quorate.client.drafting.python.packages.package import allows, applies  # slow to import
 
+                for line in project.unreadable_lines(name)[:1]:
+                    yield f"the project has {line.partition('@')[0][:60]!r}, which is not a requirement"
                 unmet = [
                     bound for bound in project.bounds(name) if applies(bound, runtime) and not allows(bound, version)
                 ]
                 for bound in unmet[:1]:
                     yield f"the project asks for {name}{bound.specifier}, but WebAssembly would use {version}"
+
+    def _find_other_locked_versions(self, project: Project, name: str, version: str) -> Iterator[str]:
+        """The project's bounds have no pin from a further lock, or from one with a version for each Python."""
+        for lock in self._files.locks:
+            locked = [entry.version for entry in lock.entries if entry.name == name and entry.version]
+            is_among_bounds = any(f"{name}=={one}" in project.bound_lines(name) for one in locked[:1] if not locked[1:])
+            if locked and version not in locked and not is_among_bounds:
+                yield f"{lock.path.name} has {name} {' or '.join(locked)}, but WebAssembly would use {version}"
 
     def _find_other_files(self, project: Project) -> Iterator[str]:
         """These packages were fetched by name from the index of this machine's pip."""

@@ -1,7 +1,7 @@
 """Reads what a project declares: pyproject.toml, with Poetry's tables, requirements.txt, a Pipfile, and lock files.
 
-A project lists more than one script needs. So its lines stay text until one is asked for, and a line or a file that
-cannot be read stops nothing by itself.
+A project lists more than one script needs. So its lines stay text until one is asked for. Reading raises nothing: what
+cannot be read is recorded, and each lane stops a job that may depend on it.
 """
 
 from __future__ import annotations
@@ -16,6 +16,8 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from quorate.client.drafting.project_layout import BINDER_FOLDERS, is_conda_list
+from quorate.client.drafting.python.packages.poetry_syntax import poetry_bounds, poetry_lines
 from quorate.errors import TooLarge, UnreadableFile
 from quorate.files.saved_text import read_bytes
 from quorate.model.text_encodings import plain_bytes
@@ -30,21 +32,27 @@ COMPILED = frozenset(
 )
 """The larger runtime has these. Asking pip in vain for the smaller one would cost seconds."""
 LOCK_FILES = ("pylock.toml", "uv.lock", "poetry.lock", "pdm.lock", "Pipfile.lock")
-BINDER_FOLDERS = ("binder", ".binder")
 OWN_NAME = "quorate"
-_CONDA_LIST = re.compile(r"(?m)^(@EXPLICIT|# *\$ conda create |[\w.-]+=\d[^=\s]*=\w+\s*$)")
 _LOCKED_VERSION = re.compile(
     r'\[\[packages?]]\n(?:\w+ = .*\n)*?name = "(.+)"\n(?:\w+ = .*\n)*?version = "(.+)"'
     r'|"([\w.-]+)": *\{[^{}]*"version": *"==([^"]+)"'
 )
-_NAME = re.compile(r"[A-Za-z0-9][\w.-]*(?=\s*($|[\[(<>=!~;@]))")
+_NAME = re.compile(r"[A-Za-z0-9][\w.-]*(?=\s*($|[\[(<>=!~^;@]))")
 _INCLUDE = re.compile(r"(-r|-c|--requirement|--constraint)[\s=]*(.+)")
 _SOURCE = re.compile(r"(-i|-f|--(?:extra-)?index-url|--find-links|--trusted-host|--no-index)[\s=]*(.*)")
+_LOCAL_FOLDER = re.compile(r"(?!.*\.(?:zip|tgz|tar(?:\.\w+)?)\b)(?:[./].*|(?:-e|--editable)[\s=]*(?:file:.*|[^:<>=]+))")
+_OTHER_OPTION = re.compile(r"(?!-e|--editable)-.*")
+_QUOTED_VERSION = re.compile(r"""["'][^"'\n]*\d""")
 _WHEEL = re.compile(r"((?:[^@]*/|\w+://\S*/)?([\w.]+)-[^/\s]+\.whl(?:#\S*)?)(\[.*\])?\s*(;.*)?")
 
 
 def normalised(name: str) -> str:
     return re.sub(r"[-_.]+", "-", name).lower()
+
+
+def seems_to_limit(line: str) -> bool:
+    """Return whether a line, which may be no valid requirement, has a bound before its marker or its address."""
+    return bool(re.match(r"[^;@]*([<>=~^]|\(\s*\d)", line))
 
 
 def folders_above(folder: Path) -> Iterator[Path]:
@@ -121,23 +129,25 @@ def _is_among(member: Path, top: Path, patterns: Iterable[str]) -> bool:
 
 class Project:
     """`lines` has the requirements of each package by its normalised name, and `places` the name of their first file.
-    `faults` has each file and line that cannot be read, with the reason. `options` name indexes, as --NAME=VALUE."""
+    `faults` has each file and line that cannot be read, with the reason. `lost_bounds` has those of them that may
+    limit a version. `pythons` has the bounds on Python with their files. `options` name indexes, as --NAME=VALUE."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        self.name = self.pythons = ""
+        self.name = ""
+        self.pythons: list[tuple[str, str]] = []
         self.lines: dict[str, list[str]] = {}
         self.places: dict[str, str] = {}
         self.required: set[str] = set()
         """The names that are not only in a group or an extra."""
         self.faults: list[tuple[Path, str]] = []
+        self.lost_bounds: list[tuple[Path, str]] = []
         self.constraints: dict[str, list[str]] = {}
         self.hashes: dict[str, str] = {}
         self.options: list[str] = []
         self.uv_table: Any = {}
         self.line_places: dict[str, str] = {}
         self.files_read: list[Path] = []
-        self.python_place = "pyproject.toml"
         self.index_names: dict[str, str] = {}
         """The name of each index by its address. The variables with its password have that name."""
         self.own_indexes: dict[str, str] = {}
@@ -161,7 +171,21 @@ class Project:
 
     def bound_lines(self, name: str) -> list[str]:
         """All that limits the version of a package, also if only another package needs it."""
-        return [*self.lines.get(name, ()), *self.constraints.get(name, ()), *self._pins.get(name, ())]
+        locked = self._locked_versions.get(name, [])
+        pins = [f"{name}=={locked[0]}"] if len(locked) == 1 else []  # several versions are for several Pythons
+        return [*self.lines.get(name, ()), *self.constraints.get(name, ()), *pins]
+
+    def unreadable_lines(self, name: str) -> list[str]:
+        """Return those that seem to limit the version of a package, but are missing from `bounds`."""
+        from packaging.requirements import InvalidRequirement, Requirement
+
+        lines = []
+        for line in filter(seems_to_limit, self.bound_lines(name)):
+            try:
+                Requirement(line)
+            except InvalidRequirement:
+                lines.append(line)
+        return lines
 
     def bounds(self, name: str) -> list[Requirement]:
         from packaging.requirements import InvalidRequirement, Requirement
@@ -173,50 +197,78 @@ class Project:
         return found
 
     @cached_property
-    def _pins(self) -> dict[str, list[str]]:
-        """A lock file can have megabytes, which tomllib would read for a second. A package with several versions, for
-        several Pythons, gets no pin."""
+    def _locked_versions(self) -> dict[str, list[str]]:
+        """A lock file can have megabytes, which tomllib would read for a second."""
         versions: dict[str, list[str]] = {}
         for path in self.lock_paths[:1]:
             for found in _LOCKED_VERSION.findall(self.text(path)):
                 name, version = filter(None, found)
-                lines = versions.setdefault(normalised(name), [])
-                lines += [] if f"{name}=={version}" in lines else [f"{name}=={version}"]
-        return {name: lines for name, lines in versions.items() if len(lines) == 1}
+                known = versions.setdefault(normalised(name), [])
+                known += [] if version in known else [version]
+        return versions
 
     def read_pyproject(self, path: Path) -> None:
-        with self._reading_toml(path):
-            tables = tomllib.loads(self.text(path))
-            project, poetry = tables.get("project", {}), tables.get("tool", {}).get("poetry", {})
+        with self._reading_toml(path) as text:
+            tables = tomllib.loads(text)
+            project, tools = tables.get("project", {}), tables.get("tool", {})
+            poetry = tools.get("poetry", {})
             self.name = normalised(project.get("name") or poetry.get("name") or "")
-            self.uv_table = tables.get("tool", {}).get("uv", {})
+            self.uv_table = tools.get("uv", {})
             listed = dict(poetry.get("dependencies", {}))
             self._add_sources(poetry.get("source", ()), listed, "source")
-            self._add_sources(tables.get("tool", {}).get("pdm", {}).get("source", ()), {}, "")
-            self.pythons = str(project.get("requires-python") or poetry_bounds(listed.pop("python", "*")))
+            self._add_sources(tools.get("pdm", {}).get("source", ()), {}, "")
+            pythons = (project.get("requires-python"), poetry_bounds(listed.pop("python", "*")))
+            self.pythons += [(str(bounds), path.name) for bounds in pythons if bounds]
             for line in project.get("dependencies", ()):
                 self._add(line, path, self.lines)
-            for name, wish in () if project.get("dependencies") else listed.items():
-                is_optional = isinstance(wish, dict) and bool(wish.get("optional"))
-                self._add(_poetry_line(name, wish), path, self.lines, is_optional=is_optional)
-            # Groups and extras may exclude each other, so the first line of a package counts.
-            groups = [*project.get("optional-dependencies", {}).values(), *tables.get("dependency-groups", {}).values()]
-            for group in poetry.get("group", {}).values():
-                groups.append([_poetry_line(*entry) for entry in group.get("dependencies", {}).items()])
-            for line in (line for group in groups for line in group if isinstance(line, str)):
+            files = tools.get("setuptools", {}).get("dynamic", {}).get("dependencies", {}).get("file", [])
+            for file in [files] if isinstance(files, str) else files:
+                self.read_requirements(path.parent / file, is_included=True)
+            optional = {name: wish for name, wish in listed.items() if isinstance(wish, dict) and wish.get("optional")}
+            # Beside [project.dependencies], Poetry's table only narrows the versions.
+            for line in self._translate_poetry({name: wish for name, wish in listed.items() if name not in optional}):
+                self._add(line, path, self.constraints if project.get("dependencies") else self.lines)
+            self._add_group(self._translate_poetry(optional), path)
+            for group in self._list_groups(tables):
+                self._add_group(group, path)
+
+    def _list_groups(self, tables: dict[str, Any]) -> Iterator[Iterable[Any]]:
+        tools = tables.get("tool", {})
+        poetry = tools.get("poetry", {})
+        yield from tables.get("project", {}).get("optional-dependencies", {}).values()
+        yield from tables.get("dependency-groups", {}).values()
+        for group in poetry.get("group", {}).values():
+            yield self._translate_poetry(group.get("dependencies", {}))
+        yield self._translate_poetry(poetry.get("dev-dependencies", {}))
+        yield tools.get("uv", {}).get("dev-dependencies", ())
+        for group in tools.get("pdm", {}).get("dev-dependencies", {}).values():
+            yield [line for line in group if not line.startswith("-e")]
+
+    def _translate_poetry(self, wishes: dict[str, Any]) -> Iterator[str]:
+        for name, wish in wishes.items():
+            locked = self._locked_versions.get(normalised(name), []) if "|" in str(wish) else []
+            yield from poetry_lines(name, wish, locked)
+
+    def _add_group(self, group: Iterable[Any], path: Path) -> None:
+        """Groups and extras may exclude each other, so only the first that has a package counts, with all its lines."""
+        earlier = set(self.lines)
+        for line in (line for line in group if isinstance(line, str)):
+            named = _NAME.match(line.strip())
+            if not (named and normalised(named[0]) in earlier):
                 self._add(line, path, self.lines, is_optional=True)
 
     def read_pipfile(self, path: Path) -> None:
-        with self._reading_toml(path):
-            tables = tomllib.loads(self.text(path))
+        with self._reading_toml(path) as text:
+            tables = tomllib.loads(text)
             self._add_sources(tables.get("source", ()), tables.get("packages", {}), "index")
             requires = tables.get("requires", {})
             if python := requires.get("python_full_version") or requires.get("python_version"):
-                self.pythons = str(python)
-                self.python_place = path.name
-            for section in ("packages", "dev-packages"):
-                for name, wish in tables.get(section, {}).items():
-                    self._add(_pipenv_line(name, wish), path, self.lines, is_optional=section != "packages")
+                self.pythons.append((str(python), path.name))
+            for name, wish in tables.get("packages", {}).items():
+                self._add(_pipenv_line(name, wish), path, self.lines)
+            for section, wishes in tables.items():
+                if section not in ("packages", "source", "requires", "scripts", "pipenv") and isinstance(wishes, dict):
+                    self._add_group([_pipenv_line(name, wish) for name, wish in wishes.items()], path)
 
     def _add_sources(self, sources: Iterable[Any], wishes: dict[str, Any], key: str) -> None:
         """A table among `wishes` binds its package to the source that it names under `key`."""
@@ -230,23 +282,33 @@ class Project:
                 self.own_indexes[normalised(name)] = addresses[wish[key]]
 
     @contextmanager
-    def _reading_toml(self, path: Path) -> Iterator[None]:
+    def _reading_toml(self, path: Path) -> Iterator[str]:
         self.files_read.append(path)
+        text = self.text(path)
+        may_limit = bool(_QUOTED_VERSION.search(text))
         try:
-            yield
+            yield text
         except tomllib.TOMLDecodeError as fault:
-            self.faults.append((path, str(fault)))
+            self._record_fault(path, str(fault), may_limit=may_limit)
         except RecursionError:
-            self.faults.append((path, "it is nested too deeply"))
+            self._record_fault(path, "it is nested too deeply", may_limit=may_limit)
         except (AttributeError, TypeError, ValueError, LookupError):
-            self.faults.append((path, "a table or a list of dependencies has the wrong type"))
+            self._record_fault(path, "a table or a list of dependencies has the wrong type", may_limit=may_limit)
 
-    def read_requirements(self, path: Path, *, only_limits: bool = False) -> None:
+    def _record_fault(self, path: Path, reason: str, *, may_limit: bool = True) -> None:
+        self.faults.append((path, reason))
+        if may_limit:
+            self.lost_bounds.append((path, reason))
+
+    def read_requirements(self, path: Path, *, only_limits: bool = False, is_included: bool = False) -> None:
+        """A list for conda is left to the reader of environment files, but that one follows no `-r`."""
         if os.path.realpath(path) in self._read:
             return
         self._read.add(os.path.realpath(path))
-        if not _CONDA_LIST.search(text := self.text(path)):
+        if not is_conda_list(text := self.text(path)):
             self.read_requirement_lines(text, path, only_limits=only_limits)
+        elif is_included:
+            self._record_fault(path, "it is a list for conda, but it is included in one for pip")
 
     def read_requirement_lines(self, text: str, path: Path, *, only_limits: bool = False) -> None:
         self.files_read.append(path)
@@ -254,7 +316,7 @@ class Project:
             line = re.sub(r"(^|\s)#.*|\s--(hash|config-settings|global-option)\b.*", "", whole).strip()
             if included := _INCLUDE.fullmatch(line):
                 limits = only_limits or included[1] in ("-c", "--constraint")
-                self.read_requirements(path.parent / included[2].strip("\"'"), only_limits=limits)
+                self.read_requirements(path.parent / included[2].strip("\"'"), only_limits=limits, is_included=True)
             elif egg := re.search(r"(\S+)#egg=([\w.-]+)", line):
                 self._add(f"{egg[2]} @ {egg[1]}", path, self.lines)
             elif source := _SOURCE.fullmatch(line):
@@ -266,7 +328,7 @@ class Project:
                 address = wheel[1] if ":" in wheel[1] else (self.folder / wheel[1]).absolute().as_uri()
                 line = f"{wheel[2]}{wheel[3] or ''} @ {address} {wheel[4] or ''}"
                 self._add(line, path, self.lines)
-            elif line and not line.startswith(("-", ".", "/")):  # an option, or a folder of the user
+            elif line and not (_OTHER_OPTION.fullmatch(line) or _LOCAL_FOLDER.fullmatch(line)):
                 self._add(line, path, self.constraints if only_limits else self.lines)
             if "--hash" in whole and (named := _NAME.match(line)):
                 self.hashes[normalised(named[0])] = self.hashes.get(normalised(named[0]), "") + whole
@@ -274,8 +336,9 @@ class Project:
     def _add(self, line: str, path: Path, lines: dict[str, list[str]], *, is_optional: bool = False) -> None:
         named = _NAME.match(line.strip())
         if not named:
-            self.faults.append((path, f"{re.sub(r'//[^/]*@', '//', line)[:60]!r} names no package"))
-        elif not (is_optional and normalised(named[0]) in lines):
+            reason = f"{re.sub(r'//[^/]*@', '//', line)[:60]!r} names no package"
+            self._record_fault(path, reason, may_limit=not is_optional and bool(re.search(r"\d|://", line)))
+        else:
             lines.setdefault(normalised(named[0]), []).append(line.strip())
             self.places.setdefault(normalised(named[0]), path.name)
             self.line_places.setdefault(line.strip(), path.name)
@@ -289,9 +352,9 @@ class Project:
                 raise UnreadableFile("it is no file")
             return plain_bytes(read_bytes(path, "dependencies", FILE_BYTES_MAX)).decode(errors="replace")
         except TooLarge as fault:
-            self.faults.append((path, f"it has more than {fault.limit}"))
+            self._record_fault(path, f"it has more than {fault.limit}")
         except UnreadableFile as fault:
-            self.faults.append((path, fault.message.removeprefix(f"{path}: ")))
+            self._record_fault(path, fault.message.removeprefix(f"{path}: "))
         return ""
 
 
@@ -304,36 +367,3 @@ def _pipenv_line(name: str, wish: Any) -> str:
     markers += [f"({table['markers']})"] if "markers" in table else []
     bounds = re.sub(r"^\*$", "", re.sub(r"^(?=\d)", "==", table.get("version", "*")))
     return f"{name}{extras}{bounds}" + (f"; {' and '.join(markers)}" if markers else "")
-
-
-def _poetry_line(name: str, wish: Any) -> str:
-    if isinstance(wish, list):  # one for each Python or platform
-        return name
-    table = {"version": wish} if isinstance(wish, str) else wish
-    if address := table.get("git") or table.get("path") or table.get("url"):
-        return f"{name} @ file:{address}"
-    extras = f"[{','.join(table['extras'])}]" if table.get("extras") else ""
-    marker = f"; {poetry_marker(table)}" if poetry_marker(table) else ""
-    return f"{name}{extras}{poetry_bounds(table.get('version', '*'))}{marker}"
-
-
-def poetry_marker(table: dict[str, Any]) -> str:
-    """Return the conditions in Poetry's table for a dependency as one marker."""
-    bounds = re.findall(r"([<>=!]+)([^,]+)", poetry_bounds(table.get("python", "*")))
-    parts = [f"python_{'full_' * (version.count('.') > 1)}version {sign} '{version}'" for sign, version in bounds]
-    parts += [f"sys_platform == '{table['platform']}'"] if "platform" in table else []
-    return " and ".join([*parts, *([f"({table['markers']})"] if "markers" in table else [])])
-
-
-def poetry_bounds(text: str) -> str:
-    """Poetry's `^1.2`, `~1.2` and `1.2` in the standard form. That has no `||`, so alternatives limit nothing."""
-    bounds = []
-    for sign, version in () if "|" in text else re.findall(r"([\^~<>=!]*)\s*(\d[\w.*+!-]*)", text):
-        if sign in ("^", "~"):
-            numbers = [int(number) for number in re.findall(r"(?:^|\.)(\d+)", version)]
-            first = next((place for place, number in enumerate(numbers) if number), len(numbers) - 1)
-            kept = first if sign == "^" else min(1, len(numbers) - 1)
-            bounds += [f">={version}", "<" + ".".join(map(str, [*numbers[:kept], numbers[kept] + 1]))]
-        else:
-            bounds.append(("==" if sign in ("", "=") else sign) + version)
-    return ",".join(bounds)

@@ -10,10 +10,10 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from quorate.client.drafting.project_layout import BINDER_FOLDERS
 from quorate.client.drafting.python.packages.environments import text_of
 from quorate.client.drafting.python.packages.lock_files import LockFile, read_lock_file
 from quorate.client.drafting.python.packages.project import (
-    BINDER_FOLDERS,
     Project,
     nearest_project,
     project_folders,
@@ -34,7 +34,7 @@ NEAREST = "--nearest-versions (nearest_versions=True for a function)"
 """How a fix names the option with which pins may give way."""
 _ENVIRONMENT_FILE = re.compile(
     r"(?i)(.*requirements.*\.(txt|in|lock)|pylock\.(.*\.)?toml|(uv|poetry|pdm|pixi|pipfile)\.lock|pipfile|pixi\.toml"
-    r"|(.*[-_.])?(env|environment|conda)([-_.].*)?\.ya?ml|conda-.*\.lock|setup\.py|\.python-version)"
+    r"|(.*[-_.])?(env|environment|conda)([-_.].*)?\.ya?ml|conda-.*\.lock|setup\.(py|cfg)|\.python-version)"
 )
 _FOLDERS_OF_LISTS = ("requirements", "env", "envs", "environment", "environments")
 _ANY_LIST = re.compile(r".*\.(txt|ya?ml)")
@@ -65,12 +65,12 @@ class ProjectFiles:
     def project(self) -> Project | None:
         """What the project lists for pip, also in an environment file of conda."""
         project = self._listed
-        if (source := self.python_source) and self.conda.pip_lines:
+        if (source := self.python_source) and self.conda.pip_sections:
             if project is None:
                 project = Project(source.parent)
                 project.lock_paths = []
-            lines = (re.sub(r"^-r\s+file:", "-r ", line) for line in self.conda.pip_lines)
-            project.read_requirement_lines("\n".join(lines), source)
+            for path, lines in self.conda.pip_sections:
+                project.read_requirement_lines(re.sub(r"(?m)^-r\s+file:", "-r ", "\n".join(lines)), path)
         return project
 
     @cached_property
@@ -88,14 +88,13 @@ class ProjectFiles:
     @cached_property
     def locks(self) -> list[LockFile]:
         project = self.project
-        return [_read_lock(project, path) for path in project.lock_paths] if project else []
+        return [read_project_lock(project, path) for path in project.lock_paths] if project else []
 
     @cached_property
     def python_requests(self) -> list[PythonRequest]:
         requests = [request for path in self._version_files if (request := request_in(path))]
         requests += [PythonRequest(lock.pythons, lock.path.name) for lock in self.locks if lock.pythons]
-        if self.project and self.project.pythons:
-            requests.append(PythonRequest(self.project.pythons, self.project.python_place))
+        requests += [PythonRequest(*stated) for stated in self.project.pythons] if self.project else []
         if self.python_source and self.conda.python:
             requests.append(PythonRequest(self.conda.python, self.python_source.name))
         return requests
@@ -126,7 +125,8 @@ class ProjectFiles:
         return bool(self._options.packages_from) or any(_FOR_CONDA.fullmatch(path.name) for path in paths)
 
 
-def _read_lock(project: Project, path: Path) -> LockFile:
+def read_project_lock(project: Project, path: Path) -> LockFile:
+    """Raises UnmetPin if the file cannot be read."""
     text = project.text(path)
     for reason in [reason for place, reason in project.faults if place == path]:
         raise UnmetPin(f"cannot be read: {reason}", field=path.name, fix="lock the project again")
@@ -148,5 +148,5 @@ def _files_near(folder: Path, subfolders: tuple[str, ...]) -> Iterator[Path]:
 
 def _environment_files(folder: Path) -> Iterator[Path]:
     for path in filter(os.path.isfile, _files_near(folder, (*BINDER_FOLDERS, *_FOLDERS_OF_LISTS))):
-        if path.name != "setup.py" or "install_requires" in text_of(path):
+        if path.stem != "setup" or "install_requires" in text_of(path):
             yield path

@@ -8,8 +8,8 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from quorate.client.drafting.project_layout import BINDER_FOLDERS
 from quorate.client.drafting.python.packages.environments import text_of
-from quorate.client.drafting.python.packages.project import BINDER_FOLDERS
 
 VERSION_FILES = (".python-version", "runtime.txt")
 PATCHES_MAX = 40

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import configparser
 import os
 import re
 import subprocess
@@ -10,7 +9,7 @@ import sys
 from functools import cache
 from pathlib import Path
 
-from quorate.errors import WorldError
+from quorate.execute.packages.pip_settings import read_pip_options
 
 UV_S = 300
 VARIABLES = {
@@ -29,18 +28,8 @@ VARIABLES = {
 
 
 def pip_options() -> list[str]:
-    """uv does not read pip's settings, and asking pip takes half a second. The variables of uv count for more."""
-    user = os.environ.get("XDG_CONFIG_HOME") or "~/.config"
-    folders = ("/etc/xdg/pip", "/etc", "~/.pip", "~/Library/Application Support/pip", f"{user}/pip", sys.prefix)
-    named = os.environ.get("PIP_CONFIG_FILE", "")
-    parser = configparser.RawConfigParser(strict=False)
-    try:
-        parser.read([] if named == os.devnull else [*(os.path.expanduser(f"{one}/pip.conf") for one in folders), named])
-    except (configparser.Error, UnicodeError):
-        raise WorldError("it cannot be read", field="pip.conf", fix="see `pip config debug`") from None
-    items = [item for name in ("global", "install", "download") if name in parser for item in parser.items(name)]
-    items += [(name.removeprefix("PIP_"), text) for name, text in os.environ.items() if name.startswith("PIP_")]
-    found = {name.lower().replace("_", "-"): text for name, text in items}
+    """uv does not read pip's settings. Its own variables count for more. Raises WorldError."""
+    found = read_pip_options()
     names = [*(name for name, variable in VARIABLES.items() if variable not in os.environ), "find-links", "no-index"]
     return [f"--{name}={value}" for name in names for value in found.get(name, "").split()]
 

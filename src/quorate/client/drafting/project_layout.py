@@ -1,0 +1,14 @@
+"""Says where a project keeps its environment files, and which lists are for conda. The readers for pip and for conda
+both ask here, because a file that each leaves to the other would lose its pins."""
+
+from __future__ import annotations
+
+import re
+
+BINDER_FOLDERS = ("binder", ".binder")
+_CONDA_LIST = re.compile(r"(?m)^(@EXPLICIT\s*$|# *\$ conda create .*--file|[\w.-]+=\d[^=\s]*=[\w.+]+\s*(#.*)?$)")
+
+
+def is_conda_list(text: str) -> bool:
+    """Return whether the text has the header that `conda list` writes, or a line of the form NAME=VERSION=BUILD."""
+    return bool(_CONDA_LIST.search(text))

@@ -1,0 +1,45 @@
+"""Reads the settings of pip, for the client that locks packages and for the provider that fetches them."""
+
+from __future__ import annotations
+
+import configparser
+import os
+import sys
+
+from quorate.errors import WorldError
+
+
+def read_pip_options() -> dict[str, str]:
+    """Return the options by their long names, in the order of precedence that pip documents. `pip config list` would
+    take half a second. Raises WorldError if a file is damaged, because another index must not take its place."""
+    sections: dict[str, dict[str, str]] = {"global": {}, "install": {}, "download": {}}
+    for path in _list_pip_files():
+        parser = configparser.RawConfigParser(strict=False)
+        try:
+            parser.read(path)
+        except (configparser.Error, UnicodeError):
+            raise WorldError("it cannot be read", field="pip.conf", fix="see `pip config debug`") from None
+        for section in filter(parser.has_section, sections):
+            sections[section] |= {_normalise(name): value for name, value in parser.items(section)}
+    variables = {_normalise(name[4:]): value for name, value in os.environ.items() if name.startswith("PIP_")}
+    bundle = {"cert": os.environ.get("REQUESTS_CA_BUNDLE") or os.environ.get("CURL_CA_BUNDLE") or ""}
+    layers = (bundle, *sections.values(), variables)
+    options = {name: value for layer in layers for name, value in layer.items() if value}
+    return options | {name: os.path.expanduser(options[name]) for name in ("cert", "client-cert") if name in options}
+
+
+def _list_pip_files() -> list[str]:
+    named = os.environ.get("PIP_CONFIG_FILE", "")
+    if named == os.devnull:
+        return []
+    shared = [f"{folder}/pip/pip.conf" for folder in (os.environ.get("XDG_CONFIG_DIRS") or "/etc/xdg").split(":")]
+    own = ["~/.pip/pip.conf", f"{os.environ.get('XDG_CONFIG_HOME') or '~/.config'}/pip/pip.conf"]
+    if sys.platform == "darwin":
+        shared.append("/Library/Application Support/pip/pip.conf")
+        own.append("~/Library/Application Support/pip/pip.conf")
+    own = [] if os.path.exists(named) else [os.path.expanduser(path) for path in own]
+    return [*shared, "/etc/pip.conf", *own, f"{sys.prefix}/pip.conf", named]
+
+
+def _normalise(name: str) -> str:
+    return name.lower().replace("_", "-").removeprefix("--")
