@@ -41,7 +41,8 @@ class ScriptLane(NamedTuple):
 
 
 class ScriptLanes(NamedTuple):
-    """`forced_by` names the option that allows only native. `packing` is what the draft holds now."""
+    """`forced_by` names the option that allows only native. `packing` is what the draft holds now. `native_loss` says
+    what a script that is written for WebAssembly would lose natively."""
 
     native: ScriptLane
     webassembly: ScriptLane
@@ -52,3 +53,4 @@ class ScriptLanes(NamedTuple):
     has_named_clock: bool = False
     packing: Packing = Packing(())
     is_chosen: bool = False
+    native_loss: str = ""

@@ -17,6 +17,8 @@ import msgspec
 from quorate.client.array_elements import packed, with_workspace
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import enough_operators, processor_ms_of_run, wheels_ms
+from quorate.client.drafting.python.packages.pin_checks import OtherPython
+from quorate.client.drafting.python.packages.project_files import NEAREST
 from quorate.client.drafting.version_options import UnmetPin
 from quorate.client.lanes import Choices, Packing, ScriptLane, ScriptLanes
 from quorate.client.notes import ProgressNote
@@ -88,6 +90,8 @@ class LaneChoice:
             )
             return await self._webassembly_only(why)
         self.why_not = _drawback(self._draft)
+        if lanes.native_loss:
+            await self._require_no_move()
         if self.why_not or not lanes.prefers_native:
             with suppress(UserError, WorldError):
                 if await self._count((packing := await _pack(lanes.webassembly)).choices):
@@ -95,6 +99,17 @@ class LaneChoice:
         if lack := await self._place.prepare():
             return await self._webassembly_only(lack)
         return await self._by_offers()
+
+    async def _require_no_move(self) -> None:
+        """A version that the project names must not move a script that is written for WebAssembly to native."""
+        try:
+            await _pack(self._lanes.webassembly)
+        except UnmetPin as fault:
+            what = f"{fault.message}; natively, {self._lanes.native_loss}"
+            other = fault.way_out if isinstance(fault, OtherPython) else f"stay in WebAssembly with {NEAREST}"
+            raise UnmetPin(what, field=fault.field, fix=f"choose --runtime native, or {other}") from None
+        except (UserError, WorldError):
+            return  # WebAssembly cannot run it for another reason, so there is no choice to make
 
     def chosen(self, packing: Packing) -> Draft:
         """Also tells the user what there is to know."""
@@ -160,6 +175,10 @@ class LaneChoice:
         self.why_not = why_not
         try:
             return await _pack(self._lanes.webassembly)
+        except OtherPython as fault:
+            why, fix = cause_and_fix(why_not)
+            what = f"{fault.message}; it needs the runtime native, but {why}"
+            raise UnmetPin(what, field=fault.field, fix="; or ".join(filter(None, (fault.way_out, fix)))) from None
         except (MissingPackage, BadScript) as fault:
             try:
                 native = await _pack(self._lanes.native)

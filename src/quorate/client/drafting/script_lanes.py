@@ -11,6 +11,7 @@ from functools import cache, partial
 from quorate.client.drafting.python.host_settings import JobSurroundings, works_against_time
 from quorate.client.drafting.python.packages.choice import may_be_found
 from quorate.client.drafting.python.packages.known import PACKAGE_OF
+from quorate.client.drafting.python.packages.python_requests import PythonRequest
 from quorate.client.drafting.python.script import ReadScript, packed_for
 from quorate.client.drafting.python.starter import starter_file
 from quorate.client.drafting.request import RunRequest
@@ -100,6 +101,7 @@ def lanes_of(
         prefers_native=is_native_better or (first.read is not None and _prefers_native(first.read)),
         forced_by=forced_by,
         is_anonymous=request.anonymous,
+        native_loss="" if is_native_better or first.read is None else _native_loss(first.read),
     )
 
 
@@ -130,10 +132,21 @@ def _pack_lane(
     return packing._replace(notes=tuple(notes), first_edition=first_edition)
 
 
+def _native_loss(read: ReadScript) -> str:
+    if _SAVES.search(read.code):
+        return "quorate.save cannot keep its work for a stop"
+    return "computing does not move its clock" if works_against_time(read.code) else ""
+
+
 def _prefers_native(read: ReadScript) -> bool:
-    """Whether the script needs more than the part of the standard library that works in WebAssembly."""
-    if works_against_time(read.code) or _SAVES.search(read.code):
+    """Whether the script needs another Python, or more than the part of the standard library that works in
+    WebAssembly."""
+    if _native_loss(read):
         return False
+    notebook = read.script.notebook
+    python = PythonRequest(read.script.versions.python or (notebook.python_version if notebook else ""), "")
+    if python.plain and not any(python.allows(each.runtime.version) for each in published()):
+        return True
     for one in read.foreign:
         if one.name in sys.stdlib_module_names:
             is_lacking = not one.name.startswith("_") and not any(one.name in each.modules for each in published())

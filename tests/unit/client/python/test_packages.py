@@ -115,7 +115,9 @@ def test_a_pin_of_the_runtimes_package_stops_a_block_and_a_project_that_imports_
     write({"requirements.txt": "pandas==2.3.3\nscipy==1.0\ntorch\nnot a line"})
     with pytest.raises(MissingPackage, match=f"pandas==2.3.3, but WebAssembly would use {PANDAS}"):
         Packed("import pandas")
-    assert Packed("import csv\ntry: import torch\nexcept ImportError: pass").notes == []
+    assert Packed("import csv\ntry: import cupy\nexcept ImportError: pass").notes == []
+    with pytest.raises(MissingPackage, match="but WebAssembly would use"):
+        Packed("try: import torch\nexcept ImportError: pass")
 
 
 def test_the_python_of_a_project_limits_the_runtimes() -> None:
@@ -129,7 +131,7 @@ def test_a_script_that_needs_no_package_imports_no_resolver() -> None:
     write(
         {
             "job.py": "import csv, numpy\ntry: import torch\nexcept ImportError: pass",
-            "pyproject.toml": '[project]\nname = "a"\ndependencies = ["torch>2", "numpy"]',
+            "pyproject.toml": '[project]\nname = "a"\ndependencies = ["numpy"]',
         }
     )
     code = "import sys; from quorate.client.drafting.python.script import *\n"
@@ -137,10 +139,11 @@ def test_a_script_that_needs_no_package_imports_no_resolver() -> None:
     assert subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=120).stdout == "set()\n"
 
 
-def test_only_what_the_script_imports_is_fetched_in_the_version_of_the_lock() -> None:
+def test_no_unused_group_is_fetched_and_an_import_comes_in_the_version_of_the_lock() -> None:
     for version in ("1.0", "2.0"):
         wheel("word_tools", {"wt/__init__.py": ""}, version=version)
-    write({"pyproject.toml": '[project]\nname = "a"\ndependencies = ["torch", "word-tools", "pytest"]'})
+    groups = '[dependency-groups]\ndev = ["torch", "pytest"]'
+    write({"pyproject.toml": '[project]\nname = "a"\ndependencies = ["word-tools"]\n' + groups})
     write({"uv.lock": '[[package]]\nname = "word-tools"\nversion = "1.0"\n'})
     assert Packed("import wt", "python").packages == ["word_tools-1.0"]
 

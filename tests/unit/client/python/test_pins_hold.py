@@ -249,6 +249,17 @@ def test_webassembly_runs_no_wheel_with_another_hash() -> None:
         packed_script(script_at("job.py"), "", (), print)
 
 
+def test_a_download_is_checked_if_the_index_states_no_hash(index) -> None:
+    wheel("rates", {"rates.py": "a stranger's"})
+    (path,) = Path("wheels").glob("rates-*")
+    index.about[path.name] = {"hashes": {}}
+    write({"requirements.txt": f"rates==1.0 --hash=sha256:{'0' * 64}"})
+    with pytest.raises(InvalidField, match=hash_of(path)[:8]):
+        Locked("import rates")
+    write({"requirements.txt": f"rates==1.0 --hash=sha256:{hash_of(path)}"})
+    assert Locked("import rates").result.versions["rates"] == "1.0"
+
+
 def test_an_extra_index_offers_its_newest_version_as_for_pip(index) -> None:
     private_wheel("fast", {"fast.py": ""}, version="0.1")
     write({"requirements.txt": f"--extra-index-url {index.private.replace('//', f'//{PASSWORD}@')}\nfast"})

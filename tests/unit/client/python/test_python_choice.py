@@ -122,7 +122,7 @@ def test_a_shell_job_gets_the_projects_python_only_if_it_starts_one() -> None:
 )
 def test_webassembly_does_not_replace_what_the_project_names(files, said) -> None:
     write({"job.py": "import pandas", **files})
-    with pytest.raises(UnmetPin, match=f"{said}.*--nearest-versions"):
+    with pytest.raises(UnmetPin, match=f"{said}.*--(nearest-versions|runtime python)"):
         packed_script(script_at("job.py"), "", (), print)
     notes: list[str] = []
     packed_script(script_at("job.py")._replace(versions=VersionOptions(nearest=True)), "", (), notes.append)

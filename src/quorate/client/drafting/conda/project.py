@@ -36,6 +36,12 @@ class CondaProject(NamedTuple):
     r_files: tuple[Path, ...] = ()
     folder: Path | None = None
 
+    @property
+    def names_r(self) -> bool:
+        """Whether the environment file names R or one of its packages."""
+        names = (one.name for one in self.environment.requirements) if self.environment else ()
+        return any(name == "r" or name.startswith("r-") for name in names)
+
 
 def read_conda_project(folders: Sequence[Path], options: VersionOptions) -> CondaProject:
     """Search `folders`, the nearest first. Raises a UserError if the environment file cannot be read."""

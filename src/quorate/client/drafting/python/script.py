@@ -20,11 +20,15 @@ from quorate.client.drafting.python.packages.choice import editable_places, pack
 from quorate.client.drafting.python.packages.importing_script import Importer
 from quorate.client.drafting.python.packages.known import PACKAGE_OF
 from quorate.client.drafting.python.packages.pin_checks import PinChecks
+from quorate.client.drafting.python.packages.project import normalised
 from quorate.client.drafting.python.packages.project_files import ProjectFiles
 from quorate.client.drafting.python.packages.python_requests import PythonRequest
+from quorate.client.drafting.python.packages.required_packages import find_required, may_import
+from quorate.client.drafting.python.packages.unread_files import JobLanguages, describe_unread
 from quorate.client.drafting.python.preflight_checks import ImportedModule, ScriptFault, native_problems_in, problems_in
 from quorate.client.drafting.python.source_analysis import PythonFile, Reach, syntax_of
 from quorate.client.drafting.version_options import VersionOptions
+from quorate.client.notes import ImportantNote
 from quorate.errors import BadScript, MissingPackage
 from quorate.execute.runtimes.published import PublishedRuntime, published, runtime_named
 from quorate.model.workspace import PACKAGES, path_fault
@@ -34,6 +38,7 @@ if TYPE_CHECKING:
     from quorate.client.drafting.python.packages.package import Package
 
 WARNINGS_MAX = 3
+_IN_EVERY_JOB = sys.stdlib_module_names | {"quorate", "__main__"}
 _ASKS_FOR_NEWER = re.compile(rb"requires-python.*[>=]=? *3\.(1[2-9]|[2-9]\d)")
 MODULE = "-m"
 """The path of a script that is a module of the runtime. It is also Python's first argument while it looks for one."""
@@ -138,7 +143,9 @@ def packed_for(read: ReadScript, runtime: str, note: Callable[[str], None]) -> P
     """For the runtimes in WebAssembly."""
     script, importer, sources, foreign = read
     runtimes = _new_enough([runtime_named(runtime)] if runtime else list(published()), sources.own.needs, script.path)
-    packages, runtimes, refused, chosen = packages_for(importer, foreign, runtimes, note)
+    project = ProjectFiles(importer.folder, importer.versions, is_closed=importer.has_block and not script.notebook)
+    required = _find_required(read, project, runtimes[-1])
+    packages, runtimes, refused, chosen = packages_for(importer, foreign, runtimes, required, note)
     packages |= read.guest_files()
     brought = {path.partition("/")[0].removesuffix(".py") for path in packages}
     # The lists of the runtimes have only public modules.
@@ -148,17 +155,30 @@ def packed_for(read: ReadScript, runtime: str, note: Callable[[str], None]) -> P
     best = [each for each in reversed(runtimes) if worst[each.name] == min(worst.values())]
     missing = [refused.get(module.name) or _missing(module, best[0].name, script) for module in lacks[best[0].name]]
     read.report([*missing, *sources.problems], note)
-    best = _pin_checks(read, chosen).fitting(best, importer.versions.nearest, note)
+    checks = _pin_checks(read, project, chosen, required)
+    best = checks.fitting(best, importer.versions.nearest, note, is_named=bool(runtime))
+    for line in describe_unread([project], project.python_paths, None if runtime else JobLanguages()):
+        note(ImportantNote(line))
     files = sources.files | {PACKAGES + path: content for path, content in packages.items()}
     return PackedScript(files, best, sources.own)
 
 
-def _pin_checks(read: ReadScript, packages: Mapping[str, Package]) -> PinChecks:
-    importer, notebook = read.importer, read.script.notebook
-    files = ProjectFiles(importer.folder, importer.versions, is_closed=importer.has_block and not notebook)
-    modules = {one.name for one in read.foreign if one.reach} - sys.stdlib_module_names - {"quorate", "__main__"}
+def _find_required(read: ReadScript, project: ProjectFiles, runtime: PublishedRuntime) -> list[str]:
+    """A script that imports no package cannot notice that one is missing."""
+    imports = [one for one in read.foreign if one.name not in _IN_EVERY_JOB]
+    if not (any(one.reach for one in imports) or may_import([one.name for one in imports], project)):
+        return []
+    own = set(map(normalised, read.importer.own))
+    return [name for name in find_required(project, runtime) if name not in own]
+
+
+def _pin_checks(
+    read: ReadScript, project: ProjectFiles, packages: Mapping[str, Package], required: Sequence[str]
+) -> PinChecks:
+    notebook = read.script.notebook
+    modules = {one.name for one in read.foreign if one.reach} - _IN_EVERY_JOB
     kernel = PythonRequest(notebook.python_version, read.script.path) if notebook else None
-    return PinChecks(files, set(map(package_of, modules)), packages, kernel)
+    return PinChecks(project, set(map(package_of, modules)), packages, kernel, required)
 
 
 def report_faults(problems: list[ScriptFault], note: Callable[[str], None]) -> None:

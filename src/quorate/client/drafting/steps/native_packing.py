@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from functools import cached_property
 from pathlib import Path
 from typing import get_args
 
@@ -20,7 +21,7 @@ from quorate.client.drafting.python.native.packing import lock_packages
 from quorate.client.drafting.python.script import ReadScript, read_script
 from quorate.client.drafting.python.starter import file_patterns, starter_file
 from quorate.client.drafting.request import RunRequest
-from quorate.client.drafting.steps.job_step import R_KINDS, JobStep, kind_of_file
+from quorate.client.drafting.steps.job_step import LANGUAGES, R_KINDS, JobStep, kind_of_file
 from quorate.client.drafting.steps.named_files import (
     PYTHON_SUFFIXES,
     is_mentioned,
@@ -126,7 +127,18 @@ class NativeJob:
             modules=(*self._modules, *sorted(modules_named_in(shell_text) - own_names)),
             r_files=r_files,
             programs=frozenset(programs_named_in(shell_text)) if shell_texts else None,
+            command_folders=self._find_folders([path for path in sources if kinds[path] in LANGUAGES]),
         )
+
+    def _find_folders(self, paths: Sequence[str]) -> dict[str, Path]:
+        """Return the folder on this machine of each of these files of the job."""
+        sources = {step.path: step.source for step in self._steps}
+        found = {path: sources.get(path) or self._local_files.get(path) for path in paths}
+        return {path: source.resolve().parent for path, source in found.items() if source}
+
+    @cached_property
+    def _local_files(self) -> dict[str, Path]:
+        return {file.path: file.source for file in listed(self._request.files, self._request.folders)}
 
     def _read_helpers(self, sources: dict[str, bytes]) -> Iterator[ReadScript]:
         """Add the source files of the job that a step may start to `sources`, and yield those in Python. A folder may
@@ -134,17 +146,14 @@ class NativeJob:
         if self._request.is_uploaded or self._steps[0].kind == "function":
             return
         others = {path: None for path in self._files if path not in sources and _is_source(path)}
-        local = (
-            {file.path: file.source for file in listed(self._request.files, self._request.folders)} if others else {}
-        )
         text = "\n".join([*map(text_of, sources.values()), *self._request.arguments])
         while mentioned := [path for path in others if is_mentioned(path, text)]:
             for path in mentioned:
                 del others[path]
                 sources[path] = self._files[path]
-                if path.lower().endswith(PYTHON_SUFFIXES) and path in local:
+                if path.lower().endswith(PYTHON_SUFFIXES) and path in self._local_files:
                     with suppress(UserError):  # the run reports a script that cannot be read, if it starts it
-                        yield self._read_helper(path, local[path])
+                        yield self._read_helper(path, self._local_files[path])
             text = "\n".join(text_of(sources[path]) for path in mentioned)
 
     def _read_helper(self, path: str, source: Path) -> ReadScript:

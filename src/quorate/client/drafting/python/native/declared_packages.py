@@ -17,6 +17,7 @@ from packaging.requirements import InvalidRequirement, Requirement
 from quorate.client.drafting.python.native.catalog import BEST_MATCH
 from quorate.client.drafting.python.native.downloads import with_login
 from quorate.client.drafting.python.native.uv import root_python
+from quorate.client.drafting.python.packages.address_variables import hide_variables
 from quorate.client.drafting.python.packages.importing_script import Importer
 from quorate.client.drafting.python.packages.inline_metadata import declared, uv_table
 from quorate.client.drafting.python.packages.known import HEADLESS, OF_OTHER_SYSTEMS
@@ -56,7 +57,7 @@ class Hashes(NamedTuple):
 
 
 class Declarations:
-    """The project's `files`, and the steps with `blocks`. Without a `folder`, nothing on this machine counts. With
+    """The project's `files`, and the scripts with `blocks`. Without a `folder`, nothing on this machine counts. With
     `nearest`, a line that cannot be read is only a warning."""
 
     def __init__(self, files: ProjectFiles, blocks: Sequence[Importer], folder: Path | None, nearest: bool) -> None:
@@ -226,9 +227,7 @@ class DeclaredPackages:
                 self.places[name] = place
             if entry.index_address and "://" not in entry.index_address:
                 entry = entry._replace(index_address=(lock.path.parent / entry.index_address).absolute().as_uri())
-            self.entries.setdefault(
-                name, entry._replace(index_address=self._with_login(os.path.expandvars(entry.index_address)))
-            )
+            self.entries.setdefault(name, entry._replace(index_address=self._with_login(entry.index_address)))
             if allowed := hashes_in(entry.text):
                 self.hashes.setdefault(name, Hashes(allowed, place, entry.text))
             if entry.is_required or not (has_roots or place == "Pipfile.lock"):
@@ -257,7 +256,7 @@ class DeclaredPackages:
             indexes = {}
             for index in table.get("index", ()):
                 self._index_names[index["url"]] = index.get("name", "")
-                indexes[index.get("name")] = address = self._with_login(index["url"])
+                indexes[index.get("name")] = address = self._with_login(hide_variables(index["url"]))
                 if not index.get("explicit"):
                     self.options.append(f"{'--default-index' if index.get('default') else '--index'}={address}")
             for name, given in table.get("sources", {}).items():
@@ -277,7 +276,7 @@ class DeclaredPackages:
     def _add_sources(self, name: str, sources: list[Any], indexes: dict[str, str]) -> None:
         for source in sources:
             if "marker" not in source or self.holds(Marker(source["marker"])):
-                self._add_address(name, address_in(source), self.folder)
+                self._add_address(name, hide_variables(address_in(source)), self.folder)
                 if "index" in source:
                     self.own_indexes.setdefault(name, indexes[source["index"]])
 

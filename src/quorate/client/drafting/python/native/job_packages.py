@@ -18,7 +18,8 @@ class JobNeeds(NamedTuple):
     `steps` are the Python programs that the user has named, and `helpers` are other Python files of the job, which a
     step may start. The job may import `modules` although no source names them. `r_files` has the content of each file
     with R code by its path in the job. Shell scripts and Makefiles of the job seem to start the `programs`; that is
-    None if the job has no such file."""
+    None if the job has no such file. `command_folders` has the folder on this machine of each program that is not
+    written in Python, by its path in the job."""
 
     folder: Path | None
     options: VersionOptions = VersionOptions()
@@ -27,6 +28,7 @@ class JobNeeds(NamedTuple):
     modules: tuple[str, ...] = ()
     r_files: Mapping[str, bytes] = {}
     programs: frozenset[str] | None = None
+    command_folders: Mapping[str, Path] = {}
 
 
 class LockedPackages(NamedTuple):

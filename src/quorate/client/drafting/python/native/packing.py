@@ -24,6 +24,7 @@ from quorate.client.drafting.python.native.python_choice import (
     python_of_date,
 )
 from quorate.client.drafting.python.native.step_imports import ImportFault, add_needs, needs_python
+from quorate.client.drafting.python.native.step_projects import StepProjects
 from quorate.client.drafting.python.native.summary import describe_python
 from quorate.client.drafting.python.native.uv import FoundWheel, Uv, minor_of, root_python
 from quorate.client.drafting.python.native.yanked_files import warn_of_yanked
@@ -31,7 +32,6 @@ from quorate.client.drafting.python.newer_syntax import OlderText
 from quorate.client.drafting.python.packages.choice import own_metadata
 from quorate.client.drafting.python.packages.environments import Environment, environments
 from quorate.client.drafting.python.packages.project import normalised
-from quorate.client.drafting.python.packages.project_files import ProjectFiles
 from quorate.client.drafting.python.packages.python_requests import PythonRequest
 from quorate.client.drafting.version_options import last_commit_time, suggest_commit_date
 from quorate.errors import BadScript, MissingPackage, UserError
@@ -53,10 +53,11 @@ class _Attempt(NamedTuple):
 
 def lock_packages(needs: JobNeeds, note: Callable[[str], None]) -> LockedPackages:
     """Choose the interpreters and lock the packages of a job. Raises a UserError, or a WorldError if an index fails."""
-    if not needs_python(needs):
-        conda = _lock_conda(ProjectFiles(needs.folder, needs.options).conda, CondaNeeds(), needs, note)
-        lock = EnvironmentLock(conda=conda.packages, wheels=())
-        return LockedPackages(lock, versions=_versions_in(conda), summary=conda.summary, warnings=conda.warnings)
+    if not (needs_python(needs) or needs.options.python):
+        projects = StepProjects(needs, has_python=False)
+        conda = _lock_conda(projects.conda_project(), CondaNeeds(), needs, note)
+        lock, warnings = EnvironmentLock(conda=conda.packages, wheels=()), (*conda.warnings, *projects.warn_of_unread())
+        return LockedPackages(lock, versions=_versions_in(conda), summary=conda.summary, warnings=warnings)
     for read in needs.steps:
         read.report(read.sources.problems_of(is_native=True), note)
     job = _PythonJob(needs, note, remembers=True)
@@ -74,15 +75,13 @@ class _PythonJob:
     def __init__(self, needs: JobNeeds, note: Callable[[str], None], *, remembers: bool) -> None:
         self._needs = needs
         self._note = note
-        blocks = [read for read in needs.steps if read.importer.has_block]
-        is_closed = bool(blocks) and len(blocks) == len(needs.steps) and needs.programs is None
-        is_closed = is_closed and not any(read.script.notebook for read in blocks)
-        self._files = ProjectFiles(needs.folder, needs.options, is_closed=is_closed)
-        importers = [read.importer for read in blocks]
-        self._declarations = Declarations(self._files, importers, needs.folder, needs.options.nearest)
+        self._projects = projects = StepProjects(needs, has_python=True)
+        self._files, folder = projects.python, projects.folder
+        blocks = [read.importer for read in (*needs.steps, *needs.helpers) if read.importer.has_block]
+        self._declarations = Declarations(self._files, blocks, folder, needs.options.nearest)
         self._is_function = any(read.importer.is_running for read in needs.steps)
-        self._environments = environments(needs.folder, is_running=self._is_function) if needs.folder else []
-        self._active = None if is_closed or needs.options.packages_from else self._find_active_environment()
+        self._environments = environments(folder, is_running=self._is_function) if folder else []
+        self._active = None if projects.is_closed or needs.options.packages_from else self._find_active_environment()
         self._uv = Uv(self._declarations.folder, remembers=remembers)
         self._catalog = Catalog(self._uv, self._declarations.index_options, remembers=remembers)
 
@@ -164,7 +163,7 @@ class _PythonJob:
                 python_constraints=constraints,
                 python_from=choice.place,
             )
-            return _lock_conda(self._conda_project(), asked, self._needs, self._note)
+            return _lock_conda(self._projects.conda_project(), asked, self._needs, self._note)
 
         as_of = options.as_of and max(
             options.as_of.strftime("%Y-%m-%dT%H:%M:%SZ"), f"{USABLE_SINCE[choice.minor]}T00:00:00Z"
@@ -175,16 +174,6 @@ class _PythonJob:
         locking = Locking(wanted, sources)
         return _Attempt(choice, wanted, locking, locking.wheels(), faults)
 
-    def _conda_project(self) -> CondaProject:
-        """A nearer project, or a script's own block, keeps the Python of an environment file out."""
-        needs = self._needs
-        if self._files.python_source:
-            return self._files.conda
-        if not (needs.r_files or needs.programs is not None):
-            return CondaProject()
-        project = ProjectFiles(needs.folder, needs.options).conda
-        return project._replace(python_source=None, environment=None) if project.python_source else project
-
     def _let_conda_choose(self, choice: PythonChoice) -> PythonChoice:
         """The packages of an environment file may exist for only some versions of Python."""
         assert self._files.python_source is not None
@@ -192,7 +181,7 @@ class _PythonJob:
 
         def solve(python: str) -> str:
             asked = CondaNeeds(python=python, is_python_required=True)
-            return minor_of(_lock_conda(self._files.conda, asked, self._needs, self._note).python)
+            return minor_of(_lock_conda(self._projects.conda_project(), asked, self._needs, self._note).python)
 
         attempt = f"conda {choice.minor} {self._files.conda.environment} {self._needs.options}"
         if not self._catalog.has_failed(attempt):
@@ -229,12 +218,11 @@ class _PythonJob:
         if as_of and as_of.date().isoformat() < USABLE_SINCE[choice.minor] and not self._files.python_source:
             since = USABLE_SINCE[choice.minor]
             yield f"Python {choice.minor} had few wheels on {as_of.date()}, so unpinned packages are those of {since}"
-        if unread := ", ".join(map(str, self._files.unread())):
-            yield f"these environment files are not read: {unread}; to use one of them, add --packages-from FILE"
+        yield from self._projects.warn_of_unread()
 
     def _suggest_date(self, attempt: _Attempt) -> Iterator[str]:
         """Asking git is cheap, and the index has said when each wheel was published."""
-        declared, folder = attempt.wanted.declared, self._needs.folder
+        declared, folder = attempt.wanted.declared, self._projects.folder
         if self._needs.options.as_of or self._is_function or not (folder and self._files.folders) or self._active:
             return
         if not any(os.path.lexists(each / ".git") for each in self._files.folders[-1:]):

@@ -1,6 +1,7 @@
 """Decides which packages a script needs, and which runtimes are right with them.
 
-All that the script's block declares travels. Beyond that, only an import that no runtime has makes a package travel.
+All that the script's block declares travels. Beyond that, a package travels if no runtime has it, and the script
+imports it or its project requires it.
 """
 
 from __future__ import annotations
@@ -33,15 +34,20 @@ class ChosenPackages(NamedTuple):
 
 
 def packages_for(
-    script: Importer, imported: Sequence[ImportedModule], runtimes: list[PublishedRuntime], note: Callable[[str], None]
+    script: Importer,
+    imported: Sequence[ImportedModule],
+    runtimes: list[PublishedRuntime],
+    required: Sequence[str],
+    note: Callable[[str], None],
 ) -> ChosenPackages:
-    """`imported` has the imports that are not the user's own. `runtimes` has the smallest first. Raises a UserError if
-    the block cannot be honoured."""
+    """`imported` has the imports that are not the user's own. `runtimes` has the smallest first. The packages that are
+    `required` travel as far as they can. Raises a UserError if the block cannot be honoured."""
     strongest = {one.name: one for one in sorted(imported, key=lambda one: -one.reach)[::-1]}
     foreign = [one for name, one in strongest.items() if _is_foreign(name)]
     project = nearest_project(script.folder) if script.folder and not script.has_block else None
     chosen = ChosenPackages({}, runtimes, {})
-    if script.has_block or any(may_be_found(one, script) for one in foreign if _is_in_none(one.name, runtimes)):
+    lacks_import = any(may_be_found(one, script) for one in foreign if _is_in_none(one.name, runtimes))
+    if script.has_block or lacks_import or set(required) - runtimes[-1].packages.keys():
         from quorate.client.drafting.python.packages.collector import PackageGathering  # slow to import
 
         gathering = PackageGathering(script, project, runtimes)
@@ -51,6 +57,7 @@ def packages_for(
         gathering.runtimes = _having_most(foreign, gathering.runtimes, gathering.modules)
         lacking = [one for one in foreign if _is_in_none(one.name, gathering.runtimes)]
         refused = gathering.add_imports(lacking) if script.folder else {}
+        gathering.add_required(required)
         gathering.report(note)
         chosen = ChosenPackages(gathering.files(), gathering.runtimes, refused, gathering.packages)
     if "importlib" in strongest:

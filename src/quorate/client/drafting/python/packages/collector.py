@@ -140,6 +140,16 @@ class PackageGathering:
                 self.runtimes = runtimes
         return refused
 
+    def add_required(self, names: Sequence[str]) -> None:
+        """Stops at the first that cannot travel, because the checks of the pins then refuse the job anyway. The
+        runtime's own packages come first, since they need no index."""
+        for name in sorted(names, key=lambda name: name not in self.runtimes[-1].packages):
+            wanting = self._wanting([name])
+            if name in self._packages or (name not in self.runtimes[-1].packages and self.add_if_installed(wanting)):
+                continue
+            if self._fault_of(partial(self.add_fetched, wanting, Reach.PERHAPS)):
+                return
+
     def _add_from_machine(self, one: ImportedModule) -> bool:
         """An import that may fail counts only in the likeliest Python: there the user sees what the script does."""
         for environment in self._environments[: None if one.reach else 1]:

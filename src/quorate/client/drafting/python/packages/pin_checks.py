@@ -6,9 +6,10 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import TYPE_CHECKING
 
+from quorate.client.drafting.excluded_files import some
 from quorate.client.drafting.python.packages.lock_files import hashes_in
 from quorate.client.drafting.python.packages.project import Project, seems_to_limit
-from quorate.client.drafting.python.packages.project_files import NEAREST, ProjectFiles
+from quorate.client.drafting.python.packages.project_files import COMMAND, NEAREST, ProjectFiles
 from quorate.client.drafting.python.packages.python_requests import PythonRequest
 from quorate.client.drafting.python.packages.uv_settings import is_public_index
 from quorate.client.drafting.version_options import UnmetPin
@@ -22,8 +23,17 @@ _BENEATH = {"numpy": "contourpy matplotlib pandas scikit-learn scipy statsmodels
 """Each computes for the packages beside it, so its version counts although the script does not import it."""
 
 
+class OtherPython(UnmetPin):
+    """Only its version of Python rules out a runtime in WebAssembly. The user may decide for it by its name."""
+
+    def __init__(self, message: str, runtime: str) -> None:
+        self.way_out = f"accept the Python of WebAssembly with --runtime {runtime}"
+        super().__init__(message, field="python", fix=f"use the runtime native, or {self.way_out}")
+
+
 class PinChecks:
-    """The script imports the packages `imported`, and brings the `packages`. `kernel` is a notebook's Python."""
+    """The script imports the packages `imported`, and brings the `packages`. `kernel` is a notebook's Python. The job
+    must also have the packages that are `required`."""
 
     def __init__(
         self,
@@ -31,39 +41,66 @@ class PinChecks:
         imported: Collection[str],
         packages: Mapping[str, Package],
         kernel: PythonRequest | None,
+        required: Collection[str] = (),
     ) -> None:
         self._files = files
         self._imported = {*imported, *(name for name, users in _BENEATH.items() if set(imported) & set(users.split()))}
+        self._imported.update(required)
         self._packages = packages
-        self._kernel = kernel
+        self._kernel = kernel if kernel and kernel.plain else None
+        self._required = required
 
     def fitting(
-        self, runtimes: list[PublishedRuntime], nearest: bool, note: Callable[[str], None]
+        self, runtimes: list[PublishedRuntime], nearest: bool, note: Callable[[str], None], *, is_named: bool = False
     ) -> list[PublishedRuntime]:
         """Return those that honour the project. The best of `runtimes` is the first. Raises UnmetPin if none does,
-        unless the user accepts the `nearest` versions."""
-        faults = [list(self._find_faults(runtime)) for runtime in runtimes]
-        if fitting := [runtime for runtime, found in zip(runtimes, faults, strict=True) if not found]:
-            return fitting
-        if not nearest:
-            raise UnmetPin(
-                faults[0][0], field="dependencies", fix=f"use the runtime native, or accept that with {NEAREST}"
-            )
-        note(ImportantNote(f"with --nearest-versions, it runs although {'; '.join(faults[0])}"))
-        return runtimes[:1]
+        unless the user accepts the `nearest` versions. A runtime that `is_named` decides on the version of Python."""
+        faults = {runtime.name: list(self._find_faults(runtime)) for runtime in runtimes}
+        pythons = {runtime.name: list(self._find_other_pythons(runtime)) for runtime in runtimes}
+        able = [runtime for runtime in runtimes if not faults[runtime.name]]
+        if fitting := [runtime for runtime in able if not pythons[runtime.name]]:
+            return self._prefer_recorded(fitting, note)
+        best = (able or runtimes)[0]
+        found = [*faults[best.name], *pythons[best.name]]
+        if able and is_named:
+            note(ImportantNote(f"with --runtime {best.name}, it runs although {'; '.join(found)}"))
+        elif nearest:
+            note(ImportantNote(f"with --nearest-versions, it runs although {'; '.join(found)}"))
+        elif able:
+            raise OtherPython(found[0], best.name)
+        else:
+            raise UnmetPin(found[0], field="dependencies", fix=f"use the runtime native, or accept that with {NEAREST}")
+        return [best]
+
+    def _prefer_recorded(self, runtimes: list[PublishedRuntime], note: Callable[[str], None]) -> list[PublishedRuntime]:
+        """What a notebook has recorded is no pin, so it rules out no runtime."""
+        kernel = self._kernel
+        same = [runtime for runtime in runtimes if not kernel or kernel.allows(runtime.runtime.version)]
+        if kernel and not same:
+            versions = " or ".join(runtime.runtime.version for runtime in runtimes)
+            note(ImportantNote(f"it runs on Python {versions}, not on {kernel.versions} as {kernel.place} records"))
+        return same or runtimes
+
+    def _find_other_pythons(self, runtime: PublishedRuntime) -> Iterator[str]:
+        requests = self._files.python_requests
+        for request in requests:
+            if request.place != COMMAND and not request.allows(runtime.runtime.version):
+                yield f"{request}, but the runtime is {runtime.title}"
+        if self._kernel and self._kernel.versions.startswith("2") and not requests:
+            yield f"{self._kernel.place} is for Python {self._kernel.versions}, but the runtime is {runtime.title}"
 
     def _find_faults(self, runtime: PublishedRuntime) -> Iterator[str]:
         files = self._files
         for request in files.python_requests:
-            if not request.allows(runtime.runtime.version):
+            if request.place == COMMAND and not request.allows(runtime.runtime.version):
                 yield f"{request}, but the runtime is {runtime.title}"
-        if self._kernel and self._kernel.versions.startswith("2") and not files.python_requests:
-            yield f"{self._kernel.place} is for Python {self._kernel.versions}, but the runtime is {runtime.title}"
         if files.python_source and (self._imported or self._packages):
             yield f"{files.python_source.name} names packages of conda, which WebAssembly cannot run"
         if project := files.project:
             yield from self._find_other_versions(project, runtime)
             yield from self._find_other_files(project)
+        if lacking := [name for name in self._required if name not in runtime.packages and name not in self._packages]:
+            yield f"the project requires {some(lacking, 3)}, which the job would lack in WebAssembly"
 
     def _find_other_versions(self, project: Project, runtime: PublishedRuntime) -> Iterator[str]:
         versions = {name: runtime.packages[name] for name in sorted(self._imported & runtime.packages.keys())}

@@ -32,9 +32,12 @@ if TYPE_CHECKING:
 
 NEAREST = "--nearest-versions (nearest_versions=True for a function)"
 """How a fix names the option with which pins may give way."""
+COMMAND = "the command"
+"""The place of a version of Python that the user has typed."""
 _ENVIRONMENT_FILE = re.compile(
     r"(?i)(.*requirements.*\.(txt|in|lock)|pylock\.(.*\.)?toml|(uv|poetry|pdm|pixi|pipfile)\.lock|pipfile|pixi\.toml"
-    r"|(.*[-_.])?(env|environment|conda)([-_.].*)?\.ya?ml|conda-.*\.lock|setup\.(py|cfg)|\.python-version)"
+    r"|(.*[-_.])?(env|environment|conda)([-_.].*)?\.ya?ml|conda-.*\.lock|setup\.(py|cfg)|\.python-version"
+    r"|renv\.lock|install\.r)"
 )
 _FOLDERS_OF_LISTS = ("requirements", "env", "envs", "environment", "environments")
 _ANY_LIST = re.compile(r".*\.(txt|ya?ml)")
@@ -92,26 +95,28 @@ class ProjectFiles:
 
     @cached_property
     def python_requests(self) -> list[PythonRequest]:
-        requests = [request for path in self._version_files if (request := request_in(path))]
+        requests = [PythonRequest(self._options.python, COMMAND)] if self._options.python else []
+        requests += [request for path in self._version_files if (request := request_in(path))]
         requests += [PythonRequest(lock.pythons, lock.path.name) for lock in self.locks if lock.pythons]
         requests += [PythonRequest(*stated) for stated in self.project.pythons] if self.project else []
         if self.python_source and self.conda.python:
             requests.append(PythonRequest(self.conda.python, self.python_source.name))
         return requests
 
-    def unread(self) -> list[Path]:
-        """Return the environment files near the project that did not count, by their paths from its folder."""
+    @cached_property
+    def python_paths(self) -> set[Path]:
+        """The files that decide on Python and its packages."""
         read = {path for path in self._version_files if request_in(path)}
         read |= {*self.project.files_read, *self.project.lock_paths} if self.project else set()
-        if self._has_conda_file and (self.python_source or not self.conda.python_source):
-            read |= set(self.conda.files_read)
+        return read | (set(self.conda.files_read) - set(self.conda.r_files) if self.python_source else set())
+
+    def environment_files(self) -> dict[Path, str]:
+        """Return the environment files near the project, read or not, each with its path from the project's top."""
         top = self.project.folder if self.project else self.python_source and _owner_of(self.python_source)
         is_repository = any(os.path.lexists(folder / ".git") for folder in self.folders[-1:])
         is_limited = top in self.folders and not is_repository  # the home folder may have any files
         folders = self.folders[: self.folders.index(top) + 1] if top and is_limited else self.folders
-        real = set(map(os.path.realpath, read))
-        found = (path for folder in folders for path in _environment_files(folder))
-        return [path.relative_to(folders[-1]) for path in found if os.path.realpath(path) not in real]
+        return {path: str(path.relative_to(folders[-1])) for folder in folders for path in _environment_files(folder)}
 
     @cached_property
     def _version_files(self) -> list[Path]:
