@@ -59,7 +59,7 @@ async def download(wheel: Wheel, folder: Path) -> str:
     try:
         async with asyncio.timeout(START_S + wheel.size_bytes / BYTES_PER_S_MIN):
             wanted.write_text("\n".join([*await indexes_of_uv(folder), pin]))
-            code, said = await _run(command, os.environ, folder, wheel.size_bytes)
+            code, said = await _run(command, _without_further_lists(os.environ), folder, wheel.size_bytes)
     except TimeoutError:
         return TOO_SLOW
     causes = (cause for pattern, cause in CAUSES.items() if re.search(pattern, said))
@@ -99,6 +99,7 @@ async def _ask_uv(folder: Path, settings: tuple[object, ...]) -> list[str]:
         command = [find_uv_bin(), "pip", "compile", "-", "--offline", "--color=never", "--directory=/"]
         command += [f"--python={sys.executable}", f"--cache-dir={folder}/uv", "--emit-index-url", "--emit-find-links"]
         variables = {name: value for name, value in os.environ.items() if settings or not name.startswith("UV_")}
+        variables = _without_further_lists(variables)
         code, said = await _run(command if settings else [*command, "--no-config"], variables, folder)
         if code:
             return []
@@ -135,8 +136,22 @@ def run_pip(*words: str, timeout_s: float | None = None) -> subprocess.Completed
     """Raises WorldError if this machine has no pip."""
     command = [*_pip_command(), *QUIET, *words]
     return subprocess.run(
-        command, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", timeout=timeout_s
+        command,
+        env=_without_further_lists(os.environ),
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        errors="replace",
+        timeout=timeout_s,
     )
+
+
+def _without_further_lists(variables: Mapping[str, str]) -> dict[str, str]:
+    """A list that the settings add could name a source archive or say `--no-binary`, and its code would then run.
+    An empty list in a variable also replaces one in pip's files of settings."""
+    lists = r"UV_(CONSTRAINT|OVERRIDE)|PIP_(GROUP|EDITABLE|REQUIREMENTS?(_FROM_SCRIPT)?|CONSTRAINT)"
+    kept = {name: value for name, value in variables.items() if not re.fullmatch(lists, name)}
+    return kept | {"PIP_REQUIREMENT": os.devnull, "PIP_CONSTRAINT": os.devnull}
 
 
 def _pip_command() -> list[str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import hashlib
 import os
 import re
@@ -10,13 +11,16 @@ import tempfile
 import time
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import suppress
 from datetime import UTC, timedelta
 from functools import cache, cached_property
 from pathlib import Path
 from typing import Any, TypeVar
+from urllib.parse import unquote
 
 import rattler
 from rattler import exceptions
+from rattler.networking.middleware import AddHeadersMiddleware, RetryMiddleware
 
 from quorate.client.drafting.conda.requirement import PYTHON, R_BASE
 from quorate.client.notes import ProgressNote
@@ -79,10 +83,10 @@ class CondaForge:
         self._note = note
         self._slow_at: float | None = time.monotonic() + SLOW_S
         self._builds: dict[str, list[Build]] = {}
-        client = rattler.Client.default_client(max_retries=RETRIES, timeout=REQUEST_S)
-        self._gateway = rattler.Gateway(cache_dir=cache_folder() / "conda-forge", client=client)
+        mirror, client = _connect_to(os.environ.get(MIRROR_VARIABLE, ""))
+        self._gateway = rattler.Gateway(cache_dir=_make_private_cache(), client=client)
         try:
-            self._channel = rattler.Channel(os.environ.get(MIRROR_VARIABLE) or "conda-forge")
+            self._channel = rattler.Channel(mirror or "conda-forge")
         except exceptions.InvalidChannelError as fault:
             raise _unreachable(fault) from None
 
@@ -170,6 +174,28 @@ class CondaForge:
             raise _unreachable(fault) from None
         finally:
             thread.shutdown(wait=False)
+
+
+def _connect_to(mirror: str) -> tuple[str, Any]:
+    """Return the address without its login, which rattler would store, and a client that sends it as a header."""
+    found = re.fullmatch(r"(https?://)([^/:]*)(?::([^/]*))?@(\[[^/]*]|[^/:@]+)(.*)", mirror)
+    if not found:
+        return mirror, rattler.Client.default_client(max_retries=RETRIES, timeout=REQUEST_S)
+    scheme, user, password, own_host, rest = found.groups("")
+    login = base64.b64encode(unquote(f"{user}:{password}").encode()).decode()
+    add_login = AddHeadersMiddleware(
+        lambda host, _: {"Authorization": f"Basic {login}"} if host == own_host.lower() else None
+    )
+    return scheme + own_host + rest, rattler.Client([RetryMiddleware(RETRIES), add_login], timeout=REQUEST_S)
+
+
+def _make_private_cache() -> Path:
+    """rattler stores the address of each list that it has fetched, and a mirror may have a token in its path."""
+    folder = cache_folder() / "conda-forge"
+    with suppress(OSError):  # rattler reports a folder that it cannot use
+        folder.mkdir(parents=True, exist_ok=True, mode=0o700)
+        folder.chmod(0o700)
+    return folder
 
 
 def is_valid_spec(spec: str) -> bool:

@@ -16,6 +16,7 @@ from quorate.files.saved_text import read_text
 from quorate.model.units import MIB
 
 FILE_BYTES_MAX = 16 * MIB
+REPEATED_CHARACTERS_MAX = 100_000
 CONDA_FORGE, ANACONDA = "conda-forge", "defaults"
 _PARTS_OF_ANACONDA = re.compile(r"defaults?|anaconda|main|free|r|msys2|pro")
 _NO_CHANNELS = ("nodefaults", "pypi")
@@ -85,7 +86,23 @@ def _parse_yaml(text: str, name: str) -> dict[str, object]:
     if not isinstance(document, dict) or "dependencies" not in document:
         fix = "list the packages under `dependencies:`, or name another file with --packages-from"
         raise InvalidField("it does not describe a conda environment", field=name, fix=fix)
+    _require_few_repetitions(document, len(text), name)
     return document
+
+
+def _require_few_repetitions(document: object, file_characters: int, name: str) -> None:
+    """An alias repeats a part of the file, so a small file can stand for millions of lines."""
+    due, size = [document], 0
+    while due:
+        value = due.pop()
+        if isinstance(value, dict):
+            due += [*value, *value.values()]
+        elif isinstance(value, list):
+            due += value
+        size += len(value) if isinstance(value, str | list | dict) else 0
+        if size > file_characters + REPEATED_CHARACTERS_MAX:
+            what = f"its aliases repeat more than {REPEATED_CHARACTERS_MAX:,} characters"
+            raise InvalidField(what, field=name, fix="list each package once")
 
 
 def _flatten_entries(entries: list[object]) -> Iterator[tuple[str, object]]:

@@ -30,7 +30,7 @@ _LOADERS = frozenset(
     | {"groundhog.library", "pkg_install", "install_cran", "check_installed"}
 )
 _REMOTE_INSTALLER = re.compile(r"install_(github|gitlab|bitbucket|git)|p_(load|install)_gh")
-_IN_SHELL = re.compile(r"""\b(?:library|require)\(\\?["']?([\w.]+)|\b([A-Za-z][\w.]*+):::?[\w.]+\(""")
+_IN_SHELL = re.compile(r"""\b(?:library|require)\(\\?["']?([\w.]+)|(?<![\w.])([A-Za-z][\w.]*+):::?[\w.]++\(""")
 _NO_COMPILER = "needs a compiler, which a job does not have"
 _CONTAINER = "run the program in an image with --container"
 
@@ -69,6 +69,8 @@ class RUsage:
             self._assignments.setdefault(statement.target, []).append(statement)
         self._assignments.pop("", None)
         self._own_loaders = {one.target for one in statements if _defines_function(one) and _loads_computed_names(one)}
+        self._followed_names: set[str] = set()
+        self._sure_names: set[str] = set()
         for path, found in code.items():
             for statement in found:
                 self._read_statement(path, statement)
@@ -168,15 +170,23 @@ class RUsage:
         for call in statement.calls:
             if call.function.text in self._own_loaders:
                 yield from (Use(tokens[0].text, place, False) for tokens in call.positional if _is_string(tokens))
-        due, seen = [statement], set[str]()
+        own_names = _names_in(statement)
+        # Each name is followed once in the whole job, and once more when it first makes its packages sure.
+        newly_sure = {name for name in own_names - self._sure_names if is_plain and self._is_literal(name)}
+        self._sure_names |= newly_sure
+        self._followed_names -= newly_sure
+        due = [statement]
         while due:
             current = due.pop()
-            is_literal = len(current.calls) == 1 and len(self._assignments.get(current.target, ())) == 1
-            is_sure = is_plain and is_literal and current.target in _names_in(statement)
+            is_sure = is_plain and current.target in own_names and self._is_literal(current.target)
             yield from (Use(name, place, is_sure) for name in _vector_items(current))
-            names = _names_in(current) - seen
-            seen |= names
+            names = _names_in(current) - self._followed_names
+            self._followed_names |= names
             due += (one for name in sorted(names) for one in self._assignments.get(name, ()) if _is_list_of_names(one))
+
+    def _is_literal(self, name: str) -> bool:
+        assignments = self._assignments.get(name, ())
+        return len(assignments) == 1 and len(assignments[0].calls) == 1
 
 
 def _is_r_script(path: str, text: str) -> bool:

@@ -142,7 +142,7 @@ class MemberWheels:
 
 def _refusal(fault: QuorateError, lock: EnvironmentLock, folder: Path) -> str:
     """The cause without paths of this machine, and as many of the ways to fix it as fit."""
-    text = f"wheels: {fault.message}".replace(str(folder), "its cache")
+    text = f"{'packages' if lock.conda else 'wheels'}: {fault.message}".replace(str(folder), "its cache")
     for package in (*lock.packages, ZSTD_WHEEL):
         text = text.replace(package.file_name, f"{package.package} {package.version}")
     fix = fault.fix

@@ -20,8 +20,9 @@ import msgspec
 from packaging.specifiers import SpecifierSet
 from packaging.version import InvalidVersion, Version
 
-from quorate.client.drafting.python.native.downloads import INDEX_FIX, Downloads, hash_of, without_login
+from quorate.client.drafting.python.native.downloads import INDEX_FIX, Downloads, hash_of
 from quorate.client.drafting.python.native.uv import Uv
+from quorate.client.drafting.python.packages.logins import hide_logins, without_login
 from quorate.client.drafting.python.packages.project import normalised
 from quorate.client.drafting.python.packages.uv_settings import is_public_index, is_same_index
 from quorate.client.drafting.stored_json import store_json
@@ -167,7 +168,7 @@ class Catalog:
             try:
                 self._pages[address] = [_file_of(table, base, is_shared) for base, table in self._read_page(address)]
             except (ValueError, LookupError, TypeError, AttributeError, OSError):
-                what = f"the list of files at {without_login(address)[:120]} cannot be read"
+                what = f"the list of files at {hide_logins(address)[:120]} cannot be read"
                 raise WorldError(what, field="dependencies", fix=INDEX_FIX) from None
         return self._pages[address]
 

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import quote, unquote, urlsplit
 
+from quorate.client.drafting.python.packages.logins import hide_logins, without_login
 from quorate.errors import InvalidField, WorldError
 from quorate.execute.packages.pip_settings import read_pip_options
 from quorate.execute.wasm.code_cache import cache_folder
@@ -43,8 +44,9 @@ def with_login(address: str, name: str) -> str:
     return address
 
 
-def without_login(address: str) -> str:
-    return re.sub(r"//[^/\s]*@", "//", address)
+def _has_unescaped_password(address: str) -> bool:
+    """A part of such a password counts as the port, and an error about that port would show it."""
+    return "@" not in urlsplit(address).netloc and without_login(address) != address
 
 
 class Downloads:
@@ -110,7 +112,7 @@ class Downloads:
             if getattr(fault, "code", 0) in (401, 403):
                 what = f"the index at {urlsplit(address).hostname} needs a password, or refuses yours"
                 raise WorldError(what, field="dependencies", fix=PASSWORD_FIX) from None
-            what = f"the package index does not answer, or refuses this machine: {without_login(str(fault))[:120]}"
+            what = f"the package index does not answer, or refuses this machine: {hide_logins(str(fault))[:120]}"
             raise WorldError(what, field="dependencies", fix=INDEX_FIX) from None
 
     def _request(self, address: str, headers: dict[str, str], tries: int = TRIES) -> HTTPResponse | None:
@@ -121,6 +123,8 @@ class Downloads:
         parts = urlsplit(address)
         if parts.scheme not in ("http", "https"):
             raise ValueError(f"{parts.scheme}: is not a kind of address that an index can have")
+        if _has_unescaped_password(address):
+            raise ValueError("its password has a `/`, `?` or `#`; write these as %2F, %3F and %23")
         settings = connection_settings(self._pip_options, self._variables)
         try:
             return open_address(address, settings, headers, self._known_indexes, SILENCE_S)

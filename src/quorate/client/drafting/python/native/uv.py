@@ -22,8 +22,16 @@ from urllib.parse import unquote, urlsplit
 import msgspec
 from uv import find_uv_bin
 
-from quorate.client.drafting.python.native.downloads import INDEX_FIX, PASSWORD_FIX, Downloads, hash_of, without_login
-from quorate.client.drafting.python.packages.uv_settings import UV_S, pip_options, uv_settings
+from quorate.client.drafting.python.native.downloads import INDEX_FIX, PASSWORD_FIX, Downloads, hash_of
+from quorate.client.drafting.python.packages.logins import hide_logins, without_login
+from quorate.client.drafting.python.packages.uv_settings import pip_options, uv_settings
+from quorate.client.drafting.python.packages.uv_without_builds import (
+    BUILDS_FOLDER,
+    join_requirements,
+    read_project_settings,
+    run_uv,
+    write_settings,
+)
 from quorate.client.drafting.stored_json import store_json
 from quorate.errors import MissingPackage, WorldError
 from quorate.execute.native.rootfs import PYTHON_VERSION, root_packages
@@ -142,9 +150,9 @@ class Uv:
         command.remove("--quiet")
         with tempfile.TemporaryDirectory(prefix="quorate-") as scratch:
             folder = self._folder if self._folder and os.path.isfile(self._folder / "uv.toml") else Path(scratch)
-            done = subprocess.run(
-                command, input=b"", cwd=folder, env=os.environ | variables, capture_output=True, timeout=UV_S
-            )
+            settings = read_project_settings(folder) if folder == self._folder else {}
+            command.append(write_settings(settings, Path(scratch)))
+            done = run_uv(command, os.environ | variables, _choose_cache(Path(scratch)), folder)
         if done.returncode:
             _refusal(done.stderr.decode(errors="replace"))
         found = re.findall(
@@ -177,33 +185,17 @@ class Uv:
         if question.offered:
             _write_stand_ins(question.offered, scratch / "offered")
             lines.append(f"--find-links {(scratch / 'offered').as_uri()}")
-        (scratch / "requirements").write_text("\n".join([*lines, *question.requirements]))
+        (scratch / "requirements").write_text(join_requirements([*lines, *question.requirements]))
         # uv prefers the versions that its output file has already.
         pins = ", ".join(f'{{name = "{name}", version = "{version}"}}' for name, version in question.preferred.items())
         (scratch / "pylock.toml").write_text(f'lock-version = "1.0"\ncreated-by = "quorate"\npackages = [{pins}]')
-        if question.repaired:
-            self._write_repairs(question.repaired, scratch)
-        done = subprocess.run(
-            _command_for(question, scratch),
-            cwd=scratch if question.repaired else self._folder or scratch,
-            env={**os.environ, **variables},
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            timeout=UV_S,
-        )
+        settings = _add_repairs(read_project_settings(self._folder), question.repaired)
+        command = [*_command_for(question, scratch), write_settings(settings, scratch)]
+        done = run_uv(command, os.environ | variables, _choose_cache(scratch), self._folder or scratch)
         if done.returncode:
             return UvAnswer(refusal=_refusal(done.stderr.decode(errors="replace")))
         packages = tomllib.loads((scratch / "pylock.toml").read_text("utf-8")).get("packages", ())
         return UvAnswer({package["name"]: self._wheels_of(package, question, scratch) for package in packages})
-
-    def _write_repairs(self, repaired: list[Described], scratch: Path) -> None:
-        """uv takes them only from its file of settings, so they are added to a copy of the project's."""
-        has_own = self._folder and os.path.isfile(self._folder / "uv.toml")
-        lines = [(self._folder / "uv.toml").read_text("utf-8")] if self._folder and has_own else []
-        for one in repaired:
-            lines += ["[[dependency-metadata]]", f'name = "{one.name}"', f'version = "{one.version}"']
-            lines.append(f"requires-dist = {json.dumps(one.needs)}")
-        (scratch / "uv.toml").write_text("\n".join(lines), "utf-8")
 
     def _wheels_of(self, package: dict[str, Any], question: UvQuestion, scratch: Path) -> list[FoundWheel]:
         minor = minor_of(question.python or PYTHON_VERSION)
@@ -241,6 +233,21 @@ def minor_of(python: str) -> str:
     return ".".join(python.split(".")[:2])
 
 
+def _choose_cache(scratch: Path) -> Path:
+    """The user's own cache of uv cannot serve, because `run_uv` makes builds impossible in the one that it gets."""
+    cache = cache_folder() / "uv"
+    with suppress(OSError):
+        cache.mkdir(parents=True, exist_ok=True, mode=0o700)
+    return cache if os.access(cache, os.W_OK) else scratch / "cache"
+
+
+def _add_repairs(settings: dict[str, Any], repaired: list[Described]) -> dict[str, Any]:
+    """uv takes them only from its file of settings."""
+    repairs = [{"name": one.name, "version": one.version, "requires-dist": list(one.needs)} for one in repaired]
+    stated = settings.get("dependency-metadata")
+    return settings | {"dependency-metadata": [*(stated if isinstance(stated, list) else ()), *repairs]}
+
+
 def _command_for(question: UvQuestion, scratch: Path) -> list[str]:
     command = [find_uv_bin(), *_COMPILE, str(scratch / "requirements"), f"--output-file={scratch}/pylock.toml"]
     command.append(f"--python-version={question.python or root_python()}")
@@ -258,7 +265,7 @@ def _command_for(question: UvQuestion, scratch: Path) -> list[str]:
         "overrides": question.overrides,
     }
     for name, lines in lists.items():
-        (scratch / name).write_text("\n".join(lines))
+        (scratch / name).write_text(join_requirements(lines))
         command.append(f"--{name}={scratch / name}")
     return command
 
@@ -294,8 +301,11 @@ def _project_of(question: UvQuestion) -> str:
 
 def _refusal(said: str) -> str:
     """Raises an error, unless uv has found that there is no solution."""
-    said = without_login(" ".join(said[max(0, said.find("error: ")) :].split()))
+    said = hide_logins(" ".join(said[max(0, said.find("error: ")) :].split()))
     causes = said.removeprefix("error: ").partition(" hint: ")[0].split(" cause: ")
+    if BUILDS_FOLDER in said:
+        what = "your settings of uv ask it to build a package, which would run that package's code on this machine"
+        raise MissingPackage(what, field="dependencies", fix="remove `no-binary` from your own uv.toml")
     if re.search(r"40[13] [UF]", said):
         host = re.search(r"https?://([^/:\s]+)", said)
         what = f"the index{f' at {host[1]}' if host else ''} needs a password, or refuses yours"

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from quorate.client.drafting.python.packages.address_variables import expand_like_pipenv, hide_variables
 from quorate.client.drafting.python.packages.poetry_syntax import poetry_bounds, poetry_marker
 from quorate.client.drafting.python.packages.project import normalised
 from quorate.client.drafting.version_options import UnmetPin
@@ -103,10 +104,37 @@ def _best_version(several: list[LockEntry], bounds: list[str]) -> list[LockEntry
 def read_lock_file(path: Path, text: str) -> LockFile:
     """Raises UnmetPin if the file is damaged."""
     try:
-        return _read_pipenv_lock(path, text) if text.lstrip().startswith("{") else _read_toml_lock(path, text)
-    except (ValueError, LookupError, TypeError, AttributeError, RecursionError) as fault:
-        reason = str(fault).partition(" (at ")[0].partition("\n")[0]
-        raise UnmetPin(f"cannot be read: {reason}", field=path.name, fix="lock the project again") from None
+        lock = _read_pipenv_lock(path, text) if text.lstrip().startswith("{") else _read_toml_lock(path, text)
+        return _settle_variables(lock)
+    except (ValueError, LookupError, TypeError, AttributeError, RecursionError, StopIteration) as fault:
+        what = f"cannot be read: {_describe_fault(fault)}"
+        raise UnmetPin(what, field=path.name, fix="lock the project again") from None
+
+
+def _describe_fault(fault: Exception) -> str:
+    if isinstance(fault, RecursionError):
+        return "it is nested too deeply"
+    if isinstance(fault, KeyError):
+        return f"an entry lacks {fault}"
+    if isinstance(fault, ValueError):
+        return str(fault).partition(" (at ")[0].partition("\n")[0]
+    return "a table or a list has the wrong type"
+
+
+def _settle_variables(lock: LockFile) -> LockFile:
+    """Of the tools that write locks, only Pipenv and PDM expand variables. uv does so in the addresses of packages."""
+    if lock.path.name == "pdm.lock":
+        return lock
+    is_pipenv = lock.path.name == "Pipfile.lock"
+    settle = expand_like_pipenv if is_pipenv else hide_variables
+    entries = tuple(
+        entry._replace(
+            address=entry.address if is_pipenv else hide_variables(entry.address),
+            index_address=settle(entry.index_address),
+        )
+        for entry in lock.entries
+    )
+    return lock._replace(entries=entries, indexes={settle(address): name for address, name in lock.indexes.items()})
 
 
 def hashes_in(text: str) -> frozenset[str]:

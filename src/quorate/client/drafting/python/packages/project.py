@@ -10,13 +10,20 @@ import os
 import re
 import stat
 import tomllib
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from quorate.client.drafting.project_layout import BINDER_FOLDERS, is_conda_list
+from quorate.client.drafting.python.packages.address_variables import (
+    expand_like_pdm,
+    expand_like_pip,
+    expand_like_pipenv,
+    hide_variables,
+)
+from quorate.client.drafting.python.packages.logins import hide_logins
 from quorate.client.drafting.python.packages.poetry_syntax import poetry_bounds, poetry_lines
 from quorate.errors import TooLarge, UnreadableFile
 from quorate.files.saved_text import read_bytes
@@ -26,6 +33,8 @@ if TYPE_CHECKING:
     from packaging.requirements import Requirement
 
 FILE_BYTES_MAX = 2**24
+LINE_CHARACTERS_MAX = 4096
+"""For a line of a requirements file, without its hashes and its comment."""
 COMPILED = frozenset(
     {"contourpy", "kiwisolver", "lxml", "markupsafe", "matplotlib", "numpy", "pandas", "pillow", "pyyaml", "regex"}
     | {"scikit-learn", "scipy", "statsmodels"}
@@ -43,7 +52,7 @@ _SOURCE = re.compile(r"(-i|-f|--(?:extra-)?index-url|--find-links|--trusted-host
 _LOCAL_FOLDER = re.compile(r"(?!.*\.(?:zip|tgz|tar(?:\.\w+)?)\b)(?:[./].*|(?:-e|--editable)[\s=]*(?:file:.*|[^:<>=]+))")
 _OTHER_OPTION = re.compile(r"(?!-e|--editable)-.*")
 _QUOTED_VERSION = re.compile(r"""["'][^"'\n]*\d""")
-_WHEEL = re.compile(r"((?:[^@]*/|\w+://\S*/)?([\w.]+)-[^/\s]+\.whl(?:#\S*)?)(\[.*\])?\s*(;.*)?")
+_WHEEL = re.compile(r"(?=.*\.whl)((?:[^@]*/|\w+://\S*/)?([\w.]+)-[^/\s]+\.whl(?:#\S*)?)(\[.*\])?\s*(;.*)?")
 
 
 def normalised(name: str) -> str:
@@ -215,8 +224,8 @@ class Project:
             self.name = normalised(project.get("name") or poetry.get("name") or "")
             self.uv_table = tools.get("uv", {})
             listed = dict(poetry.get("dependencies", {}))
-            self._add_sources(poetry.get("source", ()), listed, "source")
-            self._add_sources(tools.get("pdm", {}).get("source", ()), {}, "")
+            self._add_sources(poetry.get("source", ()), listed, "source", hide_variables)
+            self._add_sources(tools.get("pdm", {}).get("source", ()), {}, "", expand_like_pdm)
             pythons = (project.get("requires-python"), poetry_bounds(listed.pop("python", "*")))
             self.pythons += [(str(bounds), path.name) for bounds in pythons if bounds]
             for line in project.get("dependencies", ()):
@@ -247,7 +256,7 @@ class Project:
     def _translate_poetry(self, wishes: dict[str, Any]) -> Iterator[str]:
         for name, wish in wishes.items():
             locked = self._locked_versions.get(normalised(name), []) if "|" in str(wish) else []
-            yield from poetry_lines(name, wish, locked)
+            yield from map(hide_variables, poetry_lines(name, wish, locked))
 
     def _add_group(self, group: Iterable[Any], path: Path) -> None:
         """Groups and extras may exclude each other, so only the first that has a package counts, with all its lines."""
@@ -260,7 +269,7 @@ class Project:
     def read_pipfile(self, path: Path) -> None:
         with self._reading_toml(path) as text:
             tables = tomllib.loads(text)
-            self._add_sources(tables.get("source", ()), tables.get("packages", {}), "index")
+            self._add_sources(tables.get("source", ()), tables.get("packages", {}), "index", expand_like_pipenv)
             requires = tables.get("requires", {})
             if python := requires.get("python_full_version") or requires.get("python_version"):
                 self.pythons.append((str(python), path.name))
@@ -270,9 +279,11 @@ class Project:
                 if section not in ("packages", "source", "requires", "scripts", "pipenv") and isinstance(wishes, dict):
                     self._add_group([_pipenv_line(name, wish) for name, wish in wishes.items()], path)
 
-    def _add_sources(self, sources: Iterable[Any], wishes: dict[str, Any], key: str) -> None:
+    def _add_sources(
+        self, sources: Iterable[Any], wishes: dict[str, Any], key: str, expand: Callable[[str], str]
+    ) -> None:
         """A table among `wishes` binds its package to the source that it names under `key`."""
-        addresses = {one.get("name"): os.path.expandvars(one["url"]) for one in sources if "url" in one}
+        addresses = {one.get("name"): expand(one["url"]) for one in sources if "url" in one}
         self.index_names |= {address: name for name, address in addresses.items() if name}
         for one in sources:
             if "url" in one and one.get("priority") != "explicit":
@@ -314,14 +325,17 @@ class Project:
         self.files_read.append(path)
         for whole in text.replace("\\\n", " ").splitlines():
             line = re.sub(r"(^|\s)#.*|\s--(hash|config-settings|global-option)\b.*", "", whole).strip()
+            if len(line) > LINE_CHARACTERS_MAX:
+                self._record_fault(path, f"a line has more than {LINE_CHARACTERS_MAX:,} characters")
+                continue
             if included := _INCLUDE.fullmatch(line):
                 limits = only_limits or included[1] in ("-c", "--constraint")
                 self.read_requirements(path.parent / included[2].strip("\"'"), only_limits=limits, is_included=True)
-            elif egg := re.search(r"(\S+)#egg=([\w.-]+)", line):
+            elif egg := re.search(r"(?<!\S)(\S+)#egg=([\w.-]+)", line):
                 self._add(f"{egg[2]} @ {egg[1]}", path, self.lines)
             elif source := _SOURCE.fullmatch(line):
                 name = {"-i": "--index-url", "-f": "--find-links"}.get(source[1], source[1])
-                value = os.path.expandvars(source[2].strip("\"'"))
+                value = expand_like_pip(source[2].strip("\"'"))
                 is_folder = name == "--find-links" and "://" not in value
                 self.options.append(f"{name}={path.parent / value if is_folder else value}")
             elif wheel := _WHEEL.fullmatch(line):
@@ -336,7 +350,7 @@ class Project:
     def _add(self, line: str, path: Path, lines: dict[str, list[str]], *, is_optional: bool = False) -> None:
         named = _NAME.match(line.strip())
         if not named:
-            reason = f"{re.sub(r'//[^/]*@', '//', line)[:60]!r} names no package"
+            reason = f"{hide_logins(line[:LINE_CHARACTERS_MAX])[:60]!r} names no package"
             self._record_fault(path, reason, may_limit=not is_optional and bool(re.search(r"\d|://", line)))
         else:
             lines.setdefault(normalised(named[0]), []).append(line.strip())

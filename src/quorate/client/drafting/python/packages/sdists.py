@@ -6,7 +6,6 @@ from __future__ import annotations
 import os
 import posixpath
 import re
-import subprocess
 import sys
 import zipfile
 from importlib.metadata import PathDistribution
@@ -15,8 +14,10 @@ from pathlib import Path
 from packaging.version import Version
 from uv import find_uv_bin
 
+from quorate.client.drafting.python.packages.address_variables import hide_variables
 from quorate.client.drafting.python.packages.package import described
 from quorate.client.drafting.python.packages.uv_settings import pip_options, uv_settings
+from quorate.client.drafting.python.packages.uv_without_builds import join_requirements, run_uv
 from quorate.model.units import MIB
 from quorate.model.workspace import path_fault
 
@@ -31,11 +32,11 @@ def unpacked_source(name: str, address: str, scratch: Path, timeout_s: float) ->
     """The folder with the files of a source archive. pip would run its setup.py. uv unpacks it to look for metadata,
     and may then fail, as it must not build. A setting that asks for the source of a package would allow that."""
     command = [find_uv_bin(), "pip", "compile", "-", "--no-build", "--no-deps", "--no-config", "--no-python-downloads"]
-    command += [f"--python={sys.executable}", f"--cache-dir={scratch}/uv"]
-    variables = {key: text for key, text in os.environ.items() if not re.match("UV_.*(BINARY|CACHE|CONFIG)", key)}
+    command.append(f"--python={sys.executable}")
+    variables = {key: text for key, text in os.environ.items() if key != "UV_CONFIG_FILE"}
     variables |= uv_settings(pip_options())[0]
-    wanted = f"{name} @ {address}".encode()
-    done = subprocess.run(command, input=wanted, cwd=scratch, env=variables, capture_output=True, timeout=timeout_s)
+    wanted = join_requirements([f"{name} @ {hide_variables(address)}"]).encode()
+    done = run_uv(command, variables, scratch / "uv", scratch, wanted, timeout_s)
     is_whole = not done.returncode or re.search(rb"Building source[^\n]* is disabled", done.stderr)
     return next(scratch.glob("uv/sdists-*/*/*/*/src"), None) if is_whole else None
 

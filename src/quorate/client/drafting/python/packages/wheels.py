@@ -83,9 +83,12 @@ class Index:
 
 def _fetched(name: str, bounds: str, python: str, folder: Path) -> Path | NoWheel:
     pure = ["--only-binary=:all:", "--platform=any", "--abi=none", f"--python-version={python}"]
+    if re.search(r"[/\\]", name + bounds):
+        return NoWheel("absent", "a version cannot be a path")
+    wanted = f"{name} ({bounds})" if bounds else name  # pip would build a file that is called like `name===1.zip`
     folder.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=folder.parent) as partial:
-        done = run_pip("download", "--no-deps", *pure, "--dest", partial, name + bounds, timeout_s=PIP_S)
+        done = run_pip("download", "--no-deps", *pure, "--dest", partial, wanted, timeout_s=PIP_S)
         for wheel in () if done.returncode else Path(partial).glob("*.whl"):
             return wheel.replace(folder / wheel.name)
     no = NoWheel("absent", done.stderr.strip().rpartition("\n")[2].removeprefix("ERROR: ")[:160])

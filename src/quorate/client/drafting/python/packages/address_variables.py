@@ -1,0 +1,24 @@
+"""Environment variables in the addresses of a project. They may hold secrets, which go to the host that the address
+names. So they are expanded only in those files, and in that form, in which the file's own tool expands them."""
+
+from __future__ import annotations
+
+import os
+import re
+
+
+def expand_like_pip(text: str) -> str:
+    return re.sub(r"\$\{([A-Z0-9_]+)\}", lambda found: os.environ.get(found[1]) or found[0], text)
+
+
+def expand_like_pdm(text: str) -> str:
+    return re.sub(r"\$\{(\w+)\}", lambda found: os.environ.get(found[1], found[0]), text)
+
+
+def expand_like_pipenv(text: str) -> str:
+    return os.path.expandvars(text)
+
+
+def hide_variables(address: str) -> str:
+    """Return the same address in a form in which uv, which reads it from a requirements file, finds no variable."""
+    return address.replace("${", "$%7B") if re.search(r"(?<!file)://", address) else address
