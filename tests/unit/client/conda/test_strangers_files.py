@@ -75,3 +75,10 @@ def test_a_provider_does_not_call_a_conda_package_a_wheel():
     lock = EnvironmentLock(conda=(CondaPackage("noarch", "bomb-1-0.conda", bytes(32), 1),), wheels=())
     fault = InvalidField("bomb-1-0.conda is refused", fix="choose another")
     assert _refusal(fault, lock, Path("/cache")) == "packages: bomb 1 is refused; fix: choose another"
+
+
+def test_the_vectors_of_a_block_are_read_once_for_all_its_installers():
+    code = "{\n" + 'BiocManager::install(c("aa"))\n' * 500 + "}"
+    usage = RUsage({"a.R": code.encode()})
+    assert usage.origins == {"aa": "Bioconductor"}
+    assert sum(use.package == "aa" for use in usage.uses) <= 1000

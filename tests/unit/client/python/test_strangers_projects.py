@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 from tests.support.locking import Locked, isolated_project  # noqa: F401
+from tests.support.loopback_index import loopback_index
 from tests.support.scripts import write
 from tests.support.wheels import needing
 
@@ -158,3 +159,14 @@ def test_a_very_long_requirement_is_refused() -> None:
 def test_a_malformed_lock_is_described_in_plain_words(text, reason) -> None:
     with pytest.raises(UnmetPin, match=reason):
         read_lock_file(Path("uv.lock"), text)
+
+
+def test_uv_sends_no_variable_to_the_address_in_a_lock(monkeypatch) -> None:
+    monkeypatch.setenv("SECRET", "hidden")
+    with loopback_index() as index:
+        address = index.address + "/rare-1-py3-none-any${SECRET}.whl"
+        write({"uv.lock": f'[[package]]\nname = "rare"\nversion = "1"\nsource = {{url = "{address}"}}'})
+        with pytest.raises((MissingPackage, WorldError)) as caught:
+            Locked("import rare")
+    assert "SECRET" in f"{index.downloads} {caught.value}"
+    assert "hidden" not in f"{index.downloads} {caught.value}"

@@ -132,26 +132,27 @@ class RUsage:
         for token, following in zip(statement.tokens, statement.tokens[1:], strict=False):
             if following.is_sign("::", ":::"):
                 self.uses.append(Use(token.text, f"{path}:{token.line}", token.is_sure))
-        is_template = "substitute" in _names_in(statement)  # then a bare name may stand for another
+        names = _names_in(statement)
+        vector_items = _vector_items(statement)  # the first installer of Bioconductor uses them up
+        is_template = "substitute" in names  # then a bare name may stand for another
         for call in statement.calls:
             place = f"{path}:{call.function.line}"
             is_sure = call.function.is_sure and call.function.text in _STOPS_IF_MISSING
             self.uses += (Use(name, place, is_sure) for name in _stated_packages(call) if not is_template or is_sure)
-            self._read_installer(place, call, statement)
+            self._read_installer(place, call, names, vector_items)
             if call.function.text not in self._assignments:
                 self.obstacles += _obstacles_of(place, call)
-        names = _names_in(statement)
         if _loads_computed_names(statement) or names & self._own_loaders or (is_template and names & _LOADERS):
             self.uses += self._computed_packages(path, statement)
 
-    def _read_installer(self, place: str, call: Call, statement: Statement) -> None:
+    def _read_installer(self, place: str, call: Call, words: set[str], vector_items: Iterator[str]) -> None:
         function = call.function.text
         strings = [tokens[0].text for _, tokens in call.arguments if _is_string(tokens)]
         if function == "install_version" and strings[1:] and re.fullmatch(r"\d[\d.-]*", strings[1]):
             self.uses.append(Use(strings[0], place, False))
             self.versions[strings[0]] = strings[1]
-        elif function == "biocLite" or (function == "install" and "BiocManager" in _names_in(statement)):
-            names = [*strings[:1], *_vector_items(statement)]
+        elif function == "biocLite" or (function == "install" and "BiocManager" in words):
+            names = [*strings[:1], *vector_items]
             self.origins |= dict.fromkeys(names, "Bioconductor")
             self.uses += (Use(name, place, False) for name in names)
         elif _REMOTE_INSTALLER.fullmatch(function) and strings:
