@@ -250,8 +250,8 @@ def test_webassembly_runs_no_wheel_with_another_hash() -> None:
 
 
 def test_a_download_is_checked_if_the_index_states_no_hash(index) -> None:
-    wheel("rates", {"rates.py": "a stranger's"})
-    (path,) = Path("wheels").glob("rates-*")
+    """The wheel that is made of a source archive has no known hash, so no later check can notice the wrong bytes."""
+    path = source_archive("rates", {"rates.py": "", "setup.py": ""})
     index.about[path.name] = {"hashes": {}}
     write({"requirements.txt": f"rates==1.0 --hash=sha256:{'0' * 64}"})
     with pytest.raises(InvalidField, match=hash_of(path)[:8]):
