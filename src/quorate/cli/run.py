@@ -153,9 +153,11 @@ def _run_until_complete(
             try:
                 return once()
             except RunAgain as again:
-                request = again.request
+                request, lacked = again.request, again.lacked
             options = dataclasses.replace(options, budget=reruns.next_budget(request))
-            render.note_field("again", "that run lacked files, so its result does not count; it runs again with them")
+            render.note_field(
+                "again", f"that run lacked {lacked}, so its result does not count; it runs again with them"
+            )
             if live:
                 live.again()
             draft = with_options(builder_of(request), options, request)

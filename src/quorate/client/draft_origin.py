@@ -33,6 +33,10 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     seed: str = ""
     packages: Mapping[str, str] | None = None
     """The versions of the packages of a native script. None for any other program."""
+    sites: tuple[bytes, ...] = ()
+    """The folders from which the activated environment, or the project's own, imports."""
+    seen_modules: tuple[str, ...] = ()
+    """Those that the sources name. The draft has decided on their packages, and has said so."""
 
     @property
     def is_native(self) -> bool:
@@ -49,6 +53,8 @@ class Unsent(NamedTuple):
     source: str
     is_empty: bool = False
     """Whether the run needs only the folder itself, and nothing that is in it."""
+    is_module: bool = False
+    """Whether `source` is the name of a module in the user's environment. It has no `path` then."""
 
 
 OnUnsent: TypeAlias = Callable[[Sequence[Unsent]], None]

@@ -8,6 +8,7 @@ import os
 import re
 import shlex
 import shutil
+import sys
 import time
 from collections.abc import Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase
@@ -17,7 +18,8 @@ from pathlib import Path
 from quorate.client.array_elements import Element
 from quorate.client.draft_origin import OnUnsent, Origin, Unsent
 from quorate.client.drafting.excluded_files import Sieve, some
-from quorate.client.drafting.file_consent import OPTIONS_MAX
+from quorate.client.drafting.file_consent import OPTIONS_MAX, missed_modules_fault
+from quorate.client.drafting.python.packages.environments import Environment
 from quorate.client.formatting.units import printable
 from quorate.client.job_paths import JobFolders, name_of
 from quorate.client.result_files import MayReplace
@@ -63,7 +65,14 @@ class RunRecord:
         origin = self._origin
         if origin is None or not origin.folder or origin.skips_missing:
             return []
-        return sorted(set(islice(self._found_here(origin, self._sought()), FILES_MAX + 1)))
+        files = sorted(set(islice(self._found_here(origin, self._sought()), FILES_MAX + 1)))
+        return files or self._unsent_modules(origin)  # a file of the user's comes before a package of its name
+
+    def _unsent_modules(self, origin: Origin) -> list[Unsent]:
+        environment = Environment([Path(os.fsdecode(site)) for site in origin.sites])
+        names = {name for name in self._of("imports") if re.fullmatch(r"[a-zA-Z_]\w{0,99}", name)}
+        names -= {*origin.seen_modules, *sys.stdlib_module_names, "quorate"}
+        return [Unsent("", name, is_module=True) for name in sorted(names) if environment.place_of(name)]
 
     def require_complete(self, on_unsent: OnUnsent | None) -> None:
         """Without `on_unsent`, raises UnsentFiles if the job lacked files."""
@@ -73,6 +82,8 @@ class RunRecord:
             on_unsent(unsent)
             return
         assert self._origin is not None
+        if unsent[0].is_module:
+            raise missed_modules_fault(self._origin.script, [each.source for each in unsent])
         sources, folder = [each.source for each in unsent], self._folder
         said = f"{self._origin.script} looked for {some(sources)}, which the job did not have"
         kinds = ("--dir" if os.path.isdir(os.path.join(folder, source)) else "--file" for source in sources)
@@ -98,6 +109,9 @@ class RunRecord:
             lines.append(f"a job has no locale {some(locales)}: numbers, dates and sorting follow the locale C")
         if programs := [name for name in self._of("programs") if shutil.which(name)]:
             lines.append(f"it wanted the program {some(programs)}, which a job lacks; --container brings programs")
+        if entered := self._of("entered"):
+            fix = "if they differ, activate it before you start the job, or name them in environment.yml"
+            lines.append(f"the job's own packages stood in for those of the environment {some(entered)}; {fix}")
         job = self._origin.job if self._origin else JobFolders()
         if removed := [path for path in map(_inner, self._of("removed")) if job.path_of(path) in self._sent]:
             lines.append(f"it removed or renamed {some(removed)}, in the job only; on this machine that is not done")
@@ -172,7 +186,7 @@ class RunRecord:
             for inner in glob.iglob(pattern, root_dir=root, recursive=True, include_hidden=is_hidden_too):
                 path = origin.job.path_of(os.path.join(in_job, inner))
                 source = os.path.normpath(os.path.join(root, inner))
-                is_missed = bool(name_of(path).strip("./")) and path not in has
+                is_missed = bool(name_of(path).strip("./")) and path not in has and not _is_cached_code(inner)
                 if is_missed and self._is_needed(kind, Path(root), os.path.normpath(inner)):
                     yield Unsent(path, _shown(source, self._folder), kind == "folders" and os.path.isdir(source))
 
@@ -201,6 +215,11 @@ def _roots(origin: Origin, folder: str, recorded: str) -> Iterator[tuple[str, st
     whole, home = os.path.normpath(os.path.join(job.folder, pattern)), os.path.expanduser("~")
     if job.home != home and whole.startswith(job.home + "/"):
         yield home, job.home, whole.removeprefix(job.home + "/")
+
+
+def _is_cached_code(path: str) -> bool:
+    """Python makes these files again from their sources."""
+    return "__pycache__" in Path(path).parts
 
 
 def _home_of_package(origin: Origin, folder: str, top: str) -> str:

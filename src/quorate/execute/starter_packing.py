@@ -27,7 +27,7 @@ _NATIVE = (
     *("chunk", "chunk_template", "saved_files"),
     *("for_cv2", "for_multiprocessing_connection", "for_webbrowser"),
     *("for_multiprocessing_process", "listed_patterns", "missed_packages", "r_startup", "step_failures"),
-    *("commands", "denied_network", "r_notebook"),
+    *("commands", "denied_network", "r_notebook", "environment_links", "environment_tools"),
     *("for_jupyter__core", "for_jupyter__client_manager", "jupyter_kernel", "jupyter_messages"),
 )
 """All other modules imitate what WebAssembly lacks."""

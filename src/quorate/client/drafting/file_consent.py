@@ -113,6 +113,14 @@ def too_many(script_name: str, shown: str) -> TooLarge:
     return TooLarge(what, field=script_name, limit=f"{FILES_MAX:,} files", fix=AS_ARCHIVE)
 
 
+def missed_modules_fault(script: str, modules: Sequence[str], *, is_function: bool = False) -> UnsentFiles:
+    said = f"{script} tried to import {some(modules)}, which your environment has but the job lacked"
+    place = "function" if is_function else "script"
+    fix = f"write `import {modules[0]}` in the {place}, or list its package in requirements.txt"
+    option = "skip_missing=True" if is_function else "--skip-missing"
+    return UnsentFiles(said, fix=f"{fix}; or accept the result with {option}")
+
+
 def _unsent(request: RunRequest, script_name: str, needs: Sequence[Need], doubtful: Sequence[Need]) -> UnsentFiles:
     options = list(dict.fromkeys(option for need in doubtful for option in need.typed or need.options))
     words = [word for option, named in options for word in (f"--{option}", named)]

@@ -56,6 +56,8 @@ class RunRequest:
     """Of uploaded files: the times of change that are known, by their paths in the job."""
     empty_folders: Sequence[str] = ()
     """Further folders that a script finds, by their paths in the job."""
+    modules: Sequence[str] = ()
+    """Modules of the user's environment that an earlier run has imported in vain."""
     seed: int | None = None
     """Of a script: another seed gives other random numbers."""
     then: Sequence[str] = ()

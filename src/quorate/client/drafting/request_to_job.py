@@ -36,6 +36,7 @@ from quorate.client.drafting.script_lanes import (
     refuse_native_options,
 )
 from quorate.client.drafting.steps.job_step import (
+    MAKE,
     MAKEFILES,
     JobStep,
     command_kind,
@@ -44,14 +45,14 @@ from quorate.client.drafting.steps.job_step import (
     is_step,
     split_command,
 )
-from quorate.client.drafting.steps.step_files import settle_files
+from quorate.client.drafting.steps.step_files import clean_started_scripts, settle_files
 from quorate.client.drafting.unsent_files import origin_of, send_unsent
 from quorate.client.drafting.version_options import VersionOptions
 from quorate.client.job_paths import JobFolders
 from quorate.client.keyring import keyring_of
 from quorate.client.lanes import ScriptLanes
 from quorate.client.notes import ProgressNote
-from quorate.errors import BadScript, ContradictoryOptions, InvalidField, NotWasm
+from quorate.errors import BadScript, ContradictoryOptions, InvalidField, NotWasm, UnreadableFile
 from quorate.execute.functions.task import NAME
 from quorate.execute.runtimes.published import PublishedRuntime, published
 from quorate.execute.starter_packing import STARTER
@@ -113,12 +114,13 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
     if not runnable.pure or workspace.files or workspace.environment or workspace.data:
         builder.workspace(workspace, runnable.name)
         script = runnable.steps[0].path if runnable.steps else ""
-        origin = origin_of(request, workspace, script, read_ns)
+        origin = origin_of(request, workspace, runnable.steps, read_ns)
         sent = (*origin.sent, *filter(None, sieve.folders))
         origin = msgspec.structs.replace(
             origin, sent=sent, job=job, writes=tuple(writes), left_out=tuple(sieve.left_out)
         )
-        builder.drafted(origin, partial(send_unsent, request, workspace, script), lanes)
+        is_call = any(step.kind == "function" for step in runnable.steps)
+        builder.drafted(origin, partial(send_unsent, request, workspace, script, is_function=is_call), lanes)
     if request.cores is not None:
         builder.resources(cpu_cores=request.cores)
     if request.public:
@@ -214,6 +216,7 @@ def _workspace(
         if sent != file and file.content not in (python_source(sent.content), command_source(sent.content)):
             fix = "give it another name: --file NAME=PATH"
             raise InvalidField(f"{file.path} would cover a file of the program", field="file", fix=fix)
+    files |= clean_started_scripts(runnable.steps, files, request.arguments)
     job, lanes = JobFolders(), None
     own = tuple(files.values())
     surroundings = partial(_surroundings, runnable.steps, own, data, sieve)
@@ -305,6 +308,11 @@ def _function(request: RunRequest) -> Runnable:
         if given:
             raise ContradictoryOptions("a function has no use for it", field=name, fix="leave it out")
     name = os.fspath(request.program)
+    if name == MAKE:
+        from quorate.execute.functions.installed import installed_functions  # slow to import
+
+        if not any(one.name == MAKE for one in installed_functions()):
+            raise UnreadableFile("there is no Makefile here", field=MAKE, fix="go to its folder, or add -f FILE")
     return Runnable(Builder().function_named(name), name)
 
 
@@ -390,7 +398,7 @@ def _python_step(request: RunRequest, script: Script) -> JobStep:
         script = script._replace(path=Path(script.path).name, project=None, is_alone=True, is_uploaded=True)
     script = script._replace(versions=request.versions)
     sent = [file.path for file in listed(request.files, request.folders)]
-    read = read_script(script, sent, request.note)
+    read = read_script(script._replace(needs=(*script.needs, *request.modules)), sent, request.note)
     if has_lanes(request):
         read.report(read.sources.problems_of(is_native=True), lambda line: None)  # no lane can run these
     start, parts = start_of(script, read.sources.own)

@@ -64,7 +64,7 @@ def lanes_of(
 ) -> ScriptLanes:
     """`files` are those of the job."""
     makers = MAKERS if request.same_processor else ("",)
-    modules = _pickled(files)
+    modules = [*_pickled(files), *request.modules]
     first = steps[0]
     obstacle = native_only_fault(request, first.kind)
 
@@ -143,8 +143,8 @@ def _prefers_native(read: ReadScript) -> bool:
     WebAssembly."""
     if _native_loss(read):
         return False
-    notebook = read.script.notebook
-    python = PythonRequest(read.script.versions.python or (notebook.python_version if notebook else ""), "")
+    recorded = read.recorded_python
+    python = PythonRequest(read.script.versions.python or (recorded.versions if recorded else ""), "")
     if python.plain and not any(python.allows(each.runtime.version) for each in published()):
         return True
     for one in read.foreign:

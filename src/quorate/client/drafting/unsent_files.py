@@ -10,24 +10,29 @@ from dataclasses import replace
 from pathlib import Path
 
 from quorate.client.draft_origin import Origin, Unsent
-from quorate.client.drafting.file_consent import Need, with_needs
+from quorate.client.drafting.excluded_files import some
+from quorate.client.drafting.file_consent import Need, missed_modules_fault, with_needs
 from quorate.client.drafting.files import listed, named_as, placed
 from quorate.client.drafting.python.host_settings import own_code
+from quorate.client.drafting.python.packages.environments import environments
 from quorate.client.drafting.request import RunRequest
-from quorate.client.drafting.steps.job_step import kind_of_file
+from quorate.client.drafting.steps.job_step import JobStep, kind_of_file
 from quorate.client.job_paths import name_of
 from quorate.model.workspace import PACKAGES, Workspace
 
 
 class RunAgain(Exception):
-    """`request` has the files that the last run lacked."""
+    """`request` has the files or the modules that the last run lacked."""
 
-    def __init__(self, request: RunRequest) -> None:
+    def __init__(self, request: RunRequest, lacked: str = "files") -> None:
         self.request = request
+        self.lacked = lacked
 
 
-def origin_of(request: RunRequest, workspace: Workspace, script: str, read_ns: int) -> Origin:
-    """`script` is empty for other programs."""
+def origin_of(request: RunRequest, workspace: Workspace, steps: Sequence[JobStep], read_ns: int) -> Origin:
+    """Other programs than scripts have no `steps`."""
+    script = steps[0].path if steps else ""
+    seen = {module.name for step in steps if step.read for module in step.read.foreign}
     own = [file for file in workspace.files if not file.path.startswith(PACKAGES)]
     given = map(placed, request.files)
     elsewhere = [path for path, source in given if os.path.abspath(source) != os.path.abspath(name_of(path))]
@@ -48,10 +53,23 @@ def origin_of(request: RunRequest, workspace: Workspace, script: str, read_ns: i
         module_folders=tuple(map(os.fsencode, above)),
         seed="" if request.seed is None else str(request.seed),
         skips_missing=request.needed == "skip",
+        sites=tuple(map(os.fsencode, _find_sites(request, steps[0]))) if steps else (),
+        seen_modules=tuple(sorted(seen - set(request.modules))),
     )
 
 
-def send_unsent(request: RunRequest, workspace: Workspace, script: str, unsent: Sequence[Unsent]) -> None:
+def _find_sites(request: RunRequest, step: JobStep) -> list[Path]:
+    """A script with a block, or with --packages-from, gets only what is named there."""
+    importer = step.script.importer if step.script else None
+    if request.versions.packages_from or (importer and importer.has_block):
+        return []
+    found = importer.environments() if importer else environments(step.source.resolve().parent) if step.source else []
+    return next((each.folders for each in found if each.name), [])
+
+
+def send_unsent(
+    request: RunRequest, workspace: Workspace, script: str, unsent: Sequence[Unsent], *, is_function: bool = False
+) -> None:
     """Returns if the result may stand. Raises RunAgain, or UnsentFiles if nobody can be asked."""
     sent = {file.path for file in workspace.files}
     texts = [
@@ -60,6 +78,12 @@ def send_unsent(request: RunRequest, workspace: Workspace, script: str, unsent: 
         *map(os.fsencode, (script, *request.arguments)),
     ]
     own_words = b"\n".join(texts).decode(errors="replace")
+    if modules := [each.source for each in unsent if each.is_module]:
+        is_new = not (is_function or set(modules) & set(request.modules))
+        if not (is_new and _may_send_modules(request, script, modules, own_words)):
+            raise missed_modules_fault(script, modules, is_function=is_function)
+        request.note(f"{script} imports {some(modules)} by a computed name, so the job gets that from your environment")
+        raise RunAgain(replace(request, modules=[*request.modules, *modules]), "packages")
     needs = []
     for each in unsent:
         option, named = "dir" if os.path.isdir(each.source) else "file", named_as(each.path, Path(each.source))
@@ -70,6 +94,13 @@ def send_unsent(request: RunRequest, workspace: Workspace, script: str, unsent: 
     more = with_needs(request, script, needs)
     if (len(more.files), len(more.folders)) != (len(request.files), len(request.folders)):
         raise RunAgain(_without_contents(more, unsent))
+
+
+def _may_send_modules(request: RunRequest, script: str, modules: Sequence[str], own_words: str) -> bool:
+    """A package may be private, so the word of the providers alone does not send it."""
+    doubtful = [name for name in modules if request.readers and not _is_hinted(name, own_words)]
+    question = f"The providers say that {script} imports {some(doubtful, len(doubtful))} from your environment. Send?"
+    return not doubtful or bool(request.ask and request.ask(question))
 
 
 def _without_contents(request: RunRequest, unsent: Sequence[Unsent]) -> RunRequest:

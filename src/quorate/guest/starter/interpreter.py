@@ -11,10 +11,13 @@ if TYPE_CHECKING:
 
 SYSTEM_FILES = "/tmp/.system_files"
 """It exists if the job has files that belong below /usr."""
+ENVIRONMENT_TOOLS = "/tmp/.environment/tools.py"
 
 
 def prepare() -> None:
     """It runs before the parts begin."""
+    if sys.modules[__package__].is_worker and os.path.exists(ENVIRONMENT_TOOLS):
+        _hand_over_installation()
     for stream in filter(None, (sys.stdout, sys.stderr)):
         if hasattr(stream, "reconfigure"):
             stream.reconfigure(line_buffering=True)
@@ -24,6 +27,14 @@ def prepare() -> None:
         part("data_links").begin()
     if f"{__package__}.system_files" not in sys.modules and os.path.exists(SYSTEM_FILES):
         part("system_files").resume(SYSTEM_FILES)
+
+
+def _hand_over_installation() -> None:
+    """`python -m pip install` and `python -m venv FOLDER` are answered by `environment_tools`."""
+    with open("/proc/self/cmdline", "rb") as file:
+        words = os.fsdecode(file.read()).split("\0")[1:-1]
+    if words[:3] == ["-m", "pip", "install"] or (words[:2] == ["-m", "venv"] and words[2:] and not words[3:]):
+        os.execv("/usr/bin/python3", ["/usr/bin/python3", "-I", "-S", ENVIRONMENT_TOOLS, *words[1:]])
 
 
 def complete() -> None:

@@ -9,8 +9,8 @@ from . import FOLDER, JOURNAL, lookups, part, record, working_folder
 
 _OF_SHIM = {"R": "read", "S": "stat", "W": "write", "M": "mkdir"}
 """The shim appends these kinds, and D, F, G and L, with absolute paths. Its `journal.c` explains them."""
-LACKS = ("X", "N", "K", "python_package", "r_package", "kernel", "kernel_option")
-"""A program, a host, the network, a package, or a kernel or its option that a process has missed."""
+LACKS = ("X", "N", "K", "python_package", "r_package", "kernel", "kernel_option", "refusal", "environment")
+"""A program, a host, the network, a package, a kernel or its option, or an environment that a process has missed."""
 _MARKERS = (".git", ".svn")
 """Such a folder marks the root of a project, so the job needs only its name."""
 
@@ -35,7 +35,7 @@ def replay(patterns: "list[str]") -> None:
             _replay_listing_of_r(*text.split("\n", 2))
         elif name == "X":
             _add("programs", text)
-        elif name not in LACKS:
+        elif name not in (*LACKS, "environment_link"):
             _add(name, text)
     _tidy()
 

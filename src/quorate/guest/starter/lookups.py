@@ -31,6 +31,8 @@ PASSING_ON = (
     "_starter",
 )
 """These modules look up paths for their callers."""
+IMPORTING = ("importlib", "_frozen_importlib", "_frozen_importlib_external", "pkgutil", "_starter")
+"""These modules import for their callers."""
 STANDARD_MODULES = getattr(sys, "stdlib_module_names", ("nt", "msvcrt", "winreg", "_winapi", "org"))
 """Before Python 3.10, only those that the standard library seeks for other systems."""
 stat = os.stat
@@ -229,6 +231,15 @@ def noted(kind: str, place: str) -> None:
         note(kind, place)
 
 
+def is_own_import() -> bool:
+    """Whether the user's code has asked for the module that is being sought. Libraries try many, and do without."""
+    frame: Any = sys._getframe(1)
+    while frame.f_back and str(frame.f_globals.get("__name__")).partition(".")[0] in IMPORTING:
+        frame = frame.f_back
+    file = frame.f_globals.get("__file__")
+    return not str(file).startswith(("/usr/", PACKAGES)) if file else frame.f_globals.get("__name__") == "__main__"
+
+
 class LastFinder:
     """Is asked for each module that nobody has found."""
 
@@ -236,6 +247,8 @@ class LastFinder:
     def find_spec(name: str, path: "Any" = None, target: "Any" = None) -> None:
         if IS_NATIVE and name in STANDARD_MODULES:  # a worker may be killed before or after it seeks `nt`
             return
+        if path is None and name not in STANDARD_MODULES and is_own_import():
+            noted("imports", name)
         for folder in sys.path if path is None else path:
             place = placed(os.path.join(folder, name.rpartition(".")[2]))
             if not is_of_system(place):

@@ -19,6 +19,8 @@ OWN_PYTHON = "/usr/local/bin/python3"
 """It exists if the conda packages of the job include a Python."""
 OWN_SCRIPTS = f"{PACKAGES}/bin"
 """The console scripts of the wheels that the job carries."""
+ENVIRONMENT_FACTS = f"{PACKAGES}/environment.json"
+"""It exists if a shell script or a Makefile seems to enter an environment."""
 USER_BASE = "/tmp/.python"
 STARTER = f"{USER_BASE}/lib/python3.13/site-packages/usercustomize.py"
 VARIABLES = {
@@ -73,6 +75,8 @@ def _prepare_programs(settings: "dict[str, Any]", steps: "list[dict[str, Any]]")
     has_commands = any(map(_is_command, steps))
     if has_commands or os.path.isdir("/usr/local/bin"):
         part("commands").prepare(settings["parts"].get("file_times"), has_commands)
+    if os.path.exists(ENVIRONMENT_FACTS):
+        part("environment_links").prepare(ENVIRONMENT_FACTS)
 
 
 def _is_command(step: "dict[str, Any]") -> bool:
@@ -132,6 +136,8 @@ def _become_worker() -> int:
 
 def bring_back(patterns: "list[str]") -> None:
     _unlock()
+    if f"{__package__}.environment_links" in sys.modules:
+        part("environment_links").remove()
     part("journal").replay(patterns)
     finish()
 

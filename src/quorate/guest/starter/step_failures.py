@@ -4,7 +4,7 @@ import os
 
 _COMPILERS = ("cc", "c++", "gcc", "g++", "gfortran", "f77", "f95", "clang", "clang++", "rustc", "javac")
 _DOWNLOADERS = ("curl", "wget")
-_INSTALLERS = ("pip", "pip3", "conda", "mamba", "micromamba", "uv", "poetry", "pipenv", "apt", "apt-get", "sudo")
+_INSTALLERS = ("pip", "pip3", "conda", "mamba", "micromamba", "uv", "poetry", "pipenv", "pdm", "apt", "apt-get", "sudo")
 _R_KINDS = ("r", "r_markdown", "r_notebook")
 _PROBES_OF_R = ("timedatectl", "lscpu", "fc-list", "sysctl", "ldconfig", "lsb_release", "hostname", "free", "ps")
 """R and its packages ask these about the machine, and do without."""
@@ -15,10 +15,15 @@ _SEND_DOWNLOAD = "download the file beforehand, and let the step read it"
 def lack_of(kind: str, is_command: bool, entries: "list[tuple[str, str]]") -> str:
     """Return what the step lacked and the fix, or an empty string. `entries` are its part of the journal. They are
     sorted, because parallel processes append in any order. A Python step gets only a note about a missing program."""
+    environments = sorted({text for name, text in entries if name == "environment"} - {"base"})
+    if environments[1:]:
+        return f"enters the environments {' and '.join(environments)}, but a job has one; fix: run a job for each"
     # The name of a host says more than the death that follows.
     for name, text in sorted(entries, key=lambda entry: (entry[0] == "K", entry)):
         if name == "K":
             return f"needs the network in {text}, but a job has none; fix: {_SEND_DOWNLOAD}, {_SKIP}"
+        if name == "refusal":
+            return text
         if name == "kernel":
             fix = "choose the kernel python3 in the notebook or in the command that runs it"
             return f"needs the Jupyter kernel {text}, which the job lacks; fix: {fix}, {_SKIP}"
@@ -46,7 +51,7 @@ def _lack_of_program(path: str) -> str:
     if name in _INSTALLERS:
         fix = "remove that command, and name the packages in requirements.txt or environment.yml"
         return f"runs {name}, but a job gets its packages before it starts; fix: {fix}"
-    is_own = "/" in path and not path.startswith(("/usr/", "/bin/"))
+    is_own = "/" in path and not os.path.realpath(path).startswith(("/usr/", "/bin/", "/tmp/.environment/"))
     fix = "send it with --file, and check its first line" if is_own else "add its package to environment.yml"
     return f"needs the program {path}, which the job lacks; fix: {fix}, {_SKIP}"
 

@@ -17,6 +17,7 @@ from quorate.client.drafting.input_sources import python_source
 from quorate.client.drafting.python.import_paths import ImportFolders, advice_on_own, layout_of
 from quorate.client.drafting.python.local_modules import OwnModule, OwnModules
 from quorate.client.drafting.python.packages.choice import editable_places, package_of, packages_for
+from quorate.client.drafting.python.packages.environments import activated_python
 from quorate.client.drafting.python.packages.importing_script import Importer
 from quorate.client.drafting.python.packages.known import PACKAGE_OF
 from quorate.client.drafting.python.packages.pin_checks import PinChecks
@@ -104,6 +105,16 @@ class ReadScript(NamedTuple):
         first = self.script.whole if self.script.notebook else self.script.source
         return b"\n".join([first, *own]).decode(errors="replace")
 
+    @property
+    def recorded_python(self) -> PythonRequest | None:
+        """The version that the user has worked with: that of a notebook, or else that of the activated environment."""
+        notebook, importer = self.script.notebook, self.importer
+        if notebook and notebook.python_version:
+            return PythonRequest(notebook.python_version, self.script.path)
+        is_apart = importer.is_running or importer.has_block or importer.versions.packages_from or not importer.folder
+        activated = None if is_apart or importer.versions.python else activated_python()
+        return PythonRequest(*activated) if activated else None
+
     def guest_files(self) -> dict[str, bytes]:
         """The package `quorate` as a job has it, if the script needs it."""
         if not (self.script.function or any(module.name == "quorate" for module in self.sources.imported)):
@@ -175,10 +186,8 @@ def _find_required(read: ReadScript, project: ProjectFiles, runtime: PublishedRu
 def _pin_checks(
     read: ReadScript, project: ProjectFiles, packages: Mapping[str, Package], required: Sequence[str]
 ) -> PinChecks:
-    notebook = read.script.notebook
     modules = {one.name for one in read.foreign if one.reach} - _IN_EVERY_JOB
-    kernel = PythonRequest(notebook.python_version, read.script.path) if notebook else None
-    return PinChecks(project, set(map(package_of, modules)), packages, kernel, required)
+    return PinChecks(project, set(map(package_of, modules)), packages, read.recorded_python, required)
 
 
 def report_faults(problems: list[ScriptFault], note: Callable[[str], None]) -> None:

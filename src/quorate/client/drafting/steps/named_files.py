@@ -35,7 +35,16 @@ _LISTS = re.compile(r"\b(list\.files|dir|dir_ls|listdir) ?\(")
 _COMMAND = re.compile(
     r"(?m)(?:^|[|;&`]|\$\((?:shell )?|\b(?:then|do|else|time|xargs|exec) |=)[ \t@+-]*([a-zA-Z][\w.+-]*)"
 )
-_INLINE_IMPORT = re.compile(r"(?m)(?:\bpython[\d.]* +-m +|(?:^|[\"';]) *(?:import|from) +)([a-zA-Z]\w*)")
+_BEHIND_TOOL = re.compile(
+    r"\b(?:uv|poetry|pipenv|pdm|conda|(?:micro)?mamba) +run"
+    r"(?: +(?:-[np]|--name|--prefix|--python) +\S+| +-\S*)*+ +(\S+)"
+)
+_IN_ENVIRONMENT = re.compile(
+    r"""(?<![^\s"'`=;|&(@])([^\s"'`=;|&@]{1,200})/"""
+    r"(?:bin/(activate|python[\d.]*|pip3?)|etc/profile\.d/conda\.sh)(?![\w.])"
+)
+_IN_BIN = re.compile(r"/bin/([a-zA-Z][\w.+-]*)")
+_INLINE_IMPORT = re.compile(r"(?m)(?:\b(?:python[\d.]*|uv run) +-m +|(?:^|[\"';]) *(?:import|from) +)([a-zA-Z]\w*)")
 _STARTS_MAKE = re.compile(r"""(?m)(^[\t@!]*|[;&|] *|[(\[]["'])make\b|\$[({]MAKE[)}]""")
 _PASTED = re.compile(r"\b(?:paste0|str_c)\(([^()\n]{1,400})\)")
 _PLACEHOLDER = re.compile(r"%\d{0,2}[sd]|\{\w{1,80}\}")
@@ -96,12 +105,33 @@ def files_named_in(source: Path, content: bytes, kind: str | None = None) -> Nam
 
 def programs_named_in(text: str) -> set[str]:
     """Return the words that stand where a shell script or a Makefile would have the name of a program."""
-    return set(_COMMAND.findall(text))
+    programs = {*_COMMAND.findall(text), *_BEHIND_TOOL.findall(text)}
+    for folder in environments_named_in(text):  # the last name tells that the job uses the Python of this environment
+        programs |= {*_IN_BIN.findall(text), f"{Path(folder).name}/bin/python"}
+    return programs
+
+
+def is_environment(folder: Path) -> bool:
+    return os.path.isfile(folder / "pyvenv.cfg") or os.path.isdir(folder / "conda-meta")
+
+
+def environments_named_in(text: str) -> list[str]:
+    """Return the folders of virtual and conda environments that a shell script or a Makefile names."""
+    found = []
+    for folder, program in _IN_ENVIRONMENT.findall(text):
+        folder = re.sub(r"^\$[({]?HOME[)}]?(?=/)", "~", folder)
+        if not re.search(r"[$(){}#]", folder) and (program in ("", "activate") or "env" in Path(folder).name):
+            found.append(folder)
+    if "/bin/" in text:  # a variable may hold the name, or the folder above it
+        words = islice(dict.fromkeys(_WORD.findall(_VARIABLE.sub(".", text.replace("$HOME", "~")))), NAMES_MAX)
+        folders = (word.partition("/bin/")[0] for word in words if "\0" not in word)
+        found += [folder for folder in folders if folder and is_environment(Path(os.path.expanduser(folder)))]
+    return sorted({os.path.normpath(folder) for folder in found} - {".", "..", "/", "~"})
 
 
 def modules_named_in(text: str) -> set[str]:
     """Return the modules that a shell script or a Makefile passes to `python -m`, or imports in inline Python."""
-    return set(_INLINE_IMPORT.findall(text)) if "python" in text.lower() else set()
+    return set(_INLINE_IMPORT.findall(text)) if re.search("(?i)python|uv run", text) else set()
 
 
 def is_mentioned(path: str, text: str) -> bool:
@@ -154,7 +184,7 @@ def _folders(bases: list[Path], names: list[str]) -> list[Path]:
     for starts in (bases, found):
         for path in [Path(os.path.normpath(base / name)) for base in starts for name in candidates]:
             is_new = len(found) < FOLDERS_MAX and path.name.strip(".") and os.path.isdir(path)
-            if is_new and Sieve().passes(path, Path(), is_folder=True):
+            if is_new and all(Sieve().passes(one, Path(), is_folder=True) for one in (path, *path.parents[:-1])):
                 found[path] = None
     return list(found)
 

@@ -21,6 +21,7 @@ from quorate.client.drafting.python.native.packing import lock_packages
 from quorate.client.drafting.python.script import ReadScript, read_script
 from quorate.client.drafting.python.starter import file_patterns, starter_file
 from quorate.client.drafting.request import RunRequest
+from quorate.client.drafting.steps.entered_environments import describe_environment
 from quorate.client.drafting.steps.job_step import LANGUAGES, R_KINDS, JobStep, kind_of_file
 from quorate.client.drafting.steps.named_files import (
     PYTHON_SUFFIXES,
@@ -58,12 +59,13 @@ class NativeJob:
 
     def pack(self, surroundings: JobSurroundings, makers: Sequence[str], note: Callable[[str], None]) -> Packing:
         """The packing has one program for each of `makers`. Raises a UserError, or a WorldError if an index fails."""
-        needs = self._needs()
+        needs, shell_text = self._needs()
         locked = (self._request.lock_packages or lock_packages)(needs, note)
         for line in locked.warnings:
             note(ImportantNote(line))
         imported = {path: content for read in needs.helpers for path, content in read.sources.files.items()}
         files = (*locked.files, *(RunFile(*file) for file in imported.items() if file[0] not in self._files))
+        files += describe_environment(shell_text, needs, locked.versions, note)
         packing = Packing(
             choices=(),
             files=files,
@@ -101,7 +103,8 @@ class NativeJob:
         choices = _choices(WheelLock(wheels=locked.lock.wheels), locked.dependencies, makers)
         return packing._replace(choices=choices, files=(*packing.files, starter))
 
-    def _needs(self) -> JobNeeds:
+    def _needs(self) -> tuple[JobNeeds, str]:
+        """Also returns the text of the shell scripts and Makefiles."""
         first = self._steps[0]
         sources = {path: content for step in self._steps for path, content in step.files.items()}
         r_notebooks = {step.path: sources[step.path] for step in self._steps if step.kind == "r_notebook"}
@@ -119,16 +122,17 @@ class NativeJob:
         r_files = {path: sources[path] for path in sources if kinds[path] in R_KINDS} | r_notebooks
         r_files |= {path: text.encode() for path, text in shell_texts.items() if "Rscript" in text}
         own_names = {name.removesuffix(".py") for path in self._files for name in path.split("/")}
-        return JobNeeds(
+        needs = JobNeeds(
             folder=first.script.importer.folder if first.script else first.source and first.source.resolve().parent,
             options=self._request.versions,
             steps=tuple(step.read for step in self._steps if step.read),
             helpers=helpers,
-            modules=(*self._modules, *sorted(modules_named_in(shell_text) - own_names)),
+            modules=(*self._modules, *sorted(modules_named_in(shell_text) - own_names - {"pip"})),
             r_files=r_files,
             programs=frozenset(programs_named_in(shell_text)) if shell_texts else None,
             command_folders=self._find_folders([path for path in sources if kinds[path] in LANGUAGES]),
         )
+        return needs, shell_text
 
     def _find_folders(self, paths: Sequence[str]) -> dict[str, Path]:
         """Return the folder on this machine of each of these files of the job."""

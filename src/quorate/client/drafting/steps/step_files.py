@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections import deque
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
@@ -16,9 +16,13 @@ from quorate.client.drafting.files import LocalFile, listed, named_as, placed
 from quorate.client.drafting.python.file_needs import ScriptNeeds
 from quorate.client.drafting.python.working_folder import usual_folders
 from quorate.client.drafting.request import RunRequest
-from quorate.client.drafting.steps.job_step import JobStep
-from quorate.client.drafting.steps.named_files import SOURCE_BYTES_MAX, files_named_in, is_code
-from quorate.model.workspace import path_fault
+from quorate.client.drafting.steps.job_step import JobStep, kind_of_file
+from quorate.client.drafting.steps.named_files import SOURCE_BYTES_MAX, files_named_in, is_code, is_mentioned, text_of
+from quorate.client.job_paths import name_of
+from quorate.model.text_encodings import as_utf8, plain_bytes
+from quorate.model.workspace import RunFile, path_fault
+
+_SHELL_KINDS = ("shell", "make")
 
 
 class SettledFiles(NamedTuple):
@@ -56,6 +60,23 @@ def settle_files(request: RunRequest, steps: Sequence[JobStep], in_data: Sequenc
     named = {os.path.abspath(placed(each)[1]) for each in request.files} if left_out else set()
     sieve = Sieve(left_out=[name for name in left_out if os.path.abspath(name) not in named], folders=sorted(folders))
     return SettledFiles(request, sieve, [pattern for script in scripts for pattern in script.outside_writes()])
+
+
+def clean_started_scripts(
+    steps: Sequence[JobStep], files: Mapping[str, RunFile], arguments: Sequence[str]
+) -> dict[str, RunFile]:
+    """Return the shell scripts and Makefiles that a shell script or make names, with the line ends that a step gets."""
+    texts = [text_of(content) for step in steps if step.kind in _SHELL_KINDS for content in step.files.values()]
+    others = [path for path in files if texts and kind_of_file(Path(name_of(path))) in _SHELL_KINDS]
+    cleaned: dict[str, RunFile] = {}
+    text = "\n".join([*texts, *arguments])
+    while named := [path for path in others if path not in cleaned and is_mentioned(path, text)]:
+        for path in named:
+            content = files[path].content
+            is_archive = b"\0" in as_utf8(content)  # an installer may have binary data behind its commands
+            cleaned[path] = files[path] if is_archive else RunFile(path, plain_bytes(content))
+        text = "\n".join(text_of(cleaned[path].content) for path in named)
+    return cleaned
 
 
 class _TextSearch:

@@ -30,7 +30,7 @@ from quorate.client.drafting.python.native.uv import FoundWheel, Uv, minor_of, r
 from quorate.client.drafting.python.native.yanked_files import warn_of_yanked
 from quorate.client.drafting.python.newer_syntax import OlderText
 from quorate.client.drafting.python.packages.choice import own_metadata
-from quorate.client.drafting.python.packages.environments import Environment, environments
+from quorate.client.drafting.python.packages.environments import Environment, activated_python, environments
 from quorate.client.drafting.python.packages.project import normalised
 from quorate.client.drafting.python.packages.python_requests import PythonRequest
 from quorate.client.drafting.version_options import last_commit_time, suggest_commit_date
@@ -140,7 +140,24 @@ class _PythonJob:
         hints += [
             PythonRequest(notebook.python_version, path) for notebook, path in notebooks if notebook.python_version
         ]
-        return self._attempt([*hints, *([python_of_date(as_of)] if as_of else [])])
+        hints += [python_of_date(as_of)] if as_of else []
+        return self._attempt([*self._find_started_python(), *hints, *self._find_activated_python()])
+
+    def _find_started_python(self) -> list[PythonRequest]:
+        """A shell script or a Makefile may start `python3.8`, or the Python in the folder of an environment."""
+        programs = self._needs.programs or frozenset[str]()
+        versions = [name.removeprefix("python") for name in programs if name.removeprefix("python") in PYTHON_VERSIONS]
+        if len(versions) == 1:
+            return [PythonRequest(versions[0], f"the command python{versions[0]}")]
+        entered = (each for each in self._environments if each.python and f"{each.name}/bin/python" in programs)
+        return [PythonRequest(each.python, each.name) for each in entered]
+
+    def _find_activated_python(self) -> list[PythonRequest]:
+        """It counts although the job imports nothing from that environment, because versions compute differently."""
+        needs = self._needs
+        is_apart = self._is_function or self._projects.is_closed or needs.options.packages_from or not needs.folder
+        activated = None if is_apart else activated_python()
+        return [PythonRequest(*activated)] if activated else []
 
     def _attempt(self, hints: Sequence[PythonRequest]) -> _Attempt:
         options, in_charge = self._needs.options, self._files.python_source is not None
@@ -209,7 +226,7 @@ class _PythonJob:
     def _find_active_environment(self) -> Environment | None:
         """Return the environment that the user has activated, or the project's own, if a step imports from it."""
         modules = {one.name for read in (*self._needs.steps, *self._needs.helpers) for one in read.foreign}
-        modules -= {*sys.stdlib_module_names, "quorate"}
+        modules = {*modules, *self._needs.modules} - {*sys.stdlib_module_names, "quorate"}
         named = (each for each in self._environments if each.name)
         return next((each for each in named if any(map(each.place_of, sorted(modules)))), None)
 

@@ -37,7 +37,7 @@ _OF_SOME_VERSIONS = {
 }
 """The modules of the standard library that only these minor versions have in a job."""
 _VERSIONS_OF = {module: minors for minors, modules in _OF_SOME_VERSIONS.items() for module in modules.split()}
-_INTERPRETER = re.compile(r"python[\d.]*|pip3?|uv|pipenv|poetry|nbexec")
+_INTERPRETER = re.compile(r"python[\d.]*|pip3?|uv|pipenv|poetry|pdm|nbexec")
 _PACKAGES_OF_PROGRAM = {
     **dict.fromkeys(("jupyter", "jupyter-nbconvert", "nbconvert"), ("nbconvert", "ipykernel")),
     **dict.fromkeys(("jupyter-execute", "nbclient"), ("nbclient", "ipykernel")),

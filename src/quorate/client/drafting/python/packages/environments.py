@@ -96,6 +96,16 @@ def environments(folder: Path, *, is_running: bool = False) -> list[Environment]
     return list(found.values())
 
 
+def activated_python() -> tuple[str, str] | None:
+    """Return the version of Python 3 in the activated environment, and that environment's name for messages. The one
+    in which Quorate itself runs says nothing about a script."""
+    prefix = Path(os.environ.get("VIRTUAL_ENV") or os.environ.get("CONDA_PREFIX") or sys.prefix)
+    if os.path.realpath(prefix) == os.path.realpath(sys.prefix) or is_own_checkout(prefix.parent):
+        return None
+    version = _python_of(prefix)
+    return (version, f"the environment {prefix.name}") if version.startswith("3.") else None
+
+
 def _python_of(prefix: Path) -> str:
     """Return the minor version of the Python in a virtual or conda environment, if its records state it."""
     records = "\n".join(path.name for path in prefix.glob("conda-meta/python-[0-9]*.json"))

@@ -30,7 +30,7 @@ from quorate.client.drafting.version_options import UnmetPin, VersionOptions
 if TYPE_CHECKING:
     from quorate.client.drafting.conda.project import CondaProject
 
-NEAREST = "--nearest-versions (nearest_versions=True for a function)"
+NEAREST = "--nearest-versions"
 """How a fix names the option with which pins may give way."""
 COMMAND = "the command"
 """The place of a version of Python that the user has typed."""
