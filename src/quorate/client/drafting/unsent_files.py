@@ -17,6 +17,7 @@ from quorate.client.drafting.python.host_settings import own_code
 from quorate.client.drafting.python.packages.environments import environments
 from quorate.client.drafting.request import RunRequest
 from quorate.client.drafting.steps.job_step import JobStep, kind_of_file
+from quorate.client.drafting.steps.step_files import needs_of_found_scripts
 from quorate.client.job_paths import name_of
 from quorate.model.workspace import PACKAGES, Workspace
 
@@ -91,6 +92,8 @@ def send_unsent(
         if (files := [file for file in found if file.path not in sent]) or not (found or named in request.folders):
             is_hearsay = bool(request.readers) and not _is_hinted(each.source, own_words)
             needs.append(Need(each.source, files, [(option, named)], is_hearsay=is_hearsay))
+    if any(_command_texts(workspace)):
+        needs += needs_of_found_scripts(request, sent, [need for need in needs if not need.is_hearsay])
     more = with_needs(request, script, needs)
     if (len(more.files), len(more.folders)) != (len(request.files), len(request.folders)):
         raise RunAgain(_without_contents(more, unsent))

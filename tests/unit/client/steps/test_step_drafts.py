@@ -14,10 +14,12 @@ from quorate.cli.job_draft import request_of
 from quorate.cli.job_options import JobOptions
 from quorate.cli.script_arguments import divided
 from quorate.cli.usage_errors import WrongUsage
+from quorate.client.draft_origin import Unsent
 from quorate.client.drafting.lane_choice import packed_draft
 from quorate.client.drafting.python.native.job_packages import LockedPackages
 from quorate.client.drafting.request_to_job import RunRequest, builder_of, is_function
 from quorate.client.drafting.steps import native_packing
+from quorate.client.drafting.unsent_files import RunAgain
 from quorate.client.drafting.version_options import VersionOptions, last_commit_time, version_options
 from quorate.errors import BadScript, InvalidField, UnreadableFile, UnsentFiles
 from quorate.execute.native import host_requirements
@@ -311,3 +313,10 @@ def test_the_settings_of_a_repository_cannot_make_git_start_a_program():
     write({".git/config": settings, ".git/refs/heads/main": "1" * 40 + "\n"})
     assert last_commit_time(Path()) is None
     assert not Path("started").exists()
+
+
+def test_a_script_that_a_run_lacked_brings_the_files_that_it_names():
+    write({"all.sh": "find steps -type f -exec python {} +", "steps/one.py": "open('a.csv')\nopen('b.csv')"})
+    with pytest.raises(RunAgain) as again:
+        draft_of("all.sh").on_unsent([Unsent("steps/one.py", "steps/one.py")])
+    assert again.value.request.files == ["steps/one.py", "a.csv", "b.csv"]

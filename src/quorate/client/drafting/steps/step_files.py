@@ -79,6 +79,11 @@ def clean_started_scripts(
     return cleaned
 
 
+def needs_of_found_scripts(request: RunRequest, sent: Collection[str], found: Sequence[Need]) -> list[Need]:
+    """Return the files that are named by scripts which a run has lacked. Otherwise each could cost another run."""
+    return list(_TextSearch(request, sent, found).needs(()))
+
+
 class _TextSearch:
     """Follows the names of files from script to script. `has` are the paths that the job has without a question."""
 
@@ -98,7 +103,7 @@ class _TextSearch:
             return
         self._has.update(file.path for file in listed(self._request.files, self._request.folders))
         words = [word for step in commands for word in step.arguments]
-        words += self._request.arguments if not steps[0].script else ()
+        words += self._request.arguments if steps and not steps[0].script else ()
         yield from self._needs_of(filter(os.path.isfile, (Path(word.rpartition("=")[2]) for word in words)), True)
         searched = set(due)
         notebooks = {step.source: step.files[step.path] for step in commands if step.kind == "r_notebook"}
