@@ -8,7 +8,7 @@ import pytest
 from tests.support.native import native_visible
 
 from quorate.client.drafting.python.native.catalog import Catalog
-from quorate.client.drafting.python.native.source_archives import make_wheel, needs_of
+from quorate.client.drafting.python.native.source_archives import SourceBuild, make_wheel, needs_of
 from quorate.client.drafting.python.native.uv import Uv
 
 
@@ -16,20 +16,26 @@ from quorate.client.drafting.python.native.uv import Uv
 def test_an_archive_without_metadata_is_built_in_a_jail(tmp_path) -> None:
     recipe = f"""
 from distutils.core import setup
+import sys
+needs = ["six"] if sys.version_info < (3, 7) and sys.version_info.major == 3 else []
+try:
+    import pytest
+except ImportError:
+    needs.append("pytest")
 try:
     open({str(tmp_path / "built")!r}, "w")
 except OSError:
     pass
-setup(name="plain", version="0", py_modules=["plain"], install_requires=["six"])
+setup(name="plain", version="0", py_modules=["plain"], install_requires=needs)
 """
     with zipfile.ZipFile(tmp_path / "plain-1.0.zip", "w") as archive:
         for name, text in {"setup.py": recipe, "plain.py": "", "example.py": ""}.items():
             archive.writestr(f"plain-1.0/{name}", text)
     with native_visible():
-        wheel = make_wheel(tmp_path / "plain-1.0.zip", "plain", "1.0", Catalog(Uv(None), []), print)
+        wheel = make_wheel(tmp_path / "plain-1.0.zip", SourceBuild("plain", "1.0", "3.6"), Catalog(Uv(None), []), print)
     assert wheel is not None
     with zipfile.ZipFile(wheel) as built:
         assert [name for name in built.namelist() if name.endswith(".py")] == ["plain.py"]
         assert b"\nVersion: 1.0\n" in built.read("plain-1.0.dist-info/METADATA")
-    assert needs_of(wheel) == ("six",)
+    assert sorted(needs_of(wheel)) == ["pytest", "six"]
     assert not (tmp_path / "built").exists()

@@ -22,6 +22,7 @@ from tests.support.scripts import write
 from tests.support.wheels import SITE, install, needing, wheel
 
 from quorate.client.drafting.python.native import source_archives, yanked_files
+from quorate.client.drafting.python.native.stored_needs import has_reliable_needs
 from quorate.client.drafting.python.script import packed_script, script_at
 from quorate.client.drafting.version_options import UnmetPin
 from quorate.errors import InvalidField, WorldError
@@ -349,6 +350,73 @@ def test_a_pure_source_archive_is_unpacked_without_running_it(index, monkeypatch
         patch.setattr(subprocess, "run", lambda *words, **_: pytest.fail(f"started {words}"))
         index.folders.clear()
         assert Locked("import plain").result == locked.result
+
+
+COMPUTED = "from setuptools import setup\nsetup(install_requires=find_missing())"
+
+
+def build_gives(monkeypatch, name: str, needs: str = "") -> None:
+    """Replace the jail with a build that gives a pure wheel of one package."""
+    about = f"Name: {name}\nVersion: 1.0\n{needs}".encode()
+    files = {f"{name}.py": b"", f"{name}-1.0.dist-info/METADATA": about}
+    monkeypatch.setattr(source_archives, "_built_files", lambda _, build, *rest: files if build.name == name else None)
+
+
+def test_computed_needs_come_from_a_build(index, monkeypatch) -> None:
+    source_archive("plain", {"plain.py": "", "setup.py": COMPUTED, "plain.egg-info/requires.txt": "absent"})
+    build_gives(monkeypatch, "plain", "Requires-Dist: fast<2\n")
+    locked = Locked(needing("plain==1.0"))
+    assert (locked.wheels, locked.warnings) == (["fast 1.0"], "")
+
+
+def test_computed_needs_that_no_build_confirms_are_reported_each_time(monkeypatch) -> None:
+    source_archive("plain", {"plain.py": "", "setup.py": COMPUTED, "plain.egg-info/requires.txt": "fast"})
+    build_gives(monkeypatch, "other")
+    for _ in range(2):
+        locked = Locked(needing("plain==1.0"))
+        assert locked.wheels == ["fast 2.0"]
+        assert "the setup.py of plain 1.0 computes what it needs" in locked.warnings
+
+
+@pytest.mark.parametrize(
+    ("script", "about", "is_reliable"),
+    [
+        ("setup(install_requires=['a'], extras_require={'b': ['c']})", "", True),
+        ("NEEDS = ['a']\nsetuptools.setup(install_requires=NEEDS)", "", True),
+        ("NEEDS = []\nif old: NEEDS.append('a')\nsetup(install_requires=NEEDS)", "", False),
+        ("if old: setup(install_requires=['a'])\nelse: setup()", "", False),
+        ("setup(**options)", "", False),
+        ("import helper\nhelper.main()", "", False),
+        ("print 'old'", "", False),
+        (COMPUTED, "Metadata-Version: 2.1", False),
+        (COMPUTED, "Metadata-Version: 2.2", True),
+        (COMPUTED, "Metadata-Version: 2.4\nDynamic: requires-dist", False),
+    ],
+)
+def test_stored_needs_are_reliable_only_if_no_build_can_change_them(script, about, is_reliable) -> None:
+    assert has_reliable_needs({"setup.py": script.encode(), "PKG-INFO": about.encode()}) == is_reliable
+
+
+@pytest.mark.parametrize(
+    ("name", "warning"),
+    [
+        ("rare", "it builds rare 1.0 from source, without the optional compiled parts"),
+        ("compiled", "it takes compiled 1.0 from conda-forge"),
+    ],
+)
+def test_a_fallback_to_pure_python_comes_after_conda_forge_and_is_reported(monkeypatch, name, warning) -> None:
+    source_archive(name, {"part.c": "", "setup.py": "setup(ext_modules=[])"})
+    wheel("upper", {}, [f"{name}==1.0"], tag=OURS)
+    build_gives(monkeypatch, name)
+    for _ in range(2):
+        assert warning in Locked(needing("upper==1.0")).warnings
+
+
+def test_a_needed_package_without_a_wheel_is_named_with_its_version_and_its_user() -> None:
+    source_archive("rare", {"part.c": "", "setup.py": "setup(ext_modules=[])"})
+    wheel("upper", {}, ["rare==1.0"], tag=OURS)
+    with pytest.raises(UnmetPin, match=r"rare==1\.0 has no wheel .*, and upper\S* needs it"):
+        Locked(needing("upper==1.0"))
 
 
 def test_a_source_archive_with_another_hash_is_refused() -> None:

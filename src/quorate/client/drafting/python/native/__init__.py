@@ -10,6 +10,7 @@ locking            from packages to wheels and conda packages
 refusals           what it means when uv finds no solution
 pinned_files       which files of a release a pin allows, and the nearest release that can run
 source_archives    wheels for packages that have only a source archive
+stored_needs       whether the needs in the metadata of such an archive are reliable
 jailed_build       runs the setup.py of such an archive in a jail
 own_wheels         the user's own packages, as sealed files or as local wheels
 yanked_files       warns of wheels that were withdrawn

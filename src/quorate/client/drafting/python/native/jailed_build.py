@@ -18,7 +18,7 @@ from quorate.model.workspace import RunFile
 
 LIMITS = Limits(memory_bytes=1024 * MIB, fuel=FUEL_MAX, run_ms=120_000, output_bytes=64 * MIB)
 _BUILD = b"""
-import os, re, sys, types, zipfile
+import builtins, collections, os, re, sys, types, zipfile
 
 output = os.fdopen(os.dup(1), "wb")
 os.dup2(2, 1)
@@ -45,6 +45,26 @@ def load_source(name, path):
 sys.modules["imp"] = types.ModuleType("imp")
 sys.modules["imp"].load_source = load_source
 
+# The package's own code sees the job's version of Python, because its needs may depend on that.
+major, minor, micro = map(int, (sys.argv.pop() + ".0").split(".")[:3])
+class JobSys:
+    version_info = collections.namedtuple("version_info", "major minor micro releaselevel serial")(
+        major, minor, micro, "final", 0
+    )
+    version = f"{major}.{minor}.{micro} " + sys.version.partition(" ")[2]
+    hexversion = major << 24 | minor << 16 | micro << 8 | 0xF0
+    def __getattr__(self, name):
+        return getattr(sys, name)
+    def __setattr__(self, name, value):
+        setattr(sys, name, value)
+plain_import = builtins.__import__
+def import_for_job(name, globals=None, locals=None, fromlist=(), level=0):
+    if name == "sys" and not level and (file := (globals or {}).get("__file__")):
+        if os.path.abspath(file).startswith("/tmp/source/"):
+            return JobSys()
+    return plain_import(name, globals, locals, fromlist, level)
+builtins.__import__ = import_for_job
+
 backend = setuptools.build_meta.__legacy__
 name = backend.build_wheel("/tmp/built")
 output.write(open(os.path.join("/tmp/built", name), "rb").read())
@@ -52,19 +72,19 @@ output.close()
 """
 
 
-def build_in_jail(archives: Mapping[str, bytes], note: Callable[[str], None]) -> bytes | None:
-    """`archives` has source.zip and setuptools.whl. Returns the wheel, or None if the build fails. Its bytes are a
-    stranger's. Raises WorldError."""
+def build_in_jail(archives: Mapping[str, bytes], python: str, note: Callable[[str], None]) -> bytes | None:
+    """`archives` has source.zip and setuptools.whl, and `python` is the job's version. Returns the wheel, or None if
+    the build fails. Its bytes are a stranger's. Raises WorldError."""
     with ThreadPoolExecutor(1) as thread:  # this one may run a loop already
-        return thread.submit(asyncio.run, _build(archives, note)).result()
+        return thread.submit(asyncio.run, _build(archives, python, note)).result()
 
 
-async def _build(archives: Mapping[str, bytes], note: Callable[[str], None]) -> bytes | None:
+async def _build(archives: Mapping[str, bytes], python: str, note: Callable[[str], None]) -> bytes | None:
     store = NativeStore()
     await install_root(store, note)
     files = {**archives, "build.py": _BUILD}
     command = JailCommand(
-        argv=("/usr/bin/python3", "-B", "-Wignore", "-Xutf8", "-P", "build.py"),
+        argv=("/usr/bin/python3", "-B", "-Wignore", "-Xutf8", "-P", "build.py", python),
         limits=LIMITS,
         environment=("PYTHONHASHSEED=0", "PATH=/usr/bin", "HOME=/tmp"),
         files=tuple(RunFile(path, files[path]) for path in sorted(files)),

@@ -23,7 +23,13 @@ from quorate.client.drafting.python.native.declared_packages import Hashes
 from quorate.client.drafting.python.native.imported_packages import WantedPackages, is_wheel
 from quorate.client.drafting.python.native.pinned_files import PinnedFiles, hash_mismatch, is_compiled
 from quorate.client.drafting.python.native.refusals import Refusal
-from quorate.client.drafting.python.native.source_archives import made_wheel_path, make_wheel, needs_of
+from quorate.client.drafting.python.native.source_archives import (
+    SourceBuild,
+    has_unconfirmed_needs,
+    made_wheel_path,
+    make_wheel,
+    needs_of,
+)
 from quorate.client.drafting.python.native.uv import (
     Described,
     FoundWheel,
@@ -45,6 +51,7 @@ VERSIONS_MAX = 3
 INSTALLERS = ("pip", "setuptools", "wheel")
 """Virtual environments have them, and lock files leave them out."""
 _BUILT_WITH_NUMPY = "pandas scipy scikit-learn scikit-image matplotlib statsmodels h5py tables pyarrow netcdf4 shapely"
+_WITHOUT_COMPILED_PARTS = "it builds {} from source, without the optional compiled parts"
 _NUMPY_LIMITS = (("2021-01-30", "<1.24"), ("2024-03-30", "<2"))
 """A wheel from before such a day does not say that a later numpy breaks it."""
 
@@ -78,6 +85,7 @@ class Locking:
         self._repaired: list[Described] = []
         self._supplied: dict[tuple[str, Version], FoundWheel] = {}
         self._made_paths: set[str] = set()
+        self._remarks: dict[str, str] = {}
         self._tried: dict[str, list[str]] = {}
         self._conda_pins: dict[str, str] = {}
         self._own_dates: dict[str, str] = {}
@@ -293,7 +301,8 @@ class Locking:
         return True
 
     def _try_supplying(self, name: str, bounds: str, may_use_conda: bool = True) -> bool:
-        """Make a wheel from the source archive, or else take the same version from conda-forge."""
+        """Make a wheel from the source archive, or else take the same version from conda-forge. A build without the
+        compiled parts comes after that, because they may compute differently."""
         release = self._next_release(name, bounds)
         source = release and self._files.source_in(name, release)
         if not (release and source) or self._files.wheel_in(name, release):
@@ -304,9 +313,13 @@ class Locking:
         # conda-forge's package is another file than a hash names, and may be a stranger's if the index is private.
         is_private = not source.is_shared and bool(self._declared.index_of(name) or self._declared.options)
         is_bound = is_private or (name in self._declared.hashes and not self._sources.nearest)
-        if not may_use_conda or is_bound or name in self._wanted.optional:
+        if not may_use_conda or name in self._wanted.optional:
             return False
-        return self._try_conda_forge(name, release.version) or self._try_supplying(name, bounds)
+        if not is_bound and self._try_conda_forge(name, release.version):
+            return True
+        if name not in ONLY_FASTER and self._try_making_wheel(name, release.version, source, is_fallback=True):
+            return True
+        return not is_bound and self._try_supplying(name, bounds)
 
     def _try_conda_forge(self, name: str, version: str) -> bool:
         catalog, declared = self._sources.catalog, self._declared
@@ -323,25 +336,34 @@ class Locking:
         del self._conda_pins[name]
         return False
 
-    def _try_making_wheel(self, name: str, version: str, source: IndexFile) -> bool:
-        path = made_wheel_path(name, version, source.sha256)
-        catalog, attempt = self._sources.catalog, f"build {source.address} {source.sha256}"
+    def _try_making_wheel(self, name: str, version: str, source: IndexFile, *, is_fallback: bool = False) -> bool:
+        build = SourceBuild(name, version, minor_of(self._declared.python), is_fallback)
+        path = made_wheel_path(build, source.sha256)
+        catalog, attempt = self._sources.catalog, f"build {source.address} {source.sha256} {build}"
         if not path.is_file():
             if catalog.has_failed(attempt):
                 return False
-            made = make_wheel(self._files.fetch(name, source), name, version, catalog, self._sources.note)
+            made = make_wheel(self._files.fetch(name, source), build, catalog, self._sources.note)
             catalog.record_outcome(attempt, has_failed=made is None)
             if made is None:
                 return False
             path = made
         entry = self._declared.entries.get(name)
-        described = Described(name, version, () if entry and entry.needs is not None else needs_of(path))
+        is_closed = entry is not None and entry.needs is not None
+        described = Described(name, version, () if is_closed else needs_of(path))
         if self._declared.pin(name):
             self._fixed[name] = described
         else:
             self._offered.append(described)
-        self._supplied[name, Version(version)] = local_wheel(path)
-        self._made_paths.add(self._supplied[name, Version(version)].path)
+        self._supplied[name, Version(version)] = wheel = local_wheel(path)
+        self._made_paths.add(wheel.path)
+        if is_fallback:
+            self._remarks[wheel.path] = _WITHOUT_COMPILED_PARTS.format(f"{name} {version}")
+        elif has_unconfirmed_needs(path) and not is_closed:
+            self._remarks[wheel.path] = (
+                f"the setup.py of {name} {version} computes what it needs, but could not run in a jail, so the job has "
+                "only the needs that its archive lists; fix: add any others to the project's requirements"
+            )
         return True
 
     def _try_later_date(self, name: str, bounds: str) -> bool:
@@ -529,8 +551,9 @@ class Locking:
             (f"your versions have no wheels that fit {self._platform}, so it uses {{}}", some(others).splitlines()),
         ):
             self.warnings += [form.format(", ".join(names))] if names else []
+        self.warnings += [self._remarks[found.path] for found in wheels.values() if found.path in self._remarks]
         if slower:
-            self.notes.append(f"it builds {some(slower)} from source, without the optional compiled parts")
+            self.notes.append(_WITHOUT_COMPILED_PARTS.format(some(slower)))
         if ruled_out := some(list(self._ruled_out(wheels))):
             self.notes.append(f"it uses what the project asks for, not what your Python has: {ruled_out}")
 

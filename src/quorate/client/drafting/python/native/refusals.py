@@ -47,7 +47,7 @@ class Refusal:
         if clashes:
             what = "their versions conflict: {} depends on {}{}".format(*clashes[-1]) + f", but you ask for {asked}"
         elif self.without_wheel:
-            what = f"{asked} has no wheel for Python {minor_of(declared.python)} on Linux x86-64"
+            what = self._describe_missing_wheel(name, declared)
             fix = "allow a version that has one, or use --container"
         elif name in self.too_new:
             what = f"the package index had no {asked} at the time of --as-of"
@@ -64,6 +64,12 @@ class Refusal:
             return MissingPackage(what, field="dependencies", fix=fix)
         field = declared.places.get(written[0], "dependencies")
         return UnmetPin(what, field=field, fix=f"{fix}; or accept the nearest that can run with {NEAREST}")
+
+    def _describe_missing_wheel(self, name: str, declared: DeclaredPackages) -> str:
+        bounds = declared.limits(name) or self.bounds_on(name)
+        what = f"{name}{bounds} has no wheel for Python {minor_of(declared.python)} on Linux x86-64"
+        user = re.search(rf"(?<!\S)([\w-]+(?:==\S+)?)\S* depends? on {re.escape(name)}(?![\w-])", self.text)
+        return f"{what}, and {user[1]} needs it" if user else what
 
 
 def _names(pattern: re.Pattern[str], text: str) -> list[str]:

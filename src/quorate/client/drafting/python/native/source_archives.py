@@ -1,6 +1,7 @@
 """Makes a wheel of a package that has only a source archive and needs no compiler.
 
-The metadata in most archives tells which files to install. For the others, setup.py runs in a jail."""
+The metadata in most archives tells which files to install. For the others, and for those whose setup.py computes its
+needs, that script runs in a jail."""
 
 from __future__ import annotations
 
@@ -15,12 +16,13 @@ import zlib
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from pathlib import Path
-from typing import IO
+from typing import IO, NamedTuple
 
 from packaging.requirements import InvalidRequirement, Requirement
 
 from quorate.client.drafting.python.native.catalog import Catalog
 from quorate.client.drafting.python.native.downloads import hash_of
+from quorate.client.drafting.python.native.stored_needs import has_reliable_needs
 from quorate.client.drafting.python.packages.known import ONLY_FASTER
 from quorate.client.drafting.python.packages.sdists import UNPACKED_BYTES_MAX, installed_files
 from quorate.client.notes import ProgressNote
@@ -33,40 +35,84 @@ SETUPTOOLS = "70.3.0"
 """It builds wheels without further packages, and still has the commands that old scripts extend."""
 _WHEEL = b"Wheel-Version: 1.0\nGenerator: quorate\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
 _FAULTS = (ValueError, KeyError, OSError, EOFError, RuntimeError, tarfile.TarError, zipfile.BadZipFile, zlib.error)
+_UNCONFIRMED = "unconfirmed-needs"
 _FOR_BUILD = re.compile(r"setup\.(py|cfg)|pyproject\.toml|.*\.(c|cpp|pyx)")
 _NEEDS_COMPILER = re.compile(rb"ext_modules|cffi_modules|cythonize|rust_extensions|use_2to3\W+True")
 
 
-def made_wheel_path(name: str, version: str, sha256: str) -> Path:
+class SourceBuild(NamedTuple):
+    """A release, and the minor version of the job's Python. If it `is_fallback`, the package has compiled parts, and
+    its own setup.py must do without them when it finds no compiler."""
+
+    name: str
+    version: str
+    python: str
+    is_fallback: bool = False
+
+    @property
+    def stem(self) -> str:
+        return f"{self.name.replace('-', '_')}-{self.version}"
+
+    @property
+    def info(self) -> str:
+        return f"{self.stem}.dist-info"
+
+
+def made_wheel_path(build: SourceBuild, sha256: str) -> Path:
     """Return where the wheel for the archive with this hash is kept."""
-    return cache_folder() / "locks" / f"source-{sha256}" / f"{name.replace('-', '_')}-{version}-py3-none-any.whl"
+    folder = f"source-{sha256}-{build.python}{'-fallback' if build.is_fallback else ''}"
+    return cache_folder() / "locks" / folder / f"{build.stem}-py3-none-any.whl"
 
 
-def make_wheel(archive: Path, name: str, version: str, catalog: Catalog, note: Callable[[str], None]) -> Path | None:
+def has_unconfirmed_needs(wheel: Path) -> bool:
+    """Whether a made wheel has the needs that its archive stores, although only a build could have told them."""
+    return wheel.with_name(_UNCONFIRMED).exists()
+
+
+def make_wheel(archive: Path, build: SourceBuild, catalog: Catalog, note: Callable[[str], None]) -> Path | None:
     """Return None if the package needs a compiler, or cannot be built. Raises WorldError."""
-    path = made_wheel_path(name, version, hash_of(archive))
-    info = f"{path.name.removesuffix('-py3-none-any.whl')}.dist-info"
+    path, metadata = made_wheel_path(build, hash_of(archive)), f"{build.info}/METADATA"
     try:
         members = _without_top_folder(read_archive(archive))
-        files = _listed_files(members, info)
-        if files is None and (name in ONLY_FASTER or not _NEEDS_COMPILER.search(members.get("setup.py", b""))):
-            files = _built_files(
-                members, info, catalog, lambda: note(ProgressNote(f"building {name} {version} in a jail"))
-            )
-            is_pure = files is not None and b"-none-any" in files.get(f"{info}/WHEEL", b"")
-            files = files if is_pure or name in ONLY_FASTER else None
-        if files is None and name in ONLY_FASTER:  # its build does nothing but try to compile
-            plain = {inner: members[inner] for inner in members if not _FOR_BUILD.fullmatch(inner)}
-            files = _listed_files(plain, info)
+        files, is_confirmed = _choose_files(members, build, partial(_built_files, members, build, catalog, note))
         if files is None or any(inner.endswith(".so") for inner in files):
             return None
         # Without the tool that reads it from git, a build may not know its version.
-        about = files[f"{info}/METADATA"]
-        files[f"{info}/METADATA"] = re.sub(rb"(?m)^Version: [^\r\n]*", f"Version: {version}".encode(), about, count=1)
+        version = f"Version: {build.version}".encode()
+        files[metadata] = re.sub(rb"(?m)^Version: [^\r\n]*", version, files[metadata], count=1)
     except _FAULTS:
         return None
-    write_wheel(path, files, info)
+    path.parent.mkdir(parents=True, exist_ok=True)
+    if is_confirmed:
+        path.with_name(_UNCONFIRMED).unlink(missing_ok=True)
+    else:
+        path.with_name(_UNCONFIRMED).touch()
+    write_wheel(path, files, build.info)
     return path
+
+
+def _choose_files(
+    members: dict[str, bytes], build: SourceBuild, run_build: Callable[[], dict[str, bytes] | None]
+) -> tuple[dict[str, bytes] | None, bool]:
+    """Return what to install, and whether its needs are those that a build gives."""
+    info, is_reliable = build.info, has_reliable_needs(members)
+    if listed := _listed_files(members, info):
+        if is_reliable or not (built := run_build()):
+            return listed, is_reliable
+        return listed | {f"{info}/METADATA": built[f"{info}/METADATA"]}, True
+    if build.name in ONLY_FASTER:
+        if built := run_build():
+            return built, True
+        # Its build does nothing but try to compile.
+        plain = {inner: members[inner] for inner in members if not _FOR_BUILD.fullmatch(inner)}
+        return _listed_files(plain, info), is_reliable
+    if build.is_fallback:
+        built = run_build() or {}
+        return built if any(inner.endswith(".py") for inner in built) else None, True
+    if _NEEDS_COMPILER.search(members.get("setup.py", b"")):
+        return None, True
+    built = run_build() or {}
+    return built if b"-none-any" in built.get(f"{info}/WHEEL", b"") else None, True
 
 
 def write_wheel(path: Path, files: Mapping[str, bytes], info: str) -> None:
@@ -143,7 +189,7 @@ def _listed_files(members: dict[str, bytes], info: str) -> dict[str, bytes] | No
 
 
 def _built_files(
-    members: dict[str, bytes], info: str, catalog: Catalog, announce: Callable[[], None]
+    members: dict[str, bytes], build: SourceBuild, catalog: Catalog, note: Callable[[str], None]
 ) -> dict[str, bytes] | None:
     if host_requirements.lack() or not members.keys() & {"setup.py", "setup.cfg", "pyproject.toml"}:
         return None
@@ -153,14 +199,13 @@ def _built_files(
         return None
     from quorate.client.drafting.python.native.jailed_build import build_in_jail  # it needs Linux
 
-    announce()
+    note(ProgressNote(f"building {build.name} {build.version} in a jail"))
     setuptools = catalog.downloads().fetch_file(tool.address, tool.name, tool.sha256).read_bytes()
-    wheel = build_in_jail({"source.zip": _zip(members), "setuptools.whl": setuptools}, lambda line: None)
+    wheel = build_in_jail({"source.zip": _zip(members), "setuptools.whl": setuptools}, build.python, lambda line: None)
     if wheel is None:
         return None
-    stem = info.removesuffix(".dist-info")
     files = read_archive(io.BytesIO(wheel))
-    return {re.sub(r"^[^/]+(?=\.(dist-info|data)/)", stem, path): content for path, content in files.items()}
+    return {re.sub(r"^[^/]+(?=\.(dist-info|data)/)", build.stem, path): content for path, content in files.items()}
 
 
 def _zip(files: Mapping[str, bytes]) -> bytes:
