@@ -202,6 +202,27 @@ signal.alarm(0)
     assert printed(source, run_ms=30_000) == "True\nexpired\nexpired\nNone ([], [], []) False\n"
 
 
+def test_a_null_pointer_gets_the_error_of_the_kernel_instead_of_a_crash() -> None:
+    """The OpenBLAS of numpy 1.15 makes the first of these calls while it is loaded."""
+    source = """
+import ctypes, errno, threading
+libc = ctypes.CDLL(None, use_errno=True)
+SYS_CLOCK_GETTIME, SYS_GETRANDOM, AT_FDCWD, TIMER_ABSTIME = 228, 318, -100, 1
+for name, *arguments in [
+    ("sched_getaffinity", 0, 128, None), ("sysinfo", None), ("uname", None), ("getrusage", 0, None),
+    ("getrandom", None, 8, 0), ("getentropy", None, 8), ("nanosleep", None, None),
+    ("statx", AT_FDCWD, b"/", 0, 0, None), ("stat", b"/", None),
+    ("syscall", SYS_CLOCK_GETTIME, 0, None), ("syscall", SYS_GETRANDOM, None, 8, 0),
+]:
+    ctypes.set_errno(0)
+    assert (libc[name](*arguments), ctypes.get_errno()) == (-1, errno.EFAULT), name
+assert libc.pthread_getaffinity_np(ctypes.c_ulong(threading.get_ident()), 128, None) == errno.EFAULT
+assert libc.clock_nanosleep(0, TIMER_ABSTIME, None, None) == errno.EFAULT
+print(libc.getrandom(None, 0, 0))
+"""
+    assert printed(source) == "0\n"
+
+
 def test_random_numbers_are_chacha20() -> None:
     def stream(key: bytes, nonce: int, size: int) -> bytes:
         cipher = Cipher(algorithms.ChaCha20(key, bytes(8) + nonce.to_bytes(8, "little")), None)

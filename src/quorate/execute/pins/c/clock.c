@@ -215,6 +215,8 @@ void end_wait(const struct wait *wait, int error) {
 int read_clock(clockid_t clock, struct timespec *time, void *caller) {
     if (clock > CLOCK_TAI)
         return with_errno(-EINVAL);
+    if (!time)
+        return with_errno(-EFAULT);
     *time = from_ns(reading(clock, caller));
     return 0;
 }
@@ -264,6 +266,8 @@ EXPORT clock_t times(struct tms *spent) {
 }
 
 EXPORT int getrusage(__rusage_who_t who, struct rusage *usage) {
+    if (!usage)
+        return with_errno(-EFAULT);
     *usage = (struct rusage){.ru_utime = to_timeval(reading(CLOCK_PROCESS_CPUTIME_ID, CALLER))};
     return 0;
 }

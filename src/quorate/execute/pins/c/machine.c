@@ -11,6 +11,8 @@ EXPORT int get_nprocs(void) {
 EXPORT int sched_getaffinity(pid_t process, size_t size, cpu_set_t *cores) {
     if (size * 8 < (size_t)get_nprocs())
         return with_errno(-EINVAL);
+    if (!cores)
+        return with_errno(-EFAULT);
     memset(cores, 0, size);
     for (int core = 0; core < get_nprocs(); core++)
         CPU_SET_S(core, size, cores);
@@ -18,7 +20,7 @@ EXPORT int sched_getaffinity(pid_t process, size_t size, cpu_set_t *cores) {
 }
 
 EXPORT int pthread_getaffinity_np(pthread_t thread, size_t size, cpu_set_t *cores) {
-    return sched_getaffinity(0, size, cores) ? EINVAL : 0;
+    return sched_getaffinity(0, size, cores) ? errno : 0;
 }
 
 /* The numbers of the cores are made up, so all jobs would crowd onto the first real ones. */
@@ -41,11 +43,15 @@ EXPORT int getloadavg(double *loads, int count) {
 }
 
 EXPORT int sysinfo(struct sysinfo *info) {
+    if (!info)
+        return with_errno(-EFAULT);
     *info = (struct sysinfo){.totalram = settings()->memory_bytes, .freeram = settings()->memory_bytes, .mem_unit = 1};
     return 0;
 }
 
 EXPORT int uname(struct utsname *names) {
+    if (!names)
+        return with_errno(-EFAULT);
     *names = (struct utsname){"Linux", "job", "5.14.0", "#1 SMP", "x86_64", "(none)"};
     return 0;
 }

@@ -69,13 +69,14 @@ struct key draw_key(enum purpose purpose) {
 }
 
 EXPORT ssize_t getrandom(void *target, size_t size, unsigned flags) {
+    if (size && !target)
+        return with_errno(-EFAULT);
     draw(NUMBERS, target, size);
     return size;
 }
 
 EXPORT int getentropy(void *target, size_t size) {
-    draw(NUMBERS, target, size);
-    return 0;
+    return getrandom(target, size, 0) < 0 ? -1 : 0;
 }
 
 /* std::random_device::_M_getval(). In a container, it would use the real processor's RDSEED. */

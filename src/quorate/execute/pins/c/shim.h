@@ -2,7 +2,10 @@
    around it only splits its own vote.
 
    It replaces a function of glibc in one of two ways. EXPORT hides the function from other libraries, and NEXT still
-   reaches it. redirect() overwrites the function, so glibc's own calls arrive too. */
+   reaches it. redirect() overwrites the function, so glibc's own calls arrive too.
+
+   Where the kernel answers a null pointer with EFAULT, a replacement must do so too. Programs rely on it: the OpenBLAS
+   of numpy 1.15 passes null to sched_getaffinity while it is loaded. */
 #pragma once
 #include "kernel.h"
 

@@ -100,6 +100,8 @@ int pinned_statx(int folder, const char *path, int flags, unsigned mask, struct 
     struct stat plain;
     if (get_status(folder, path, &plain, flags & ~AT_STATX_SYNC_TYPE, CALLER))
         return -1;
+    if (!status)
+        return with_errno(-EFAULT);
     *status = (struct statx){
         .stx_mask = STATX_BASIC_STATS,
         .stx_blksize = plain.st_blksize,

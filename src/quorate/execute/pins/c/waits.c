@@ -16,6 +16,8 @@ static int polled(const struct wait *wait, int result) {
 }
 
 static int sleep_for(const struct timespec *length, struct timespec *left, void *caller) {
+    if (!length)
+        return with_errno(-EFAULT);
     struct wait wait = wait_for(SLEEP, to_ns(length), caller);
     return polled(&wait, NEXT(nanosleep)(length, left));
 }
@@ -35,6 +37,8 @@ EXPORT unsigned sleep(unsigned length_s) {
 }
 
 EXPORT int clock_nanosleep(clockid_t clock, int flags, const struct timespec *time, struct timespec *left) {
+    if (!time)
+        return EFAULT;
     if (!(flags & TIMER_ABSTIME))
         return sleep_for(time, left, CALLER) ? errno : 0;
     struct wait wait = wait_until(SLEEP, clock, time, CALLER);
