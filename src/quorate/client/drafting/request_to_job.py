@@ -106,7 +106,8 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
     sieve = Sieve(keeps_packages=request.container)
     writes = list[str]()
     if runnable.steps:
-        request, sieve, writes = settle_files(request, runnable.steps, _paths_in(data))
+        own = {file.path: file.content for file in runnable.files}
+        request, sieve, writes = settle_files(request, runnable.steps, own, _paths_in(data))
     else:
         refuse_script_options(request.needed, request.seed)
     builder, (workspace, job, lanes) = runnable.builder, _workspace(request, runnable, data, sieve)

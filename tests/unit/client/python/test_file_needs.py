@@ -28,7 +28,7 @@ def folder(tmp_path, monkeypatch):
 def request_for(source, modules=(), **given):
     write({"job.py": IMPORTS + source})
     step = JobStep("python", "job.py", None, dict(modules), script=script_at("job.py"))
-    return settle_files(RunRequest(program="job.py", **given), [step], ()).request
+    return settle_files(RunRequest(program="job.py", **given), [step], step.files, ()).request
 
 
 def taken(source, *arguments, **given):

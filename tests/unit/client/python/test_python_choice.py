@@ -134,3 +134,8 @@ def test_a_function_is_refused_on_a_python_that_cannot_run_it() -> None:
     read = read_script(script_at("job.py")._replace(function="f"), (), print)
     with pytest.raises(UnmetPin, match=r"a function with @quorate\.job .*>=3\.11"):
         lock_packages(JobNeeds(Path.cwd(), steps=(read,)), print)
+
+
+def test_the_files_that_a_user_puts_into_the_checkout_of_quorate_count() -> None:
+    write({"pyproject.toml": '[project]\nname = "quorate"\nrequires-python = ">=3.11"', ".python-version": "3.8"})
+    assert Locked("print(1)").python == "3.8"

@@ -34,9 +34,10 @@ class SettledFiles(NamedTuple):
     writes: list[str]
 
 
-def settle_files(request: RunRequest, steps: Sequence[JobStep], in_data: Sequence[str]) -> SettledFiles:
-    """`in_data` has the paths of the files of the job's data sets. Raises a UserError."""
-    own = {path: content for step in steps for path, content in step.files.items()}
+def settle_files(
+    request: RunRequest, steps: Sequence[JobStep], own: Mapping[str, bytes], in_data: Sequence[str]
+) -> SettledFiles:
+    """`own` has the files that are sent with the steps, and `in_data` the paths in data sets. Raises a UserError."""
     needs: list[Need] = []
     scripts: list[ScriptNeeds] = []
     for number, step in enumerate(steps):

@@ -42,6 +42,10 @@ COMPILED = frozenset(
 """The larger runtime has these. Asking pip in vain for the smaller one would cost seconds."""
 LOCK_FILES = ("pylock.toml", "uv.lock", "poetry.lock", "pdm.lock", "Pipfile.lock")
 OWN_NAME = "quorate"
+_NOT_IN_OWN_CHECKOUT = (
+    *("requirements.txt", "Pipfile", "Pipfile.lock", "pylock.toml", ".python-version", "runtime.txt"),
+    *("environment.yml", "environment.yaml", "renv.lock", "install.R"),
+)
 _LOCKED_VERSION = re.compile(
     r'\[\[packages?]]\n(?:\w+ = .*\n)*?name = "(.+)"\n(?:\w+ = .*\n)*?version = "(.+)"'
     r'|"([\w.-]+)": *\{[^{}]*"version": *"==([^"]+)"'
@@ -78,9 +82,12 @@ def folders_above(folder: Path) -> Iterator[Path]:
 
 def project_folders(folder: Path) -> list[Path]:
     """Return the folders in which a project's files may lie, the nearest first. The examples in a checkout of Quorate
-    do not belong to the project that builds Quorate."""
+    do not belong to the project that builds Quorate. That folder counts only if the user has put such a file there."""
     folders = list(folders_above(folder))
-    return next((folders[:place] for place, each in enumerate(folders) if is_own_checkout(each)), folders)
+    for place, each in enumerate(folders):
+        if is_own_checkout(each):
+            return folders[: place + any(os.path.isfile(each / name) for name in _NOT_IN_OWN_CHECKOUT)]
+    return folders
 
 
 def is_own_checkout(folder: Path) -> bool:
@@ -93,7 +100,8 @@ def nearest_project(folder: Path) -> Project | None:
     for each in project_folders(folder):
         project = Project(each)
         lists = (each / inner / "requirements.txt" for inner in ("", *BINDER_FOLDERS))
-        paths = [each / "pyproject.toml", next(filter(os.path.isfile, lists), None), each / "Pipfile"]
+        pyproject = None if is_own_checkout(each) else each / "pyproject.toml"
+        paths = [pyproject, next(filter(os.path.isfile, lists), None), each / "Pipfile"]
         for path in paths:
             if path and os.path.isfile(path):
                 project.read(path)
