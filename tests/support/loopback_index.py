@@ -25,7 +25,10 @@ def built(name: str, members: dict | None = None, tag: str = "py3-none-any") -> 
     file = io.BytesIO()
     with zipfile.ZipFile(file, "w", zipfile.ZIP_DEFLATED) as archive:
         for path, content in (info | (members or {f"{name}.py": ""})).items():
-            archive.writestr(path, content)
+            if isinstance(path, str):  # with a plain name, zipfile would put the present time into the wheel
+                archive.writestr(zipfile.ZipInfo(path), content, zipfile.ZIP_DEFLATED)
+            else:
+                archive.writestr(path, content)
     data = file.getvalue()
     return Wheel(f"{name}-1-{tag}.whl", hashlib.sha256(data).digest(), len(data)), data
 
