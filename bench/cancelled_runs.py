@@ -1,4 +1,9 @@
-"""What a run costs that is cancelled after its answer, or runs out of time, beside a finished one of its length."""
+"""What a run costs that is cancelled after its answer, or runs out of time, beside a finished one of its length.
+
+The cancelled run prints the same answer and goes on; it is cancelled when the live log shows the answer. The run that
+times out prints nothing. Fuel is billed in powers of two, so two runs of nearly equal length can differ by
+that factor.
+"""
 
 from __future__ import annotations
 
@@ -15,11 +20,7 @@ import quorate
 WORK = "print(sum(number * number % 7 for number in range({})), flush=True)\n"
 ENDLESS = "while True:\n    sum(number * number % 7 for number in range(1000))\n"
 STEPS = {"python-small": sized(11_000_000, 2_500_000), "native": sized(200_000_000, 30_000_000)}
-METHOD = (
-    "One script at one provider, once each. The cancelled run prints the same answer and goes on; it is cancelled when "
-    "the live log shows the answer. The run that times out prints nothing. Fuel is billed in powers of two, so two "
-    "runs of nearly equal length can differ by that factor."
-)
+METHOD = "One script at one provider, once each."
 
 
 def cost(home: Path, runtime: str, script: str, *options: str, cancels: bool = False) -> tuple[int, float]:

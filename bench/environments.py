@@ -1,7 +1,9 @@
 """A project's own environment beside the ordinary tools: an R analysis, and a notebook with pandas 1.0 on Python 3.8.
 
 It needs `micromamba` on PATH. Processor time is that of a lone provider with its supervisors and jails. A first use
-starts with empty caches on both sides, so it includes solving and downloading.
+starts with empty caches on both sides, so it includes solving and downloading; it is measured once. A second use runs
+an empty program with `--here`. Quorate compiles the modules of wheels when it unpacks them, so uv is told to do that
+too. Without that option, uv installs wheels several times faster.
 """
 
 from __future__ import annotations
@@ -40,6 +42,7 @@ class Project(NamedTuple):
     a prefix, in which `interpreter` runs a script and `command` runs the `program`."""
 
     name: str
+    language: str
     folder: str
     program: str
     empty: str
@@ -62,9 +65,10 @@ def add_wheels(prefix: Path, *words: str) -> None:
     run(find_uv_bin(), "pip", "install", "--no-cache", "--compile-bytecode", "--python", prefix / "bin/python", *words)
 
 
-R = Project("an R analysis", "r", "study.R", "empty.R", "Rscript", ("Rscript",), "`micromamba create`", install_r)
+R = Project("an R analysis", "R", "r", "study.R", "empty.R", "Rscript", ("Rscript",), "`micromamba create`", install_r)
 NOTEBOOK = Project(
     name="a pandas 1.0 notebook",
+    language="Python 3.8",
     folder="notebook",
     program="sales.ipynb",
     empty="empty.py",
@@ -112,11 +116,11 @@ def use_figures(project: Project, prefix: Path, bare_script: Path) -> Iterator[F
         lambda: run_plain(prefix, project.interpreter, project.empty)[1],
         lambda: run(*HERE, bare_script)[1],
     )
-    name = f"the environment of {project.name}"
+    name = project.language
     yield Figure(
         f"First use of {name}", "s", first_s - second_s, project.installer, installer_s, at_most=FIRST_USE_GOAL
     )
-    peer = f"an empty job, plus the start of `{project.interpreter}`, plus {SECOND_USE_ALLOWANCE_S} s"
+    peer = f"an empty job, the start of `{project.interpreter}` and {SECOND_USE_ALLOWANCE_S} s"
     yield Figure(f"Second use of {name}", "s", second_s, peer, bare_s + plain_s + SECOND_USE_ALLOWANCE_S, at_most=1)
 
 
@@ -137,11 +141,8 @@ def main() -> None:
             for project in (R, NOTEBOOK):
                 os.chdir(top / project.folder)
                 figures.append(cpu_figure(project, top / f"{project.folder}-peer", net))
-    method = (
-        "The projects of `environment_projects/`. CPU time is that of a lone provider with its jails, as the median of "
-        "3 alternating runs. A first use is measured once, with empty caches on both sides; a second use is the median "
-        "of 5 runs of an empty program with `--here`."
-    )
+    method = "The projects of `environment_projects/`. "
+    method += "CPU times are medians of 3 alternating runs, and second uses of 5."
     report(method, sorted(figures, key=lambda figure: not figure.name.startswith("CPU")))
 
 

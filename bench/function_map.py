@@ -1,4 +1,8 @@
-"""`map` of a `@quorate.job` function, beside a single call, beside Ray, and beside a plain loop."""
+"""`map` of a `@quorate.job` function, beside a single call, beside Ray, and beside a plain loop.
+
+Ray, the plain loop and a call's length use the client's Python, maybe another version. CPU time covers client, nodes
+and workers; the plain loop counts four times.
+"""
 
 from __future__ import annotations
 
@@ -28,9 +32,8 @@ SHORT_CALLS = sized(10_000, 3)
 LONG_CALLS = sized(40, 2)
 METHOD = (
     'A sum of squares. Calls of 100 ms and of 1 ms name `runtime="native"`; small calls have the default options. '
-    "Each call starts clean unless its row says otherwise; Ray's tasks share interpreters. Ray, the plain loop and "
-    "a call's length use the client's Python, maybe another version. CPU time covers client, nodes and workers; "
-    "the plain loop counts four times. Each large `map` runs once, after a warm-up."
+    "Each call starts clean unless its row says otherwise; Ray's tasks share interpreters. "
+    "Each large `map` runs once, after a warm-up."
 )
 
 

@@ -1,4 +1,8 @@
-"""Whisper in a provider's worker, beside faster-whisper and beside the publisher's weights in transformers."""
+"""Whisper in a provider's worker, beside faster-whisper and beside the publisher's weights in transformers.
+
+Loading is not in the CPU time. Our memory is the peak PSS of all processes of the function; the peer's is its peak RSS.
+Word errors ignore case and punctuation. A wait is a silent call.
+"""
 
 from __future__ import annotations
 
@@ -32,8 +36,7 @@ RUN_MS = 1_200_000
 SAMPLE_S = 0.05
 METHOD = (
     "{model} on {count} recordings of {seconds:.0f} s in all, one run. Each side has one thread, greedy search and "
-    "timestamps, and is told the language. Loading is not in the CPU time. Our memory is the peak PSS of all processes "
-    "of the function; the peer's is its peak RSS. Word errors ignore case and punctuation. A wait is a silent call."
+    "timestamps, and is told the language."
 )
 
 

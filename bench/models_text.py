@@ -1,4 +1,8 @@
-"""A chat model in a provider's worker, beside the publisher's weights in transformers, and the cost of a spot check."""
+"""A chat model in a provider's worker, beside the publisher's weights in transformers, and the cost of a spot check.
+
+The CPU time covers the prompts, but not loading. Our memory is the peak PSS of all processes of the function; the
+peer's is its peak RSS.
+"""
 
 from __future__ import annotations
 
@@ -30,8 +34,7 @@ TOKENS = sized(128, 32)
 ARGUMENTS = (f"max_tokens={TOKENS}", "format=json")
 METHOD = (
     "{model} writes {tokens} tokens for {count} short prompts, one run. Each side has one thread and greedy search. "
-    "Our weights have 8 bits. The CPU time covers the prompts, but not loading. Our memory is the peak PSS of all "
-    "processes of the function; the peer's is its peak RSS. {same} tokens come before an answer first differs."
+    "Our weights have 8 bits. {same} tokens come before an answer first differs."
 )
 
 

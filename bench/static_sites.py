@@ -1,4 +1,8 @@
-"""Reads of a site through the gateway, beside Starlette's `StaticFiles` and nginx. Needs `apt install nginx wrk`."""
+"""Reads of a site through the gateway, beside Starlette's `StaticFiles` and nginx. Needs `apt install nginx wrk`.
+
+Starlette runs in uvicorn and compresses each answer with `GZipMiddleware`; nginx has the compressed file ready
+(`gzip_static`).
+"""
 
 from __future__ import annotations
 
@@ -25,8 +29,7 @@ CASES = (
     ("Reads of a script of 250 kB, with gzip", "app.js", 250_000, "gzip"),
 )
 METHOD = (
-    f"wrk with {CONNECTIONS} connections, and one process for each server. Starlette runs in uvicorn and compresses "
-    "each answer with `GZipMiddleware`; nginx has the compressed file ready (`gzip_static`). "
+    f"wrk with {CONNECTIONS} connections, and one process for each server. "
     f"Medians of {ROUNDS} alternating rounds of {SECONDS} s."
 )
 STARLETTE = """import sys, uvicorn
