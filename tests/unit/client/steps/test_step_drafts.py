@@ -320,3 +320,10 @@ def test_a_script_that_a_run_lacked_brings_the_files_that_it_names():
     with pytest.raises(RunAgain) as again:
         draft_of("all.sh").on_unsent([Unsent("steps/one.py", "steps/one.py")])
     assert again.value.request.files == ["steps/one.py", "a.csv", "b.csv"]
+
+
+def test_the_files_of_a_notebook_that_make_runs_are_sent():
+    cell = {"cell_type": "code", "metadata": {}, "source": ['x = read("../a.csv")\n'], "outputs": []}
+    notebook = json.dumps({"cells": [cell], "metadata": {}, "nbformat": 4, "nbformat_minor": 4}, indent=1)
+    write({"all.sh": "nbexec steps/one.ipynb steps/bad.ipynb", "steps/one.ipynb": notebook, "steps/bad.ipynb": "["})
+    assert sent_with("all.sh") == "a.csv steps/bad.ipynb steps/one.ipynb"

@@ -5,11 +5,12 @@ from __future__ import annotations
 import os
 from collections import deque
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.client.drafting.conda.r_notebook import read_code
+from quorate.client.drafting.conda.r_notebook import NOTEBOOK_SUFFIX, read_code
 from quorate.client.drafting.excluded_files import Sieve
 from quorate.client.drafting.file_consent import Need, with_needs
 from quorate.client.drafting.files import LocalFile, listed, named_as, placed
@@ -19,6 +20,7 @@ from quorate.client.drafting.request import RunRequest
 from quorate.client.drafting.steps.job_step import JobStep, kind_of_file
 from quorate.client.drafting.steps.named_files import SOURCE_BYTES_MAX, files_named_in, is_code, is_mentioned, text_of
 from quorate.client.job_paths import name_of
+from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.text_encodings import as_utf8, plain_bytes
 from quorate.model.workspace import RunFile, path_fault
 
@@ -85,6 +87,16 @@ def needs_of_found_scripts(request: RunRequest, sent: Collection[str], found: Se
     return list(_TextSearch(request, sent, found).needs(()))
 
 
+def _read_code_of(source: Path) -> bytes:
+    """Of a notebook, return its cells. In its JSON, the quotes of the code are escaped."""
+    is_notebook = source.suffix.lower() == NOTEBOOK_SUFFIX
+    with source.open("rb") as file:
+        content = file.read(INPUT_BYTES_MAX if is_notebook else SOURCE_BYTES_MAX)
+    with suppress(ValueError, LookupError, TypeError, AttributeError, RecursionError):  # the run reports a damaged one
+        return read_code(content) if is_notebook else content
+    return b""
+
+
 class _TextSearch:
     """Follows the names of files from script to script. `has` are the paths that the job has without a question."""
 
@@ -113,8 +125,7 @@ class _TextSearch:
             if source in notebooks:
                 named = files_named_in(source, read_code(notebooks[source]), "r_notebook")
             else:
-                with source.open("rb") as file:
-                    named = files_named_in(source, file.read(SOURCE_BYTES_MAX))
+                named = files_named_in(source, _read_code_of(source))
             self.folders.update(path for path in map(self._path_of, named.folders) if not path_fault(path))
             yield from self._needs_of(filter(self._may_guess, named.stated), is_stated=True)
             yield from self._needs_of(filter(self._may_guess, named.matched), is_stated=False)
