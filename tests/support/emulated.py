@@ -19,7 +19,6 @@ from functools import cache
 from pathlib import Path
 
 import pytest
-from scripts.shim import PINS, WITHOUT_LIBC
 
 from quorate.execute.pins.pinning import FOLDER, LOADER
 
@@ -57,6 +56,8 @@ def qemu_version() -> tuple[int, ...]:
 
 @cache
 def _build_loader(processor: str) -> bytes:
+    from scripts.shim import PINS, WITHOUT_LIBC  # it needs ziglang, which the quick tests do not have
+
     with tempfile.TemporaryDirectory() as folder:
         target = Path(folder, "loader")
         names = (f'-DQEMU="{QEMU_IN_JAIL}"', f'-DPROCESSOR="{processor},{PROCESSOR_OPTIONS}"', f"-I{FOLDER / 'c'}")
