@@ -161,6 +161,18 @@ def test_a_malformed_lock_is_described_in_plain_words(text, reason) -> None:
         read_lock_file(Path("uv.lock"), text)
 
 
+@pytest.mark.parametrize("name", ["uv.lock", "poetry.lock", "pdm.lock", "Pipfile.lock", "pylock.toml"])
+def test_an_empty_lock_stops_the_job_instead_of_choosing_the_newest_versions(name) -> None:
+    write({name: "\n"})
+    with pytest.raises(UnmetPin, match="the file is empty"):
+        Locked("import fast")
+
+
+def test_a_damaged_lock_of_pipenv_is_described_as_json() -> None:
+    with pytest.raises(UnmetPin, match="Expecting value: line 1 column 1"):
+        read_lock_file(Path("Pipfile.lock"), "<<<<<<< HEAD\n{}")
+
+
 def test_uv_sends_no_variable_to_the_address_in_a_lock(monkeypatch) -> None:
     monkeypatch.setenv("SECRET", "hidden")
     with loopback_index() as index:
