@@ -53,6 +53,8 @@ COMPILED_ENGINES = frozenset({"rcpp", "stan", "c", "cc", "cpp11", "fortran", "fo
 CLUSTER_FUNCTIONS = frozenset(
     {"makeCluster", "makePSOCKcluster", "makeForkCluster", "makeSOCKcluster", "makeClusterPSOCK"}
 )
+CLUSTER_ARGUMENTS = {"plan": "multisession"}
+"""Functions that start a cluster only if they get this argument."""
 LATEX_FORMAT = re.compile(r"(\w+::)?(pdf_document2?|pdf_book|beamer_presentation2?|tufte_(handout|book)2?|apa6_pdf)")
 
 

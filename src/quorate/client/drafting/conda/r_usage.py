@@ -221,7 +221,7 @@ def _obstacles_of(place: str, call: Call) -> Iterator[Obstacle]:
     if function in r_knowledge.COMPILING_FUNCTIONS:
         is_stored = function.startswith("brm") and call.value_of("file")  # brms then loads the fit of an earlier run
         yield Obstacle(place, f"{function}() {_NO_COMPILER}", _CONTAINER, is_sure and not is_stored)
-    elif function in r_knowledge.CLUSTER_FUNCTIONS or (function == "plan" and "multisession" in words):
+    elif function in r_knowledge.CLUSTER_FUNCTIONS or r_knowledge.CLUSTER_ARGUMENTS.get(function) in words:
         what = f"{function}() starts workers that connect over TCP, which a job does not have"
         fix = "use forked workers: parallel::mclapply(), registerDoParallel(cores = 4) or plan(multicore)"
         yield Obstacle(place, what, fix, is_sure)
