@@ -33,7 +33,9 @@ def test_a_leap_is_confirmed_and_a_ledger_that_is_ahead_is_named(monkeypatch: py
             for done in (started, quorate(home, *send)):
                 is_refused(done, "ClockSkew", "has leapt 2 days ahead", "quorate ledger confirm-clock")
             answer(home, "ledger", "confirm-clock")
-            until(lambda: not answer(home, "node", "status")["waits_for"], 20)
+            # The node hears of the confirmation a moment later. Until then, its status has a failing exit code.
+            until(lambda: quorate(home, "node", "status").returncode == 0, 20)
+            assert not answer(home, "node", "status")["waits_for"]
             answer(home, *send)
             answer(home, "node", "stop")
         quorate(home, "node", "start", timeout_s=COMMAND_S)  # it may return before the node has heard the ledger
