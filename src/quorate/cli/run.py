@@ -22,7 +22,7 @@ from quorate.cli.progress import ProgressDisplay, ending, follow, transient_disp
 from quorate.cli.quote import fitted_soon, print_quote_of, unused_channel
 from quorate.cli.result_output import Destination, destination, write_result
 from quorate.cli.results import AS_USUAL
-from quorate.cli.run_summary import announce, holding_notes, release_notes
+from quorate.cli.run_summary import announce, holding_notes, print_held_notes
 from quorate.client.formatting.run_endings import blame_hold
 from quorate.client.missing_file_reruns import PRICE_WAIT_S, RunAllowance
 from quorate.market.amount_formatting import in_credits
@@ -290,7 +290,7 @@ async def submitted(client: Client, draft: Draft, key: str, output: OutputOption
                 render.note_field("credits", f"{free}, so the job holds less and may run less long; --budget sets that")
             if why := await unused_channel(client, fitted):
                 render.note_field("channel", why)
-    release_notes()
+    print_held_notes()
     foreground.on_interruption("interrupted while submitting; quorate list shows whether the job was taken")
     job = await client.submit(draft, key)
     foreground.follow(job)

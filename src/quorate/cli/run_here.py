@@ -119,7 +119,7 @@ def error_of(draft: Draft, parts: tuple[Element, ...], log: bytes) -> JobFailed 
 def stand_in(draft: Draft, where: Destination, output: OutputOptions, live: PassingOn) -> int:
     if not output.json:
         run_summary.announce_packages(draft)
-    run_summary.release_notes()
+    run_summary.print_held_notes()
     began = time.monotonic()
     parts, logs, fuel, *_ = _run_shown(draft, None if output.json else live)
     elapsed_ms = int(1000 * (time.monotonic() - began))

@@ -58,16 +58,16 @@ class FewNotes:
 
 @contextlib.contextmanager
 def holding_notes() -> Iterator[None]:
-    """Delay the notes about a program until `release_notes`, so that the output begins with its environment."""
+    """Delay the notes about a program until `print_held_notes`, so that the output begins with its environment."""
     global _held_notes
     _held_notes = []
     try:
         yield
     finally:
-        release_notes()
+        print_held_notes()
 
 
-def release_notes() -> None:
+def print_held_notes() -> None:
     global _held_notes
     lines, _held_notes = _held_notes or [], None
     for line in lines:
@@ -103,7 +103,7 @@ def announce_packages(draft: Draft) -> None:
     """Say which interpreters and packages a native job has, and then print the notes that have waited for that."""
     for label, line in draft.lanes.packing.summary if draft.lanes else ():
         render.note_field(label, line)
-    release_notes()
+    print_held_notes()
 
 
 def limit_matters(draft: Draft) -> bool:

@@ -11,12 +11,11 @@ from quorate.client.drafting.python.native.job_packages import JobNeeds, LockedP
 from quorate.client.drafting.python.packages.known import PACKAGE_OF
 from quorate.crypto.digests import blob_digest
 from quorate.errors import MissingPackage
-from quorate.execute.starter_packing import STARTER
+from quorate.execute.starter_packing import GUEST_PACKAGE, STARTER
 from quorate.model.environment_lock import EnvironmentLock
 from quorate.model.run_settings import SETTINGS_FILE
 from quorate.model.workspace import PACKAGES, RunFile
 
-_GUEST_PACKAGE = PACKAGES + "quorate/"
 _START_ANEW = "save its files with quorate team files, and use quorate run"
 
 
@@ -83,7 +82,7 @@ def carried_packages(files: Iterable[RunFile]) -> dict[str, bytes]:
         file.path: file.content
         for file in files
         if file.path.startswith(PACKAGES)
-        and not file.path.startswith(_GUEST_PACKAGE)
+        and not file.path.startswith(GUEST_PACKAGE)
         and file.path not in (STARTER, SETTINGS_FILE)
     }
 

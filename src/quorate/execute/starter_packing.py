@@ -13,6 +13,8 @@ from quorate.guest import starter
 from quorate.model.workspace import PACKAGES, RunFile
 
 STARTER = PACKAGES + "start.py"
+GUEST_PACKAGE = PACKAGES + "quorate/"
+"""The folder of the package `quorate` as a job has it."""
 _NAME = "_starter"
 _IN_EACH_RUN = ("working_folder", "lookups")
 _IN_BOTH = (

@@ -19,14 +19,13 @@ import msgspec
 from quorate.client.drafting.python.starter import starter_settings
 from quorate.client.functions.options import FunctionOptions
 from quorate.crypto.digests import blob_digest
-from quorate.execute.starter_packing import STARTER, join_starter
+from quorate.execute.starter_packing import GUEST_PACKAGE, STARTER, join_starter
 from quorate.model.codec import decode, encode
 from quorate.model.units import Digest
-from quorate.model.workspace import PACKAGES, RunFile, RunInput, Workspace
+from quorate.model.workspace import RunFile, RunInput, Workspace
 
 JOURNAL_SUFFIX = ".journal"
 """The journals of release 0.3.0 have no suffix."""
-_GUEST_PACKAGE = PACKAGES + "quorate/"
 _SETTINGS_OF_THE_RELEASE = ("adapted", "mentioned", "sources")
 _RELEASED_SETTINGS = (
     *("folder", "home", "empty", "environment", "script", "folders", "main", "needs", "parts"),
@@ -74,12 +73,12 @@ def released_part_names(program: Digest, workspace: Workspace, places: Sequence[
 def released_workspaces(workspace: Workspace) -> Iterator[Workspace]:
     """Yield the workspace with the starter and the package `quorate` of release 0.3.0, once for each form of that
     starter. A draft whose lane is still open has neither, and stays as it is."""
-    files = {file.path: file.content for file in workspace.files if not file.path.startswith(_GUEST_PACKAGE)}
+    files = {file.path: file.content for file in workspace.files if not file.path.startswith(GUEST_PACKAGE)}
     if STARTER not in files:
         yield workspace
         return
     release, settings = _read_release(), starter_settings(files[STARTER])
-    files |= {_GUEST_PACKAGE + name: text.encode() for name, text in release.guest.items()}
+    files |= {GUEST_PACKAGE + name: text.encode() for name, text in release.guest.items()}
     starter = release.native if "static_findings" in settings["parts"] else release.webassembly
     mentioned = [name for name in starter.adapted if name in settings["mentioned"]]
     for packed in _compressed_forms(starter.modules[""]):
@@ -112,7 +111,7 @@ def _without_own_code(workspace: Workspace) -> Workspace:
             settings = starter_settings(file.content)
             kept = [(name, settings[name]) for name in _RELEASED_SETTINGS if name not in _SETTINGS_OF_THE_RELEASE]
             files.append(RunFile(STARTER, ascii(kept).encode()))
-        elif not file.path.startswith(_GUEST_PACKAGE):
+        elif not file.path.startswith(GUEST_PACKAGE):
             files.append(file)
     return msgspec.structs.replace(workspace, files=tuple(files))
 

@@ -149,7 +149,7 @@ def test_no_unused_group_is_fetched_and_an_import_comes_in_the_version_of_the_lo
 
 
 LISTED = """# tools
---index-url https://index.example/simple
+--index-url http://127.0.0.1:9/simple
 -e .
 -r more/base.txt
 -c limits.txt

@@ -39,6 +39,11 @@ class EnvironmentFile(NamedTuple):
     is_explicit: bool = False
     variables: tuple[str, ...] = ()
 
+    @property
+    def names_r(self) -> bool:
+        """Whether the file names R or one of its packages."""
+        return any(one.name == "r" or one.name.startswith("r-") for one in self.requirements)
+
 
 def read_environment_file(path: Path) -> EnvironmentFile:
     """Raises a UserError if the file cannot be read or has another form."""

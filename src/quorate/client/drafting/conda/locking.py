@@ -98,11 +98,10 @@ class _CondaJob:
             yield "python", describe_interpreter(versions[PYTHON], packages, self.requirements, origin)
         if self.usage:
             packages = {name: version for name, version in versions.items() if name[:2] == "r-" and name != R_BASE}
-            has_r = environment is not None and _names_r(environment)
+            has_r = environment is not None and environment.names_r
             files = [*([environment.path.name] if environment and has_r else []), *self._declared.sources]
-            files += [path for path, minor in self._recorded_r().items() if versions[R_BASE].startswith(f"{minor}.")][
-                :1
-            ]
+            notebooks = [path for path, minor in self._recorded_r().items() if versions[R_BASE].startswith(f"{minor}.")]
+            files += notebooks[:1]
             origin = " and ".join(files) or ("its library() calls" if self.usage.uses else CONDA_FORGE)
             origin += dates.get(R_BASE, "") + (builds if has_r else "")
             yield "R", describe_interpreter(versions[R_BASE], packages, self.requirements, origin)
@@ -140,13 +139,13 @@ class _CondaJob:
         if environment is None:
             return None
         is_for_python = needs.is_python_required and self._project.python_source is not None
-        is_for_r = self.usage is not None and _names_r(environment)
+        is_for_r = self.usage is not None and environment.names_r
         return environment if is_for_python or is_for_r or needs.programs is not None else None
 
     def _read_r_declarations(self) -> RDeclarations:
         if not self.usage:
             return RDeclarations()
-        is_declared = self._project.r_files or (self._environment and _names_r(self._environment))
+        is_declared = self._project.r_files or (self._environment and self._environment.names_r)
         if is_declared or self._options.packages_from or not self._project.folder:
             return read_r_declarations(self._project.r_files)
         return read_active_environment()
@@ -223,7 +222,3 @@ class _CondaJob:
         for program in sorted(system_packages.PACKAGE_OF_PROGRAM.keys() & set(programs)):
             name = system_packages.PACKAGE_OF_PROGRAM[program]
             yield Requirement(name, need="optional", if_missing=f"conda-forge does not have the program {program}")
-
-
-def _names_r(environment: EnvironmentFile) -> bool:
-    return any(one.name == "r" or one.name.startswith("r-") for one in environment.requirements)

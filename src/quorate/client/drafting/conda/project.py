@@ -38,9 +38,7 @@ class CondaProject(NamedTuple):
 
     @property
     def names_r(self) -> bool:
-        """Whether the environment file names R or one of its packages."""
-        names = (one.name for one in self.environment.requirements) if self.environment else ()
-        return any(name == "r" or name.startswith("r-") for name in names)
+        return self.environment is not None and self.environment.names_r
 
 
 def read_conda_project(folders: Sequence[Path], options: VersionOptions) -> CondaProject:

@@ -142,6 +142,13 @@ class DeclaredPackages:
             return f"=={pin}"
         return ",".join(sorted({str(one) for need in self.bounds.get(name, ()) for one in need.specifier}))
 
+    def has_upper_bound(self, name: str) -> bool:
+        return bool(re.search("<|==|~=", self.limits(name)))
+
+    def has_locked_needs(self, name: str) -> bool:
+        """Whether a lock file says what the package needs, so that its metadata does not count."""
+        return name in self.entries and self.entries[name].needs is not None
+
     def pin(self, name: str) -> str:
         """Return the one version that is allowed, if there is only one."""
         return max((_pin_in(need) for need in self.bounds.get(name, ())), default="", key=len)

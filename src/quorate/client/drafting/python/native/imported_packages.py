@@ -149,9 +149,8 @@ class WantedPackages:
         except MissingPackage as fault:
             address = declared.addresses.get(name, "")
             is_own_folder = address.startswith("file:") and os.path.isdir(unquote(urlsplit(address).path))
-            if (
-                is_optional or is_own_folder or declared.nearest
-            ):  # a package of its name on the index may be a stranger's
+            # The index is not asked instead, because its package of that name may be a stranger's.
+            if is_optional or is_own_folder or declared.nearest:
                 self.warnings.append(f"{name} is not installed in the job: it has only the modules that a step imports")
             else:
                 fix = f"{fault.fix}; or leave it out with {NEAREST}"
@@ -265,9 +264,8 @@ class WantedPackages:
         self.extras.pop(name, None)
         for need in package.needs:
             other = name_of(need)
-            if (
-                self.declared.holds(need.marker, package.extras) and other in environment.records
-            ):  # Python goes on without, too
+            # The user's Python also runs without a dependency that is not installed.
+            if self.declared.holds(need.marker, package.extras) and other in environment.records:
                 if need.extras:
                     self.declared.bounds.setdefault(other, []).append(need)
                 self.add(HEADLESS.get(other, other), environment)

@@ -146,7 +146,7 @@ class Locking:
         declared, wanted = self._declared, self._wanted
         wanted.add_locked_needs()
         names = [name for name in sorted(wanted.extras) if name not in declared.addresses]
-        names = [name for name in names if re.search("<|==|~=", declared.limits(name))]
+        names = [name for name in names if declared.has_upper_bound(name)]
         self._files.list_ahead(name for name in names if name not in self.conda.distributions)
         for name in names:
             if name not in self.conda.distributions and declared.pin(name):
@@ -159,16 +159,15 @@ class Locking:
 
     def _settle_pin(self, name: str) -> None:
         declared = self._declared
-        entry = declared.entries.get(name)
-        is_closed = entry is not None and entry.needs is not None
+        has_locked_needs = declared.has_locked_needs(name)
         releases = self._files.releases(name)
-        if not releases and not is_closed:  # uv knows further places, such as the builds of torch
+        if not releases and not has_locked_needs:  # uv knows further places, such as the builds of torch
             return
         for release in releases[:1]:
             self._files.require_known_hashes(name, release)
         newest = self._files.newest(name, "")
         file = newest and self._files.wheel_in(name, newest)
-        if newest and file and is_closed:
+        if newest and file and has_locked_needs:
             self._fixed[name] = Described(name, newest.version)
             self._supplied[name, Version(newest.version)] = self._files.locked_wheel(name, file)
         elif file and not file.is_shared and declared.index_of(name):
@@ -348,9 +347,8 @@ class Locking:
             if made is None:
                 return False
             path = made
-        entry = self._declared.entries.get(name)
-        is_closed = entry is not None and entry.needs is not None
-        described = Described(name, version, () if is_closed else needs_of(path))
+        has_locked_needs = self._declared.has_locked_needs(name)
+        described = Described(name, version, () if has_locked_needs else needs_of(path))
         if self._declared.pin(name):
             self._fixed[name] = described
         else:
@@ -359,7 +357,7 @@ class Locking:
         self._made_paths.add(wheel.path)
         if is_fallback:
             self._remarks[wheel.path] = _WITHOUT_COMPILED_PARTS.format(f"{name} {version}")
-        elif has_unconfirmed_needs(path) and not is_closed:
+        elif has_unconfirmed_needs(path) and not has_locked_needs:
             self._remarks[wheel.path] = (
                 f"the setup.py of {name} {version} computes what it needs, but could not run in a jail, so the job has "
                 "only the needs that its archive lists; fix: add any others to the project's requirements"

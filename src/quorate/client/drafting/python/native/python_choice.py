@@ -6,7 +6,6 @@ remain, the job takes the one nearest to the user's environment, to the notebook
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from datetime import datetime
 from typing import NamedTuple
@@ -89,7 +88,7 @@ def choose_python(
     if deciding and len(allowed) == 1:
         return PythonChoice(allowed[0], deciding.place, True, tuple(warnings))
     hint = next((one for one in hints if not requests or one.plain in allowed or one.place == AS_OF), None)
-    # A hint is a record and no pin, so it may give way. But Python 2 divides whole numbers differently.
+    # A hint is a record and no pin, so it may give way. But Python 2 divides integers differently.
     hint = hint and _require_supported(hint, declarations.nearest or hint.plain.startswith("3."), warnings)
     aim = PYTHON_VERSIONS.index(hint.plain if hint else PYTHON_VERSION)
     candidates = sorted(allowed, key=lambda minor: abs(PYTHON_VERSIONS.index(minor) - aim))
@@ -104,7 +103,7 @@ def choose_python(
 def limited_names(declared: DeclaredPackages) -> list[str]:
     """Return the packages of the job whose bounds exclude newer versions."""
     names = sorted(declared.with_locked_needs([*declared.block, *declared.required]) - declared.addresses.keys())
-    return [name for name in names if re.search("<|==|~=", declared.limits(name))]
+    return [name for name in names if declared.has_upper_bound(name)]
 
 
 def _best_for_pins(

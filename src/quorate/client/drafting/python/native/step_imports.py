@@ -24,10 +24,10 @@ _OF_SOME_VERSIONS = {
     range(10): "formatter parser symbol",
     range(11): "binhex",
     range(12): "asynchat asyncore distutils imp smtpd",
-    range(
-        13
-    ): "aifc audioop cgi cgitb chunk crypt imghdr lib2to3 mailcap nis nntplib ossaudiodev pipes sndhdr spwd sunau "
-    "telnetlib uu xdrlib",
+    range(13): (
+        "aifc audioop cgi cgitb chunk crypt imghdr lib2to3 mailcap nis nntplib ossaudiodev pipes sndhdr spwd sunau "
+        "telnetlib uu xdrlib"
+    ),
     range(7, 99): "contextvars dataclasses",
     range(9, 99): "graphlib zoneinfo",
     range(11, 99): "tomllib",

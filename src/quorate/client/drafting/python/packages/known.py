@@ -81,21 +81,12 @@ OF_OTHER_SYSTEMS = re.compile(
     r"pywin32|pypiwin32|pywinpty|wincertstore|windows-curses|pyobjc.*|appscript|pkg-resources"
 )
 """`pip freeze` lists these on Windows, on macOS, and by a fault of Ubuntu."""
-ONLY_FASTER = frozenset(
-    {
-        "coverage",
-        "dulwich",
-        "fastavro",
-        "frozenlist",
-        "ijson",
-        "immutables",
-        "lazy-object-proxy",
-        "markupsafe",
-        "msgpack",
-    }
-    | {"multidict", "peewee", "pendulum", "propcache", "protobuf", "pymongo", "pyrsistent", "pyyaml", "rapidfuzz"}
-    | {"scandir", "simplejson", "sqlalchemy", "tornado", "wrapt", "yarl", "zope-interface"}
-)
+_WITH_OPTIONAL_EXTENSIONS = """
+    coverage dulwich fastavro frozenlist ijson immutables lazy-object-proxy markupsafe msgpack multidict peewee pendulum
+    propcache protobuf pymongo pyrsistent pyyaml rapidfuzz scandir simplejson sqlalchemy tornado wrapt yarl
+    zope-interface
+"""
+ONLY_FASTER = frozenset(_WITH_OPTIONAL_EXTENSIONS.split())
 """These work without their compiled part, though they import it in a roundabout way."""
 WELL_KNOWN = frozenset(PACKAGE_OF.values()).union(*EDITIONS.values())
 
