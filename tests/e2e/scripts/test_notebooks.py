@@ -121,6 +121,22 @@ def test_a_shown_figure_is_cropped_like_one_that_is_left_open() -> None:
     assert left[0].data["image/png"] == shown[0].data["image/png"]
 
 
+@pytest.mark.parametrize(
+    ("line", "is_refused"),
+    [
+        ("get_ipython().system('pip install six==1.15.0')", True),
+        ("get_ipython().run_line_magic('pip', 'install \"six<1.16\"')", True),
+        ("said = 1\n!python3.13 -m pip install six==1.15.0", True),
+        ("get_ipython().system('pip install six==1.16.0')", False),
+        ("get_ipython().system('pip install six')", False),
+        ("!pip install -q \\\n 'six<2'", False),
+    ],
+)
+def test_a_version_that_the_client_has_not_seen_is_checked_when_the_cell_runs(line, is_refused) -> None:
+    element, log, _ = ran("%pip install six==1.16.0", line, "import six\nprint(six.__version__)", runtime="native")
+    assert ("a job cannot install six" in log, element.written) == (is_refused, b"" if is_refused else b"1.16.0\n")
+
+
 def test_a_native_notebook_runs_on_ipython() -> None:
     write({"x.csv": "a,b\n1,2\n", "helper.py": "N = 3"})
     element, log, outputs = ran(

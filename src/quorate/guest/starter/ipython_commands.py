@@ -12,6 +12,7 @@ import sys
 from importlib.util import find_spec
 from typing import Any
 
+from IPython import get_ipython
 from IPython.core import interactiveshell
 from IPython.core.error import UsageError
 from IPython.utils.process import arg_split
@@ -24,6 +25,11 @@ _OPTIONS_WITH_VALUE = ("-r", "-c", "--channel", "-p", "--prefix")
 _CONDA_AFFIXES = re.compile(r"^py(thon)?_?|_(base|core|cpu|python)$")
 """With these, conda's name of a package differs from that of its distribution."""
 _REQUIREMENT = re.compile(r"(?:conda-forge::)?([a-zA-Z][\w.-]*|\d+[a-zA-Z][\w.-]*)")
+_UPPER_BOUND = re.compile(r"<|(?<![>!])=")
+_READ_BY_CLIENT = re.compile(
+    r"(?m)^[ \t]*[!%]?\s*(?:(?:python3?|\{sys\.executable\}) -m |uv )?(?:pip3?|conda|mamba|micromamba) (.*)"
+)
+"""The client has locked the versions in such a line, or the user has accepted the nearest ones."""
 
 
 def install(shell: Any) -> None:
@@ -55,11 +61,17 @@ def _require_packages(words: "list[str]") -> None:
     folders = [folder for folder in sys.path if folder.startswith(("/usr/", PACKAGES)) and os.path.isdir(folder)]
     entries = [entry for folder in folders for entry in os.listdir(folder) if entry.endswith("-info")]
     installed = {_normalise(entry.partition("-")[0]) for entry in entries} | {"pip"}
+    releases = {_normalise(entry.rpartition(".")[0]) for entry in entries}
+    cell = get_ipython().history_manager.input_hist_raw[-1].replace("\\\n", "")
+    locked_text = " ".join(_READ_BY_CLIENT.findall(cell))
     for at, word in enumerate(words):
         found = _REQUIREMENT.match(word)
         if found and not (at and words[at - 1] in _OPTIONS_WITH_VALUE):
             name = _normalise(found[1])
-            if not installed & {name, _CONDA_AFFIXES.sub("", name), f"{name}_python"} and not find_spec(name):
+            is_present = installed & {name, _CONDA_AFFIXES.sub("", name), f"{name}_python"} or find_spec(name)
+            is_same_release = _normalise(name + "-" + word.partition("==")[2]) in releases
+            has_version = is_same_release or word in locked_text or not _UPPER_BOUND.search(word)
+            if not (is_present and has_version):
                 raise UsageError(f"a job cannot install {word} while it runs; fix: write a line %pip install {word}")
 
 
