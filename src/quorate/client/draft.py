@@ -23,6 +23,7 @@ from quorate.model.dataset import DataUse
 from quorate.model.demands import Demands, Proof, Timeouts
 from quorate.model.job_labels import UNLABELLED, Cause, JobLabels, require_labels
 from quorate.model.job_listing import checked_name
+from quorate.model.large_files import LocalFile
 from quorate.model.model_split import SplitTerms
 from quorate.model.program import Program
 from quorate.model.resources import Resources
@@ -137,6 +138,9 @@ class Draft:
     vote: ModelVote | None = field(default=None, repr=False, compare=False)
     needs_catalogue_build: bool = False
     """The function is meant as a model of the catalogue, so an operator's own one of that name is refused."""
+    local_files: tuple[LocalFile, ...] = field(default=(), repr=False)
+    """The large inputs, sorted by path. They are not part of `input`: a run on this machine mounts them, and a client
+    turns them into a data set before it submits the job."""
     continues: str = ""
     """The stopped job whose work this one finishes. It stays with the client."""
     data: tuple[DataUse, ...] = ()

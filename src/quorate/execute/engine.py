@@ -13,6 +13,7 @@ import msgspec
 from quorate.crypto.digests import digest
 from quorate.errors import InvalidField
 from quorate.execute.allowance import Allowance
+from quorate.model.large_files import LocalFile
 from quorate.model.program import TIER_LIMITS
 from quorate.model.trap import RunStatus
 from quorate.model.units import LOG_BYTES_MAX, MIB, Digest
@@ -133,6 +134,11 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     saves: Saves | None = None
     requester: bytes = b""
     compiling: Allowance | None = None
+    local_files: tuple[LocalFile, ...] = ()
+    """Large inputs of the machine's own user. The job sees them exactly as it would see the files of a data set."""
+    result_folder: str = ""
+    """An empty folder that the caller owns and removes. After the run it contains each file that LARGE_RESULTS_FILE
+    lists, under its path. Without such a folder, a result that would have large files exceeds the output limit."""
 
     @property
     def modules(self) -> tuple[Module, ...]:
