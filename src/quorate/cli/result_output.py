@@ -19,6 +19,7 @@ from quorate.cli.error_sentences import sentence_of
 from quorate.cli.global_options import OutputOptions
 from quorate.cli.output_files import require_place, write_whole
 from quorate.client.formatting.run_endings import RunTerms, limit_reached, program_error, stopped
+from quorate.client.large_results import FileContent, list_contents
 from quorate.client.models.results import ModelResult
 from quorate.client.models.split_results import SplitResult
 from quorate.client.result_files import SavedFile, save_files
@@ -207,11 +208,11 @@ def stdout_of(parts: tuple[Element, ...]) -> bytes:
     return b"".join(part.written.removesuffix(b"\n") + b"\n" for part in parts)
 
 
-def files_of(parts: tuple[Element, ...]) -> dict[str, bytes]:
+def files_of(parts: tuple[Element, ...]) -> dict[str, FileContent]:
     """The runs of an array get one folder each, named by their number."""
     if len(parts) == 1:
-        return dict(parts[0].files)
-    return {f"{part.place}/{path}": content for part in parts for path, content in part.files.items()}
+        return list_contents(parts[0].files)
+    return {f"{part.place}/{path}": content for part in parts for path, content in list_contents(part.files).items()}
 
 
 def bad_end(

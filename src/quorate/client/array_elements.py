@@ -5,17 +5,19 @@ An array of one input is an ordinary job: nothing is packed then.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import islice
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from quorate.client.large_results import NO_SOURCE, LargeContent, LargeSource, ResultFiles, list_large_files
 from quorate.errors import InvalidField, JobFailed, MalformedBytes, TooLarge
 from quorate.guest.starter import RECORD
 from quorate.model.codec import decode, encode
 from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
+from quorate.model.large_files import LARGE_RESULTS_FILE
 from quorate.model.output import ArrayInput, ArrayOutcome, ElementOutcome, Output
 from quorate.model.text_encodings import plain_bytes, utf8_blocks
 from quorate.model.trap import RunStatus
@@ -49,14 +51,14 @@ class Given(NamedTuple):
 @dataclass(frozen=True)
 class Element:
     """How the run of one element ended. `status` is a word of `quorate.model.trap`. `exit_code` is 0 if the program set
-    none. `files` are the files that it made or changed, by their paths. `record` is what the starter of a script
-    has noted."""
+    none. `files` are the files that it made or changed, by their paths; a large one is read when it is looked up.
+    `record` is what the starter of a script has noted."""
 
     place: int
     status: str
     exit_code: int
     written: bytes = field(repr=False)
-    files: dict[str, bytes] = field(repr=False, default_factory=dict)
+    files: Mapping[str, bytes] = field(repr=False, default_factory=dict)
     record: bytes = field(repr=False, default=b"")
 
     @property
@@ -80,17 +82,19 @@ class Element:
         return self.written
 
 
-def elements_of(opened: Output | ArrayOutcome) -> tuple[Element, ...]:
-    """The elements in the order of their inputs. An ordinary job has one."""
+def elements_of(opened: Output | ArrayOutcome, source: LargeSource = NO_SOURCE) -> tuple[Element, ...]:
+    """The elements in the order of their inputs. An ordinary job has one, whose large files are at `source`."""
     if isinstance(opened, Output):
-        return (element_of(0, opened.status, opened.exit_code, opened.stdout, opened.files),)
+        return (element_of(0, opened.status, opened.exit_code, opened.stdout, opened.files, source),)
     outcomes = enumerate(opened.outcomes)
     return tuple(element_of(place, end.status, end.exit_code, end.output, end.files) for place, end in outcomes)
 
 
-def element_of(place: int, status: str, exit_code: int, written: bytes, files: Sequence[RunFile]) -> Element:
+def element_of(
+    place: int, status: str, exit_code: int, written: bytes, files: Sequence[RunFile], source: LargeSource = NO_SOURCE
+) -> Element:
     record = next((file.content for file in files if file.path == RECORD), b"")
-    return Element(place, status, exit_code, written, by_path(files), record)
+    return Element(place, status, exit_code, written, by_path(files, source), record)
 
 
 def joined_legs(stopped: Output | ArrayOutcome, later: Output | ArrayOutcome) -> Output | ArrayOutcome:
@@ -108,13 +112,16 @@ def joined_legs(stopped: Output | ArrayOutcome, later: Output | ArrayOutcome) ->
     return ArrayOutcome(outcomes=tuple(next(rest) if end.status == RunStatus.STOPPED else end for end in ends))
 
 
-def by_path(files: Sequence[RunFile]) -> dict[str, bytes]:
-    """The contents of result files. Raises MalformedBytes for paths that no honest provider returns."""
+def by_path(files: Sequence[RunFile], source: LargeSource = NO_SOURCE) -> Mapping[str, bytes]:
+    """Return the contents of result files: a dict, or `ResultFiles` if `source` has large ones. Raises MalformedBytes
+    for paths that no honest provider returns."""
     try:
         require_paths([file.path for file in files])
     except InvalidField as fault:
         raise MalformedBytes(fault.message, field="result") from None
-    return {file.path: file.content for file in files if file.path != RECORD}
+    inline = {file.path: file.content for file in files if file.path not in (RECORD, LARGE_RESULTS_FILE)}
+    large = {file.path: LargeContent(file, source) for file in list_large_files(files)}
+    return ResultFiles(dict(sorted((inline | large).items()))) if large else inline
 
 
 def with_workspace(given: Given, workspace: Workspace, arguments: tuple[str, ...]) -> bytes:

@@ -7,8 +7,10 @@ unasked: a new `pandas.py` there would be imported by the next script.
 
 from __future__ import annotations
 
+import hashlib
 import os
 import re
+import shutil
 import tempfile
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -16,6 +18,7 @@ from itertools import count
 from pathlib import Path
 from typing import Literal, NamedTuple, TypeAlias
 
+from quorate.client.large_results import FileContent, LargeContent, RunFolderSource, list_contents, measure_content
 from quorate.errors import DISK_FULL_CODES, DiskFull, InvalidField
 from quorate.files.job_paths import name_of
 from quorate.model.workspace import FILES_MAX, require_paths
@@ -44,7 +47,7 @@ class SavedFile(NamedTuple):
 
 
 def save_files(
-    files: Mapping[str, bytes],
+    files: Mapping[str, FileContent],
     out: Path | None = None,
     right: Callable[[str, Path], MayReplace] = lambda path, place: "yes",
     is_expected: Callable[[str], bool] = lambda path: False,
@@ -52,6 +55,7 @@ def save_files(
     """Writes the files, each completely or not at all, for the user's eyes only. In `out` they replace older files,
     if they have the `right`. Without `out` they go to the current folder, where nothing is replaced. A file from above
     the working folder goes there only if it `is_expected`, and else into `outside/`. Raises a UserError."""
+    files = list_contents(files)
     require_paths(sorted(files), "result")
     _require_few_folders(files)
     try:
@@ -61,9 +65,10 @@ def save_files(
             raise InvalidField("two of its files have one name", field="result", fix="let the program rename one")
         named = {name: files[path] for name, path in paths.items()}
         saved = [_planned(name, named, out, guarded, partial(right, path)) for name, path in paths.items()]
-        for file in saved:
-            if file.how != "withheld" and not _holds(file.place, named[file.path]):
-                _write(file.place, named[file.path], file.backup)
+        unwritten = [file for file in saved if _needs_writing(file)]
+        _require_space([named[file.path] for file in unwritten], out or Path())
+        for file in unwritten:
+            _write(file.place, named[file.path], file.backup)
     except OSError as fault:
         what = f"{fault.filename or out or '.'}: {fault.strerror}"
         if fault.errno in DISK_FULL_CODES:
@@ -81,7 +86,28 @@ def _name(path: str, out: Path | None, is_expected: Callable[[str], bool]) -> st
     return name if is_near and is_expected(path) else path.removeprefix(".")
 
 
-def _require_few_folders(files: Mapping[str, bytes]) -> None:
+def _needs_writing(file: SavedFile) -> bool:
+    """A place `beside` another file is either free, or has the same content already."""
+    return file.how in ("new", "replaced") or (file.how == "beside" and not os.path.lexists(file.place))
+
+
+def _require_space(contents: list[FileContent], folder: Path) -> None:
+    """Refuse large files before the first is transferred, if the disk cannot hold them all."""
+    large = [content for content in contents if isinstance(content, LargeContent)]
+    if not large:
+        return
+    nearest = next(path for path in (folder, *folder.absolute().parents) if path.exists())
+    device = nearest.stat().st_dev
+    moved = [one for one in large if isinstance(one.source, RunFolderSource) and one.source.can_move(one.file, device)]
+    needed_bytes = sum(map(measure_content, contents)) - sum(map(measure_content, moved))
+    if needed_bytes > (free_bytes := shutil.disk_usage(nearest).free):
+        said = (
+            f"the files need {needed_bytes / 1e6:,.0f} MB in {folder}, whose disk has {free_bytes / 1e6:,.0f} MB free"
+        )
+        raise DiskFull(said, field="out", fix="free some space or choose another disk: quorate result --out FOLDER")
+
+
+def _require_few_folders(files: Mapping[str, FileContent]) -> None:
     folders: set[str] = set()
     for path in files:
         folders.update(path[: slash.start()] for slash in re.finditer("/", path))
@@ -97,7 +123,7 @@ def _is_worked_in(out: Path) -> bool:
 
 
 def _planned(
-    path: str, files: Mapping[str, bytes], out: Path | None, guarded: bool, right: Callable[[Path], MayReplace]
+    path: str, files: Mapping[str, FileContent], out: Path | None, guarded: bool, right: Callable[[Path], MayReplace]
 ) -> SavedFile:
     root, inner = out or Path(), Path(path)
     place = root / inner
@@ -123,22 +149,39 @@ def _planned(
     return SavedFile(path, free, "beside", is_guarded=given == "no")
 
 
-def _holds(place: Path, content: bytes) -> bool:
-    return place.is_file() and place.stat().st_size == len(content) and place.read_bytes() == content
+def _holds(place: Path, content: FileContent) -> bool:
+    if not place.is_file() or place.stat().st_size != measure_content(content):
+        return False
+    if not isinstance(content, LargeContent):
+        return place.read_bytes() == content
+    with place.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").digest() == content.file.sha256
 
 
-def _write(place: Path, content: bytes, backup: Path | None) -> None:
+def _write(place: Path, content: FileContent, backup: Path | None) -> None:
     place.parent.mkdir(parents=True, exist_ok=True)
     descriptor, temporary = tempfile.mkstemp(prefix=".quorate-", dir=place.parent)
     try:
         with os.fdopen(descriptor, "wb") as file:
-            file.write(content)
+            if not isinstance(content, LargeContent):
+                file.write(content)
+            elif not _move(content, Path(temporary)):
+                content.write_into(file)
         if backup:
             os.rename(place, backup)
         os.replace(temporary, place)
     except BaseException:
         os.unlink(temporary)
         raise
+    if isinstance(content, LargeContent) and isinstance(content.source, RunFolderSource):
+        content.source.note_renamed(content.file, place)
+
+
+def _move(content: LargeContent, temporary: Path) -> bool:
+    if not isinstance(content.source, RunFolderSource) or not content.source.move(content.file, temporary):
+        return False
+    temporary.chmod(0o600)
+    return True
 
 
 def _in_the_way(what: str) -> InvalidField:
