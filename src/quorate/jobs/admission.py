@@ -13,6 +13,7 @@ from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import value_digest
 from quorate.errors import AboveCap, ConsumerTooSmall, ContradictoryOptions, InvalidField, PolicyRefused
 from quorate.execute.kinds import kind_of
+from quorate.jobs.large_files import require_returnable_output
 from quorate.jobs.preemption import require_holdable
 from quorate.ledger.jury import beyond_juries
 from quorate.market.juries import undisclosed
@@ -95,6 +96,7 @@ def _options(job: Job, genesis: Genesis, now_ms: Millis) -> None:
     kind = kind_of(core.program)
     kind.admit(core)
     require_honoured(core)
+    require_returnable_output(core)
     _require_proving(job)
     if core.data:
         kind.require_data_use(core.program, private=job.private)

@@ -5,6 +5,7 @@ Each job sets its own phase clocks. The limits for peers are the same for all jo
 
 from __future__ import annotations
 
+from quorate.jobs.large_files import estimate_sealing_ms
 from quorate.jobs.requester.state import JobState, Slot
 from quorate.ledger.large_results import is_large
 from quorate.model.units import HOUR_MS, Millis
@@ -91,7 +92,8 @@ def _round_deadline(state: JobState) -> Millis:
 
 def work_ends(state: JobState, slot: Slot) -> int:
     """When a member that has started must have committed, but for the grace."""
-    return slot.started_ms + state.value.core.run_ms_most + state.value.core.timeouts.prove_ms
+    core = state.value.core
+    return slot.started_ms + core.run_ms_most + core.timeouts.prove_ms + estimate_sealing_ms(core.limits.output_bytes)
 
 
 def opening_ends(state: JobState) -> int:

@@ -1,0 +1,47 @@
+"""Decides which jobs can return large files, and how long a member may take to seal them
+(docs/adr/0172-large-files.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from quorate.errors import ContradictoryOptions
+from quorate.model.job import JobCore
+from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX
+from quorate.model.program import NATIVE, Program
+from quorate.model.units import KIB, MIB
+
+SEALED_BYTES_PER_MS = 16 * KIB
+"""The speed at which even a member with a slow disk seals large files."""
+
+
+def supports_large_results(program: Program, elements: int, privacy: Collection[str]) -> bool:
+    """Return whether a job of this shape can have a result above 64 MiB. The arguments are the fields of its core.
+    The proof method and the way of payment make no difference, and neither does running on the requester's own node."""
+    if program.kind != NATIVE or elements > 1 or privacy:
+        return False
+    from quorate.execute.native.program import edition_of  # most commands need no edition
+
+    return edition_of(program.entry) > 1
+
+
+def allows_large_results(core: JobCore) -> bool:
+    """Return whether this job's limit and shape allow a result with large files."""
+    is_above = core.limits.output_bytes > INLINE_TOTAL_BYTES_MAX
+    return is_above and supports_large_results(core.program, core.elements, core.privacy)
+
+
+def require_returnable_output(core: JobCore) -> None:
+    """Raise ContradictoryOptions if the output limit is above what a job of this shape can return."""
+    if core.limits.output_bytes > INLINE_TOTAL_BYTES_MAX and not allows_large_results(core):
+        raise ContradictoryOptions(
+            "only a single native job that is sealed or public can return large files",
+            field="output_bytes",
+            limit=f"{INLINE_TOTAL_BYTES_MAX // MIB} MiB",
+            fix=f"lower --output-kib to {INLINE_TOTAL_BYTES_MAX // KIB}, or use --runtime native",
+        )
+
+
+def estimate_sealing_ms(output_bytes: int) -> int:
+    """Return how long a member may take after a run with this output limit to seal its large files."""
+    return output_bytes // SEALED_BYTES_PER_MS if output_bytes > INLINE_TOTAL_BYTES_MAX else 0
