@@ -13,6 +13,7 @@ import msgspec
 from quorate.crypto.digests import digest
 from quorate.errors import InvalidField
 from quorate.execute.allowance import Allowance
+from quorate.model.dataset import DATA_BYTES_MAX
 from quorate.model.large_files import LocalFile
 from quorate.model.program import TIER_LIMITS
 from quorate.model.trap import RunStatus
@@ -24,6 +25,9 @@ FUEL_MAX = 2**62
 MEMORY_BYTES_MAX = 2**32
 RUN_MS_MAX = 24 * 3600 * 1000
 OUTPUT_BYTES_MAX = 64 * MIB
+LARGE_MEMORY_BYTES_MAX = 2**44
+LARGE_OUTPUT_BYTES_MAX = DATA_BYTES_MAX
+"""The bounds in the second native edition. Its large results travel as one data set."""
 TURN_MS = 50
 """How long a worker runs elements of a batch before it sends the results that it has."""
 TURN_BYTES = MIB
@@ -52,13 +56,15 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     log_bytes: int = LOG_BYTES_MAX
     disk_bytes: int = 0
     cpu_cores: int = 1
+    allows_large: bool = False
+    """Whether the run may have large files and more than 4 GiB of memory. Standard output keeps OUTPUT_BYTES_MAX."""
 
     def __post_init__(self) -> None:
         bounds = {
-            "memory_bytes": (WASM_PAGE_BYTES, MEMORY_BYTES_MAX),
+            "memory_bytes": (WASM_PAGE_BYTES, LARGE_MEMORY_BYTES_MAX if self.allows_large else MEMORY_BYTES_MAX),
             "fuel": (1, FUEL_MAX),
             "run_ms": (1, RUN_MS_MAX),
-            "output_bytes": (0, OUTPUT_BYTES_MAX),
+            "output_bytes": (0, LARGE_OUTPUT_BYTES_MAX if self.allows_large else OUTPUT_BYTES_MAX),
             "log_bytes": (0, MIB),
         }
         for name, (low, high) in bounds.items():
@@ -206,6 +212,10 @@ class Execution(msgspec.Struct, frozen=True, kw_only=True):
     """Of a party: the digest of all values that its session has opened."""
     is_confirmed: bool = False
     """Of a function: its `check` has confirmed the expected output, so it has not computed one."""
+    failure: str = ""
+    """Why this machine has failed, if a jail knows it. It is meant for the machine's own user."""
+    disk_peak_bytes: int = 0
+    """The most that the files in a jail have taken, measured here."""
 
 
 class Tail(NamedTuple):
@@ -229,6 +239,8 @@ class Glimpse(NamedTuple):
     stdout: Tail = Tail()
     stderr: Tail = Tail()
     fuel: int = 0
+    memory_bytes: int = 0
+    """The most memory that a native script or a container has used so far."""
 
 
 class Engine(Protocol):

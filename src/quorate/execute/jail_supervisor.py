@@ -20,6 +20,7 @@ from quorate.execute import frames, jail
 from quorate.execute.containers.archive import FIELD, PIECE_BYTES, PROCESSORS, read_image
 from quorate.execute.containers.unpack import unpack
 from quorate.execute.sandbox import messages, namespaces, syscall_filter
+from quorate.execute.sandbox.command import JailHandles
 from quorate.execute.sandbox.run import run
 from quorate.model.units import MIB
 
@@ -79,13 +80,16 @@ def _work(line: socket.socket) -> frames.Frame:
     orders: list[frames.Frame] = []
     os.umask(0o022)
     namespaces.enter(line.fileno())
+    data, handles, _, _ = socket.recv_fds(line, PIECE_BYTES, len(JailHandles._fields))
+    if not handles:  # they come with a byte of their own
+        orders += _reader.feed(data)
     while not orders and (data := line.recv(PIECE_BYTES)):
         orders += _reader.feed(data)
     match orders:
         case [messages.UnpackImage() as order]:
             return _unpacked(order)
         case [messages.RunCommand() as command]:
-            return messages.CommandEnded(run(command, lambda news: line.sendall(frames.encode(news))))
+            return messages.CommandEnded(run(command, lambda news: line.sendall(frames.encode(news)), handles))
     raise WorldError("the supervisor got no order")
 
 

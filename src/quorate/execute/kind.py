@@ -121,6 +121,10 @@ class ProgramKind:
         """Whether honest members get the same result, so that they can vote."""
         return True
 
+    def allows_large(self, program: Program) -> bool:
+        """Whether its jobs can have large files and more than 4 GiB of memory (docs/adr/0172-large-files.md)."""
+        return False
+
     def is_bare(self, program: Program) -> bool:
         """Whether the program gets its input as it is, and no files."""
         return False
@@ -193,6 +197,7 @@ class ProgramKind:
                 log_bytes=core.log_bytes,
                 disk_bytes=core.resources.storage_bytes,
                 cpu_cores=core.resources.cpu_cores,
+                allows_large=self.allows_large(core.program),
             ),
             dependencies=tuple(dependencies),
             workspace=guest.workspace,

@@ -8,7 +8,7 @@ from collections.abc import Collection
 import msgspec
 
 from quorate.errors import ContradictoryOptions, InvalidField
-from quorate.execute.engine import COMMAND, Task
+from quorate.execute.engine import COMMAND, OUTPUT_BYTES_MAX, Task
 from quorate.execute.kind import Guest, ProgramKind
 from quorate.execute.sandbox.command import LAYERS
 from quorate.model.job import JobCore
@@ -34,6 +34,14 @@ class NativeKind(ProgramKind):
     def admit(self, core: JobCore) -> None:
         if core.input_media != RUN_INPUT:
             raise InvalidField("the job has no script", field="workspace", fix="name the script among its files")
+        if core.is_array and core.limits.output_bytes > OUTPUT_BYTES_MAX:
+            said, limit = f"{core.limits.output_bytes} for an array", str(OUTPUT_BYTES_MAX)
+            raise InvalidField(said, field="output_bytes", limit=limit, fix="lower it, or submit single jobs")
+
+    def allows_large(self, program: Program) -> bool:
+        from quorate.execute.native.program import edition_of  # most commands need no edition
+
+        return edition_of(program.entry) > 1
 
     def require_options(self, core: JobCore) -> None:
         withheld = [word for word in GIVEN if word not in core.program.given]

@@ -36,10 +36,15 @@ def checked_lock(task: Task) -> WheelLock | EnvironmentLock:
     return decode(task.module, EnvironmentLock)
 
 
+def large_input_paths(task: Task) -> list[str]:
+    of_sets = (file.path for data in task.workspace.data for file in data.files)
+    return [*of_sets, *(file.path for file in task.local_files)]
+
+
 def script_command(task: Task, mounts: tuple[JailMount, ...]) -> JailCommand:
     """`mounts` bring interpreter, packages and data sets. Raises a UserError if the settings of the job are invalid."""
     workspace = task.workspace
-    data = {f"{FOLDER}/{file.path}": f"{DATA}/{file.path}" for one in workspace.data for file in one.files}
+    data = {f"{FOLDER}/{path}": f"{DATA}/{path}" for path in large_input_paths(task)}
     command = JailCommand(
         argv=(PYTHON, "--", workspace.name, *task.args),
         limits=task.limits,
@@ -51,6 +56,7 @@ def script_command(task: Task, mounts: tuple[JailMount, ...]) -> JailCommand:
         mounts=mounts,
         links=LINKS | data,
         system_files=ACCOUNTS,
+        inputs_target=DATA,
     )
     return _first_edition(command, task) if edition_of(task.entry) == 1 else _second_edition(command, task)
 
@@ -69,6 +75,7 @@ def _second_edition(command: JailCommand, task: Task) -> JailCommand:
     own_files = (file for file in workspace.files if not f"{file.path}/".startswith(reserved))
     command = msgspec.structs.replace(
         command,
+        limits=msgspec.structs.replace(task.limits, allows_large=True),
         argv=(PYTHON, "--", starter.path, *task.args),
         environment=(*ENVIRONMENT, LOCAL_PATH, *workspace.environment),
         files=(*own_files, starter),

@@ -1,4 +1,5 @@
-"""Writes the data sets of a native job into plain files, for as long as it runs.
+"""Writes the data sets of a native job into plain files, for as long as it runs. The folder also has an
+empty file for each local file, which is mounted there.
 
 Compiled libraries read and map files through the kernel, so blocks cannot be opened on demand as for WebAssembly.
 """
@@ -14,17 +15,23 @@ import tempfile
 from collections import Counter
 from collections.abc import AsyncIterator
 from pathlib import Path
+from typing import TypeAlias
 
 from quorate.errors import TooLarge
 from quorate.execute.engine import Task
 from quorate.execute.jail import NOBODY
+from quorate.execute.native.command import large_input_paths
+from quorate.execute.native.local_files import mount_files, require_unchanged
 from quorate.execute.packages.cache import SPARE_BYTES, locked
 from quorate.execute.packages.tree_cache import deleted_meanwhile
 from quorate.model.dataset import DataSet
+from quorate.model.large_files import LocalFile
 
 LINGER_S = 1.0
 """The next element of an array finds the files still there."""
 DATE_S = 1_000_000_000
+
+_Inputs: TypeAlias = tuple[tuple[DataSet, ...], tuple[LocalFile, ...]]
 
 
 class OpenedData:
@@ -32,8 +39,8 @@ class OpenedData:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        self._copies: dict[tuple[DataSet, ...], _PlainCopy] = {}
-        self._users: Counter[tuple[DataSet, ...]] = Counter()
+        self._copies: dict[_Inputs, _PlainCopy] = {}
+        self._users: Counter[_Inputs] = Counter()
 
     def sweep(self) -> None:
         for left in self._folder.glob("*"):
@@ -46,7 +53,7 @@ class OpenedData:
     async def folder_of(self, task: Task) -> AsyncIterator[Path]:
         """Raises TooLarge, or what the task's source of blocks raises. After the block it raises a WorldError if files
         were deleted meanwhile: their dates are old, so a cleaner of the cache folder takes them."""
-        sets = task.workspace.data
+        sets = task.workspace.data, task.local_files
         if sets not in self._copies:
             self._copies[sets] = _PlainCopy(self._folder)
         self._users[sets] += 1
@@ -60,11 +67,28 @@ class OpenedData:
         finally:
             asyncio.get_running_loop().call_later(LINGER_S, self._release, sets)
 
+    @contextlib.asynccontextmanager
+    async def local_tree_of(self, task: Task) -> AsyncIterator[int | None]:
+        """Inside `folder_of`, yield that folder as a detached tree with the local files, if the task has any. Raises
+        InvalidField before or after the block if one of them has changed."""
+        if not task.local_files:
+            yield None
+            return
+        copy = self._copies[task.workspace.data, task.local_files]
+        await asyncio.to_thread(require_unchanged, task.local_files)
+        tree, unmounted = await asyncio.to_thread(mount_files, copy.folder, task.local_files)
+        try:
+            await copy.add_copies(unmounted)
+            yield tree
+        finally:
+            os.close(tree)
+        await asyncio.to_thread(require_unchanged, task.local_files)
+
     def close(self) -> None:
         while self._copies:
             self._copies.popitem()[1].remove()
 
-    def _release(self, sets: tuple[DataSet, ...]) -> None:
+    def _release(self, sets: _Inputs) -> None:
         self._users -= Counter([sets])
         if sets in self._copies and sets not in self._users:
             asyncio.get_running_loop().run_in_executor(None, self._copies.pop(sets).remove)
@@ -81,10 +105,11 @@ class _PlainCopy:
         self._lock = lock
         self._filling = asyncio.Lock()
         self._is_whole = False
+        self._copied: set[LocalFile] = set()
         self.fill_count = 0
 
     async def has_all_files(self, task: Task) -> bool:
-        paths = (f"{self.folder}/{file.path}" for data in task.workspace.data for file in data.files)
+        paths = (f"{self.folder}/{path}" for path in large_input_paths(task))
         return await asyncio.to_thread(lambda: all(map(os.path.exists, paths)))
 
     async def fill(self, task: Task) -> None:
@@ -94,16 +119,44 @@ class _PlainCopy:
             self._is_whole = False
             self.fill_count += 1
             size_bytes = sum(data.size_bytes for data in task.workspace.data)
-            if size_bytes > shutil.disk_usage(self.folder).free - SPARE_BYTES:
+            if task.workspace.data and not self._has_room(size_bytes):
                 raise TooLarge("the disk has no room to open the data sets", field="data", fix="send less")
             for place in range(len(task.workspace.data)):
                 await self._write(task, place)
+            await asyncio.to_thread(self._make_mount_points, task.local_files)
             await asyncio.to_thread(self._hand_over)
             self._is_whole = True
+
+    async def add_copies(self, files: list[LocalFile]) -> None:
+        """Copy the local files that cannot be mounted. Raises TooLarge."""
+        async with self._filling:
+            missing = [file for file in files if file not in self._copied]
+            if missing and not self._has_room(sum(file.size_bytes for file in missing)):
+                said = f"{missing[0].source} cannot be mounted, and {self.folder.parent} has no room for a copy"
+                raise TooLarge(said, field="files", fix="free some space, or let all users read the file")
+            for file in missing:
+                await asyncio.to_thread(self._copy, file)
+                self._copied.add(file)
 
     def remove(self) -> None:
         shutil.rmtree(self.folder, ignore_errors=True)
         os.close(self._lock)
+
+    def _has_room(self, size_bytes: int) -> bool:
+        return size_bytes <= shutil.disk_usage(self.folder).free - SPARE_BYTES
+
+    def _make_mount_points(self, files: tuple[LocalFile, ...]) -> None:
+        self._copied.clear()
+        for file in files:
+            path = self.folder / file.path
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.touch()
+
+    def _copy(self, file: LocalFile) -> None:
+        path = self.folder / file.path
+        path.chmod(0o644)
+        shutil.copyfile(file.source, path)
+        path.chmod(0o444)
 
     async def _write(self, task: Task, place: int) -> None:
         assert task.blocks is not None

@@ -17,11 +17,12 @@ from quorate.execute.native.command import DATA, checked_lock, script_command
 from quorate.execute.native.data_sets import OpenedData
 from quorate.execute.native.install import repair_runtime
 from quorate.execute.native.program import EDITIONS, entry
+from quorate.execute.native.result_folder import lend_folder
 from quorate.execute.native.selftest import self_test
 from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.file_store import PackageSource
 from quorate.execute.sandbox.bubblewrap_program import PINNED_ENTRY, fault_of_system_bubblewrap
-from quorate.execute.sandbox.command import JailCommand, JailMount
+from quorate.execute.sandbox.command import NO_HANDLES, JailCommand, JailHandles, JailMount
 from quorate.execute.sandbox.engine import SandboxEngine
 from quorate.model.program import NATIVE
 from quorate.model.trap import FAILURES, RunStatus
@@ -61,7 +62,7 @@ class NativeScripts(SandboxEngine):
         """Of a batch it runs the first input: a turn is shorter than the start of most scripts."""
         if not isinstance(task, Batch):
             return await self._run_script(task)
-        done = await self._run_script(msgspec.structs.replace(task, stdin=task.inputs[0]))
+        done = await self._run_script(msgspec.structs.replace(task, stdin=task.inputs[0], result_folder=""))
         if done.status in FAILURES:
             return done
         end = RunEnd(done.status, 0, done.output, done.log, done.exit_code, files=done.files)
@@ -75,13 +76,17 @@ class NativeScripts(SandboxEngine):
         async with AsyncExitStack() as held:
             mounts = await held.enter_async_context(self.store.environment(lock, self.supervisors))
             environment = Path(mounts[0].source).parts[0]
-            if task.workspace.data:
+            inputs = None
+            if task.workspace.data or task.local_files:
                 opened = await held.enter_async_context(self._data.folder_of(task))
+                inputs = await held.enter_async_context(self._data.local_tree_of(task))
                 mounts += (JailMount(str(opened.relative_to(self.store.folder)), DATA),)
+            results = held.enter_context(lend_folder(task.result_folder)) if task.result_folder else None
+            command = script_command(task, mounts)
             async with self._slots:
                 # A result that was computed while files were deleted must count as this machine's failure.
                 with self.store.cache.guard(environment):
-                    return await self._run_command(task, self.store.folder, script_command(task, mounts))
+                    return await self._run_command(task, self.store.folder, command, JailHandles(results, inputs))
 
 
 class OfferedScripts(NativeScripts):
@@ -106,9 +111,11 @@ class OfferedScripts(NativeScripts):
             await asyncio.wait([self._watching])
         await super().close()
 
-    async def _run_command(self, task: Task, base: Path, command: JailCommand) -> Execution:
+    async def _run_command(
+        self, task: Task, base: Path, command: JailCommand, handles: JailHandles = NO_HANDLES
+    ) -> Execution:
         try:
-            return await super()._run_command(task, base, command)
+            return await super()._run_command(task, base, command, handles)
         except (WorldError, OSError):
             self._has_jail_failed = True  # the next poll repeats the self-test, which decides whether the offer stays
             raise

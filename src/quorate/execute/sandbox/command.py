@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 import msgspec
 
 from quorate.execute.engine import Limits
@@ -28,6 +30,17 @@ class JailMount(msgspec.Struct, frozen=True):
     is_writable: bool = False
 
 
+class JailHandles(NamedTuple):
+    """Descriptors of what a supervisor could not reach by a path. `results` is the folder for large results. `inputs`
+    is a detached tree of mounts, which takes the place of the mount at `JailCommand.inputs_target`."""
+
+    results: int | None = None
+    inputs: int | None = None
+
+
+NO_HANDLES = JailHandles()
+
+
 class JailCommand(msgspec.Struct, frozen=True, kw_only=True):
     """`files` lie in the working `folder`, which lies right below the root. What is new there at the end comes back."""
 
@@ -52,6 +65,8 @@ class JailCommand(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the kernel's randomisation of addresses is off."""
     returns_rewritten: bool = False
     """Whether a file also comes back if it was written with the bytes that it had. It needs the shim."""
+    inputs_target: str = ""
+    """The target of the mount with the large inputs."""
 
     @property
     def processes_max(self) -> int:

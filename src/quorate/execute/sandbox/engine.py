@@ -13,7 +13,7 @@ import msgspec
 
 from quorate.errors import InvalidField, UnsupportedMachine, WorldError
 from quorate.execute.engine import Engine, Execution, Glimpse, Task
-from quorate.execute.sandbox.command import JailCommand
+from quorate.execute.sandbox.command import NO_HANDLES, JailCommand, JailHandles
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.trap import RunStatus
 from quorate.model.workspace import files_bytes
@@ -58,7 +58,7 @@ class SandboxEngine(ABC):
             return Execution(status=RunStatus.COMPILE_CLOCK)
         except (WorldError, OSError) as fault:
             log.error("the jail of %s failed: %s", task.id.hex()[:8], fault)
-            return Execution(status=RunStatus.WORKER_DEATH)
+            return Execution(status=RunStatus.WORKER_DEATH, failure=str(fault))
         finally:
             await _stop(self._runs.pop(task.id))
 
@@ -78,12 +78,14 @@ class SandboxEngine(ABC):
         await asyncio.gather(*map(_stop, self._runs.values()))
         self.supervisors.close()
 
-    async def _run_command(self, task: Task, base: Path, command: JailCommand) -> Execution:
+    async def _run_command(
+        self, task: Task, base: Path, command: JailCommand, handles: JailHandles = NO_HANDLES
+    ) -> Execution:
         clock = asyncio.get_running_loop().time
         began = clock()
         self.glimpses[task.id] = Glimpse()
         try:
-            execution = await self.supervisors.run(base, command, partial(self.glimpses.__setitem__, task.id))
+            execution = await self.supervisors.run(base, command, partial(self.glimpses.__setitem__, task.id), handles)
         finally:
             del self.glimpses[task.id]
         return msgspec.structs.replace(

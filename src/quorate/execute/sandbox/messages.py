@@ -6,7 +6,7 @@ from typing import TypeAlias
 
 from quorate.execute.engine import Execution, Glimpse
 from quorate.execute.frames import Frame, RefusedTask
-from quorate.execute.sandbox.command import JailCommand
+from quorate.execute.sandbox.command import NO_HANDLES, JailCommand, JailHandles
 
 
 class UnpackImage(Frame, frozen=True):
@@ -16,11 +16,13 @@ class UnpackImage(Frame, frozen=True):
 
 
 class RunCommand(Frame, frozen=True):
-    """The path `bubblewrap` is absolute, or relative to the base folder. `cpu_per_mille` is the share of each core."""
+    """The path `bubblewrap` is absolute, or relative to the base folder. `cpu_per_mille` is the share of each core.
+    The descriptors of `handles` are sent before the order, and get other numbers on the way."""
 
     command: JailCommand
     bubblewrap: str
     cpu_per_mille: int
+    handles: JailHandles = NO_HANDLES
 
 
 class ImageUnpacked(Frame, frozen=True):

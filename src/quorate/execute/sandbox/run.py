@@ -9,17 +9,18 @@ import re
 import select
 import signal
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 import msgspec
 
 from quorate.errors import UnsupportedMachine
 from quorate.execute import linux_calls
 from quorate.execute.cpu_share import CpuAccount
-from quorate.execute.engine import Execution, Glimpse, Limits, Tail
+from quorate.execute.engine import OUTPUT_BYTES_MAX, Execution, Glimpse, Limits, Tail
 from quorate.execute.frames import READ_BYTES
-from quorate.execute.sandbox import bubblewrap, scratch
+from quorate.execute.sandbox import bubblewrap, result_files, scratch
 from quorate.execute.sandbox.bubblewrap_program import PINNED_PROGRAM
+from quorate.execute.sandbox.command import JailHandles
 from quorate.execute.sandbox.messages import JailNews, RunCommand
 from quorate.execute.sandbox.usage import JailUsage, processes, threads_started
 from quorate.model.claim import FUEL_PER_CPU_MS
@@ -40,6 +41,7 @@ NO_SPACE = re.compile(rb"(?m)^OSError: \[Errno 28\] .*\n\Z")
 """The end of a traceback. A script may also quote such words from its input."""
 TOO_MANY_PROCESSES = b"quorate: the program wanted more than %d processes and threads; start fewer at once, in a pool\n"
 TOO_MANY_FILES = b"quorate: the program made more than %d files and folders; remove some, or write larger ones\n"
+TOO_MUCH_PRINTED = b"quorate: the program printed more than 64 MiB; write large results to a file\n"
 DEFIANCE_MS = 1_000
 """A program can wake itself with a timer. It is ended once it has computed this long during one rest."""
 HELD_ONE_IN = 10
@@ -85,10 +87,13 @@ def signal_all(number: signal.Signals) -> None:
                 os.kill(pid, number)
 
 
-def run(order: RunCommand, report: Callable[[JailNews], None]) -> Execution:
-    limits = order.command.limits
+def run(order: RunCommand, report: Callable[[JailNews], None], descriptors: Sequence[int] = ()) -> Execution:
+    """`descriptors` are those of the order's handles, as this process has received them."""
+    received = iter(descriptors)
+    handles = JailHandles(*(None if handle is None else next(received) for handle in order.handles))
+    order, limits = msgspec.structs.replace(order, handles=handles), order.command.limits
     try:
-        scratch.fill(order.command, min(limits.disk_bytes or limits.memory_bytes, limits.memory_bytes))
+        scratch.fill(order.command, min(limits.disk_bytes or limits.memory_bytes, limits.memory_bytes), handles)
     except OSError as fault:
         if fault.errno != errno.ENOSPC:
             raise
@@ -97,7 +102,9 @@ def run(order: RunCommand, report: Callable[[JailNews], None]) -> Execution:
     jail.watch(report)
     jail.end()
     usage = jail.usage
-    return msgspec.structs.replace(jail.outcome(), cpu_ms=usage.cpu_ms, memory_peak_bytes=usage.memory_bytes)
+    return msgspec.structs.replace(
+        jail.outcome(), cpu_ms=usage.cpu_ms, memory_peak_bytes=usage.memory_bytes, disk_peak_bytes=usage.disk_bytes
+    )
 
 
 def _when_full(limits: Limits) -> RunStatus:
@@ -128,7 +135,8 @@ class _Written:
 class _Jail:
     def __init__(self, order: RunCommand) -> None:
         self._command, self._limits = order.command, order.command.limits
-        self._bubblewrap = order.bubblewrap
+        self._bubblewrap, self._handles = order.bubblewrap, order.handles
+        self._printed_bytes_max = min(self._limits.output_bytes, OUTPUT_BYTES_MAX)
         self.usage = JailUsage(self._limits.memory_bytes)
         self._share = JailShare(self._limits.cpu_cores * order.cpu_per_mille)
         status, theirs = os.pipe()
@@ -144,7 +152,7 @@ class _Jail:
         os.close(theirs)
         assert self._process.stdout is not None
         assert self._process.stderr is not None
-        self._output, self._log = _Written(self._limits.output_bytes), _Written(self._limits.log_bytes)
+        self._output, self._log = _Written(self._printed_bytes_max), _Written(self._limits.log_bytes)
         self._status = _Written(READ_BYTES)
         self._progress = _Written(PROGRESS_BYTES)
         self._streams = {
@@ -170,7 +178,7 @@ class _Jail:
                 poll_at = time.monotonic() + POLL_S
             if time.monotonic() >= news_at:
                 seen = Glimpse(self.usage.cpu_ms, self._reported(), self._output.tail(), self._log.tail())
-                report(JailNews(seen, self._share.was_held))
+                report(JailNews(seen._replace(memory_bytes=self.usage.memory_bytes), self._share.was_held))
                 news_at = time.monotonic() + NEWS_S
 
     def end(self) -> None:
@@ -190,9 +198,10 @@ class _Jail:
         if refused := self._refused():
             return refused
         if limit := self._exceeded():
-            return Execution(status=limit)
+            is_printed = limit is RunStatus.OUTPUT_LIMIT and self._limits.output_bytes > OUTPUT_BYTES_MAX
+            return Execution(status=limit, log=TOO_MUCH_PRINTED if is_printed else b"")
         code = self._exit_code()
-        left = scratch.collected(self._command, self._limits.output_bytes - self._output.size)
+        left = result_files.collect_files(self._command, self._output.size, self._handles.results)
         if left is None:
             return Execution(status=RunStatus.OUTPUT_LIMIT)
         if left.left_out:
@@ -242,7 +251,7 @@ class _Jail:
             return RunStatus.DISK_LIMIT
         if self._share.is_defied:
             return RunStatus.CPU_SHARE
-        if self._output.size > self._limits.output_bytes:
+        if self._output.size > self._printed_bytes_max:
             return RunStatus.OUTPUT_LIMIT
         return RunStatus.OUT_OF_FUEL if self.usage.cpu_ms * FUEL_PER_CPU_MS > self._limits.fuel else None
 

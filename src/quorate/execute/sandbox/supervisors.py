@@ -22,7 +22,7 @@ from quorate.execute.engine import Execution, Glimpse
 from quorate.execute.pool import task_frames
 from quorate.execute.sandbox import cgroups, messages
 from quorate.execute.sandbox.bubblewrap_program import find_bubblewrap
-from quorate.execute.sandbox.command import JailCommand
+from quorate.execute.sandbox.command import NO_HANDLES, JailCommand, JailHandles
 from quorate.model.trap import RunStatus
 
 COMMAND = (*PYTHON, "-X", "utf8", "-m", "quorate.execute.jail_supervisor")
@@ -48,14 +48,18 @@ class JailSupervisors:
         self.close()
 
     async def run(
-        self, base: Path, command: JailCommand, watch: Callable[[Glimpse], None] = lambda seen: None
+        self,
+        base: Path,
+        command: JailCommand,
+        watch: Callable[[Glimpse], None] = lambda seen: None,
+        handles: JailHandles = NO_HANDLES,
     ) -> Execution:
         """Raises as `ask` does."""
         if self._delegated is None:
-            return msgspec.structs.replace(await self._run(base, command, watch, None), layers=self.layers)
+            return msgspec.structs.replace(await self._run(base, command, watch, None, handles), layers=self.layers)
         with cgroups.run_group(self._delegated, command) as group:
             try:
-                done = await self._run(base, command, watch, group)
+                done = await self._run(base, command, watch, group, handles)
             except (WorldError, OSError):
                 if not cgroups.ran_out_of_memory(group):
                     raise
@@ -72,7 +76,12 @@ class JailSupervisors:
             return None
 
     async def _run(
-        self, base: Path, command: JailCommand, watch: Callable[[Glimpse], None], group: Path | None
+        self,
+        base: Path,
+        command: JailCommand,
+        watch: Callable[[Glimpse], None],
+        group: Path | None,
+        handles: JailHandles,
     ) -> Execution:
         """The wall clock is kept here, because it must also hold if the supervisor hangs."""
         was_held = False
@@ -84,7 +93,7 @@ class JailSupervisors:
 
         # The base folder of an image holds a stranger's files, so no program in it may build the jail.
         program = find_bubblewrap(None if command.image else base)
-        order = messages.RunCommand(command, program, self._cpu_per_mille)
+        order = messages.RunCommand(command, program, self._cpu_per_mille, handles)
         try:
             async with asyncio.timeout(command.limits.run_ms / 1000):
                 return (await self.ask(base, order, messages.CommandEnded, on_news, group)).execution
@@ -102,6 +111,7 @@ class JailSupervisors:
         """Raises a UserError for a refused order, and WorldError or OSError if this machine fails."""
         with contextlib.closing(self._fork(base, group)) as channel:
             try:
+                _send_handles(channel.socket, order)
                 channel.send(order)  # a supervisor that cannot work says why, without reading it
                 while isinstance(answer := await channel.receive(messages.FromSupervisor), messages.JailNews):
                     on_news(answer)
@@ -128,6 +138,13 @@ class JailSupervisors:
         finally:
             for descriptor in opened:
                 os.close(descriptor)
+
+
+def _send_handles(line: socket.socket, order: messages.ToSupervisor) -> None:
+    handles = order.handles if isinstance(order, messages.RunCommand) else ()
+    if descriptors := [handle for handle in handles if handle is not None]:
+        with contextlib.suppress(ConnectionError):  # the answer of a supervisor that has ended says why
+            socket.send_fds(line, [b"h"], descriptors)
 
 
 async def _end(line: socket.socket) -> None:

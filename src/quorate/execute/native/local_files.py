@@ -1,0 +1,56 @@
+"""Brings the large inputs of the machine's own user into a jail, and notices if one of them changes."""
+
+from __future__ import annotations
+
+import os
+import socket
+import stat
+import subprocess
+from collections.abc import Sequence
+from pathlib import Path
+
+from quorate.errors import InvalidField, WorldError
+from quorate.execute.child_process import PYTHON
+from quorate.execute.jail import NOBODY
+from quorate.execute.sandbox import local_mounts
+from quorate.model.large_files import LocalFile
+
+MOUNTS_MAX = 4096
+"""The kernel allows 100,000 mounts in a namespace, and bubblewrap needs each several times and compares all pairs."""
+
+
+def require_unchanged(files: Sequence[LocalFile]) -> None:
+    """Raises InvalidField for a file that is not as it was when the job was drafted."""
+    for file in files:
+        try:
+            found = os.stat(file.source)
+            os.close(os.open(file.source, os.O_RDONLY | os.O_NONBLOCK))
+        except OSError as fault:
+            said = f"{file.source} cannot be read ({fault.strerror})"
+            raise InvalidField(said, field="files", fix="restore it and run the job again") from None
+        if not stat.S_ISREG(found.st_mode) or (found.st_size, found.st_mtime_ns) != (file.size_bytes, file.modified_ns):
+            fix = "run the job again when nothing else writes to that file"
+            raise InvalidField(f"{file.source} was changed after the job had begun", field="files", fix=fix)
+
+
+def mount_files(folder: Path, files: Sequence[LocalFile]) -> tuple[int, list[LocalFile]]:
+    """Return a detached tree that shows `folder` with the files mounted in it, and the files that could not be mounted.
+    The folder has a file under each path. Raises a WorldError."""
+    by_size = sorted(files, key=lambda file: -file.size_bytes)
+    wanted = by_size[:MOUNTS_MAX]
+    words = (folder, *(word for file in wanted for word in (file.source, file.path)))
+    command = (*PYTHON, "-S", local_mounts.__file__, str(os.geteuid() or NOBODY))
+    ours, theirs = socket.socketpair()
+    with theirs:
+        process = subprocess.Popen(command, stdin=theirs, stderr=subprocess.PIPE, env={})
+    with process, ours:
+        ours.sendall(b"".join(os.fsencode(word) + b"\0" for word in words))
+        ours.shutdown(socket.SHUT_WR)
+        trees = socket.recv_fds(ours, 1, 1)[1]
+        with ours.makefile("rb") as answer:
+            mounted = answer.read()
+        cause = process.communicate()[1].decode(errors="replace").strip().rpartition("\n")[2]
+    if not trees:
+        raise WorldError(f"the large input files cannot be mounted ({cause})", fix="allow user namespaces")
+    refused = [file for file, is_mounted in zip(wanted, mounted, strict=True) if not is_mounted]
+    return trees[0], refused + by_size[MOUNTS_MAX:]

@@ -1,0 +1,112 @@
+"""A program that mounts single files of the user over the empty files of a folder, read-only.
+
+It works in a mount namespace of its own, and hands the whole tree to its parent as one descriptor (open_tree(2)). A
+supervisor can attach that tree although it may not enter the user's folders. The program imports nothing of Quorate,
+so that it starts at once.
+
+Its standard input is a socket, on which it receives the folder and then pairs of source and relative path, each ended
+by a NUL byte. It answers with the descriptor and one byte for each pair, which is 1 if the file is mounted.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import socket
+import stat
+import struct
+import sys
+from functools import cache
+
+_NEW_MOUNTS, _NEW_USERS = 0x00020000, 0x10000000
+_OPEN_TREE, _MOVE_MOUNT, _MOUNT_SETATTR = 428, 429, 442
+"""The same on every processor."""
+_AT_FDCWD, _AT_EMPTY_PATH, _AT_RECURSIVE = -100, 0x1000, 0x8000
+_CLONE, _FROM_DESCRIPTOR = 1, 4
+_READ_ONLY_DATA, _ID_MAPPED = 0x7, 0x100000
+_PRIVATE, _RECURSIVELY = 0x40000, 0x4000
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+def clone_tree(path: bytes) -> int:
+    """Return a descriptor of a detached copy of the mounts at and below `path`. Raises OSError."""
+    return _call(_OPEN_TREE, _AT_FDCWD, path, _CLONE | _AT_RECURSIVE | os.O_CLOEXEC)
+
+
+def attach_tree(tree: int, target: bytes) -> None:
+    """Mount what `clone_tree` has returned. Raises OSError."""
+    _call(_MOVE_MOUNT, tree, b"", _AT_FDCWD, target, _FROM_DESCRIPTOR)
+
+
+def main(reader: int) -> None:
+    """`reader` is the user as whom the jail runs."""
+    line = socket.socket(fileno=0)
+    folder, *words = line.makefile("rb").read().split(b"\0")[:-1]
+    _enter_namespace()
+    pairs = zip(words[::2], words[1::2], strict=True)
+    mounted = bytes(_mount_file(source, folder + b"/" + path, reader) for source, path in pairs)
+    socket.send_fds(line, [b"t"], [clone_tree(folder)])
+    line.sendall(mounted)
+
+
+def _enter_namespace() -> None:
+    if _libc.unshare(_NEW_MOUNTS):  # only root can do without a user namespace
+        _checked(_libc.unshare(_NEW_USERS | _NEW_MOUNTS))
+    _checked(_libc.mount(None, b"/", None, ctypes.c_ulong(_PRIVATE | _RECURSIVELY), None))
+
+
+def _mount_file(source: bytes, target: bytes, reader: int) -> bool:
+    try:
+        tree = clone_tree(source)
+    except OSError:
+        return False
+    try:
+        status = os.fstat(tree)
+        is_readable = reader == _STARTED_AS or status.st_mode & stat.S_IROTH
+        users = 0 if is_readable else _map_owner(status.st_uid, status.st_gid, reader)
+        attributes = struct.pack("=4Q", _READ_ONLY_DATA | (_ID_MAPPED if users else 0), 0, _PRIVATE, users)
+        _call(_MOUNT_SETATTR, tree, b"", _AT_EMPTY_PATH, attributes, len(attributes))
+        attach_tree(tree, target)
+    except OSError:
+        return False
+    finally:
+        os.close(tree)
+    return True
+
+
+@cache
+def _map_owner(user: int, group: int, reader: int) -> int:
+    """Return a user namespace with which a mount shows the files of this owner as those of `reader`."""
+    ours, theirs = socket.socketpair()
+    if not (child := os.fork()):
+        ours.close()
+        _libc.unshare(_NEW_USERS)
+        theirs.send(b"u")
+        theirs.recv(1)
+        os._exit(0)
+    theirs.close()
+    try:
+        ours.recv(1)
+        for name, owner in (("uid_map", user), ("gid_map", group)):
+            with open(f"/proc/{child}/{name}", "w") as file:
+                file.write(f"{owner} {reader} 1")
+        return os.open(f"/proc/{child}/ns/user", os.O_RDONLY)
+    finally:
+        ours.close()
+        os.waitpid(child, 0)
+
+
+def _call(*arguments: int | bytes) -> int:
+    return _checked(_libc.syscall(*(ctypes.c_long(one) if isinstance(one, int) else one for one in arguments)))
+
+
+def _checked(answer: int) -> int:
+    if answer < 0:
+        raise OSError(number := ctypes.get_errno(), os.strerror(number))
+    return answer
+
+
+_STARTED_AS = os.geteuid()
+
+if __name__ == "__main__":
+    main(int(sys.argv[1]))

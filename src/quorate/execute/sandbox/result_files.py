@@ -1,0 +1,88 @@
+"""Collects the files that a jail has made or changed, once no process of it is left to change them."""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.execute.sandbox import scratch
+from quorate.execute.sandbox.command import JailCommand
+from quorate.execute.sandbox.large_results import store_large_files
+from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX, LARGE_RESULTS_FILE, select_large_paths
+from quorate.model.workspace import FILES_MAX, RunFile, files_bytes, path_fault
+
+_SET_BY_SHIM_NS = 2**39 * 10**9
+"""Half of SHIFT_S in `pins/c/status.c`."""
+
+
+class FilesLeft(NamedTuple):
+    """The new and changed files, and the number of entries that cannot come back."""
+
+    files: tuple[RunFile, ...]
+    left_out: int
+
+
+def collect_files(command: JailCommand, printed_bytes: int, result_folder: int | None = None) -> FilesLeft | None:
+    """Return None if the files are too many or too large. Raises a WorldError if the disk has no room for them."""
+    work = scratch.place(command.folder)
+    if work.is_symlink() or not work.is_dir():  # a link would lead the supervisor to the provider's own files
+        return FilesLeft((), 1)
+    sizes, left_out = _measure_results(command, work)
+    total_bytes = printed_bytes + sum(len(path.encode()) + size for path, size in sizes.items())
+    if total_bytes > command.limits.output_bytes or len(sizes) > FILES_MAX:
+        return None
+    room_bytes = INLINE_TOTAL_BYTES_MAX - printed_bytes
+    large = select_large_paths(sizes, room_bytes)
+    files = [RunFile(path, (work / path).read_bytes()) for path in sizes.keys() - large]
+    if large:
+        if result_folder is None:
+            return None
+        files.append(store_large_files(work, large, result_folder))
+    if files_bytes(files) > room_bytes:
+        return None
+    return FilesLeft(tuple(sorted(files, key=lambda file: file.path)), left_out)
+
+
+def _measure_results(command: JailCommand, work: Path) -> tuple[dict[str, int], int]:
+    """Return the size of each file that comes back, and the number of entries that cannot."""
+    before = {file.path: file.content for file in command.files}
+    sizes, left_out = {}, 0
+    for path, entry in _list_entries(work, ""):
+        status = entry.stat(follow_symlinks=False)
+        if entry.is_symlink() and f"{command.folder}/{path}" in command.links:
+            continue
+        if stat.S_ISCHR(status.st_mode):  # how an overlay notes a removed file
+            continue
+        if path_fault(path) or not stat.S_ISREG(status.st_mode) or _is_reserved(command, path):
+            left_out += 1
+        elif _is_written(command, status) or _differs(work / path, status, before.get(path)):
+            sizes[path] = status.st_size
+    return sizes, left_out
+
+
+def _is_reserved(command: JailCommand, path: str) -> bool:
+    """Whether the file would be taken for the list of large results, or would be in its way."""
+    shorter, longer = sorted((f"{path}/", f"{LARGE_RESULTS_FILE}/"), key=len)
+    return command.limits.allows_large and longer.startswith(shorter)
+
+
+def _differs(path: Path, status: os.stat_result, given: bytes | None) -> bool:
+    return given is None or status.st_size != len(given) or path.read_bytes() != given
+
+
+def _is_written(command: JailCommand, status: os.stat_result) -> bool:
+    """Whether the kernel has set the file's time. `fill` sets a whole second, and the shim a time in the far future."""
+    is_set_by_kernel = status.st_mtime_ns != command.started_ms // 1000 * 10**9 and status.st_mtime_ns < _SET_BY_SHIM_NS
+    return command.returns_rewritten and is_set_by_kernel
+
+
+def _list_entries(work: Path, prefix: str) -> Iterator[tuple[str, os.DirEntry[str]]]:
+    for entry in list(os.scandir(work / prefix)):
+        path = prefix + entry.name
+        if entry.is_dir(follow_symlinks=False) and not path_fault(path):
+            yield from _list_entries(work, path + "/")
+        else:
+            yield path, entry
