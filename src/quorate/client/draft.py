@@ -165,6 +165,8 @@ class Draft:
             raise ContradictoryOptions("only a model that was cut can be split", field="privacy", fix=fix)
         if self.data:
             kind_of(self.program).require_data_use(self.program, private=self.private)
+        elif self.local_files:  # on this machine, a public job can read them too
+            kind_of(self.program).require_data_use(self.program, private=True)
 
     @property
     def policy(self) -> FirstDemands:
@@ -225,6 +227,8 @@ class Draft:
             not in ("module", "dependencies", "input", "protections", "name", "listed_name", "hold", *self.left_open)
             and name not in ("origin", "on_unsent", "lanes", "vote", "needs_catalogue_build")
         }
+        if not self.local_files:  # earlier releases have stored fingerprints without this field
+            del rest["local_files"]
         if rest.pop("is_placed") and self.usual_proof and "proof" in rest:
             rest["proof"] = self.usual_proof
         rest["program"] = self.variants[0].program

@@ -51,6 +51,7 @@ from quorate.model.demands import (
 )
 from quorate.model.job import JobLimits, demand_on_members
 from quorate.model.job_labels import Cause, labels_of
+from quorate.model.large_files import LocalFile
 from quorate.model.media_types import is_of_media, require_media
 from quorate.model.program import BYTECODE, DEPENDENCIES_MAX, GIVEN, TIER_LIMITS, Program
 from quorate.model.resources import PLAIN, asked
@@ -217,6 +218,11 @@ class Builder:
     def drafted(self, origin: Origin, on_unsent: OnUnsent | None, lanes: ScriptLanes | None = None) -> Builder:
         """Where the job comes from, what follows if it lacks files from there, and its lanes. None is sent."""
         self._rest |= {"origin": origin, "on_unsent": on_unsent, "lanes": lanes}
+        return self
+
+    def local_files(self, files: tuple[LocalFile, ...]) -> Builder:
+        """Files of this machine that the program can read beside those of its workspace. They are not read yet."""
+        self._rest["local_files"] = files
         return self
 
     def without(self, *words: str) -> Builder:

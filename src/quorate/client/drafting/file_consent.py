@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import os
 import posixpath
-import shlex
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -18,7 +17,6 @@ from quorate.client.drafting.excluded_files import is_secret, some
 from quorate.client.drafting.files import AS_ARCHIVE, LocalFile, named_as
 from quorate.errors import TooLarge, UnsentFiles
 from quorate.files.file_formatting import file_size, plural
-from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.workspace import FILES_MAX
 
 if TYPE_CHECKING:
@@ -89,14 +87,8 @@ def _warning(need: Need) -> str:
 
 
 def _require_room(script_name: str, needs: Sequence[Need]) -> None:
-    files = _files_of(needs)
-    if len(files) > FILES_MAX:
+    if len(_files_of(needs)) > FILES_MAX:
         raise too_many(script_name, max(needs, key=lambda need: len(need.files)).shown)
-    if (size := sum(file.size_bytes for file in files)) > INPUT_BYTES_MAX:
-        largest = max(needs, key=lambda need: sum(file.size_bytes for file in need.files))
-        fix = f"send it once with `quorate data add {shlex.quote(common_name(largest.files))}`, then use --data NAME"
-        what = f"it reads {some([need.shown for need in needs])} ({plural(len(files), 'file')}, {file_size(size)})"
-        raise TooLarge(what, field=script_name, limit=f"{file_size(INPUT_BYTES_MAX)} with a job", fix=fix)
 
 
 def common_name(files: Sequence[LocalFile]) -> str:

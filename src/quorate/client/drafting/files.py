@@ -10,7 +10,7 @@ import os
 import shlex
 import stat
 import unicodedata
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple, TypeAlias
 
@@ -36,7 +36,11 @@ class LocalFile(NamedTuple):
 
 def gathered(files: Iterable[Named], folders: Iterable[Named] = (), sieve: Sieve | None = None) -> tuple[RunFile, ...]:
     """The files with their contents, sorted by path. Raises a UserError that names the file."""
-    found = listed(files, folders, sieve)
+    return read_files(listed(files, folders, sieve))
+
+
+def read_files(found: Sequence[LocalFile]) -> tuple[RunFile, ...]:
+    """Read the files of a job's input. Raises TooLarge before it reads any, or UnreadableFile."""
     size = sum(file.size_bytes for file in found)
     if size > INPUT_BYTES_MAX:
         largest = max(found, key=lambda file: file.size_bytes)

@@ -11,13 +11,14 @@ from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.files import Named
 from quorate.client.drafting.version_options import VersionOptions
 from quorate.model.dataset import DataSet
+from quorate.model.large_files import LocalFile
 
 
 @dataclass(frozen=True, kw_only=True)
 class RunRequest:
     """What a user wants to run. `inputs` has the standard input of each run; several make an array. `note` gets
-    warnings and news of slow steps, one line each. `data` has names of the data sets under QUORATE_HOME, or sets from
-    `Client.data`."""
+    warnings and news of slow steps, one line each. `data` has names of the data sets under QUORATE_HOME, sets from
+    `Client.data`, or paths of files and folders that the job can only read."""
 
     program: str | os.PathLike[str]
     arguments: Sequence[str] = ()
@@ -66,6 +67,8 @@ class RunRequest:
     """Of a script: another seed gives other random numbers."""
     hidden_seed: int | None = field(default=None, repr=False)
     """The client's addition to the default seed. `with_hidden_seed` chooses it."""
+    local_files: Sequence[LocalFile] = field(default=(), repr=False)
+    """The files that stay out of the input. `builder_of` finds them, for the lanes of a script."""
     then: Sequence[str] = ()
     """The steps that run after `program` in the same job. Each is a program with its arguments, as in a shell."""
     versions: VersionOptions = field(default_factory=VersionOptions)

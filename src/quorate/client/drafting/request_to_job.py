@@ -20,9 +20,10 @@ import msgspec
 
 from quorate.client.draft_origin import SeedKind
 from quorate.client.drafting.builder import Builder
-from quorate.client.drafting.excluded_files import Sieve
-from quorate.client.drafting.files import Named, gathered, listed, placed
+from quorate.client.drafting.excluded_files import Sieve, some
+from quorate.client.drafting.files import Named, gathered, listed, placed, read_files
 from quorate.client.drafting.input_sources import module_of, python_source
+from quorate.client.drafting.large_inputs import GivenData, find_data, require_native, require_usable, split_large
 from quorate.client.drafting.python.entry_points import is_python, script_of, start_of
 from quorate.client.drafting.python.host_settings import JobSurroundings, own_code, with_seed_part, world_parts
 from quorate.client.drafting.python.script import Script, packed_for, read_script
@@ -50,7 +51,6 @@ from quorate.client.drafting.steps.job_step import (
 from quorate.client.drafting.steps.step_files import clean_started_scripts, settle_files
 from quorate.client.drafting.unsent_files import origin_of, send_unsent
 from quorate.client.drafting.version_options import VersionOptions
-from quorate.client.keyring import keyring_of
 from quorate.client.lanes import ScriptLanes
 from quorate.client.notes import ImportantNote, ProgressNote
 from quorate.errors import BadScript, ContradictoryOptions, InvalidField, NotWasm, UnreadableFile
@@ -58,10 +58,8 @@ from quorate.execute.functions.task import NAME
 from quorate.execute.runtimes.published import PublishedRuntime, published
 from quorate.execute.starter_packing import STARTER
 from quorate.files.job_paths import JobFolders
-from quorate.model.dataset import DataSet
 from quorate.model.run_settings import STEPS_MAX, StepKind
 from quorate.model.workspace import RunFile, Workspace, path_fault
-from quorate.node.config import home_folder
 
 if TYPE_CHECKING:
     from quorate.client.drafting.models import ModelStart
@@ -106,18 +104,20 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
         return model_builder(request, started(request))
     read_ns = time.time_ns()
     runnable = runnable or _runnable(request)
-    data = _data_sets(request.data)
+    data = find_data(request)
     sieve = Sieve(keeps_packages=request.container)
     writes = list[str]()
     if runnable.steps:
         own = {file.path: file.content for file in runnable.files}
-        request, sieve, writes = settle_files(request, runnable.steps, own, _paths_in(data))
+        request, sieve, writes = settle_files(request, runnable.steps, own, data.paths)
     else:
         refuse_script_options(request.needed, request.seed)
-    builder, (workspace, job, lanes, seed_kind) = runnable.builder, _workspace(request, runnable, data, sieve)
+    files, data = _read_given_files(request, runnable, data, sieve)
+    request = replace(request, local_files=data.local_files)
+    builder, (workspace, job, lanes, seed_kind) = runnable.builder, _workspace(request, runnable, files, data, sieve)
     _note_unsent(request, workspace)
-    if not runnable.pure or workspace.files or workspace.environment or workspace.data:
-        builder.workspace(workspace, runnable.name)
+    if not runnable.pure or workspace.files or workspace.environment or workspace.data or data.local_files:
+        builder.workspace(workspace, runnable.name).local_files(data.local_files)
         script = runnable.steps[0].path if runnable.steps else ""
         origin = origin_of(request, workspace, runnable.steps, read_ns)
         sent = (*origin.sent, *filter(None, sieve.folders))
@@ -208,12 +208,25 @@ def model_builder(request: RunRequest, start: ModelStart) -> Builder:
     return Builder().started_model(start, public=request.public).everyday(request.limits)
 
 
+def _read_given_files(
+    request: RunRequest, runnable: Runnable, data: GivenData, sieve: Sieve
+) -> tuple[tuple[RunFile, ...], GivenData]:
+    """Return the user's files that the input holds, and `data` with the large files of a script."""
+    named = () if runnable.steps else _arguments_in_folders(request)
+    found = listed([*request.files, *named], request.folders, sieve)
+    if runnable.steps and not request.is_uploaded:  # the files of a form are removed before the job is submitted
+        found, large = split_large(request, found, runnable.files)
+        require_native(request, large, has_lanes=runnable.has_lanes)
+        data = data.with_files(large)
+    require_usable(request, data, list({file.path for file in (*found, *runnable.files)}))
+    return read_files(found), data
+
+
 def _workspace(
-    request: RunRequest, runnable: Runnable, data: tuple[DataSet, ...], sieve: Sieve
+    request: RunRequest, runnable: Runnable, given: Sequence[RunFile], data: GivenData, sieve: Sieve
 ) -> tuple[Workspace, JobFolders, ScriptLanes | None, SeedKind]:
     """A script finds each folder that `sieve` has listed, even if no file lies in it."""
-    named = () if runnable.steps else _arguments_in_folders(request)
-    files = {file.path: file for file in gathered([*request.files, *named], request.folders, sieve)}
+    files = {file.path: file for file in given}
     sieve.tell(request.note)
     for file in runnable.files:
         sent = files.get(file.path, file)
@@ -227,7 +240,7 @@ def _workspace(
     own = tuple(files.values())
     seed_kind: SeedKind = "known"
     if runnable.steps:
-        request, seed_kind = with_hidden_seed(request, own_code(runnable.steps[0].path, own), data)
+        request, seed_kind = with_hidden_seed(request, own_code(runnable.steps[0].path, own), data.sets)
     surroundings = partial(_surroundings, runnable.steps, own, data, sieve)
     if runnable.has_lanes:
         lanes = lanes_of(request, runnable.steps, own, surroundings)
@@ -238,18 +251,18 @@ def _workspace(
     environment = tuple(f"{name}={value}" for name, value in sorted(request.environment.items()))
     ordered = tuple(files[path] for path in sorted(files))
     name = STARTER if runnable.steps else runnable.name
-    return Workspace(name=name, environment=environment, files=ordered, data=data), job, lanes, seed_kind
+    return Workspace(name=name, environment=environment, files=ordered, data=data.sets), job, lanes, seed_kind
 
 
 def _surroundings(
     steps: Sequence[JobStep],
     files: Sequence[RunFile],
-    data: Sequence[DataSet],
+    data: GivenData,
     sieve: Sieve,
     request: RunRequest,
     is_native: bool,
 ) -> JobSurroundings:
-    paths = [*(file.path for file in files), *_paths_in(data)]
+    paths = [*(file.path for file in files), *data.paths]
     code = own_code(steps[0].path, files)
     job = folders_for(request, code, paths, is_native=is_native)
     empty = {*sieve.folders, *request.empty_folders} - {"", *map(os.path.dirname, paths)}
@@ -257,14 +270,13 @@ def _surroundings(
     variables = {name: value for name, value in defaults.items() if name not in request.environment}
     has_commands = any(not step.script for step in steps) or any(Path(path).name in MAKEFILES for path in paths)
     parts = world_parts(request, code, files, is_native=is_native, has_commands=is_native and has_commands)
+    if "file_times" in parts and data.local_files:
+        names = some([file.path for file in data.local_files])
+        request.note(ImportantNote(f"large files keep no time of change, so make and others take {names} for old"))
     if request.hidden_seed is not None and steps[0].kind != "function":  # a bundle allows a seed only there
         parts = with_seed_part(parts, request.hidden_seed)
     seed_of_calls = request.hidden_seed if steps[0].kind == "function" else None
     return JobSurroundings(job, sorted(empty), variables, parts, seed_of_calls)
-
-
-def _paths_in(data: Sequence[DataSet]) -> list[str]:
-    return [file.path for each in data for file in each.files]
 
 
 def _arguments_in_folders(request: RunRequest) -> list[str]:
@@ -281,14 +293,9 @@ def _note_unsent(request: RunRequest, workspace: Workspace) -> None:
     """After `--file *.csv`, all names but the first are arguments, and a sum over the files would be too small."""
     if request.container or request.data or request.is_uploaded:  # the path may be one of the image or of a data set
         return
-    sent, job = {file.path for file in workspace.files}, usual_folders(request)
+    sent, job = {file.path for file in (*workspace.files, *request.local_files)}, usual_folders(request)
     if unsent := [word for word in request.arguments if os.path.isfile(word) and job.path_of(word) not in sent]:
         request.note(f"the argument {unsent[0]} is no file in the job; each file needs its own --file, or use --dir")
-
-
-def _data_sets(given: Sequence[str | DataSet]) -> tuple[DataSet, ...]:
-    keyring = keyring_of(home_folder())
-    return tuple(dict.fromkeys(keyring.data(one).data if isinstance(one, str) else one for one in given))
 
 
 def _container(request: RunRequest) -> tuple[RunRequest, Runnable]:

@@ -7,7 +7,9 @@ import sys
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import cache, partial
+from itertools import chain
 
+from quorate.client.drafting.large_inputs import find_large_demand, read_pickle_heads
 from quorate.client.drafting.python.host_settings import JobSurroundings, works_against_time
 from quorate.client.drafting.python.packages.choice import may_be_found
 from quorate.client.drafting.python.packages.known import PACKAGE_OF
@@ -64,7 +66,7 @@ def lanes_of(
 ) -> ScriptLanes:
     """`files` are those of the job."""
     makers = MAKERS if request.same_processor else ("",)
-    modules = [*_pickled(files), *request.modules]
+    modules = [*_pickled(chain(files, read_pickle_heads(request.local_files))), *request.modules]
     first = steps[0]
     obstacle = native_only_fault(request, first.kind)
 
@@ -93,6 +95,7 @@ def lanes_of(
         return ScriptLane(cache(partial(_pack_lane, pack, around, notes, request.note)), probes)
 
     forced_by = "--runtime native" if request.runtime else "--same-processor" if request.same_processor else ""
+    forced_by = forced_by or find_large_demand(request)
     is_native_better = bool(obstacle or forced_by or request.cores or modules)
     return ScriptLanes(
         native=lane(native, tuple(native_program(NO_WHEELS, maker) for maker in makers)),

@@ -32,13 +32,15 @@ def named_seed(seed: int) -> bytes:
 
 def with_hidden_seed(request: RunRequest, code: bytes, data: Sequence[DataSet]) -> tuple[RunRequest, SeedKind]:
     """Give a sealed job a fresh seed if its `code` seems to want secret numbers. Otherwise let the seed follow its data
-    sets, or the same noise would be added to a count before and after a new row."""
+    sets and large files, or the same noise would be added to a count before and after a new row."""
     if request.seed is not None or request.public:
         return request, "known"
     if _ASKS_FOR_SECRETS.search(re.sub(rb"#.*", b"", code)):
         return replace(request, hidden_seed=secrets.randbits(FRESH_SEED_BITS)), "fresh"
-    if data:  # a key seals only one content
-        of_data = digest("job seed", *sorted(one.key for one in data))
+    if data or request.local_files:
+        # A key seals only one content. Large files are not read, so size and time of change stand for theirs.
+        stamps = (msgspec.msgpack.encode((one.path, one.size_bytes, one.modified_ns)) for one in request.local_files)
+        of_data = digest("job seed", *sorted(one.key for one in data), *stamps)
         return replace(request, hidden_seed=int.from_bytes(of_data)), "derived"
     return request, "derived"
 

@@ -14,6 +14,7 @@ from quorate.client.drafting.downloads import with_downloads
 from quorate.client.drafting.excluded_files import some
 from quorate.client.drafting.file_consent import Need, missed_modules_fault, with_needs
 from quorate.client.drafting.files import listed, named_as, placed
+from quorate.client.drafting.large_inputs import GivenData
 from quorate.client.drafting.python.host_settings import own_code
 from quorate.client.drafting.python.packages.environments import environments
 from quorate.client.drafting.request import RunRequest
@@ -39,6 +40,7 @@ def origin_of(request: RunRequest, workspace: Workspace, steps: Sequence[JobStep
     given = map(placed, request.files)
     elsewhere = [path for path, source in given if os.path.abspath(source) != os.path.abspath(name_of(path))]
     elsewhere += [file.path for file in own if not os.path.lexists(name_of(file.path))]
+    elsewhere += [file.path for file in request.local_files if not os.path.lexists(name_of(file.path))]
     beside = Path(request.program).resolve().parent
     is_apart = not beside.is_relative_to(Path.cwd()) and b"__file__" in own_code(script, own)
     asking = [
@@ -47,7 +49,7 @@ def origin_of(request: RunRequest, workspace: Workspace, steps: Sequence[JobStep
     above = [folder for folder in Path.cwd().parents if any(os.path.isfile(folder / name) for name in asking)]
     return Origin(
         folder=b"" if request.is_uploaded else os.getcwdb(),
-        sent=(*(file.path for file in own), *(file.path for data in workspace.data for file in data.files)),
+        sent=(*(file.path for file in own), *GivenData(workspace.data, tuple(request.local_files)).paths),
         read_ns=read_ns,
         renamed=tuple(elsewhere),
         script=script,
@@ -73,7 +75,7 @@ def send_unsent(
     request: RunRequest, workspace: Workspace, script: str, unsent: Sequence[Unsent], *, is_function: bool = False
 ) -> None:
     """Returns if the result may stand. Raises RunAgain, or UnsentFiles if nobody can be asked."""
-    sent = {file.path for file in workspace.files}
+    sent = {file.path for file in (*workspace.files, *request.local_files)}
     texts = [
         own_code(script, workspace.files),
         *_command_texts(workspace),

@@ -13,6 +13,7 @@ import msgspec
 from quorate.client.drafting.conda.r_notebook import read_code
 from quorate.client.drafting.conda.system_packages import COMPILER_PROGRAMS, PACKAGE_OF_PROGRAM, PROGRAMS_OF_SHELL_TOOLS
 from quorate.client.drafting.files import listed
+from quorate.client.drafting.large_inputs import find_large_demand
 from quorate.client.drafting.python.entry_points import script_of
 from quorate.client.drafting.python.host_settings import JobSurroundings, own_code, subtracts_times
 from quorate.client.drafting.python.native.job_packages import JobNeeds, LockedPackages
@@ -98,7 +99,7 @@ class NativeJob:
     ) -> Packing | None:
         """Return the same job for the providers of release 0.3.0, if they can run it."""
         step, *later = self._steps
-        if later or locked.lock.conda or step.start is None:
+        if later or locked.lock.conda or step.start is None or find_large_demand(self._request):
             return None
         start = step.start._replace(main=("_starter.ipython_notebook",)) if step.kind == "notebook" else step.start
         files = (*(RunFile(*file) for file in self._files.items()), *packing.files)

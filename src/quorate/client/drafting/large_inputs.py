@@ -1,0 +1,150 @@
+"""Separates the files that are too large for a job's input, and those that `--data PATH` names. They stay on the disk
+unread, as `Draft.local_files`."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.client.drafting import files
+from quorate.client.drafting.excluded_files import Sieve, some
+from quorate.client.drafting.request import RunRequest
+from quorate.client.drafting.steps.named_files import is_code
+from quorate.client.keyring import keyring_of
+from quorate.errors import ContradictoryOptions, InvalidField, TooLarge, UnreadableFile
+from quorate.files.file_formatting import file_size
+from quorate.files.job_paths import name_of
+from quorate.model.dataset import DataSet
+from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX, LocalFile, select_large_paths
+from quorate.model.units import MIB
+from quorate.model.workspace import PACKAGES, RunFile, require_paths
+from quorate.node.config import home_folder
+
+SMALL_MEMORY_BYTES_MAX = 4096 * MIB
+"""The most memory of any program but a native script of the second edition."""
+
+
+class GivenData(NamedTuple):
+    """The files that a job can only read: those of data `sets`, and `local_files` of this machine."""
+
+    sets: tuple[DataSet, ...]
+    local_files: tuple[LocalFile, ...]
+
+    @property
+    def paths(self) -> list[str]:
+        return [*(file.path for each in self.sets for file in each.files), *(file.path for file in self.local_files)]
+
+    def with_files(self, more: Sequence[LocalFile]) -> GivenData:
+        return self._replace(local_files=tuple(sorted((*self.local_files, *more))))
+
+
+def find_data(request: RunRequest) -> GivenData:
+    """Look up what `request.data` names. A word is a path only if no data set has that name. Raises a UserError."""
+    if not request.data:
+        return GivenData((), ())
+    keyring = keyring_of(home_folder())
+    names = keyring.data_names()
+    sets: list[DataSet] = []
+    paths: list[str] = []
+    for one in request.data:
+        if not isinstance(one, str):
+            sets.append(one)
+        elif one not in names and not request.is_uploaded and os.path.exists(files.placed(one)[1]):
+            paths.append(one)
+        else:
+            sets.append(keyring.data(one).data)
+    folders = [one for one in paths if files.placed(one)[1].is_dir()]
+    found = files.listed([one for one in paths if one not in folders], folders, sieve := Sieve())
+    sieve.tell(request.note)
+    if paths and not any(file.size_bytes for file in found):
+        raise InvalidField(f"{some(paths)} is empty", field="data", fix="name a file or a folder with content")
+    return GivenData(tuple(dict.fromkeys(sets)), tuple(map(_describe, found)))
+
+
+def split_large(
+    request: RunRequest, found: Sequence[files.LocalFile], own: Sequence[RunFile]
+) -> tuple[list[files.LocalFile], list[LocalFile]]:
+    """Return the files of a script that go into its input, and the large ones. The input also has the program's `own`
+    files. Code is never large, because drafting and the readers of a bundle must see it."""
+    own_paths = {file.path for file in own}
+    sizes = {file.path: file.size_bytes for file in found if file.path not in own_paths}
+    room_bytes = INLINE_TOTAL_BYTES_MAX - sum(len(file.content) for file in own) - sum(map(len, request.inputs))
+    if not select_large_paths(sizes, room_bytes):
+        return list(found), []
+    candidates = {file.path: file.size_bytes for file in found if sizes.get(file.path) and not _is_code(file)}
+    large = set(select_large_paths(candidates, room_bytes=0))
+    return [file for file in found if file.path not in large], [_describe(file) for file in found if file.path in large]
+
+
+def require_native(request: RunRequest, large: Sequence[LocalFile], *, has_lanes: bool) -> None:
+    """Raises TooLarge if a script has large files and must run in WebAssembly."""
+    if large and not has_lanes:
+        largest = max(large, key=lambda file: file.size_bytes)
+        said = f"{largest.path} has {file_size(largest.size_bytes)}, and only the runtime native finds room for that"
+        way = "leave out --runtime" if request.runtime else "use the runtime native"
+        limit = f"{file_size(INLINE_TOTAL_BYTES_MAX)} for all files in WebAssembly"
+        raise TooLarge(said, field="file", limit=limit, fix=f"{way}, or name large files with --data PATH")
+
+
+def find_large_demand(request: RunRequest) -> str:
+    """Return what the request asks for that only the second native edition can give, or an empty text."""
+    for demand, is_given in (
+        ("large files", request.local_files),
+        ("more than 4 GiB of memory", (request.limits.memory_bytes or 0) > SMALL_MEMORY_BYTES_MAX),
+        ("more than 64 MiB of output", (request.limits.output_bytes or 0) > INLINE_TOTAL_BYTES_MAX),
+    ):
+        if is_given:
+            return demand
+    return ""
+
+
+def require_usable(request: RunRequest, data: GivenData, inline_paths: Sequence[str]) -> None:
+    """Raises a UserError if the job cannot have its local files."""
+    if not data.local_files:
+        return
+    if request.public and request.readers:
+        said = f"{some([file.path for file in data.local_files])} must be sent as a data set, which is always sealed"
+        raise ContradictoryOptions(said, field="public", fix="leave out --public")
+    if twice := sorted({file.path for file in data.local_files}.intersection(inline_paths)):
+        raise InvalidField(f"{twice[0]!r} is given twice", field="data", fix="leave out the file or the data set")
+    require_paths(sorted([*data.paths, *inline_paths]), "data")
+
+
+def require_unchanged(local_files: Sequence[LocalFile]) -> None:
+    """Raises UnreadableFile if a file is no longer as it was at drafting."""
+    for file in local_files:
+        try:
+            facts = os.stat(file.source)
+        except OSError as fault:
+            raise _changed(f"{file.source}: {fault.strerror}") from None
+        if (facts.st_size, facts.st_mtime_ns) != (file.size_bytes, file.modified_ns):
+            raise _changed(f"{file.source} changed while the job used it")
+
+
+def read_pickle_heads(local_files: Sequence[LocalFile]) -> Iterator[RunFile]:
+    """Yield the beginning of each file that may be a pickle, which names the libraries that loading it imports."""
+    for file in local_files:
+        with suppress(OSError), open(file.source, "rb") as stream:
+            if stream.peek(1)[:1] == b"\x80":
+                yield RunFile(file.path, stream.read(MIB))
+
+
+def _is_code(file: files.LocalFile) -> bool:
+    return file.path.startswith(PACKAGES) or is_code(file.source) or is_code(Path(name_of(file.path)))
+
+
+def _describe(file: files.LocalFile) -> LocalFile:
+    try:
+        with file.source.open("rb") as stream:  # an unreadable file is reported now, and not by the script
+            facts = os.fstat(stream.fileno())
+    except OSError as fault:
+        fix = "name a file that you can read"
+        raise UnreadableFile(f"{file.source}: {fault.strerror}", field=file.option, fix=fix) from None
+    return LocalFile(file.path, os.path.realpath(file.source), facts.st_size, facts.st_mtime_ns)
+
+
+def _changed(said: str) -> UnreadableFile:
+    return UnreadableFile(said, field="file", fix="wait until nothing writes to it, or use a copy; then run it again")
