@@ -10,6 +10,7 @@ from typing import Annotated, Final, Literal, TypeAlias, TypeVar
 import msgspec
 
 from quorate.errors import BadBundle, InvalidField, OtherVersion
+from quorate.model.dataset import CHUNKS_MAX, DATA_BYTES_MAX, JOB_SETS_MAX
 from quorate.model.run_settings import CLOCK_MS_MAX, STEPS_MAX, Finding, Observer, StepKind
 from quorate.model.units import AMOUNT_MAX, MIB
 from quorate.model.workspace import FILES_MAX, FilePath, Texts, require_paths
@@ -39,22 +40,27 @@ class Content(Document, frozen=True):
     size_bytes: Amount
 
 
-class InputFile(Document, frozen=True):
-    """A withheld file has no size, and its digest is salted, because a small table could be guessed."""
+class InputFile(Document, frozen=True, omit_defaults=True):
+    """A withheld file has no size, and its digest is salted, because a small table could be guessed. A large file is
+    stored `beside` the bundle, and the run cannot change it."""
 
     path: FilePath
     sha256: Sha256
     size_bytes: Amount | None
+    beside: bool = False
 
     @property
     def is_withheld(self) -> bool:
         return self.size_bytes is None
 
 
-class OutputFile(Document, frozen=True):
+class OutputFile(Document, frozen=True, omit_defaults=True):
+    """A large file is stored `beside` the bundle."""
+
     path: FilePath
     sha256: Sha256
     size_bytes: Amount
+    beside: bool = False
 
 
 class CondaFile(Document, frozen=True):
@@ -146,6 +152,15 @@ class Recipe(Document, frozen=True):
         return tuple(file for file in self.inputs if file.is_withheld)
 
     @property
+    def large_inputs(self) -> tuple[InputFile, ...]:
+        return tuple(file for file in self.inputs if file.beside)
+
+    @property
+    def zipped_inputs(self) -> tuple[InputFile, ...]:
+        """The inputs that the bundle itself contains."""
+        return tuple(file for file in self.inputs if not (file.beside or file.is_withheld))
+
+    @property
     def carried_wheels(self) -> tuple[WheelFile, ...]:
         wheels = self.runtime.wheels if isinstance(self.runtime, NativeRuntime) else ()
         return tuple(wheel for wheel in wheels if wheel.carried)
@@ -160,13 +175,22 @@ class RunOutcome(Document, frozen=True):
     files: Annotated[tuple[OutputFile, ...], msgspec.Meta(max_length=FILES_MAX)]
 
 
-class ReceiptFile(Document, frozen=True):
+class DisclosedDataSet(Document, frozen=True):
+    """A `DataSet` of a job. Its files are large inputs of the recipe, which has their sizes."""
+
+    key: Sha256
+    paths: FilePaths
+    chunks: Annotated[tuple[Sha256, ...], msgspec.Meta(max_length=CHUNKS_MAX)]
+
+
+class ReceiptFile(Document, frozen=True, omit_defaults=True):
     """A receipt in CBOR. `salt` opens its commitment to the input, and `out_key` its tag of the output."""
 
     receipt: bytes
     salt: bytes
     out_key: bytes
     run_record: bytes
+    data_sets: Annotated[tuple[DisclosedDataSet, ...], msgspec.Meta(max_length=JOB_SETS_MAX)] = ()
 
 
 class Opening(Document, frozen=True):
@@ -217,6 +241,7 @@ def decode_recipe(data: bytes) -> Recipe:
         raise OtherVersion(f"the bundle has the format {named!r}", field=RECIPE, limit=FORMAT, fix="upgrade Quorate")
     recipe = typed(value, Recipe, RECIPE, BadBundle)
     require_portable_paths((file.path for file in recipe.inputs), RECIPE)
+    _require_large_sizes(recipe.large_inputs, RECIPE)
     return recipe
 
 
@@ -224,9 +249,17 @@ def decode_outcome(data: bytes) -> RunOutcome:
     """Raises BadBundle."""
     outcome = decode_document(data, RunOutcome, OUTCOME)
     require_portable_paths((file.path for file in outcome.files), OUTCOME)
+    _require_large_sizes((file for file in outcome.files if file.beside), OUTCOME)
     if (outcome.status, outcome.exit_code) != ("success", 0):
         raise BadBundle("the run did not succeed", field=OUTCOME)
     return outcome
+
+
+def _require_large_sizes(files: Iterable[InputFile | OutputFile], field: str) -> None:
+    for file in files:
+        if file.size_bytes is None or file.size_bytes > DATA_BYTES_MAX:
+            said = f"the large file {file.path[:80]!a} is withheld or too large"
+            raise BadBundle(said, field=field, limit=f"{DATA_BYTES_MAX:,} bytes")
 
 
 def require_portable_paths(paths: Iterable[str], field: str) -> None:

@@ -12,20 +12,17 @@ from quorate.bundle.format import (
     CondaFile,
     NativeRuntime,
     NativeSettings,
-    OutputFile,
     Recipe,
     RecipeFileTime,
     RecipeStep,
-    RunOutcome,
     WasmRuntime,
     WheelFile,
-    content_of,
-    sha256_of,
 )
 from quorate.bundle.wasm_starter import build_starter
 from quorate.errors import BadBundle, OtherVersion, QuorateError
 from quorate.execute.runtimes.published import PublishedRuntime, runtime_of
 from quorate.model.codec import decode, encode
+from quorate.model.dataset import DataSet
 from quorate.model.environment_lock import CondaPackage, EnvironmentLock
 from quorate.model.run_settings import SETTINGS_FILE, FileTime, RunSettings, Step
 from quorate.model.units import Millis
@@ -55,11 +52,6 @@ def describe_native_runtime(
     )
 
 
-def describe_outcome(status: str, exit_code: int, stdout: bytes, files: Mapping[str, bytes]) -> RunOutcome:
-    listed = tuple(OutputFile(path, sha256_of(files[path]), len(files[path])) for path in sorted(files))
-    return RunOutcome(status, exit_code, content_of(stdout), listed)
-
-
 def build_lock(runtime: NativeRuntime) -> EnvironmentLock:
     return EnvironmentLock(
         conda=tuple(
@@ -80,8 +72,10 @@ def build_settings(settings: NativeSettings, clock_ms: int) -> RunSettings:
     )
 
 
-def build_input(recipe: Recipe, files: Mapping[str, bytes], stdin: bytes, started_ms: int) -> RunInput:
-    """Return the input of a job that has these `files`, and whose own clock starts at `started_ms`."""
+def build_input(
+    recipe: Recipe, files: Mapping[str, bytes], stdin: bytes, started_ms: int, data: tuple[DataSet, ...] = ()
+) -> RunInput:
+    """Return the input of a job that has these `files` and `data` sets, and whose own clock starts at `started_ms`."""
     if isinstance(recipe.runtime, NativeRuntime):
         clock_ms = 0 if started_ms == recipe.clock_ms else recipe.clock_ms
         first = RunFile(SETTINGS_FILE, encode(build_settings(recipe.runtime.settings, clock_ms)))
@@ -89,7 +83,7 @@ def build_input(recipe: Recipe, files: Mapping[str, bytes], stdin: bytes, starte
         first = build_starter(recipe.runtime)
     contents = {**files, first.path: first.content}
     ordered = tuple(RunFile(path, contents[path]) for path in sorted(contents))
-    workspace = Workspace(name=first.path, environment=recipe.variables, files=ordered, data=())
+    workspace = Workspace(name=first.path, environment=recipe.variables, files=ordered, data=data)
     return RunInput(workspace=workspace, arguments=recipe.arguments, inputs=(stdin,))
 
 

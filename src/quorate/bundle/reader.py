@@ -5,13 +5,24 @@ from __future__ import annotations
 import contextlib
 import copy
 import hashlib
+import os
 import unicodedata
 from collections.abc import Iterator, Mapping
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 
 from quorate.bundle import format as layout
-from quorate.bundle.format import Content, content_of, decode_outcome, decode_recipe, name_by_content, sha256_of
+from quorate.bundle.format import (
+    Content,
+    InputFile,
+    OutputFile,
+    content_of,
+    decode_outcome,
+    decode_recipe,
+    name_by_content,
+    sha256_of,
+)
+from quorate.bundle.large_folder import StampedFile, locate_large_folder, name_large_file, stamp_file
 from quorate.bundle.listing import NEW_COPY, StoredFile, is_added_by_tool, list_files
 from quorate.errors import BadBundle, TooLarge
 from quorate.files.file_formatting import printable
@@ -29,10 +40,12 @@ _LINE_END_FIX = "take the original zip, or commit the bundle again with its file
 class Bundle:
     """A bundle whose files match their digests. Whether anybody vouches for it is a matter of `verify.py`.
 
-    `signatures` and `receipts` have the names of these files. `heads` has the first bytes of each listed file."""
+    `signatures` and `receipts` have the names of these files. `heads` has the first bytes of each listed file.
+    The large files are in `large_folder`, and are checked only when `large_copies` is first used."""
 
-    def __init__(self, stored: dict[str, StoredFile]) -> None:
+    def __init__(self, stored: dict[str, StoredFile], large_folder: Path) -> None:
         self._stored = stored
+        self.large_folder = large_folder
         self._contents: dict[str, Content] = {}
         self.heads: dict[str, bytes] = {}
         recipe_text = self._read_document(layout.RECIPE)
@@ -53,9 +66,9 @@ class Bundle:
         self._contents |= listed
 
     @classmethod
-    def in_memory(cls, files: Mapping[str, bytes]) -> Bundle:
+    def in_memory(cls, files: Mapping[str, bytes], large_folder: Path) -> Bundle:
         """Check files that have not been written yet."""
-        return cls({name: StoredFile(len(data), partial(iter, [data])) for name, data in files.items()})
+        return cls({name: StoredFile(len(data), partial(iter, [data])) for name, data in files.items()}, large_folder)
 
     def with_evidence(self, name: str, data: bytes) -> Bundle:
         """Return a view from which one more signature or receipt can be read."""
@@ -68,6 +81,26 @@ class Bundle:
     def contents(self) -> dict[str, Content]:
         """The digest and the size of each file, without those that tools have added."""
         return dict(self._contents)
+
+    @property
+    def large_files(self) -> dict[str, InputFile | OutputFile]:
+        """The files that belong beside the bundle, as `in/PATH` and `out/PATH`."""
+        inputs = {layout.INPUTS + file.path: file for file in self.recipe.large_inputs}
+        return {**inputs, **{layout.OUTPUTS + file.path: file for file in self.outcome.files if file.beside}}
+
+    @cached_property
+    def large_copies(self) -> dict[str, StampedFile]:
+        """Those of the `large_files` that are present. Raises BadBundle if one of them differs, or UnreadableFile."""
+        copies = {}
+        for name, file in self.large_files.items():
+            place = self.large_folder / name_large_file(file)
+            if not os.path.lexists(place):
+                continue
+            copies[name] = stamp_file(place)
+            if not copies[name].has_content_of(file):
+                said = printable(f"was changed or cut off, so it is not the large file {name[-200:]}")
+                raise _fault(str(place), said, "get a new copy of this file (git lfs pull, if it is in Git LFS)")
+        return copies
 
     def blocks(self, name: str) -> Iterator[bytes]:
         """Yield the content of a file. Raises BadBundle at its end if it has changed since it was checked."""
@@ -90,11 +123,12 @@ class Bundle:
             raise TooLarge(f"its files have {size_bytes:,} bytes", field="bundle", limit=limit, fix="upgrade Quorate")
 
     def read_inputs(self) -> dict[str, bytes]:
-        """Return the inputs that are not withheld, by their paths in the job."""
-        return {one.path: self.read(layout.INPUTS + one.path) for one in self.recipe.inputs if not one.is_withheld}
+        """Return the inputs that are neither withheld nor large, by their paths in the job."""
+        return {one.path: self.read(layout.INPUTS + one.path) for one in self.recipe.zipped_inputs}
 
     def read_outputs(self) -> dict[str, bytes]:
-        return {one.path: self.read(layout.OUTPUTS + one.path) for one in self.outcome.files}
+        """Return the outputs that are not large."""
+        return {one.path: self.read(layout.OUTPUTS + one.path) for one in self.outcome.files if not one.beside}
 
     def read_stdin(self) -> bytes:
         return self.read(layout.STDIN) if self.recipe.stdin.size_bytes else b""
@@ -123,11 +157,12 @@ class Bundle:
         if recipe.stdin != content_of(b""):
             listed[layout.STDIN] = recipe.stdin
         for file in recipe.inputs:
-            if file.size_bytes is not None:
+            if file.size_bytes is not None and not file.beside:
                 listed[layout.INPUTS + file.path] = Content(file.sha256, file.size_bytes)
         for wheel in recipe.carried_wheels:
             listed[layout.WHEELS + wheel.file_name] = Content(wheel.sha256, wheel.size_bytes)
-        return listed | {layout.OUTPUTS + one.path: Content(one.sha256, one.size_bytes) for one in outcome.files}
+        outputs = (file for file in outcome.files if not file.beside)
+        return listed | {layout.OUTPUTS + file.path: Content(file.sha256, file.size_bytes) for file in outputs}
 
     def _restore_names(self, listed: dict[str, Content]) -> None:
         """macOS may store `é` as `e` and an accent, and git may join the two again."""
@@ -176,7 +211,7 @@ class Bundle:
 def open_bundle(path: Path) -> Iterator[Bundle]:
     """Raises BadBundle, OtherVersion or UnreadableFile."""
     with list_files(path) as stored:
-        yield Bundle(stored)
+        yield Bundle(stored, locate_large_folder(path))
 
 
 def _explain_change(name: str, stored: StoredFile, content: Content) -> BadBundle:

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
-from quorate.bundle.format import STDOUT, WHEELS, NativeRuntime, ReceiptFile, decode_document
+from collections.abc import Iterable, Iterator
+
+from quorate.bundle.format import INPUTS, STDOUT, WHEELS, NativeRuntime, ReceiptFile, Recipe, decode_document
 from quorate.bundle.job_values import build_input, build_lock, find_runtime
 from quorate.bundle.reader import Bundle
 from quorate.crypto.commitments import salted
+from quorate.crypto.data_sealing import DataCipher
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BadBundle, OtherVersion, QuorateError
 from quorate.execute.kinds import kind_of
 from quorate.model.codec import Value, decode, encode
+from quorate.model.dataset import CHUNK_BYTES, DataFile, DataSet
 from quorate.model.job import INPUT_BYTES_MAX, Job, JobCore
+from quorate.model.large_files import LARGE_RESULTS_FILE, LargeFile, LargeFiles
 from quorate.model.outcome import Receipt
 from quorate.model.output import Output
 from quorate.model.program import GIVEN
@@ -53,10 +58,39 @@ def check_receipt(bundle: Bundle, name: str, network: Digest | None) -> ReceiptC
     return report
 
 
+def list_untied_inputs(bundle: Bundle, name: str) -> set[str]:
+    """Return the paths of the large inputs that `check_receipt` cannot tie to this receipt. A data set is sealed as a
+    whole, so these are all files of each set of which one is absent."""
+    sets = decode_document(bundle.read(name), ReceiptFile, name).data_sets
+    return {path for data in sets if not _has_all_inputs(bundle, data.paths) for path in data.paths}
+
+
+def is_content_of(data: DataSet, blocks: Iterable[bytes]) -> bool:
+    """Whether sealing `blocks`, which are the bytes of its files in order, gives the chunks of the set."""
+    cipher = DataCipher(data.key, data.size_bytes)
+    sealed = (cipher.seal_chunk(number, chunk) for number, chunk in enumerate(_join_chunks(blocks)))
+    return tuple(map(blob_digest, sealed)) == data.chunks
+
+
+def _join_chunks(blocks: Iterable[bytes]) -> Iterator[bytes]:
+    pending = bytearray()
+    for block in blocks:
+        pending += block
+        while len(pending) >= CHUNK_BYTES:
+            yield bytes(pending[:CHUNK_BYTES])
+            del pending[:CHUNK_BYTES]
+    if pending:
+        yield bytes(pending)
+
+
+def _has_all_inputs(bundle: Bundle, paths: Iterable[str]) -> bool:
+    return all(INPUTS + path in bundle.large_copies for path in paths)
+
+
 def _compare_terms(bundle: Bundle, core: JobCore) -> str:
     """Return what differs, or nothing."""
     recipe, program, limits = bundle.recipe, core.program, bundle.recipe.limits
-    is_plain = core.elements == 1 and not core.data and not core.arguments and core.input_media == RUN_INPUT
+    is_plain = core.elements == 1 and not core.arguments and core.input_media == RUN_INPUT
     if not is_plain or program.given != GIVEN or recipe.withheld:
         return "other inputs"
     seen = (core.limits.memory_bytes, core.resources.cpu_cores, core.resources.storage_bytes)
@@ -82,16 +116,44 @@ def _compare_terms(bundle: Bundle, core: JobCore) -> str:
 
 def _compare_files(bundle: Bundle, parsed: ParsedReceipt, file: ReceiptFile) -> str:
     """Return what differs, or nothing."""
-    if not _is_input_of(bundle, parsed.job, file):
+    sets = _build_data_sets(bundle.recipe, file)
+    if sets is None or not _is_input_of(bundle, parsed.job, file, sets):
         return "another script, other inputs or other settings"
-    return "" if _is_output_of(bundle, parsed.receipt, file) else "other outputs"
+    if not _is_output_of(bundle, parsed.receipt, file):
+        return "other outputs"
+    for data in sets:
+        paths = [one.path for one in data.files]
+        blocks = (block for path in paths for block in bundle.large_copies[INPUTS + path].read_blocks())
+        if _has_all_inputs(bundle, paths) and not is_content_of(data, blocks):
+            return "other large inputs"
+    return ""
 
 
-def _is_input_of(bundle: Bundle, job: Job, file: ReceiptFile) -> bool:
+def _build_data_sets(recipe: Recipe, file: ReceiptFile) -> tuple[DataSet, ...] | None:
+    """Return None unless the disclosed sets are valid, and hold each large input exactly once."""
+    sizes = {one.path: one.size_bytes or 0 for one in recipe.large_inputs}
+    if sorted(path for data in file.data_sets for path in data.paths) != sorted(sizes):
+        return None
+    try:
+        return tuple(
+            DataSet(
+                key=bytes.fromhex(data.key),
+                files=tuple(DataFile(path, sizes[path]) for path in data.paths),
+                chunks=tuple(Digest(bytes.fromhex(chunk)) for chunk in data.chunks),
+            )
+            for data in file.data_sets
+        )
+    except QuorateError:
+        return None
+
+
+def _is_input_of(bundle: Bundle, job: Job, file: ReceiptFile, sets: tuple[DataSet, ...]) -> bool:
     recipe = bundle.recipe
-    if recipe.stdin.size_bytes + sum(one.size_bytes or 0 for one in recipe.inputs) > INPUT_BYTES_MAX:
+    if recipe.stdin.size_bytes + sum(one.size_bytes or 0 for one in recipe.zipped_inputs) > INPUT_BYTES_MAX:
         return False
-    given = build_input(recipe, bundle.read_inputs(), bundle.read_stdin(), job.core.started_ms)
+    if [use.size_bytes for use in job.core.data] != [data.size_bytes for data in sets]:
+        return False
+    given = build_input(recipe, bundle.read_inputs(), bundle.read_stdin(), job.core.started_ms, sets)
     if (plain := _encode_within_limit(given)) is None:
         return False
     if not tier_of(job.core).wraps_keys:
@@ -101,11 +163,13 @@ def _is_input_of(bundle: Bundle, job: Job, file: ReceiptFile) -> bool:
 
 def _is_output_of(bundle: Bundle, receipt: Receipt, file: ReceiptFile) -> bool:
     outcome = bundle.outcome
-    if outcome.stdout.size_bytes + sum(one.size_bytes for one in outcome.files) > Output.size_max:
+    if outcome.stdout.size_bytes + sum(one.size_bytes for one in outcome.files if not one.beside) > Output.size_max:
+        return False
+    if any(one.path in (RUN_RECORD, LARGE_RESULTS_FILE) for one in outcome.files):
         return False
     files = bundle.read_outputs()
-    if RUN_RECORD in files:
-        return False
+    if large := [LargeFile(one.path, one.size_bytes, bytes.fromhex(one.sha256)) for one in outcome.files if one.beside]:
+        files[LARGE_RESULTS_FILE] = _encode_within_limit(LargeFiles(tuple(large))) or b""
     files |= {RUN_RECORD: file.run_record} if file.run_record else {}
     ordered = tuple(RunFile(path, files[path]) for path in sorted(files))
     plain = _encode_within_limit(Output(outcome.status, outcome.exit_code, bundle.read(STDOUT), ordered))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -9,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from quorate.bundle.code_files import is_serialized
 from quorate.bundle.format import InputFile
 from quorate.bundle.signatures import Signer
-from quorate.bundle.verify import BundleCheck, Package
+from quorate.bundle.verify import BundleCheck, LargeFileCheck, Package
 from quorate.files.file_formatting import file_size, plural, printable
 from quorate.files.job_paths import name_of
 from quorate.model.workspace import PACKAGES
@@ -33,6 +34,7 @@ def list_fields(report: BundleCheck) -> list[tuple[str, str]]:
         ("runtime", f"{report.runtime}; its clock starts at {time_text(report.clock_ms // 1000 * 1000)}"),
         *_describe_packages(report.packages),
         ("outputs", _describe_outputs(report)),
+        *_describe_large_files(report.large_files),
         *(("signer", _describe_signer(signer)) for signer in report.signers),
         *(("receipt", f"job {one.job[:8]} of network {one.network}: {one.line}") for one in report.receipts),
     ]
@@ -99,6 +101,19 @@ def _describe_outputs(report: BundleCheck) -> str:
     return (
         f"{stdout} and {plural(len(report.outputs), 'file')}: {_shorten([name_of(one.path) for one in report.outputs])}"
     )
+
+
+def _describe_large_files(files: Sequence[LargeFileCheck]) -> Iterator[tuple[str, str]]:
+    def list_names(chosen: Sequence[LargeFileCheck]) -> str:
+        return _shorten([f"{name_of(one.name.partition('/')[2])} ({file_size(one.size_bytes)})" for one in chosen])
+
+    if checked := [file for file in files if file.is_checked]:
+        yield "large", f"checked in {os.path.dirname(checked[0].place)}: {list_names(checked)}"
+    if absent := [file for file in files if not file.is_checked]:
+        yield "absent", f"NOT CHECKED, because they are not in {os.path.dirname(absent[0].place)}: {list_names(absent)}"
+    if untied := [file for file in files if file.is_untied]:
+        said = "NOT CHECKED whether the providers read these inputs, because their data set is incomplete"
+        yield "untied", f"{said}: {list_names(untied)}"
 
 
 def _describe_signer(signer: Signer) -> str:

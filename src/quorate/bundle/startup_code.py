@@ -85,7 +85,7 @@ def require_no_startup_code(recipe: Recipe) -> None:
     _require_ordinary_folders(start, is_native=isinstance(recipe.runtime, NativeRuntime))
     _require_ordinary_places(start, sorted(paths))
     _require_plain_imports(start, paths)
-    present = {file.path for file in recipe.inputs if not file.is_withheld}
+    present = {file.path for file in recipe.zipped_inputs}
     for number, step in enumerate(start.steps):
         if not re.search(rules.step_paths.get(step.kind, ""), step.path, re.IGNORECASE):
             what = f"the step {_quote(step.path)} would run as {step.kind}, which its name does not suggest"
@@ -180,7 +180,7 @@ def _require_readable_step(step: RecipeStep, present: Collection[str]) -> None:
         return
     if step.path not in present or step.path.startswith((PACKAGES, OUTSIDE)):
         what = f"the step {_quote(step.path)} is not a file of the working folder that the bundle contains"
-        raise BadBundle(what, field=RECIPE, fix="keep it in the working folder, and do not withhold it")
+        raise BadBundle(what, field=RECIPE, fix="keep it small and in the working folder, and do not withhold it")
     if step.kind == "module" and not f"/{step.path}".endswith(f"/{step.module.replace('.', '/')}.py"):
         raise BadBundle(f"the step {_quote(step.path)} runs another module, {_quote(step.module)}", field=RECIPE)
 
@@ -197,4 +197,6 @@ def _require_plain_make(arguments: Sequence[str], paths: Collection[str], presen
     for path in sorted({*paths} - {*present}):
         name = path.rpartition("/")[2]
         if name in _MAKEFILES or (has_options and any(argument.endswith(name) for argument in arguments)):
-            raise BadBundle(f"the Makefile {_quote(path)} is withheld", field=RECIPE, fix="do not withhold code")
+            raise BadBundle(
+                f"the Makefile {_quote(path)} is withheld or large", field=RECIPE, fix="do not withhold code"
+            )

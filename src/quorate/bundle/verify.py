@@ -13,13 +13,14 @@ import msgspec
 from quorate.bundle.code_files import is_code
 from quorate.bundle.format import INPUTS, RECIPE, WHEELS, InputFile, NativeRuntime, OutputFile, Recipe, RecipeStep
 from quorate.bundle.job_values import build_lock, find_runtime, require_valid_job
+from quorate.bundle.large_folder import name_large_file
 from quorate.bundle.listing import ENTRIES_MAX
 from quorate.bundle.reader import Bundle, open_bundle
-from quorate.bundle.receipts import check_receipt, read_receipt
+from quorate.bundle.receipts import check_receipt, list_untied_inputs, read_receipt
 from quorate.bundle.signatures import Signer, check_signature, parse_signer
 from quorate.bundle.startup_code import read_start, require_no_startup_code, require_no_startup_code_in_wheel
 from quorate.errors import BadBundle
-from quorate.files.file_formatting import printable
+from quorate.files.file_formatting import plural, printable
 from quorate.files.job_paths import name_of
 from quorate.files.zip_archives import ZipReader
 from quorate.model.outcome import Receipt
@@ -49,6 +50,17 @@ class Package(msgspec.Struct, frozen=True):
     sha256: str
 
 
+class LargeFileCheck(msgspec.Struct, frozen=True):
+    """A file that belongs beside the bundle, at `place`. `name` is `in/PATH` or `out/PATH`. If it `is_checked`, it is
+    there and has its digest. If it `is_untied`, a receipt of the bundle could not be compared with its content."""
+
+    name: str
+    size_bytes: int
+    place: str
+    is_checked: bool
+    is_untied: bool
+
+
 class BundleCheck(msgspec.Struct, frozen=True, kw_only=True):
     """The result of a check. Show `line` first. Of an invalid bundle, nothing else is reported."""
 
@@ -66,6 +78,7 @@ class BundleCheck(msgspec.Struct, frozen=True, kw_only=True):
     packages: tuple[Package, ...] = ()
     stdout_bytes: int = 0
     outputs: tuple[OutputFile, ...] = ()
+    large_files: tuple[LargeFileCheck, ...] = ()
     signers: tuple[Signer, ...] = ()
     receipts: tuple[ReceiptCheck, ...] = ()
 
@@ -92,6 +105,8 @@ def check_bundle(bundle: Bundle, trust: ReaderTrust = NO_TRUST) -> BundleCheck:
     """Raises BadBundle or OtherVersion."""
     recipe = bundle.recipe
     require_publishable(recipe)
+    if bundle.large_files and not isinstance(recipe.runtime, NativeRuntime):
+        raise BadBundle("a run in WebAssembly cannot have large files", field=RECIPE)
     for wheel in recipe.carried_wheels:
         require_no_startup_code_in_wheel(wheel.file_name, _list_members(bundle, WHEELS + wheel.file_name))
     signers = tuple(sorted((check_signature(bundle, name) for name in bundle.signatures), key=_signer_order))
@@ -99,6 +114,10 @@ def check_bundle(bundle: Bundle, trust: ReaderTrust = NO_TRUST) -> BundleCheck:
     checked = sorted(_check_receipts(bundle, trust), key=lambda report: report.settled)
     receipts = tuple({report.job: report for report in checked}.values())
     outcome, reason = _judge(signers, receipts, trust)
+    large_files = _check_large_files(bundle)
+    if absent := sum(not file.is_checked for file in large_files):
+        reason = reason.replace("the files are", "the files that are present are", 1)
+        reason += f"; NOT CHECKED: {plural(absent, 'absent large file')}"
     step_paths = list_step_paths(recipe)
     code = {one.path for one in recipe.inputs if is_code(one.path, bundle.heads.get(INPUTS + one.path, b""))}
     code |= step_paths
@@ -117,6 +136,7 @@ def check_bundle(bundle: Bundle, trust: ReaderTrust = NO_TRUST) -> BundleCheck:
         packages=_list_packages(recipe),
         stdout_bytes=bundle.outcome.stdout.size_bytes,
         outputs=bundle.outcome.files,
+        large_files=large_files,
         signers=signers,
         receipts=receipts,
     )
@@ -131,6 +151,22 @@ def require_publishable(recipe: Recipe) -> None:
             said = f"{printable(name_of(file.path))} is code, which readers must be able to see"
             raise BadBundle(said, field=RECIPE, fix="withhold only data")
     require_no_startup_code(recipe)
+
+
+def _check_large_files(bundle: Bundle) -> tuple[LargeFileCheck, ...]:
+    if not bundle.large_files:
+        return ()
+    untied = {INPUTS + path for name in bundle.receipts for path in list_untied_inputs(bundle, name)}
+    return tuple(
+        LargeFileCheck(
+            name=name,
+            size_bytes=file.size_bytes or 0,
+            place=str(bundle.large_folder / name_large_file(file)),
+            is_checked=name in bundle.large_copies,
+            is_untied=name in untied,
+        )
+        for name, file in bundle.large_files.items()
+    )
 
 
 def _list_members(bundle: Bundle, wheel: str) -> list[str]:

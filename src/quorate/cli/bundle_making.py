@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import dataclasses
 import os
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -13,6 +14,7 @@ import msgspec
 
 from quorate import errors
 from quorate.bundle.job_values import build_input
+from quorate.bundle.large_folder import locate_large_folder
 from quorate.bundle.signatures import did_of_key
 from quorate.bundle.verify import BundleCheck
 from quorate.cli import foreground, render
@@ -21,6 +23,12 @@ from quorate.cli.job_ids import job_named, with_sender
 from quorate.cli.job_options import FOR_NETWORKS, JobOptions
 from quorate.client.array_elements import Element
 from quorate.client.bundles import withholding
+from quorate.client.bundles.large_copies import (
+    describe_large_inputs,
+    draft_large_folder,
+    require_space_beside,
+    stamp_local_files,
+)
 from quorate.client.bundles.making import publish, read_voted_run, require_free_place, require_publishable_run
 from quorate.client.bundles.packages import carry_own_wheels
 from quorate.client.bundles.recipe_runs import JobParts, RecipeRun, draft_run, read_run, require_bundle_terms
@@ -33,6 +41,7 @@ from quorate.client.drafting.steps.job_step import is_step
 from quorate.client.local_run import arun_here, core_here, runnable_here
 from quorate.client.rerun_differences import find_differences
 from quorate.client.wall_clock import now_ms
+from quorate.files.job_paths import name_of
 from quorate.model.codec import encode
 from quorate.model.program import NATIVE
 from quorate.model.units import Millis
@@ -71,17 +80,20 @@ class BundleMaker:
         require_bundle_terms(draft)
         refuse_in_bundle(draft.lanes.packing.private if draft.lanes else ())
         draft = dataclasses.replace(runnable_here(draft), choices=(), started_ms=Millis(now_ms()))
-        run = read_run(JobParts(core_here(draft), draft.module, draft.input))
+        large = stamp_local_files(draft.local_files)
+        require_space_beside(self._path, sum(file.size_bytes for file in large.values()))
+        run = read_run(JobParts(core_here(draft), draft.module, draft.input), describe_large_inputs(large))
+        run = dataclasses.replace(run, large=large)
         paths = self._find_withheld_paths(draft, run)
         if paths:
             self._salts = withholding.choose_salts(withholding.opening_beside(self._path), paths)
         self._run = run = withholding.withhold(
             run, {path: self._salts[path] for path in paths}, has_named_seed=self._has_named_seed
         )
-        own = placed(self._path)[0]
-        if own in run.files:  # each bundle would contain all earlier ones
-            fix = "remove the old bundle, or write the new one outside of the folders that you send"
-            raise errors.InvalidField(f"{self._path} is among the inputs of its own run", field="bundle", fix=fix)
+        for own in (self._path, locate_large_folder(self._path)):
+            if _list_inputs_below(run, {placed(own)[0]}):  # each bundle would contain all earlier ones
+                fix = "remove the old bundle, or write the new one outside of the folders that you send"
+                raise errors.InvalidField(f"{own} is among the inputs of its own run", field="bundle", fix=fix)
         require_publishable_run(run)
         given = build_input(run.recipe, run.files, run.stdin, run.recipe.clock_ms)
         origin = draft.origin and msgspec.structs.replace(draft.origin, seed_kind="known")  # the bundle shows the seed
@@ -109,7 +121,8 @@ class BundleMaker:
         require_free_place(self._path, self._key)
         if opening:
             withholding.write_opening(opening, self._salts)
-        report = publish(self._path, complete, first, prepare_signing(self._key, "made"))
+        with draft_large_folder(self._path) as large_folder:
+            report = publish(large_folder, complete, first, prepare_signing(self._key, "made"))
         if opening and not output.json:
             render.note_field("opening", f"keep {opening.name} private; a rerun needs it with the withheld files")
         facts = _announce(self._path, report, did_of_key(self._key), output)
@@ -121,12 +134,21 @@ class BundleMaker:
         for name in self._withheld:
             # A file that is named twice, such as by its absolute path and by the script, is withheld in both places.
             tops = {draft.origin.job.path_of(name), placed(name)[0]}
-            found = [path for path in run.files if any(f"{path}/".startswith(f"{top}/") for top in tops)]
+            found = _list_inputs_below(run, tops)
             if not found:
                 fix = "name a file or a folder as the script calls it"
                 raise errors.InvalidField(f"the run has no input {name}", field="withhold", fix=fix)
+            if large := next((path for path in found if path in run.large), ""):
+                said = f"{render.printable(name_of(large))} is a large file, which cannot be withheld with a salt"
+                folder = locate_large_folder(self._path)
+                fix = f"leave that out, and keep {folder} private; the zip then shows its name, size and SHA-256"
+                raise errors.PolicyRefused(said, field="withhold", fix=fix)
             paths += found
         return paths
+
+
+def _list_inputs_below(run: RecipeRun, tops: Collection[str]) -> list[str]:
+    return [file.path for file in run.recipe.inputs if any(f"{file.path}/".startswith(f"{top}/") for top in tops)]
 
 
 def _require_local_script(options: JobOptions, words: Sequence[str]) -> None:
@@ -146,8 +168,13 @@ def export_job(job: str | None, path: Path, privacy: str | None, output: OutputO
     async def work(client: Client) -> int:
         view = await job_named(client, job, privacy)
         require_free_place(path, key, view.job)
-        voted = await read_voted_run(client, view.job)
-        report = publish(path, voted.run, voted.result, prepare_signing(key, "exported"), voted.receipt_file)
+        with draft_large_folder(path) as large_folder:
+            voted = await read_voted_run(client, view.job, large_folder)
+            signing = prepare_signing(key, "exported")
+            # Large results are fetched through this event loop, so the writing must not block it.
+            report = await asyncio.to_thread(
+                publish, large_folder, voted.run, voted.result, signing, voted.receipt_file
+            )
         if has_drawn_secrets(voted.result):
             render.note_field("note", NO_SECRET)
         facts = _announce(path, report, did_of_key(key), output)
@@ -174,5 +201,21 @@ def _announce(path: Path, report: BundleCheck, did: str, output: OutputOptions) 
         ]
         size = render.file_size(path.stat().st_size)
         render.note_field("bundle", f"{path} ({size}) shows its readers {', '.join(contents)}")
+        if report.large_files:
+            _announce_large_files(path, report)
         render.note_field("signed", f"as {did}; give readers this name for quorate verify --signer")
-    return {"path": str(path), "id": report.bundle, "signer": did}
+    facts = {"path": str(path), "id": report.bundle, "signer": did}
+    return facts | ({"large_folder": str(locate_large_folder(path))} if report.large_files else {})
+
+
+def _announce_large_files(path: Path, report: BundleCheck) -> None:
+    count = render.plural(len(report.large_files), "large file")
+    size = render.file_size(sum(file.size_bytes for file in report.large_files))
+    render.note_field("large", f"{locate_large_folder(path)} has {count} ({size}); publish this folder beside the zip")
+    if report.receipts and any(file.beside for file in (*report.code, *report.data)):
+        note_disclosed_key()
+
+
+def note_disclosed_key() -> None:
+    said = "the receipt discloses the key of the large inputs, so with the zip alone a member of your network can fetch"
+    render.note_field("note", f"{said} them from your node, until you remove them: quorate data list")

@@ -13,7 +13,7 @@ from cyclopts import App, Parameter
 from quorate import errors
 from quorate.api.error_codes import exit_code
 from quorate.bundle import format as layout
-from quorate.bundle.job_values import describe_outcome
+from quorate.bundle.large_folder import locate_large_folder
 from quorate.bundle.reader import open_bundle
 from quorate.bundle.signatures import did_of_key, sign_outcome
 from quorate.bundle.verify import BundleCheck, check_bundle
@@ -30,7 +30,8 @@ from quorate.cli.run_summary import end_line, files_parts
 from quorate.client.array_elements import Element
 from quorate.client.bundles import packages
 from quorate.client.bundles.checkouts import check_network_attempts, check_new_files
-from quorate.client.bundles.making import encode_receipt_file
+from quorate.client.bundles.large_copies import read_published_files
+from quorate.client.bundles.making import describe_outcome, encode_receipt_file
 from quorate.client.bundles.recipe_runs import RecipeRun, draft_run, require_bundle_terms, require_known_edition
 from quorate.client.bundles.signing_key import load_signing_key, prepare_signing
 from quorate.client.client import Client
@@ -93,7 +94,7 @@ class RerunOptions:
 
 
 class _Published(NamedTuple):
-    """A checked bundle, read into memory."""
+    """A checked bundle, read into memory without its large files."""
 
     path: Path
     report: BundleCheck
@@ -135,7 +136,9 @@ def rerun(
         if not output.json:
             render.note_field("note", line)
 
-    given = gather_inputs(published.run, inputs)
+    given = gather_inputs(published.run, inputs, locate_large_folder(bundle))
+    if given.kept_large:
+        note(f"these large inputs are not in the checkout, and come from the bundle: {some(given.kept_large)}")
     if given.kept:
         note(f"these packages are not in the checkout, and come from the bundle: {some(given.kept)}")
     if given.changed and (options.sign or options.network):
@@ -143,12 +146,14 @@ def rerun(
         raise errors.ContradictoryOptions(said, field="sign" if options.sign else "network", fix="leave it out")
     facts = _prepare(given.run, options, output, note)
     again = _run_on_network(given.run, options, output) if options.network else _run_here(given.run)
+    if not options.network:
+        given.run.require_unchanged_inputs()
     if again.result.status not in _OWN_ENDS:
         said = f"nothing was compared, because the run ended with {again.result.status.replace('_', ' ')}"
         raise errors.JobFailed(said, field="rerun", fix="try it on a machine with more room")
     if given.checkout and again.result.ok:
         results = [given.checkout.folder / name_of(path) for path in published.result.files]
-        committed = [Path(os.path.realpath(path)) for path in (bundle, *results)]
+        committed = [Path(os.path.realpath(path)) for path in (bundle, locate_large_folder(bundle), *results)]
         facts["unseen"] = unseen = check_new_files(given.checkout, given.run, again.result, committed)
         if unseen:
             note(f"the run did not see {some(unseen)} in a folder that it listed; --file supplies keys and credentials")
@@ -160,7 +165,7 @@ def rerun(
     if output.json:
         facts |= {"bundle": published.report.bundle, "same": not differences, "differences": differences}
         facts |= {"changed": given.changed, "added": added, "job": again.job, "log": again.log.decode(errors="replace")}
-        render.say_json(facts | {"packages_not_in_checkout": given.kept})
+        render.say_json(facts | {"packages_not_in_checkout": given.kept, "large_not_in_checkout": given.kept_large})
     else:
         _print_comparison(differences, again, given, added)
         if saved:
@@ -208,8 +213,10 @@ def _read_bundle(path: Path, options: RerunOptions) -> _Published:
                 raise errors.InvalidField(f"{path} cannot be changed", field="bundle", fix="use a copy of it")
         if options.sign:
             load_signing_key()
-        run = RecipeRun(bundle.recipe, bundle.read_inputs(), bundle.read_stdin(), bundle.read_wheels())
-        result = Element(0, RunStatus.SUCCESS.value, 0, bundle.read(layout.STDOUT), bundle.read_outputs())
+        copies = bundle.large_copies.items()
+        large = {name.removeprefix(layout.INPUTS): copy for name, copy in copies if name.startswith(layout.INPUTS)}
+        run = RecipeRun(bundle.recipe, bundle.read_inputs(), bundle.read_stdin(), bundle.read_wheels(), large)
+        result = Element(0, RunStatus.SUCCESS.value, 0, bundle.read(layout.STDOUT), read_published_files(bundle))
         return _Published(path, report, run, result, bundle.recipe_sha256, bundle.outcome_sha256)
 
 
@@ -245,6 +252,7 @@ def _run_on_network(run: RecipeRun, options: RerunOptions, output: OutputOptions
 
     async def work(client: Client) -> _Rerun:
         job, _ = await submitted(client, draft, "", output)
+        run.require_unchanged_inputs()
         shown = transient_display(sys.stderr)
         view = await follow(client, job, shown, settled=True, log=LiveLog((), shown.note))
         if error := ending(view):
@@ -252,8 +260,8 @@ def _run_on_network(run: RecipeRun, options: RerunOptions, output: OutputOptions
         if not output.json:
             render.note_field("done", end_line(view, ()))
         (result,) = (await client.result(job)).elements()
-        keys = (await client.team.open_job(job, require_bundle_terms)).keys
-        receipt_file = encode_receipt_file(encode(await client.receipt(job)), keys, result)
+        original = await client.team.open_job(job, require_bundle_terms)
+        receipt_file = encode_receipt_file(encode(await client.receipt(job)), original, result)
         return _Rerun(result, b"" if result.ok else await client.logs(job), job, receipt_file)
 
     return foreground.with_client(work)
@@ -281,8 +289,7 @@ def _add_evidence(published: _Published, again: _Rerun, options: RerunOptions, *
     key = load_signing_key()
     if any((one.did, one.action, one.agrees) == (did_of_key(key), "reran", True) for one in report.signers) and is_same:
         return ""
-    result = again.result
-    outcome = describe_outcome(result.status, result.exit_code, result.written, result.files)
+    outcome = describe_outcome(again.result)
     stored = published.outcome_sha256 if is_same else ""
     signature = sign_outcome(published.recipe_sha256, outcome, prepare_signing(key, "reran"), stored)
     add_evidence(path, report.bundle, layout.SIGNATURES, signature)

@@ -8,11 +8,19 @@ from typing import Annotated, NamedTuple
 from cyclopts import Parameter
 
 from quorate import errors
-from quorate.client.bundles.checkouts import Checkout, find_job_path, read_checkout, read_further_modules, replace_files
+from quorate.bundle.large_folder import StampedFile, name_large_file, stamp_file
+from quorate.client.bundles.checkouts import (
+    Checkout,
+    find_job_path,
+    find_large_input,
+    read_checkout,
+    read_further_modules,
+    replace_files,
+)
 from quorate.client.bundles.recipe_runs import RecipeRun
 from quorate.client.bundles.withholding import read_salts, require_withheld_file
 from quorate.client.drafting.excluded_files import some
-from quorate.client.drafting.files import gathered, placed
+from quorate.client.drafting.files import listed, placed
 from quorate.client.drafting.input_sources import content_of
 from quorate.files.file_formatting import printable
 from quorate.files.job_paths import name_of
@@ -31,7 +39,8 @@ class InputOptions:
     seed: int | None = None
     """Draw other random numbers, to see how much the result depends on them."""
     file: tuple[str, ...] = ()
-    """A withheld file or folder, or one in place of the bundle's. NAME=PATH gives it its name in the run. Repeat it."""
+    """A withheld or large file or folder, or one in place of the bundle's. NAME=PATH gives it its name in the run.
+    Repeat it."""
     input: Path | None = None
     """A file in place of the bundle's standard input. --from needs it if the run had one."""
     opening: Path | None = None
@@ -40,22 +49,27 @@ class InputOptions:
 
 class GivenInputs(NamedTuple):
     """`changed` has the paths of the inputs that differ from those of the bundle. `kept` names the carried packages
-    that the `checkout` does not have."""
+    that the `checkout` does not have, and `kept_large` the large inputs."""
 
     run: RecipeRun
     changed: list[str]
     kept: list[str]
     checkout: Checkout | None
+    kept_large: list[str]
 
 
-def gather_inputs(run: RecipeRun, options: InputOptions) -> GivenInputs:
-    """Raises a UserError before anything is run."""
+def gather_inputs(run: RecipeRun, options: InputOptions, large_folder: Path) -> GivenInputs:
+    """`run` has those large inputs that are in `large_folder`. Raises a UserError before anything is run."""
     recipe = run.recipe
-    files = _read_named_files(run, options.file)
+    files, large = _read_named_files(run, options.file)
     checkout = Checkout.at(options.from_).enter_working_folder(recipe) if options.from_ else None
     kept: list[str] = []
     if checkout:
-        taken = read_checkout(checkout, run, [file.path for file in recipe.inputs if file.path not in files])
+        wanted = [file for file in recipe.inputs if file.path not in files and file.path not in large]
+        taken = read_checkout(checkout, run, [file.path for file in wanted if not file.beside])
+        large |= {
+            file.path: found for file in wanted if file.beside and (found := find_large_input(checkout, file.path))
+        }
         files |= taken.files
         kept = taken.kept
     elif unknown := sorted(files.keys() - {file.path for file in recipe.inputs}):
@@ -63,7 +77,14 @@ def gather_inputs(run: RecipeRun, options: InputOptions) -> GivenInputs:
         raise errors.InvalidField(said, field="file", fix="write NAME=PATH, with a name that quorate verify lists")
     _require_withheld_files(run, files, options.opening)
     withheld = {file.path for file in recipe.withheld}
-    changed = sorted(path for path in files.keys() - withheld if files[path] != run.files.get(path))
+    kept_large = [name_of(path) for path in run.large if checkout and path not in large]
+    run = dataclasses.replace(run, large={**run.large, **large})
+    _require_large_inputs(run, large_folder)
+    changed = [path for path in files.keys() - withheld if files[path] != run.files.get(path)]
+    changed += [
+        one.path for one in recipe.large_inputs if one.path in large and not large[one.path].has_content_of(one)
+    ]
+    changed.sort()
     run = replace_files(run, (read_further_modules(checkout, run) if checkout else {}) | files, changed)
     if checkout and run.stdin and options.input is None:
         said = "nothing was run, because the bundle does not say from which file its standard input came"
@@ -71,12 +92,17 @@ def gather_inputs(run: RecipeRun, options: InputOptions) -> GivenInputs:
     if options.input and (stdin := content_of(options.input, "input", INPUT_BYTES_MAX)) != run.stdin:
         run = dataclasses.replace(run, stdin=stdin)
         changed.append("the standard input")
-    return GivenInputs(run if options.seed is None else run.with_seed(options.seed), changed, kept, checkout)
+    return GivenInputs(
+        run if options.seed is None else run.with_seed(options.seed), changed, kept, checkout, kept_large
+    )
 
 
-def _read_named_files(run: RecipeRun, names: tuple[str, ...]) -> dict[str, bytes]:
+def _read_named_files(run: RecipeRun, names: tuple[str, ...]) -> tuple[dict[str, bytes], dict[str, StampedFile]]:
+    """Return the contents of the named files, and apart from them those that stand for large inputs."""
     known = {file.path for file in run.recipe.inputs}
+    large_paths = {file.path for file in run.recipe.large_inputs}
     files: dict[str, bytes] = {}
+    large: dict[str, StampedFile] = {}
     for named in names:
         name, source = placed(named)
         paths = [find_job_path(run.recipe, name)]
@@ -84,14 +110,27 @@ def _read_named_files(run: RecipeRun, names: tuple[str, ...]) -> dict[str, bytes
             paths.insert(0, find_job_path(run.recipe, expanded(named)))
         path = next((path for path in paths if any(f"{one}/".startswith(f"{path}/") for one in known)), paths[-1])
         renamed = [f"{path}={source}"]
-        read = gathered((), renamed) if source.is_dir() else gathered(renamed, ())
-        files |= {file.path: file.content for file in read}
-        if lacking := sorted(one for one in known - files.keys() if one.startswith(f"{path}/")):
+        found = listed((), renamed) if source.is_dir() else listed(renamed, ())
+        large |= {file.path: stamp_file(file.source) for file in found if file.path in large_paths}
+        files |= {
+            file.path: content_of(file.source, "file", INPUT_BYTES_MAX)
+            for file in found
+            if file.path not in large_paths
+        }
+        if lacking := sorted(one for one in known - files.keys() - large.keys() if one.startswith(f"{path}/")):
             said = printable(f"{source} has no file for {name_of(lacking[0])}")
             raise errors.UnreadableFile(said, field="file", fix="add it, or name single files")
     if reserved := next((path for path in files.keys() - known if path.startswith(PACKAGES)), ""):
         raise errors.InvalidField(f"{printable(reserved)} is reserved", field="file", fix="give it another name")
-    return files
+    return files, large
+
+
+def _require_large_inputs(run: RecipeRun, large_folder: Path) -> None:
+    if missing := [file for file in run.recipe.large_inputs if file.path not in run.large]:
+        names = [name_of(file.path) for file in missing]
+        said = printable(f"nothing was run, because these large inputs are not in {large_folder}: {some(names)}")
+        fix = f"get {large_folder / name_large_file(missing[0])} from the author, or add --file {names[0]}=PATH"
+        raise errors.UnreadableFile(said, field="file", fix=printable(fix))
 
 
 def _require_withheld_files(run: RecipeRun, files: dict[str, bytes], opening: Path | None) -> None:

@@ -5,15 +5,25 @@
 
 from __future__ import annotations
 
+import contextlib
 import io
 import math
 import re
 from collections.abc import Iterator
 from itertools import islice
+from typing import BinaryIO
 
 import msgspec
 
 from quorate.client.array_elements import Element
+from quorate.client.large_results import (
+    COPY_BYTES,
+    FileContent,
+    FolderSource,
+    hash_content,
+    list_contents,
+    measure_content,
+)
 from quorate.client.result_diff import count_common_bytes, text_near
 from quorate.files.file_formatting import plural, printable
 from quorate.files.job_paths import name_of
@@ -55,12 +65,13 @@ def find_differences(first: Element, again: Element) -> Iterator[Difference]:
         yield Difference(f"it ended as {ends[0]}, and now as {ends[1]}")
     if first.written != again.written:
         yield _compare("standard output", "", first.written, again.written)
-    for path in sorted(first.files.keys() | again.files.keys()):
+    old_files, new_files = list_contents(first.files), list_contents(again.files)
+    for path in sorted(old_files.keys() | new_files.keys()):
         name = f"the file {printable(name_of(path))!r}"
-        if path not in first.files or path not in again.files:
-            yield Difference(f"{name} is {'missing now' if path in first.files else 'new'}", path)
-        elif first.files[path] != again.files[path]:
-            yield _compare(name, path, first.files[path], again.files[path])
+        if path not in old_files or path not in new_files:
+            yield Difference(f"{name} is {'missing now' if path in old_files else 'new'}", path)
+        elif _differ(old_files[path], new_files[path]):
+            yield _compare(name, path, old_files[path], new_files[path])
 
 
 def describe_numbers(numbers: NumberDifferences) -> str:
@@ -73,27 +84,78 @@ def describe_numbers(numbers: NumberDifferences) -> str:
     )
 
 
-def _compare(name: str, path: str, old: bytes, new: bytes) -> Difference:
-    place = count_common_bytes(old, new)
-    sizes = f"({len(old):,} bytes then, {len(new):,} now)"
-    if b"\0" in old or b"\0" in new:
+def _differ(old: FileContent, new: FileContent) -> bool:
+    if isinstance(old, bytes) and isinstance(new, bytes):
+        return old != new
+    return (measure_content(old), hash_content(old)) != (measure_content(new), hash_content(new))
+
+
+def _compare(name: str, path: str, old: FileContent, new: FileContent) -> Difference:
+    """Describe two different contents. If a large one is not on this machine, only its digest is known."""
+    sizes = f"({measure_content(old):,} bytes then, {measure_content(new):,} now)"
+    with contextlib.suppress(OSError), _open_content(old) as old_file, _open_content(new) as new_file:
+        return _compare_streams(name, path, sizes, old_file, new_file)
+    digests = f"{hash_content(old).hex()[:12]} then, {hash_content(new).hex()[:12]} now"
+    return Difference(f"{name} has another SHA-256, {digests} {sizes}; this machine lacks a copy to compare", path)
+
+
+def _open_content(content: FileContent) -> BinaryIO:
+    """Raises OSError for a large file that is not on this machine."""
+    if isinstance(content, bytes):
+        return io.BytesIO(content)
+    if not isinstance(content.source, FolderSource):
+        raise FileNotFoundError(content.file.path)
+    return content.source.locate(content.file).open("rb")
+
+
+def _compare_streams(name: str, path: str, sizes: str, old: BinaryIO, new: BinaryIO) -> Difference:
+    place, line, line_start = _find_first_difference(old, new)
+    old_lines, new_lines = _count_lines(old), _count_lines(new)
+    if old_lines is None or new_lines is None:
         return Difference(f"{name} differs at byte {place:,} {sizes}", path)
-    line = old.count(b"\n", 0, place) + 1
-    line_start = old.rfind(b"\n", 0, place) + 1
-    return Difference(
-        f"{name} differs at byte {place:,}, in line {line:,} {sizes}",
-        path,
-        line,
-        printable(text_near(old, place, EXCERPT_BYTES)),
-        printable(text_near(new, place, EXCERPT_BYTES)),
-        _compare_numbers(old[line_start:], new[line_start:], line),
+    before = min(place, EXCERPT_BYTES)
+    first, again = (
+        printable(text_near(_read_at(file, place - before, 2 * EXCERPT_BYTES), before, EXCERPT_BYTES))
+        for file in (old, new)
     )
+    numbers = None
+    if old_lines == new_lines:  # lines are paired by their position
+        size_bytes = NUMBER_BYTES_MAX + 1
+        numbers = _compare_numbers(_read_at(old, line_start, size_bytes), _read_at(new, line_start, size_bytes), line)
+    return Difference(f"{name} differs at byte {place:,}, in line {line:,} {sizes}", path, line, first, again, numbers)
+
+
+def _find_first_difference(old: BinaryIO, new: BinaryIO) -> tuple[int, int, int]:
+    """Return its offset, the number of its line, and the offset of that line."""
+    place, line, line_start = 0, 1, 0
+    while True:
+        one, other = old.read(COPY_BYTES), new.read(COPY_BYTES)
+        common = one if one == other else one[: count_common_bytes(one, other)]
+        if line_ends := common.count(b"\n"):
+            line += line_ends
+            line_start = place + common.rindex(b"\n") + 1
+        place += len(common)
+        if len(common) < COPY_BYTES:
+            return place, line, line_start
+
+
+def _count_lines(file: BinaryIO) -> int | None:
+    """Return None for a file that is no text."""
+    file.seek(0)
+    count = 0
+    while block := file.read(COPY_BYTES):
+        if b"\0" in block:
+            return None
+        count += block.count(b"\n")
+    return count
+
+
+def _read_at(file: BinaryIO, offset: int, size_bytes: int) -> bytes:
+    file.seek(offset)
+    return file.read(size_bytes)
 
 
 def _compare_numbers(old: bytes, new: bytes, first_line: int) -> NumberDifferences | None:
-    """Lines are paired by their position, so nothing is said about files with different numbers of lines."""
-    if old.count(b"\n") != new.count(b"\n"):
-        return None
     is_complete = max(len(old), len(new)) <= NUMBER_BYTES_MAX
     old, new = old[:NUMBER_BYTES_MAX], new[:NUMBER_BYTES_MAX]
     whole_lines = None if is_complete else min(old.count(b"\n"), new.count(b"\n"))

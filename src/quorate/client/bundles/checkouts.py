@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from quorate.bundle.code_files import is_code
 from quorate.bundle.format import OUTCOME, RECIPE, NativeRuntime, Recipe, RecipeFileTime
+from quorate.bundle.large_folder import StampedFile, stamp_file
 from quorate.bundle.startup_code import read_start
 from quorate.bundle.verify import list_step_paths
 from quorate.bundle.wasm_starter import read_settings
@@ -90,6 +91,14 @@ def read_checkout(checkout: Checkout, run: RecipeRun, paths: Collection[str]) ->
     return CheckoutFiles(files, kept)
 
 
+def find_large_input(checkout: Checkout, path: str) -> StampedFile | None:
+    """Return the checkout's version of a large input. Such files are often not committed, so it may have none."""
+    source = checkout.folder / name_of(path)
+    if path.startswith((PACKAGES, f"{SENT_DOWNLOADS}/")) or not source.is_file():
+        return None
+    return stamp_file(_resolve_inside(checkout, source, path))
+
+
 def read_further_modules(checkout: Checkout, run: RecipeRun) -> dict[str, bytes]:
     """Return the Python modules that only the checkout has, from each folder where the run has or looks for some.
 
@@ -103,7 +112,8 @@ def read_further_modules(checkout: Checkout, run: RecipeRun) -> dict[str, bytes]
         for source in (*place.glob("*.py"), *(inner for package in packages for inner in package.rglob("*.py"))):
             path = posixpath.join(folder, source.relative_to(place).as_posix())
             is_inside = Path(os.path.realpath(source)).is_relative_to(checkout.top)
-            if path not in run.files and is_inside and source.is_file() and not path_fault(path):
+            is_new = path not in run.files and path not in run.large
+            if is_new and is_inside and source.is_file() and not path_fault(path):
                 found[path] = content_of(source, "from", INPUT_BYTES_MAX)
     return found
 
@@ -155,13 +165,17 @@ def _clean_source(content: bytes) -> Iterator[bytes]:
 
 
 def _read_inside(checkout: Checkout, source: Path, path: str) -> bytes:
+    return content_of(_resolve_inside(checkout, source, path), "from", INPUT_BYTES_MAX)
+
+
+def _resolve_inside(checkout: Checkout, source: Path, path: str) -> Path:
     real = Path(os.path.realpath(source))
     if not real.is_relative_to(checkout.top) or ".git" in real.relative_to(checkout.top).parts:
         why = "is outside of the checkout"
     elif is_secret(real, checkout.top):
         why = "seems to hold a key or a password"
     else:
-        return content_of(real, "from", INPUT_BYTES_MAX)
+        return real
     name = printable(name_of(path))
     fix = f"if the run may read it, add --file {name}={printable(str(real))}"
     raise PolicyRefused(f"the bundle asks for {name}, which {why}", field="from", fix=fix)
@@ -211,7 +225,7 @@ def check_network_attempts(published: Element, again: Element) -> list[str]:
 
 def _describe_origin(checkout: Checkout, run: RecipeRun) -> Origin:
     folders, empty_folders, skips_missing = _read_surroundings(run.recipe)
-    sent = (*run.files, *empty_folders)
+    sent = (*run.files, *run.large, *empty_folders)
     return Origin(folder=os.fsencode(checkout.folder), sent=sent, read_ns=0, job=folders, skips_missing=skips_missing)
 
 

@@ -5,31 +5,50 @@ from __future__ import annotations
 import contextlib
 import os
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from quorate.bundle import format as layout
-from quorate.bundle.format import ReceiptFile, encode_document, name_by_content, require_portable_paths, sha256_of
-from quorate.bundle.job_values import describe_outcome
+from quorate.bundle.format import (
+    DisclosedDataSet,
+    InputFile,
+    OutputFile,
+    ReceiptFile,
+    RunOutcome,
+    content_of,
+    encode_document,
+    name_by_content,
+    require_portable_paths,
+    sha256_of,
+)
+from quorate.bundle.large_folder import StampedFile
 from quorate.bundle.listing import is_bundle
 from quorate.bundle.reader import Bundle, open_bundle
 from quorate.bundle.signatures import Signing, check_signature, did_of_key, sign_outcome
 from quorate.bundle.verify import BundleCheck, check_bundle, require_publishable
 from quorate.bundle.writer import write_bundle
 from quorate.client.array_elements import Element
+from quorate.client.bundles.large_copies import LargeFolderDraft, fetch_data_set, require_space_beside
 from quorate.client.bundles.packages import carry_own_wheels
 from quorate.client.bundles.recipe_runs import JobParts, RecipeRun, read_run, require_bundle_terms
-from quorate.client.bundles.withholding import require_no_copies, require_no_secret_inputs
+from quorate.client.bundles.withholding import (
+    require_no_copies,
+    require_no_copies_in_large_file,
+    require_no_secret_inputs,
+)
+from quorate.client.large_results import LargeContent, hash_content, list_contents, measure_content
 from quorate.client.run_record_check import RunRecord
 from quorate.errors import AlreadyRefuted, BadBundle, InvalidField, NotFinished, PolicyRefused, QuorateError
-from quorate.model.codec import encode
-from quorate.privacy.tier import JobKeys
+from quorate.model.codec import decode, encode
+from quorate.model.workspace import RunInput
 from quorate.verify.methods import OWN, method_of
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
+    from quorate.client.job_copies import OriginalJob
 
 SETTLING_S = 30.0
 
@@ -79,10 +98,22 @@ def _has_other_evidence(bundle: Bundle, did: str, job: str) -> bool:
     return bool(bundle.receipts) and any(report.job != job for report in check_bundle(bundle).receipts)
 
 
-def publish(path: Path, run: RecipeRun, result: Element, signing: Signing, receipt_file: bytes = b"") -> BundleCheck:
-    """Write the bundle, and return what a reader will be told about it. Raises a UserError or a WorldError."""
+def describe_outcome(result: Element) -> RunOutcome:
+    files = tuple(
+        OutputFile(path, hash_content(content).hex(), measure_content(content), isinstance(content, LargeContent))
+        for path, content in sorted(list_contents(result.files).items())
+    )
+    return RunOutcome(result.status, result.exit_code, content_of(result.written), files)
+
+
+def publish(
+    draft: LargeFolderDraft, run: RecipeRun, result: Element, signing: Signing, receipt_file: bytes = b""
+) -> BundleCheck:
+    """Write the bundle of `draft` and its large files, and return what a reader will be told about it. Raises a
+    UserError or a WorldError."""
     recipe_text = encode_document(run.recipe)
-    outcome = describe_outcome(result.status, result.exit_code, result.written, result.files)
+    outcome = describe_outcome(result)
+    contents = list_contents(result.files)
     signature = sign_outcome(sha256_of(recipe_text), outcome, signing)
     files = {
         layout.RECIPE: recipe_text,
@@ -91,25 +122,33 @@ def publish(path: Path, run: RecipeRun, result: Element, signing: Signing, recei
         name_by_content(layout.SIGNATURES, signature): signature,
         **({layout.STDIN: run.stdin} if run.stdin else {}),
         **({name_by_content(layout.RECEIPTS, receipt_file): receipt_file} if receipt_file else {}),
-        **{layout.INPUTS + one.path: run.files[one.path] for one in run.recipe.inputs if not one.is_withheld},
+        **{layout.INPUTS + one.path: run.files[one.path] for one in run.recipe.zipped_inputs},
         **{layout.WHEELS + name: content for name, content in run.wheels.items()},
-        **{layout.OUTPUTS + name: content for name, content in result.files.items()},
+        **{layout.OUTPUTS + name: content for name, content in contents.items() if isinstance(content, bytes)},
     }
-    report = _check_as_reader(files)
-    write_bundle(path, files)
+    large: list[tuple[InputFile | OutputFile, StampedFile | LargeContent]] = [
+        *((file, run.large[file.path]) for file in run.recipe.large_inputs),
+        *((file, content) for file in outcome.files if isinstance(content := contents[file.path], LargeContent)),
+    ]
+    require_space_beside(draft.bundle, sum(file.size_bytes or 0 for file, _ in large if not draft.has(file)))
+    for file, source in large:
+        require_no_copies_in_large_file(run, file.path, draft.add(file, source))
+    report = _check_as_reader(files, draft.folder)
+    with draft.commit():
+        write_bundle(draft.bundle, files)
     return report
 
 
-def _check_as_reader(files: Mapping[str, bytes]) -> BundleCheck:
+def _check_as_reader(files: Mapping[str, bytes], large_folder: Path) -> BundleCheck:
     try:
-        return check_bundle(Bundle.in_memory(files))
+        return check_bundle(Bundle.in_memory(files, large_folder))
     except BadBundle as fault:
         said = f"nothing was written, because readers would refuse it: {fault.field}: {fault.message}"
         raise PolicyRefused(said, field="bundle", limit=fault.limit) from None
 
 
-async def read_voted_run(client: Client, job: str) -> VotedRun:
-    """Raises a UserError for a job that cannot become a bundle."""
+async def read_voted_run(client: Client, job: str, draft: LargeFolderDraft) -> VotedRun:
+    """The large inputs are stored in `draft`. Raises a UserError for a job that cannot become a bundle."""
     view = await client.status(job)
     if view.has_result and not view.settled:
         view = await client.wait_settled(view.job, SETTLING_S)
@@ -123,18 +162,31 @@ async def read_voted_run(client: Client, job: str) -> VotedRun:
     if found.earlier or not result.ok:
         what = "has continued a stopped job" if found.earlier else "has failed"
         raise InvalidField(f"a bundle holds one successful run, and this job {what}", field="job", fix="run it again")
-    RunRecord(client.origin_of(view.job), [result]).require_complete(None)
+    origin = client.origin_of(view.job)
+    RunRecord(origin, [result]).require_complete(None)
     receipt = await client.receipt(view.job)
     if receipt.verdict.rule == method_of(OWN).rule:
         said = "the job ran on your own node, so no provider has voted on it"
         raise InvalidField(said, field="job", fix="quorate run SCRIPT --bundle FILE makes a bundle on this machine")
-    run = read_run(JobParts(original.core, original.modules[0], original.input))
+    parts = JobParts(original.core, original.modules[0], original.input)
+    read_run(parts)  # it may refuse the job before anything large is fetched
+    sets = decode(original.input, RunInput).workspace.data
+    require_space_beside(draft.bundle, sum(data.size_bytes for data in sets))
+    sent_from = Path(os.fsdecode(origin.folder)) if origin else Path.cwd()
+    large = [file for data in sets for file in await fetch_data_set(client.api, data, draft, sent_from)]
+    run = replace(read_run(parts, large), large={file.path: draft.stamp(file) for file in large})
     require_publishable_run(run)
     run = await carry_own_wheels(run, original.modules[1:])
-    return VotedRun(run, result, encode_receipt_file(encode(receipt), original.keys, result))
+    return VotedRun(run, result, encode_receipt_file(encode(receipt), original, result))
 
 
-def encode_receipt_file(receipt: bytes, keys: JobKeys | None, result: Element) -> bytes:
-    """The salt and the key of the tag let anybody check input and output, but they decrypt nothing."""
+def encode_receipt_file(receipt: bytes, job: OriginalJob, result: Element) -> bytes:
+    """The salt and the key of the tag let anybody check input and output, but they decrypt nothing. The key of a data
+    set opens only the large inputs, which are published beside the bundle."""
+    keys = job.keys
     salt, out_key = (keys.secret.salt, keys.out_key) if keys else (b"", b"")
-    return encode_document(ReceiptFile(receipt, salt, out_key, result.record))
+    sets = tuple(
+        DisclosedDataSet(data.key.hex(), tuple(file.path for file in data.files), tuple(map(bytes.hex, data.chunks)))
+        for data in decode(job.input, RunInput).workspace.data
+    )
+    return encode_document(ReceiptFile(receipt, salt, out_key, result.record, sets))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
@@ -20,6 +20,7 @@ from quorate.bundle.format import (
     sha256_of,
 )
 from quorate.bundle.job_values import build_input, build_lock, describe_native_runtime, find_runtime
+from quorate.bundle.large_folder import StampedFile
 from quorate.bundle.wasm_starter import split_starter, with_seed
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
@@ -35,6 +36,7 @@ from quorate.execute.starter_packing import STARTER
 from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
 from quorate.model.codec import decode
 from quorate.model.job import JobCore
+from quorate.model.large_files import LocalFile
 from quorate.model.program import DEPENDENCIES_MAX, GIVEN, Program
 from quorate.model.units import HOUR_MS, Millis
 from quorate.model.workspace import RUN_INPUT, RunInput
@@ -44,12 +46,19 @@ _OWN_RECEIPT = "its receipt shows the vote: quorate receipt JOB"
 
 @dataclass(frozen=True)
 class RecipeRun:
-    """A recipe with all that it needs beside packages. `files` includes those that the recipe withholds."""
+    """A recipe with all that it needs beside packages. `files` includes those that the recipe withholds, and `large`
+    has the large inputs by their paths."""
 
     recipe: Recipe
     files: Mapping[str, bytes] = field(repr=False)
     stdin: bytes = field(repr=False)
     wheels: Mapping[str, bytes] = field(repr=False, default_factory=dict)
+    large: Mapping[str, StampedFile] = field(repr=False, default_factory=dict)
+
+    def require_unchanged_inputs(self) -> None:
+        """Raises UnreadableFile if a large input has changed since its digest was computed."""
+        for file in self.large.values():
+            file.require_unchanged()
 
     def with_runtime(self, runtime: NativeRuntime | WasmRuntime) -> RecipeRun:
         return replace(self, recipe=msgspec.structs.replace(self.recipe, runtime=runtime))
@@ -81,10 +90,12 @@ def require_bundle_terms(job: JobCore | Draft) -> None:
     """Raises InvalidField for a job that a recipe cannot describe."""
     program = job.program
     is_script = kind_of(program).has_wheels or runtime_of(program.digest) is not None
+    # The data sets of a native job become large inputs. A run on this machine takes those as plain files.
+    has_other_data = job.data and (isinstance(job, Draft) or not kind_of(program).has_wheels)
     for is_unfit, what, fix in (
         (not is_script or job.input_media != RUN_INPUT, "only scripts, notebooks and make", _OWN_RECEIPT),
         (job.elements > 1, "one run, and not an array", "loop over the inputs in one script"),
-        (job.data, "plain files, and no data sets", "name the files with --file or --dir"),
+        (has_other_data, "plain files, and no data sets", "name the files with --file or --dir"),
         (program.given != GIVEN, "no run with --without", "leave that option out"),
         (job.arguments, "no job with public arguments", "run the script again with quorate run"),
     ):
@@ -92,8 +103,8 @@ def require_bundle_terms(job: JobCore | Draft) -> None:
             raise InvalidField(f"a bundle holds {what}", field="bundle", fix=fix)
 
 
-def read_run(job: JobParts) -> RecipeRun:
-    """Return the run of a job. It carries no wheels yet. Raises a UserError."""
+def read_run(job: JobParts, large_inputs: Sequence[InputFile] = ()) -> RecipeRun:
+    """Return the run of a job. It has neither wheels nor the content of `large_inputs` yet. Raises a UserError."""
     core = job.core
     require_bundle_terms(core)
     given = decode(job.input, RunInput)
@@ -113,6 +124,7 @@ def read_run(job: JobParts) -> RecipeRun:
         said = "this job has brought its own starter, which a bundle may not contain"
         fix = "run it as a script with quorate run, on providers of release 0.4.0 or later"
         raise InvalidField(said, field="bundle", fix=fix)
+    inputs = [InputFile(path, sha256_of(content), len(content)) for path, content in files.items()]
     recipe = Recipe(
         format=FORMAT,
         runtime=runtime,
@@ -121,7 +133,7 @@ def read_run(job: JobParts) -> RecipeRun:
         clock_ms=clock_ms,
         limits=_describe_limits(core),
         stdin=content_of(given.inputs[0]),
-        inputs=tuple(InputFile(path, sha256_of(content), len(content)) for path, content in files.items()),
+        inputs=tuple(sorted([*inputs, *large_inputs], key=lambda file: file.path)),
     )
     return RecipeRun(recipe, files, given.inputs[0])
 
@@ -165,7 +177,11 @@ def draft_run(run: RecipeRun, *, on_network: bool = False, budget_micro: int | N
         builder.away().proof("quorum")
     if budget_micro is not None:
         builder.budget(budget_micro)
-    draft = builder.build()
+    local_files = tuple(
+        LocalFile(path, str(file.place.resolve()), file.size_bytes, file.modified_ns)
+        for path, file in sorted(run.large.items())
+    )
+    draft = replace(builder.build(), local_files=local_files)
     if isinstance(recipe.runtime, WasmRuntime):
         return replace(draft, started_ms=Millis(recipe.clock_ms))
     return _attach_wheels(draft, run) if on_network else draft

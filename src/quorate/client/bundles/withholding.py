@@ -10,7 +10,7 @@ import zipfile
 import zlib
 from collections.abc import Collection, Mapping
 from dataclasses import replace
-from itertools import islice
+from itertools import chain, islice
 from pathlib import Path
 
 import msgspec
@@ -25,8 +25,10 @@ from quorate.bundle.format import (
     encode_document,
     sha256_of,
 )
+from quorate.bundle.large_folder import StampedFile
 from quorate.client.bundles.recipe_runs import RecipeRun
 from quorate.client.drafting.excluded_files import KEY_FILE_BYTES, PRIVATE_KEY, has_password_in_address, has_secret_name
+from quorate.client.large_results import list_contents
 from quorate.errors import BadBundle, PolicyRefused, WrongKey
 from quorate.files.file_formatting import printable
 from quorate.files.job_paths import name_of
@@ -108,7 +110,7 @@ def require_no_secret_inputs(run: RecipeRun) -> None:
             said = f"{printable(name_of(file.path))} is code, which readers must be able to see"
             raise PolicyRefused(said, field="withhold", fix="withhold only data")
         is_public = not file.is_withheld and not file.path.startswith(PACKAGES)
-        if is_public and (has_secret_name(file.path) or _has_private_key(run.files[file.path])):
+        if is_public and (has_secret_name(file.path) or _has_private_key(_read_searched_part(run, file.path))):
             name = printable(name_of(file.path))
             said = f"{name} seems to hold a key or a password, and the bundle would publish it"
             raise PolicyRefused(
@@ -121,6 +123,11 @@ def require_no_secret_inputs(run: RecipeRun) -> None:
             raise PolicyRefused(said, field="bundle", fix="leave it out, or read the secret from a withheld file")
 
 
+def _read_searched_part(run: RecipeRun, path: str) -> bytes:
+    """Only the first block of a large input is searched for secrets."""
+    return next(run.large[path].read_blocks(), b"") if path in run.large else run.files[path]
+
+
 def _require_no_passwords_in_addresses(run: RecipeRun) -> None:
     recipe = run.recipe
     steps = recipe.runtime.settings.steps if isinstance(recipe.runtime, NativeRuntime) else ()
@@ -128,8 +135,9 @@ def _require_no_passwords_in_addresses(run: RecipeRun) -> None:
     texts = {"an argument": " ".join(arguments).encode(), "the standard input": run.stdin}
     texts |= {f"the variable {entry.partition('=')[0]}": entry.encode() for entry in recipe.variables}
     paths = (file.path for file in recipe.inputs if not file.is_withheld and not file.path.startswith(PACKAGES))
-    texts |= {name_of(path): run.files[path] for path in paths}
-    for name, content in texts.items():
+    texts |= {name_of(path): run.files[path] for path in paths if path in run.files}
+    beginnings = ((name_of(path), _read_searched_part(run, path)) for path in run.large)
+    for name, content in chain(texts.items(), beginnings):
         if has_password_in_address(content):
             said = f"{printable(name)} has a password in an address, and the bundle would publish it"
             fix = "remove the password, or keep it in a data file and name that with --withhold"
@@ -137,33 +145,64 @@ def _require_no_passwords_in_addresses(run: RecipeRun) -> None:
 
 
 def require_no_copies(run: RecipeRun, stdout: bytes = b"", outputs: Mapping[str, bytes] = {}) -> None:
-    """Raises PolicyRefused if the bundle would contain a withheld file after all. Only exact copies are found."""
+    """Raises PolicyRefused if the bundle would contain a withheld file after all. Only exact copies are found.
+    Large files are left to `require_no_copies_in_large_file`."""
     withheld = {file.path: run.files[file.path] for file in run.recipe.withheld}
     if changed := min(withheld.keys() & outputs.keys(), default=""):
         said = f"the run has written to {printable(name_of(changed))}, so its outputs would publish it"
         raise PolicyRefused(said, field="withhold", fix="let the script work on a copy in /tmp")
     public = {name_of(path): content for path, content in run.files.items() if path not in withheld}
-    public |= {f"the output {name_of(path)}": content for path, content in outputs.items()}
+    contents = list_contents(outputs).items()
+    public |= {f"the output {name_of(path)}": content for path, content in contents if isinstance(content, bytes)}
     public |= {"the standard input": run.stdin, "the standard output": stdout}
     secrets = {content: path for path, content in withheld.items() if content}
     for name, content in public.items() if secrets else ():
         if copy := _find_copy(content, secrets):
-            said = printable(f"{name} contains the withheld file {name_of(secrets[copy])}")
-            raise PolicyRefused(said, field="withhold", fix="withhold that too, or leave it out")
+            raise _describe_copy(name, secrets[copy])
+
+
+def require_no_copies_in_large_file(run: RecipeRun, path: str, file: StampedFile) -> None:
+    """Raises PolicyRefused if the large input or output `path` contains a withheld file."""
+    secrets = {run.files[one.path]: one.path for one in run.recipe.withheld if run.files[one.path]}
+    if not secrets:
+        return
+    # The windows overlap by the longest secret, and are long enough that no byte is searched more than twice.
+    overlap_bytes = max(map(len, secrets))
+    window = b""
+    for block in file.read_blocks():
+        window += block
+        if len(window) >= 2 * overlap_bytes:
+            if copy := _find_plain_copy(window, secrets):
+                raise _describe_copy(name_of(path), secrets[copy])
+            window = window[-overlap_bytes:]
+    if copy := _find_plain_copy(window, secrets) or _find_zipped_copy(file.place, secrets):
+        raise _describe_copy(name_of(path), secrets[copy])
+
+
+def _describe_copy(name: str, withheld_path: str) -> PolicyRefused:
+    said = printable(f"{name} contains the withheld file {name_of(withheld_path)}")
+    return PolicyRefused(said, field="withhold", fix="withhold that too, or leave it out")
 
 
 def _find_copy(content: bytes, secrets: Collection[bytes]) -> bytes:
     """Return the secret that `content` is or contains. It may be a zip, such as an earlier bundle."""
     if content in secrets:
         return content
-    for secret in islice(secrets, _SEARCHED_FILES_MAX):
-        if len(secret) >= _SEARCHED_BYTES_MIN and secret in content:
-            return secret
-    if content.startswith(ZIP_MAGIC):
+    if copy := _find_plain_copy(content, secrets):
+        return copy
+    return _find_zipped_copy(io.BytesIO(content), secrets) if content.startswith(ZIP_MAGIC) else b""
+
+
+def _find_plain_copy(content: bytes, secrets: Collection[bytes]) -> bytes:
+    searched = (secret for secret in islice(secrets, _SEARCHED_FILES_MAX) if len(secret) >= _SEARCHED_BYTES_MIN)
+    return next((secret for secret in searched if secret in content), b"")
+
+
+def _find_zipped_copy(source: Path | io.BytesIO, secrets: Collection[bytes]) -> bytes:
+    with contextlib.suppress(zipfile.BadZipFile, ValueError, RuntimeError, OSError), zipfile.ZipFile(source) as archive:
         checksums = {(len(secret), zlib.crc32(secret)): secret for secret in secrets}
-        with contextlib.suppress(zipfile.BadZipFile, ValueError, RuntimeError):
-            members = ((info.file_size, info.CRC) for info in zipfile.ZipFile(io.BytesIO(content)).infolist())
-            return next((checksums[member] for member in members if member in checksums), b"")
+        members = ((info.file_size, info.CRC) for info in archive.infolist())
+        return next((checksums[member] for member in members if member in checksums), b"")
     return b""
 
 
