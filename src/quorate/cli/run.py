@@ -23,6 +23,7 @@ from quorate.cli.progress import ProgressDisplay, ending, follow, transient_disp
 from quorate.cli.quote import fitted_soon, print_quote_of, unused_channel
 from quorate.cli.result_output import Destination, destination, write_result
 from quorate.cli.run_summary import announce, holding_notes, print_held_notes
+from quorate.cli.transfer_display import TransferDisplay
 from quorate.client.formatting.run_endings import blame_hold
 from quorate.client.missing_file_reruns import PRICE_WAIT_S, RunAllowance
 from quorate.market.amount_formatting import in_credits
@@ -168,10 +169,8 @@ def _run_until_complete(
 
     def once() -> int:
         ready = in_lane_here(draft) if live else draft
-        if live and where.bundle:
-            return stand_in(where.bundle.fix_recipe(ready), where, output, live)
-        if live and not is_for_node(ready):
-            return stand_in(ready, where, output, live)
+        if live and (where.bundle or not is_for_node(ready)):
+            return stand_in(draft, ready, where, output, live)
         return _run_as_job(ready, options, where, key, output, reruns)
 
     with _reporting_cost(reruns, is_free=here):
@@ -321,7 +320,9 @@ async def submitted(client: Client, draft: Draft, key: str, output: OutputOption
                 render.note_field("channel", why)
     print_held_notes()
     foreground.on_interruption("interrupted while submitting; quorate list shows whether the job was taken")
-    job = await client.submit(draft, key)
+    with TransferDisplay(json=output.json) as display:
+        client.report_uploads(display)
+        job = await client.submit(draft, key)
     foreground.follow(job)
     if known and not output.json:
         render.note_field("again", f"this --key names job {render.short(job)}; no second job is started")

@@ -4,8 +4,10 @@ network, the command stands in for it: the same jail and the same output, but no
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 import time
+from pathlib import Path
 from typing import Any, NamedTuple
 
 from quorate.cli import foreground, render, run_summary
@@ -27,17 +29,22 @@ from quorate.cli.streamed_output import PassingOn
 from quorate.client.array_elements import Element
 from quorate.client.client import Client
 from quorate.client.draft import Draft
-from quorate.client.local_run import Kept, RanHere, arun_here
-from quorate.client.result_files import save_files
+from quorate.client.formatting.run_endings import AT_THE_CAP
+from quorate.client.local_run import Kept, RanHere, arun_here, move_to_native
+from quorate.client.machine_limits import find_machine_caps, with_machine_limits
+from quorate.client.result_files import SavedFile, save_files
 from quorate.client.run_record_check import RunRecord
-from quorate.errors import ContradictoryOptions, JobFailed, UnsentFiles, UserError, WorldError
+from quorate.errors import ContradictoryOptions, DiskFull, JobFailed, UnsentFiles, UserError, WorldError
 from quorate.execute.engine import Glimpse
 from quorate.model.contract_call import CALL_OUTCOME
 from quorate.model.network import LIMITS_MAX
 from quorate.model.offer import tiers_of
 from quorate.model.program import TIER_LIMITS
+from quorate.model.trap import RunStatus
 from quorate.node.config import home_folder, load_config
 from quorate.verify.methods import OWN
+
+NO_MORE_HERE = "do the work in parts: this machine allows no more"
 
 kept: Kept | None = None
 """The workers of the warm process, in a fork of it."""
@@ -50,6 +57,12 @@ class _Terms(NamedTuple):
     output_bytes_max: int
     output_media: str
     job: str = ""
+
+
+class _Run(NamedTuple):
+    draft: Draft
+    ran: RanHere
+    elapsed_ms: int
 
 
 def _network_options(options: JobOptions, *others: str) -> list[str]:
@@ -77,7 +90,9 @@ def forced_here(options: JobOptions, key: str) -> JobOptions:
 
 
 def is_for_node(draft: Draft) -> bool:
-    """Whether the node on this machine is up and can run the draft."""
+    """Whether the node on this machine is up and can run the draft. Local files are never copied to it."""
+    if draft.local_files:
+        return False
 
     async def ask(client: Client) -> bool:
         return client.placer.may_ask and bool(await client.quote(draft))
@@ -89,13 +104,13 @@ def is_for_node(draft: Draft) -> bool:
         return False
 
 
-def _run_shown(draft: Draft, live: PassingOn | None) -> RanHere:
+def _run_shown(draft: Draft, live: PassingOn | None, destination: Path | None) -> RanHere:
     async def watch(seen: Glimpse) -> None:
         if live:
             await asyncio.to_thread(live.show, seen)  # a slow reader must not stop the pool, which keeps the time
 
     try:
-        return foreground.run(lambda: arun_here(draft, watch=watch, kept=kept))
+        return foreground.run(lambda: arun_here(draft, watch=watch, kept=kept, destination=destination))
     except BaseException:
         if live:
             live.release()
@@ -110,21 +125,77 @@ def passing_on(draft: Draft, where: Destination) -> PassingOn:
     return PassingOn(with_output=where.stdout is None and draft.model is None and draft.output_media != CALL_OUTCOME)
 
 
-def error_of(draft: Draft, parts: tuple[Element, ...], log: bytes) -> JobFailed | None:
+def error_of(draft: Draft, parts: tuple[Element, ...], log: bytes, out: Path | None = None) -> JobFailed | None:
+    """Return the error of a run on this machine, with advice that stays within what the machine has."""
     limits = draft.limits
     terms = _Terms(limits.memory_bytes, limits.fuel, limits.run_ms, limits.output_bytes, draft.output_media)
-    return bad_end(terms, LIMITS_MAX, parts, log, draft.origin)
+    caps = LIMITS_MAX if all(part.ok for part in parts) else find_machine_caps(draft, out)
+    error = bad_end(terms, caps, parts, log, draft.origin)
+    if error and error.fix == AT_THE_CAP:
+        is_held_back = draft.origin and draft.origin.script and not draft.lanes
+        error.fix = "use the runtime native, which has the limits of this machine" if is_held_back else NO_MORE_HERE
+    return error
 
 
-def stand_in(draft: Draft, where: Destination, output: OutputOptions, live: PassingOn) -> int:
+def stand_in(draft: Draft, ready: Draft, where: Destination, output: OutputOptions, live: PassingOn) -> int:
+    """Run `ready`, which is `draft` in its lane, and hand out the result. A script that reaches a limit of WebAssembly
+    runs again natively, unless the user has chosen that limit or that runtime."""
+    run = _run_once(ready, where, output, live)
+    if (limit := _find_lane_limit(run)) and (native := move_to_native(draft)):
+        render.note_field("again", f"that run needed more {limit} than WebAssembly has; it runs again natively")
+        live.again()
+        run = _run_once(native, where, output, live)
+        if not live.fits(stdout_of(run.ran.elements)):
+            run.ran.close()
+            said = "the output so far is that of the run in WebAssembly, and the native run has printed another"
+            raise JobFailed(said, field="job", fix="run it again with --runtime native")
+    with contextlib.closing(run.ran):
+        return _hand_out(run, where, output, live)
+
+
+def _run_once(ready: Draft, where: Destination, output: OutputOptions, live: PassingOn) -> _Run:
+    draft = with_machine_limits(ready, where.folder)
+    if where.bundle:
+        draft = where.bundle.fix_recipe(draft)
     if not output.json:
         run_summary.announce_packages(draft)
     run_summary.print_held_notes()
     began = time.monotonic()
-    parts, logs, fuel, *_ = _run_shown(draft, None if output.json else live)
-    elapsed_ms = int(1000 * (time.monotonic() - began))
+    ran = _run_shown(draft, None if output.json else live, where.folder)
+    return _Run(draft, ran, elapsed_ms=int(1000 * (time.monotonic() - began)))
+
+
+def _find_lane_limit(run: _Run) -> str:
+    """Return what a run in WebAssembly has run out of, unless the user has named that limit."""
+    draft = run.draft
+    if not draft.lanes or not draft.origin or draft.origin.is_native:
+        return ""
+    statuses = {part.status for part in run.ran.elements}
+    # An allocation beyond the 32 bits of WebAssembly fails inside the script, before the limit is reached.
+    failed_logs = (log for part, log in zip(run.ran.elements, run.ran.logs, strict=True) if not part.ok)
+    lacks_memory = RunStatus.MEMORY_LIMIT in statuses or any(map(_ends_with_memory_error, failed_logs))
+    if lacks_memory and "memory_bytes" in draft.left_open:
+        return "memory"
+    is_output_open = "output_bytes" in draft.left_open and draft.elements == 1
+    return "room for its results" if RunStatus.OUTPUT_LIMIT in statuses and is_output_open else ""
+
+
+def _ends_with_memory_error(log: bytes) -> bool:
+    return log.rstrip().rpartition(b"\n")[2].partition(b":")[0].endswith(b"MemoryError")
+
+
+def _save(parts: tuple[Element, ...], where: Destination, record: RunRecord) -> list[SavedFile]:
+    try:
+        return save_files(files_of(parts), where.folder, record.right_to_replace, record.is_expected)
+    except DiskFull as fault:
+        fault.fix = "free some space or name another disk with --out FOLDER, and run it again"  # no job is kept
+        raise
+
+
+def _hand_out(run: _Run, where: Destination, output: OutputOptions, live: PassingOn) -> int:
+    draft, (parts, logs, fuel), elapsed_ms = run
     log = b"".join(logs)
-    error, text = error_of(draft, parts, log), log.decode(errors="replace")
+    error, text = error_of(draft, parts, log, where.folder), log.decode(errors="replace")
     record = RunRecord(draft.origin, parts)
     record.require_complete(where.on_unsent)
     if not live.fits(stdout_of(parts)):
@@ -136,7 +207,7 @@ def stand_in(draft: Draft, where: Destination, output: OutputOptions, live: Pass
     if draft.output_media == CALL_OUTCOME:
         parts, facts, trap = shown_call(parts[0], with_notes=not output.json)
         error = trap or error
-    saved = save_files(files_of(parts), where.folder, record.right_to_replace, record.is_expected)
+    saved = _save(parts, where, record)
     if where.stdout is not None:
         write_whole(where.stdout, stdout_of(parts), secret=True)
     maker = None if error else where.bundle

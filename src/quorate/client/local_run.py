@@ -7,6 +7,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple, TypeAlias, TypeVar
@@ -17,11 +18,15 @@ from quorate.client.array_elements import Element, element_of
 from quorate.client.datasets import blocks_at_node
 from quorate.client.draft import Draft
 from quorate.client.drafting.lane_choice import LaneChoice, LanePlace, open_lanes, prepare_machine
+from quorate.client.large_results import NO_SOURCE, ResultFiles, RunFolderSource
+from quorate.client.local_data import with_local_data
+from quorate.client.local_result_folder import LocalResultFolder
+from quorate.client.machine_limits import find_engine_caps, with_machine_limits
 from quorate.client.node_address import api_client_for
 from quorate.client.notes import ProgressNote
 from quorate.client.sealing import Parties, quoted_core
 from quorate.client.wall_clock import now_ms
-from quorate.errors import AboveCap, InvalidField, JobFailed, RunTimeout
+from quorate.errors import AboveCap, InvalidField, JobFailed, RunTimeout, UserError, WorldError, cause_and_fix
 from quorate.execute.arrays import Arrays
 from quorate.execute.containers.engine import Containers, temporary_place
 from quorate.execute.containers.task import ContainerTask
@@ -60,22 +65,45 @@ Kept: TypeAlias = Callable[[Task, Watch], Awaitable[Execution | None]]
 """Runs a task on a worker that is there already, or returns None."""
 
 
-class RanHere(NamedTuple):
-    """How each element ended and what it logged, and the fuel of all."""
-
+class _RunEnds(NamedTuple):
     elements: tuple[Element, ...]
     logs: tuple[bytes, ...]
     fuel_used: int
 
 
+class RanHere(_RunEnds):
+    """How each element ended and what it logged, and the fuel of all. Programs unpack it into these three, so the
+    other attributes are no part of the tuple."""
+
+    memory_peak_bytes = 0
+    disk_peak_bytes = 0
+    result_folder: LocalResultFolder | None = None
+
+    def close(self) -> None:
+        """Remove the large files that were not saved. Otherwise they stay as long as anything refers to them."""
+        if self.result_folder:
+            self.result_folder.close()
+
+
 def run_here(draft: Draft, home: str | None = None) -> RanHere:
-    """`arun_here` without asyncio."""
-    return _blocking(arun_here(draft, home))
+    """`arun_here` without asyncio, and with the limits of this machine in place of those that the user left open."""
+    return _blocking(arun_here(with_machine_limits(in_lane_here(draft)), home))
 
 
 def in_lane_here(draft: Draft) -> Draft:
     """The draft of a script in the lane that this machine gives it. Raises a UserError or a WorldError."""
     return _blocking(_in_lane(draft)) if open_lanes(draft) else draft
+
+
+def move_to_native(draft: Draft) -> Draft | None:
+    """Return the draft of a script in the runtime native, or None if its options or this machine rule that out.
+    Its lane must still be open."""
+    if not (lanes := open_lanes(draft)) or lanes.native_loss or lanes.is_anonymous:
+        return None
+    try:
+        return in_lane_here(replace(draft, lanes=lanes._replace(forced_by="a limit of WebAssembly")))
+    except (UserError, WorldError):
+        return None
 
 
 async def _in_lane(draft: Draft) -> Draft:
@@ -113,9 +141,11 @@ async def arun_here(
     watch: Watch = _unwatched,
     kept: Kept | None = None,
     note: Callable[[str], None] = lambda line: None,
+    destination: Path | None = None,
 ) -> RanHere:
     """Raises a UserError, or a JobError for an end that would be no vote. Only data sets need a node: the one under
-    `home` keeps their chunks. `note` is told of slow steps, unless the draft has lanes, which have their own."""
+    `home` keeps their chunks. `note` is told of slow steps, unless the draft has lanes, which have their own.
+    Large results wait on the file system of `destination`, which is the current folder by default."""
     draft = runnable_here(await _in_lane(draft))
     core, kind = core_here(draft), kind_of(draft.program)
     kind.admit(core)
@@ -126,7 +156,16 @@ async def arun_here(
             api = api_client_for(home_folder(home or ""))
             stack.push_async_callback(api.close)
             guest = guest._replace(blocks=blocks_at_node(api, guest.workspace.data))
-        task = kind.task(b"here", core, guest)
+        mounts_files = kind.allows_large(draft.program)
+        if draft.local_files and not mounts_files:
+            guest = with_local_data(guest, draft.local_files)
+        task, folder = kind.task(b"here", core, guest), None
+        if mounts_files:
+            folder = LocalResultFolder(destination) if draft.elements == 1 else None
+            task = msgspec.structs.replace(
+                task, local_files=draft.local_files, result_folder=str(folder.path) if folder else ""
+            )
+            stack.push(partial(_close_after_error, folder))
         if kept and not kind.has_wheels and (execution := await kept(task, watch)):
             return _ran(execution, core.run_ms_most)
         engine = _engine(task, slots, stack)
@@ -136,7 +175,13 @@ async def arun_here(
             await _hold_wheels(engine, draft, stack, draft.lanes.note if draft.lanes else note)
         arrays = Arrays(engine, slots)
         execution = await watched(arrays.run(task, core.run_ms_most), lambda: arrays.glimpse(task.id), watch)
-        return _ran(execution, core.run_ms_most)
+        return _ran(execution, core.run_ms_most, folder)
+
+
+def _close_after_error(folder: LocalResultFolder | None, error_type: object, *_: object) -> None:
+    """A traceback would keep the folder alive. This is called once the engine has stopped writing to it."""
+    if folder and error_type:
+        folder.close()
 
 
 async def check_here(draft: Draft, engine: str, expected: bytes | None) -> tuple[RanHere, bool]:
@@ -189,10 +234,13 @@ def runnable_here(draft: Draft) -> Draft:
     """Return the draft with the first of its programs that this machine has. Raises a UserError."""
     if draft.call is not None:
         raise InvalidField("a call of a contract needs its ledger", field="here", fix="submit it to the network")
-    for name in LIMITS_MAX.__struct_fields__:
-        asked, most = getattr(draft.limits, name), getattr(LIMITS_MAX, name)
+    caps = find_engine_caps(draft)
+    for name in caps.__struct_fields__:
+        asked, most = getattr(draft.limits, name), getattr(caps, name)
         if asked > most:
-            raise AboveCap(str(asked), field=name, limit=str(most), fix="lower it")
+            is_for_native = caps is LIMITS_MAX and name.endswith("_bytes") and draft.origin and draft.origin.script
+            fix = "lower it, or use the runtime native" if is_for_native else "lower it"
+            raise AboveCap(str(asked), field=name, limit=str(most), fix=fix)
     for variant in draft.variants:
         runtime = runtime_of(variant.program.digest)
         if runtime is None or RuntimeStore().has(runtime):
@@ -218,16 +266,28 @@ def _engine(task: Task, slots: int, stack: AsyncExitStack) -> Engine:
     return WithSandbox(pool, Containers(Path(stack.enter_context(temporary_place())) / "roots", slots))
 
 
-def _ran(execution: Execution, run_ms: int) -> RanHere:
+def _ran(execution: Execution, run_ms: int, folder: LocalResultFolder | None = None) -> RanHere:
     if execution.status is RunStatus.WALL_CLOCK:
-        raise RunTimeout("the program ran out of time", field="here", limit=f"{run_ms / 1000:g} s", fix="more --hours")
+        fix = "more --hours" if run_ms < LIMITS_MAX.run_ms else "do the work in parts: no run may take longer"
+        raise RunTimeout("the program ran out of time", field="here", limit=f"{run_ms / 1000:g} s", fix=fix)
     if execution.status is RunStatus.CPU_SHARE:
         said, fix = "the program ran out of time within its CPU share", "more --hours or --cpu-cores"
         raise RunTimeout(said, field="here", limit=f"{run_ms / 1000:g} s", fix=fix)
+    if execution.failure:
+        cause, fix = cause_and_fix(execution.failure)
+        raise WorldError(cause, field="here", fix=fix)
     if not is_votable(execution.status):
         raise JobFailed(f"the run ended with {execution.status.replace('_', ' ')}", field="here")
     ends: tuple[RunEnd | Execution, ...] = execution.ends or (execution,)
+    source = RunFolderSource(folder.path, owner=folder) if folder else NO_SOURCE
     elements = tuple(
-        element_of(place, str(end.status), end.exit_code, end.output, end.files) for place, end in enumerate(ends)
+        element_of(place, str(end.status), end.exit_code, end.output, end.files, source)
+        for place, end in enumerate(ends)
     )
-    return RanHere(elements, tuple(end.log for end in ends), execution.fuel_used)
+    ran = RanHere(elements, tuple(end.log for end in ends), execution.fuel_used)
+    ran.memory_peak_bytes = execution.memory_peak_bytes
+    ran.disk_peak_bytes = execution.disk_peak_bytes
+    ran.result_folder = folder
+    if not isinstance(elements[0].files, ResultFiles):
+        ran.close()
+    return ran

@@ -23,6 +23,7 @@ from quorate.client.drafting.file_consent import OPTIONS_MAX, missed_modules_fau
 from quorate.client.drafting.network_attempts import describe_attempts, list_attempts, stored_result_error
 from quorate.client.drafting.python.packages.environments import Environment
 from quorate.client.formatting.units import printable
+from quorate.client.large_results import FileContent, LargeContent, list_contents
 from quorate.client.result_files import MayReplace
 from quorate.errors import BadScript, UnsentFiles
 from quorate.files.job_paths import JobFolders, name_of
@@ -59,7 +60,9 @@ class RunRecord:
             for name, text in zip(words[::2], words[1::2], strict=False):
                 self._texts.setdefault(name, {})[text] = None
         # SQLite's ATTACH opens a file in C, which leaves no record.
-        made = {path for part in parts for path, content in part.files.items() if content.startswith(_DATABASE)}
+        made = {
+            path for part in parts for path, content in list_contents(part.files).items() if _is_database(path, content)
+        }
         for name in sorted({*map(name_of, made - self._sent)} - {*self._of("copied")}):
             self._texts.setdefault("missing", {})[name] = None
 
@@ -259,6 +262,13 @@ def _roots(origin: Origin, folder: str, recorded: str) -> Iterator[tuple[str, st
     whole, home = os.path.normpath(os.path.join(job.folder, pattern)), os.path.expanduser("~")
     if job.home != home and whole.startswith(job.home + "/"):
         yield home, job.home, whole.removeprefix(job.home + "/")
+
+
+def _is_database(path: str, content: FileContent) -> bool:
+    """A large file may not have been fetched yet, so only its name can tell."""
+    if isinstance(content, LargeContent):
+        return Path(path).suffix.lower() in (".db", ".db3", ".sqlite", ".sqlite3")
+    return content.startswith(_DATABASE)
 
 
 def _is_cached_code(path: str) -> bool:

@@ -22,12 +22,12 @@ from typing import NoReturn
 
 import msgspec
 
-from quorate.client.drafting.defaults import MEMORY_BYTES
 from quorate.client.local_run import Watch, pool_settings, watched
 from quorate.errors import QuorateError
 from quorate.execute.engine import Execution, Glimpse, Task
 from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.runtimes.store import RuntimeStore
+from quorate.model.network import LIMITS_MAX
 
 SLOTS = 64
 """No command waits for another. A worker starts only when it is needed."""
@@ -50,7 +50,7 @@ class TaskEnded(msgspec.Struct, tag=True):
 async def run_kept(server: int, task: Task, watch: Watch) -> Execution | None:
     """Runs a script at the server behind this descriptor. None for other tasks, and if it fails: a pool of one's own
     then says why."""
-    if type(task) is not Task or task.module or task.blocks or task.limits.memory_bytes > MEMORY_BYTES:
+    if type(task) is not Task or task.module or task.blocks:
         return None
     ours, theirs = socket.socketpair()
     reader, writer = await asyncio.open_connection(sock=ours)
@@ -117,7 +117,7 @@ class _PoolServer:
         async with self._starting:
             if runtime_folder not in self._pools:
                 installed = RuntimeStore(Path(os.fsdecode(runtime_folder))).files
-                pool = WorkerPool(pool_settings(SLOTS, MEMORY_BYTES), installed=installed)
+                pool = WorkerPool(pool_settings(SLOTS, LIMITS_MAX.memory_bytes), installed=installed)
                 await pool.start()
                 self._pools[runtime_folder] = pool
             return self._pools[runtime_folder]

@@ -11,7 +11,9 @@ from pathlib import Path
 from quorate.client.notes import ImportantNote
 from quorate.files.file_formatting import printable
 
-NEVER_MISSED = frozenset({".git", ".hg", ".svn", "__pycache__"})
+RESULTS_FOLDER = ".quorate-results"
+"""Holds the large results of runs on this machine while they last."""
+NEVER_MISSED = frozenset({".git", ".hg", ".svn", "__pycache__", RESULTS_FOLDER})
 CACHES = frozenset(
     {".ipynb_checkpoints", ".mypy_cache", ".pytest_cache", ".ruff_cache", ".hypothesis", ".terraform", ".direnv"}
     | {".venv", ".tox", ".nox", ".pixi", ".eggs", ".idea", ".vscode"}

@@ -83,9 +83,9 @@ def require_native(request: RunRequest, large: Sequence[LocalFile], *, has_lanes
     """Raises TooLarge if a script has large files and must run in WebAssembly."""
     if large and not has_lanes:
         largest = max(large, key=lambda file: file.size_bytes)
-        said = f"{largest.path} has {file_size(largest.size_bytes)}, and only the runtime native finds room for that"
+        said = f"{largest.path} has {file_size(largest.size_bytes)}, which is too much for a job in WebAssembly"
         way = "leave out --runtime" if request.runtime else "use the runtime native"
-        limit = f"{file_size(INLINE_TOTAL_BYTES_MAX)} for all files in WebAssembly"
+        limit = f"{INLINE_TOTAL_BYTES_MAX // MIB} MiB for all files"
         raise TooLarge(said, field="file", limit=limit, fix=f"{way}, or name large files with --data PATH")
 
 
@@ -113,17 +113,6 @@ def require_usable(request: RunRequest, data: GivenData, inline_paths: Sequence[
     require_paths(sorted([*data.paths, *inline_paths]), "data")
 
 
-def require_unchanged(local_files: Sequence[LocalFile]) -> None:
-    """Raises UnreadableFile if a file is no longer as it was at drafting."""
-    for file in local_files:
-        try:
-            facts = os.stat(file.source)
-        except OSError as fault:
-            raise _changed(f"{file.source}: {fault.strerror}") from None
-        if (facts.st_size, facts.st_mtime_ns) != (file.size_bytes, file.modified_ns):
-            raise _changed(f"{file.source} changed while the job used it")
-
-
 def read_pickle_heads(local_files: Sequence[LocalFile]) -> Iterator[RunFile]:
     """Yield the beginning of each file that may be a pickle, which names the libraries that loading it imports."""
     for file in local_files:
@@ -144,7 +133,3 @@ def _describe(file: files.LocalFile) -> LocalFile:
         fix = "name a file that you can read"
         raise UnreadableFile(f"{file.source}: {fault.strerror}", field=file.option, fix=fix) from None
     return LocalFile(file.path, os.path.realpath(file.source), facts.st_size, facts.st_mtime_ns)
-
-
-def _changed(said: str) -> UnreadableFile:
-    return UnreadableFile(said, field="file", fix="wait until nothing writes to it, or use a copy; then run it again")
