@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from typing import TYPE_CHECKING
 
 from cyclopts import App
@@ -11,6 +10,7 @@ from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.transfer_display import TransferDisplay
 from quorate.client.drafting.excluded_files import Sieve
 from quorate.model.grant import DID
 
@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from quorate.client.datasets import AddedData, DataView
 
 EXAMPLE = "quorate data add trips.csv\nquorate run month.py 3 --data trips"
-CLEAR_LINE = "\r\x1b[K"
 
 app = App(
     name="data",
@@ -52,21 +51,17 @@ def add(path: str, /, *, name: str = "", fresh: bool = False, output: OutputOpti
     fresh
         Seal unchanged files with a new key, so that earlier jobs do not name the same set.
     """
-    moving = render.wants_motion(sys.stderr) and not output.json
+    display = TransferDisplay(json=output.json)
 
     def progress(step: str, done: int, size: int) -> None:
         if step == "sending" and fresh:
             foreground.on_interruption("interrupted; the same command without --fresh goes on where it stopped")
-        if moving:
-            _in_place(f"{step:<{render.NOTE_NAMES}} {render.file_size(done)} of {render.file_size(size)}")
+        display(step, done, size)
 
     async def work(client: Client) -> int:
         foreground.on_interruption("interrupted; the same command goes on where it stopped")
-        try:
+        with display:
             added = await client.add_data(path, name, fresh=fresh, progress=progress)
-        finally:
-            if moving:
-                _in_place("")
         if output.json:
             render.say_json(added)
         else:
@@ -123,10 +118,6 @@ def remove(name: str, /, *, output: OutputOptions = PLAIN) -> int:
         )
 
     return foreground.with_client(work)
-
-
-def _in_place(line: str) -> None:
-    print(CLEAR_LINE + line, end="", file=sys.stderr, flush=True)
 
 
 def _say_added(added: AddedData) -> None:

@@ -14,6 +14,7 @@ import msgspec
 from quorate.api.error_codes import error_named
 from quorate.cli import render
 from quorate.cli.live_log import LiveLog, work_line
+from quorate.cli.transfer_display import TransferMeter
 from quorate.client.formatting.run_endings import more_time, out_of_stack
 from quorate.errors import NoNetwork, QuorateError, cause_and_fix
 from quorate.model.trap import RunStatus
@@ -80,8 +81,11 @@ async def follow(
 
 async def _show_work(client: Client, job: str, shown: ProgressDisplay, log: LiveLog) -> None:
     await asyncio.sleep(SHORT_JOB_S)
+    meter = TransferMeter()
     async for seen in client.follow(job):
-        shown.show_work(work_line(seen))
+        is_sending = 0 < seen.fetched_bytes < seen.fetching_bytes
+        sending = meter.describe("fetching", seen.fetched_bytes, seen.fetching_bytes) if is_sending else ""
+        shown.show_work(sending or work_line(seen))
         log.show(seen)
 
 

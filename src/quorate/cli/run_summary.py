@@ -174,7 +174,11 @@ def _contents(draft: Draft) -> str:
 
 def _data_sets(draft: Draft) -> str:
     size = render.file_size(sum(use.size_bytes for use in draft.data))
-    return f", with {render.plural(len(draft.data), 'data set')} ({size}, sent before)" if draft.data else ""
+    named = f", with {render.plural(len(draft.data), 'data set')} ({size}, sent before)" if draft.data else ""
+    if not draft.local_files:
+        return named
+    size = render.file_size(sum(file.size_bytes for file in draft.local_files))
+    return f"{named}, with {_some([file.path for file in draft.local_files])} ({size}, sent once as a data set)"
 
 
 def _input_and_result(size: int) -> str:

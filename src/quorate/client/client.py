@@ -44,6 +44,7 @@ from quorate.client.draft import Draft
 from quorate.client.draft_origin import Origin
 from quorate.client.drafting.defaults import Fitted, best_offered, least_demanding, within_caps, within_offers
 from quorate.client.drafting.lane_choice import in_webassembly
+from quorate.client.drafting.offered_limits import raise_to_offers
 from quorate.client.drafting.sold_functions import as_sold, depends_on_build, with_one_build
 from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.friend_names import node_named
@@ -247,7 +248,12 @@ class Client(ProductNamespaces):
             best, offers = best_offered([(each, quote.offers) for each, quote in quotes])
             best = as_sold(best, offers, quotes[0][1].removed) if best.program.function else best
             draft = within_offers(best, offers, quotes[0][1].removed)
+            draft = raise_to_offers(draft, offers, self.genesis.caps.limits)
         return Fitted(draft, await self.quote(draft))
+
+    def report_uploads(self, progress: DataProgress | None) -> None:
+        """Call `progress` while a submission sends large inputs, with the step, the bytes done and their total."""
+        self._submitter.upload_progress = progress
 
     async def submit(self, draft: Draft, key: str = "") -> str:
         """Seals, signs and sends the job. Returns its id once the node no longer needs this client to run it. The same

@@ -1,55 +1,57 @@
 """Reads the files of a data set from this machine, one chunk at a time, and seals them.
 
 The first reading notes a digest of each chunk. Later readings seal a chunk only if it still has that digest. A key
-belongs to the `fingerprint` of these digests, so it never seals two contents under one nonce, whatever happens to the
-files.
+belongs to the `fingerprint` of these digests, so nothing that leaves this process has two contents under one nonce,
+whatever happens to the files. Several threads may work on different chunks at once.
 """
 
 from __future__ import annotations
 
+import os
 from bisect import bisect_right
+from collections.abc import Sequence
 from itertools import accumulate
 
 from quorate.client.drafting.excluded_files import Sieve
-from quorate.client.drafting.files import LocalFile, Named, listed, placed
+from quorate.client.drafting.files import Named, listed, placed
 from quorate.crypto.data_sealing import DataCipher
 from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import InvalidField, TooLarge, UnreadableFile
 from quorate.model.dataset import CHUNK_BYTES, DATA_BYTES_MAX, DataFile, chunk_count
+from quorate.model.large_files import LocalFile
 from quorate.model.units import Digest
 
 
 class DataSource:
-    """A file, or the files of a folder. The guest sees them under the same paths as with `--file` and `--dir`."""
+    """The files of one data set, which must still have their size and modification time. `origin` names them in
+    messages, and `left_out` has what was found beside them."""
 
-    def __init__(self, named: Named) -> None:
-        self.origin = placed(named)[1]
-        sieve = Sieve()
-        self._found = listed((), [named], sieve) if self.origin.is_dir() else listed([named])
-        self.left_out = tuple(sieve.left_out)
-        self._written = [_written_ns(file) for file in self._found]
-        self._starts = [0, *accumulate(file.size_bytes for file in self._found)]
-        self._digests: list[Digest] = []
-        self.files = tuple(DataFile(file.path, file.size_bytes) for file in self._found)
+    def __init__(self, found: Sequence[LocalFile], origin: str, left_out: Sequence[str] = ()) -> None:
+        self.origin = origin
+        self.left_out = tuple(left_out)
+        self._found = found
+        self._starts = [0, *accumulate(file.size_bytes for file in found)]
+        self._digests: dict[int, Digest] = {}
+        self.files = tuple(DataFile(file.path, file.size_bytes) for file in found)
         self.size_bytes = self._starts[-1]
         self.chunks = chunk_count(self.size_bytes)
         if not self.size_bytes:
-            raise InvalidField(f"{self.origin} is empty", field="data", fix="name a file or a folder with content")
+            raise InvalidField(f"{origin} is empty", field="data", fix="name a file or a folder with content")
         if self.size_bytes > DATA_BYTES_MAX:
-            what = f"{self.origin} has {self.size_bytes:,} bytes"
+            what = f"{origin} has {self.size_bytes:,} bytes"
             raise TooLarge(what, field="data", limit=f"{DATA_BYTES_MAX:,} bytes", fix="split it into several data sets")
+        self._require_unchanged()
 
-    def note_next(self) -> None:
-        """Reads the next chunk for the first time."""
-        self._digests.append(blob_digest(self._read(len(self._digests))))
+    def note(self, number: int) -> bytes:
+        """Read a chunk for the first time, and return its plaintext."""
+        plaintext = self._read(number)
+        self._digests[number] = blob_digest(plaintext)
+        return plaintext
 
     def fingerprint(self) -> Digest:
         """Stands for the content, once all chunks are noted. It never leaves the client."""
-        assert len(self._digests) == self.chunks
-        for file, written_ns in zip(self._found, self._written, strict=True):
-            if _written_ns(file) != written_ns:
-                raise _changed(file.source)
-        return digest("data content", *self._digests)
+        self._require_unchanged()
+        return digest("data content", *(self._digests[number] for number in range(self.chunks)))
 
     def sealed(self, cipher: DataCipher, number: int) -> bytes:
         """Raises UnreadableFile if the chunk has changed since it was noted."""
@@ -57,6 +59,11 @@ class DataSource:
         if blob_digest(plaintext) != self._digests[number]:
             raise _changed(self.origin)
         return cipher.seal_chunk(number, plaintext)
+
+    def _require_unchanged(self) -> None:
+        for file in self._found:
+            if _size_and_time(file.source) != (file.size_bytes, file.modified_ns):
+                raise _changed(file.source)
 
     def _read(self, number: int) -> bytes:
         at = number * CHUNK_BYTES
@@ -70,9 +77,19 @@ class DataSource:
         return b"".join(parts)
 
 
+def open_source(named: Named) -> DataSource:
+    """Return a file, or the files of a folder. The guest sees them under the same paths as with `--file` and
+    `--dir`."""
+    origin = placed(named)[1]
+    sieve = Sieve()
+    found = listed((), [named], sieve) if origin.is_dir() else listed([named])
+    files = [LocalFile(one.path, str(one.source), one.size_bytes, _size_and_time(one.source)[1]) for one in found]
+    return DataSource(files, str(origin), sieve.left_out)
+
+
 def _part(file: LocalFile, offset: int, size: int) -> bytes:
     try:
-        with file.source.open("rb") as stream:
+        with open(file.source, "rb") as stream:
             stream.seek(offset)
             part = stream.read(size)
     except OSError as fault:
@@ -82,16 +99,14 @@ def _part(file: LocalFile, offset: int, size: int) -> bytes:
     return part
 
 
-def _written_ns(file: LocalFile) -> int:
+def _size_and_time(source: str | os.PathLike[str]) -> tuple[int, int]:
     try:
-        facts = file.source.stat()
+        facts = os.stat(source)
     except OSError:
-        raise _changed(file.source) from None
-    if facts.st_size != file.size_bytes:
-        raise _changed(file.source)
-    return facts.st_mtime_ns
+        raise _changed(source) from None
+    return facts.st_size, facts.st_mtime_ns
 
 
 def _changed(what: object) -> UnreadableFile:
-    fix = "wait until nothing writes to it, then add it again"
+    fix = "wait until nothing writes to it, then try again"
     return UnreadableFile(f"{what} changed while it was read", field="data", fix=fix)

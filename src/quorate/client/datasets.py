@@ -1,7 +1,7 @@
 """Adds, lists and removes the data sets of one user. Their keys and names stay in the user's keyring.
 
-Adding has three steps: read the files, seal them to learn the digests of the chunks, and send the chunks that the node
-lacks. Unchanged content keeps its key, so adding it again goes on where it stopped, or mends what was damaged.
+Adding reads the files twice: to learn the digests of the sealed chunks, and to send the chunks that the node lacks.
+Unchanged content keeps its key, so adding it again goes on where it stopped, or mends what was damaged.
 """
 
 from __future__ import annotations
@@ -10,16 +10,18 @@ import asyncio
 import contextlib
 import os
 import re
-from collections.abc import Callable, Iterator
+from collections import deque
+from collections.abc import Callable, Coroutine, Iterator
+from functools import partial
 from pathlib import Path
-from typing import TypeAlias
+from typing import Any, TypeAlias, TypeVar
 
 import msgspec
 
 from quorate.api.endpoints import data_sets, grants
 from quorate.api.endpoints.data_sets import DataLabel, DataPiece, NamedChunk
 from quorate.client.api_client import ApiClient
-from quorate.client.data_files import DataSource
+from quorate.client.data_files import DataSource, open_source
 from quorate.client.drafting.files import Named
 from quorate.client.granted_data import opened_data
 from quorate.client.grants import require_grant_id
@@ -27,7 +29,7 @@ from quorate.client.keyring import DataKeys, Keyring, require_data_name
 from quorate.crypto.data_sealing import DataCipher, chunk_list, use_of
 from quorate.crypto.digests import KEY_BYTES, blob_digest, digest
 from quorate.crypto.signing import Identity, RandomBytes
-from quorate.errors import BadSeal, NameTaken, UnknownData, WorldError, WrongKey
+from quorate.errors import BadSeal, DiskFull, NameTaken, UnknownData, WorldError, WrongKey
 from quorate.execute.engine import BlockSource
 from quorate.model.dataset import CHUNK_BYTES, DataOrder, DataSet
 from quorate.model.grant import did_of
@@ -35,6 +37,10 @@ from quorate.model.units import DIGEST_BYTES, Digest
 
 DataProgress: TypeAlias = Callable[[str, int, int], None]
 """Gets the step (reading, sealing or sending), how many bytes of it are done, and the size of the set."""
+CHUNKS_AT_ONCE = 3
+LOCK_POLL_S = 0.2
+WAIT_FOR_OTHER = "wait until that ends"
+_T = TypeVar("_T")
 
 
 class DataView(msgspec.Struct, frozen=True):
@@ -69,46 +75,76 @@ class DataSets:
         self._draw = draw
 
     async def add(self, path: Named, name: str, fresh: bool, progress: DataProgress | None) -> AddedData:
-        source = await asyncio.to_thread(DataSource, path)
-        name = name or _name_for(source.origin)
+        source = await asyncio.to_thread(open_source, path)
+        name = name or _name_for(Path(source.origin))
         with self._alone(name):
-            before = None
-            with contextlib.suppress(UnknownData, WrongKey):
-                before = self._keyring.data(name)
-            keys = await self._sealed(source, None if fresh else before, progress)
-            # The node comes first: if it has no room, the earlier set of this name stays as it is.
-            await self._api.ask(data_sets.hold_data, DataOrder(label=self._label(name), chunks=chunk_list(keys.data)))
-            if keys != before:
-                self._keyring.save_data(name, keys)
-            sent = await self._send(source, keys.data, progress)
-        replaced = before is not None and before.data.key != keys.data.key
+            return (await self._add(source, name, fresh, progress))[1]
+
+    async def add_in_turn(self, source: DataSource, name: str, progress: DataProgress | None) -> DataSet:
+        """Like `add`, but waits while another job sends a set of this name, and then finds it at the node."""
+        with contextlib.ExitStack() as held:
+            while True:
+                try:
+                    held.enter_context(self._alone(name))
+                    break
+                except WorldError as fault:
+                    if fault.fix != WAIT_FOR_OTHER:
+                        raise
+                await asyncio.sleep(LOCK_POLL_S)
+            return (await self._add(source, name, False, progress))[0].data
+
+    async def _add(
+        self, source: DataSource, name: str, fresh: bool, progress: DataProgress | None
+    ) -> tuple[DataKeys, AddedData]:
+        """The caller holds the lock of the name."""
+        before = None
+        with contextlib.suppress(UnknownData, WrongKey):
+            before = self._keyring.data(name)
+        keys = await self._sealed(source, None if fresh else before, progress)
+        # The node comes first: if it has no room, the earlier set of this name stays as it is.
+        await self._api.ask(data_sets.hold_data, DataOrder(label=self._label(name), chunks=chunk_list(keys.data)))
+        if keys != before:
+            self._keyring.save_data(name, keys)
+        is_new = before is None or before.data.key != keys.data.key
+        sent = await self._send(source, keys.data, is_new, progress)
+        self._keyring.touch_data(name)
         view = msgspec.structs.asdict(_view(name, keys, 0))
-        return AddedData(**view, sent_bytes=sent, replaced=replaced, left_out=source.left_out)
+        return keys, AddedData(**view, sent_bytes=sent, replaced=is_new and bool(before), left_out=source.left_out)
 
     async def _sealed(self, source: DataSource, before: DataKeys | None, progress: DataProgress | None) -> DataKeys:
-        for _ in _chunks(source, "reading", progress):
-            await asyncio.to_thread(source.note_next)
+        """Return the keys of the content. It is read once, or twice if it has changed but kept its size."""
+        origin = os.fsencode(Path(source.origin).absolute()).decode(errors="replace")
+        if before is not None and before.data.size_bytes == source.size_bytes:
+
+            async def note(number: int) -> None:
+                await asyncio.to_thread(source.note, number)
+
+            await _for_each_chunk(source, note, "reading", progress)
+            if before.fingerprint == await asyncio.to_thread(source.fingerprint):
+                return DataKeys(msgspec.structs.replace(before.data, files=source.files), before.fingerprint, origin)
+        key = self._draw(KEY_BYTES)
+        cipher = DataCipher(key, source.size_bytes)
+
+        def hash_sealed(number: int) -> Digest:
+            return blob_digest(cipher.seal_chunk(number, source.note(number)))
+
+        chunks = await _for_each_chunk(source, partial(asyncio.to_thread, hash_sealed), "sealing", progress)
         fingerprint = await asyncio.to_thread(source.fingerprint)
-        if before is not None and before.fingerprint == fingerprint:
-            key, chunks = before.data.key, list(before.data.chunks)
-        else:
-            key, chunks = self._draw(KEY_BYTES), []
-            cipher = DataCipher(key, source.size_bytes)
-            for number in _chunks(source, "sealing", progress):
-                chunks.append(blob_digest(await asyncio.to_thread(source.sealed, cipher, number)))
-        origin = os.fsencode(source.origin.absolute()).decode(errors="replace")
         return DataKeys(DataSet(key=key, files=source.files, chunks=tuple(chunks)), fingerprint, origin)
 
-    async def _send(self, source: DataSource, data: DataSet, progress: DataProgress | None) -> int:
+    async def _send(self, source: DataSource, data: DataSet, is_new: bool, progress: DataProgress | None) -> int:
+        """Return how many bytes were sent. The node cannot have any chunk of a set whose key `is_new`."""
         cipher = DataCipher(data.key, source.size_bytes)
         public = _public(data)
-        sent = 0
-        for number in _chunks(source, "sending", progress):
-            if not (await self._api.ask(data_sets.check_chunk, DataPiece(public, number))).is_sound:
-                chunk = await asyncio.to_thread(source.sealed, cipher, number)
-                await self._api.ask(data_sets.put_chunk, NamedChunk(public, number, chunk))
-                sent += len(chunk)
-        return sent
+
+        async def send(number: int) -> int:
+            if not is_new and (await self._api.ask(data_sets.check_chunk, DataPiece(public, number))).is_sound:
+                return 0
+            chunk = await asyncio.to_thread(source.sealed, cipher, number)
+            await self._api.ask(data_sets.put_chunk, NamedChunk(public, number, chunk))
+            return len(chunk)
+
+        return sum(await _for_each_chunk(source, send, "sending", progress))
 
     async def take(self, grant: str, name: str) -> DataView:
         """Gives a granted set a name here. Nothing is copied: jobs read the chunks of its owner."""
@@ -142,8 +178,10 @@ class DataSets:
         require_data_name(name)
         try:
             lock = self._keyring.claim(f"\0data {name}")
+        except DiskFull:
+            raise
         except WorldError:
-            raise WorldError(f"{name} is being added or removed", field="data", fix="wait until that ends") from None
+            raise WorldError(f"{name} is being added or removed", field="data", fix=WAIT_FOR_OTHER) from None
         try:
             yield
         finally:
@@ -165,12 +203,27 @@ def blocks_at_node(api: ApiClient, data: tuple[DataSet, ...]) -> BlockSource:
     return block
 
 
-def _chunks(source: DataSource, step: str, progress: DataProgress | None) -> Iterator[int]:
-    """The numbers of the chunks. Reports each when the caller is done with it."""
-    for number in range(source.chunks):
-        yield number
-        if progress is not None:
-            progress(step, min(source.size_bytes, (number + 1) * CHUNK_BYTES), source.size_bytes)
+async def _for_each_chunk(
+    source: DataSource, work: Callable[[int], Coroutine[Any, Any, _T]], step: str, progress: DataProgress | None
+) -> list[_T]:
+    """Return what `work` gives for each chunk. A few chunks are in work at once, so that reading, sealing and the
+    node's writing overlap."""
+    results: list[_T] = []
+    running: deque[asyncio.Task[_T]] = deque()
+    try:
+        while len(results) < source.chunks:
+            while len(running) < min(CHUNKS_AT_ONCE, source.chunks - len(results)):
+                running.append(asyncio.create_task(work(len(results) + len(running))))
+            results.append(await running.popleft())
+            if progress is not None:
+                progress(step, min(source.size_bytes, len(results) * CHUNK_BYTES), source.size_bytes)
+    except Exception:
+        await asyncio.gather(*running, return_exceptions=True)  # so that no request is still under way afterwards
+        raise
+    finally:
+        for task in running:
+            task.cancel()
+    return results
 
 
 def _name_for(origin: Path) -> str:

@@ -426,6 +426,17 @@ class Keyring:
         self._data_path(name).unlink(missing_ok=True)
         write_secret(self._data_path(name), msgspec.msgpack.encode(keys), DATA_KEYS_BYTES_MAX)
 
+    def touch_data(self, name: str) -> None:
+        """Note that the data set was used now."""
+        with contextlib.suppress(OSError):  # it then only seems older
+            os.utime(self._data_path(name))
+
+    def data_used_s(self, name: str) -> float:
+        """Return when the data set was last added or used, or 0 if it is gone."""
+        with contextlib.suppress(OSError):
+            return self._data_path(name).stat().st_mtime
+        return 0
+
     def drop_data(self, name: str) -> None:
         try:
             self._data_path(name).unlink()

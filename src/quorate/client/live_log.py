@@ -47,6 +47,9 @@ class Live(NamedTuple):
     members: tuple[LiveMember, ...]
     log: tuple[LiveText, ...]
     ended: bool
+    fetched_bytes: int = 0
+    fetching_bytes: int = 0
+    """The bytes of data sets that the fetching members need together. They have about `fetched_bytes` of these."""
 
     @property
     def progress(self) -> float | None:
@@ -78,7 +81,8 @@ class LiveReader:
         ask = endpoints.LogPlace(self._job, self._read["stdout"], self._read["stderr"])
         view = await self._api.ask(endpoints.live, ask)
         log = tuple(text for part in view.parts if (text := self._text(view, part)))
-        return Live(tuple(self._member(view, member) for member in view.members), log, view.ended)
+        members = tuple(self._member(view, member) for member in view.members)
+        return Live(members, log, view.ended, view.fetched_bytes, view.fetching_bytes)
 
     async def follow(self) -> AsyncGenerator[Live, None]:
         """Looks twice a second until the job has ended. Waits for a node that restarts."""

@@ -12,6 +12,8 @@ from quorate.api import endpoints
 from quorate.client.api_client import ApiClient
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import within_caps
+from quorate.client.drafting.offered_limits import raise_limits
+from quorate.client.large_jobs import assume_data_set
 from quorate.client.sealing import Parties, quoted_core
 from quorate.crypto.digests import body_digest
 from quorate.market.placement import everyday_memory_bytes, hindrance, place, require_here
@@ -68,15 +70,16 @@ class Placer:
         return replace(draft, is_placed=True)
 
     def _sized(self, draft: Draft, machine: OwnMachine) -> Draft:
-        """Lowers the limits that the user has left open."""
+        """Fits the limits that the user has left open."""
         caps = self._caps
         if machine.offer:
+            draft = raise_limits(draft, caps, machine.offer.memory_bytes_max, machine.offer.storage_bytes)
             memory_bytes = min(caps.memory_bytes, everyday_memory_bytes(machine.offer))
             caps = msgspec.structs.replace(caps, memory_bytes=memory_bytes, fuel=min(caps.fuel, machine.offer.fuel_max))
         return within_caps(draft, caps)
 
     def core(self, draft: Draft) -> JobCore:
-        return quoted_core(draft, self._parties, Millis(0))
+        return quoted_core(assume_data_set(draft), self._parties, Millis(0))
 
     async def wrap(self, draft: Draft, sealed: SealedJob) -> bytes:
         """The key of the input for the node. It is empty unless the node is to run a sealed job."""

@@ -15,6 +15,7 @@ from quorate.client.draw_verifier import Drawn
 from quorate.crypto.digests import KEY_BYTES
 from quorate.crypto.signing import RandomBytes
 from quorate.crypto.vault import Vault
+from quorate.errors import InvalidField
 from quorate.model.demands import Demands
 from quorate.model.job import NO_PRIORITY, Job, JobCore
 from quorate.model.submission import JobWraps, MemberWrap
@@ -33,8 +34,11 @@ class Parties(NamedTuple):
 
 def seal(draft: Draft, parties: Parties, now_ms: Millis, draw: RandomBytes, vault: Vault | None = None) -> SealedJob:
     """Seals `draft` with new keys each time. Without a `vault`, only the returned keys can open it. Raises InvalidField
-    for a private draft that lacks one of the three protections."""
+    for a private draft that lacks one of the three protections, and for one that still has `local_files`."""
     draft.require_protections()
+    if draft.local_files:
+        said = f"{draft.local_files[0].path} is too large to be sealed with the job, and is in no data set yet"
+        raise InvalidField(said, field="files", fix="submit the draft with a client, which sends such files first")
     nonce, vault = draw(KEY_BYTES), vault or Vault.generate(draw)
     made = draft.tier.owner.seal(
         lambda keys: _core(draft, parties, now_ms, keys, nonce), draft.input, vault.seeds(nonce), draw

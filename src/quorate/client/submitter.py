@@ -30,6 +30,7 @@ from quorate.client.draw_verifier import Drawn, DrawVerifier
 from quorate.client.job_hook import JobHook
 from quorate.client.job_keys import KeyFinder
 from quorate.client.keyring import POLICIES_FILE, KeptModel, Keyring, owner_folder
+from quorate.client.large_jobs import add_sealing_time, assume_data_set, attach_data_set
 from quorate.client.models.split_files import OwnSplits
 from quorate.client.placement import Placer
 from quorate.client.sealing import Parties, quoted_core, seal, wraps_of
@@ -47,7 +48,10 @@ from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 
 if TYPE_CHECKING:
+    from quorate.client.datasets import DataProgress
     from quorate.client.policies import OwnPolicies
+    from quorate.model.dataset import DataSet
+    from quorate.model.large_files import LocalFile
 
 BATCH_JOBS = 64
 BATCH_BYTES = 8 * MIB
@@ -84,6 +88,7 @@ class Submitter:
         self.keys = KeyFinder(draw_verifier.identity, keyring, api)
         self.placer = Placer(parties, api, draw_verifier.genesis.caps.limits)
         self.splits = OwnSplits(keyring.folder)
+        self.upload_progress: DataProgress | None = None
         self._there: set[Digest] = set()
         self._there_since_ns = time.time_ns()
         self._fresh: dict[JobId, tuple[Job, JobKeys]] = {}
@@ -208,7 +213,7 @@ class Submitter:
         if not 0 <= colluders_per_mille <= 1000:
             limit = "0 to 1000 per mille"
             raise InvalidField(str(colluders_per_mille), field="colluders", limit=limit, fix="such as 200")
-        core = quoted_core(self._prepared(draft), self._parties, Millis(wall_clock.now_ms()))
+        core = quoted_core(self._prepared(assume_data_set(draft)), self._parties, Millis(wall_clock.now_ms()))
         draft.tier.public.require_options(core)
         if method_of(draft.proof).is_proved and (verifier := self._draw_verifier.genesis.verifier):
             from quorate.verify.stark.network_system import system_named
@@ -232,7 +237,25 @@ class Submitter:
 
     def _prepared(self, draft: Draft) -> Draft:
         hook = self._hook_for(draft.tier)
-        return hook.prepare(draft) if hook else draft
+        return hook.prepare(draft) if hook else add_sealing_time(draft)
+
+    async def _upload_local_files(self, drafts: Sequence[Draft]) -> list[Draft]:
+        """Return the drafts with data sets in the place of their local files."""
+        sets: dict[tuple[LocalFile, ...], DataSet | None] = {}
+        for draft in drafts:
+            if draft.local_files and draft.local_files not in sets:
+                sets[draft.local_files] = await self._upload(draft)
+        return [attach_data_set(draft, sets[draft.local_files]) if draft.local_files else draft for draft in drafts]
+
+    async def _upload(self, draft: Draft) -> DataSet | None:
+        from quorate.client.automatic_data import AutomaticData
+        from quorate.client.datasets import DataSets
+
+        if not any(file.size_bytes for file in draft.local_files):
+            return None
+        assume_data_set(draft)  # refuses a job that cannot have a data set, before anything is read
+        sets = DataSets(self._draw_verifier.identity, self._keyring, self._api, self.draw)
+        return await AutomaticData(sets, self._keyring).upload(draft.local_files, self.upload_progress)
 
     async def _require_members(self, draft: Draft) -> None:
         """Refuses a job that cannot get the operators that it needs, before anything of its input is sent."""
@@ -249,9 +272,10 @@ class Submitter:
             spends = draft.split and draft.split.terms.epsilon_milli
             if draft.tier.is_joint or draft.demands.operators or spends or method_of(draft.proof).is_proved:
                 await self._require_members(draft)
+        complete = await self._upload_local_files(drafts)
         if step_ms := max(draft.tier.step_ms for draft in drafts):
             await asyncio.sleep((-time.time_ns() // 1_000_000) % step_ms / 1000)  # the jobs of all clients go together
-        sealed = await asyncio.to_thread(self._seal_all, drafts)
+        sealed = await asyncio.to_thread(self._seal_all, complete)
         if key:
             self._keyring.remember(key, sealed[0].job_id, drafts[0].fingerprint)
         try:

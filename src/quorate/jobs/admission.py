@@ -22,11 +22,11 @@ from quorate.market.offer_fit import require_showable
 from quorate.model.demands import OWN_SEQUENCER, operators_named
 from quorate.model.identity import POST_QUANTUM
 from quorate.model.job import NO_PRIORITY, Job, JobCore
-from quorate.model.network import TERM_MS_MAX, Genesis, check_caps
+from quorate.model.network import LIMITS_MAX, TERM_MS_MAX, Genesis, check_caps
 from quorate.model.offer import DEVICE_CLASSES
 from quorate.model.program import TIER_LIMITS
 from quorate.model.resources import require_time_to_travel
-from quorate.model.units import ROUNDS_MAX, Digest, Millis
+from quorate.model.units import MIB, ROUNDS_MAX, Digest, Millis
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 
@@ -80,6 +80,11 @@ def _not_here(what: str, field: str, fix: str) -> PolicyRefused:
 
 def _caps(job: Job, genesis: Genesis, now_ms: Millis) -> None:
     check_caps(job, genesis)
+    asked_bytes, most_bytes = job.core.limits.memory_bytes, LIMITS_MAX.memory_bytes
+    if asked_bytes > most_bytes and not kind_of(job.core.program).allows_large(job.core.program):
+        limit = f"{most_bytes // MIB} MiB, the most for this kind of program"
+        fix = "lower memory_bytes; a script can have more with --runtime native"
+        raise AboveCap(f"{-(-asked_bytes // MIB)} MiB", field="memory_bytes", limit=limit, fix=fix)
 
 
 def _options(job: Job, genesis: Genesis, now_ms: Millis) -> None:

@@ -155,6 +155,7 @@ def _line(core: JobCore, entry: RosterEntry, offer: Offer, meter: Meter) -> Offe
         attempt_micro=offer.prices.attempt_micro,
         memory_bytes_max=offer.memory_bytes_max,
         fuel_max=offer.fuel_max,
+        storage_bytes=offer.storage_bytes,
         simulated=(*offer.simulated, *tier_of(core).simulated),
     )
 

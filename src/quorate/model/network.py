@@ -9,6 +9,7 @@ import msgspec
 from quorate.errors import AboveCap, InvalidField, TooLarge
 from quorate.model.codec import Part, Value, decode, entry_in
 from quorate.model.contract import GenesisContract
+from quorate.model.dataset import DATA_BYTES_MAX
 from quorate.model.identity import KeyBundle
 from quorate.model.job import Job, JobLimits
 from quorate.model.protocols import OLDEST, Since, require_spoken
@@ -41,8 +42,10 @@ FEE_PER_MILLE_MAX = 100
 SCORE_AT_START = 500
 """The score of a new operator, of 10,000. With a higher gate, nobody could ever begin."""
 LIMITS_MAX = JobLimits(memory_bytes=4096 * MIB, fuel=Fuel(10**15), run_ms=Millis(DAY_MS), output_bytes=64 * MIB)
-"""The caps of a local network, and of a run on the user's own machine: a day, and fuel for about as long (a second
-takes up to 10^10)."""
+"""The most that a job may have unless it is a native job of the second edition: a day, and fuel for about as long (a
+second takes up to 10^10). These are also the caps of networks that were founded before release 0.4.0."""
+NEW_NETWORK_LIMITS = msgspec.structs.replace(LIMITS_MAX, memory_bytes=1 << 44, output_bytes=DATA_BYTES_MAX)
+"""The caps of a new network. They can never be changed, so they leave memory and output to the providers' offers."""
 
 
 class GenesisAccount(Part, frozen=True):
@@ -188,7 +191,10 @@ def check_caps(job: Job, genesis: Genesis) -> None:
     for name, (value, cap) in asked.items():
         if value > cap:
             limit = f"{_with_unit(name, cap)}, the cap of this network"
-            raise AboveCap(_with_unit(name, value), field=name, limit=limit, fix=f"lower {name}")
+            fix = f"lower {name}"
+            if value <= getattr(NEW_NETWORK_LIMITS, name, 0):
+                fix += ", run a script with --here, or found a new network; the caps of an existing one never change"
+            raise AboveCap(_with_unit(name, value), field=name, limit=limit, fix=fix)
     for name, size, cap in (
         ("program", core.program.size_bytes, caps.program_bytes),
         ("input", job.input_bytes, caps.input_bytes),

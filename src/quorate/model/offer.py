@@ -151,7 +151,7 @@ class HostingOffer(Part, frozen=True):
 class Offer(Value, frozen=True, tag="offer"):
     """`capabilities` has the profiles and tiers that passed the self-test, such as `wasm:command` and `tier:full`.
     `isolation` has the active jail layers. `simulated` names parts that every job would rely on, and is empty on
-    real machines. Only jobs that ask for it use the `enclave`. In the self-test, a guest filled
+    real machines. Only jobs that ask for it use the `enclave`. One guest may have
     `memory_bytes_max`. Cores, storage, the speed of one guest (`fuel_per_s`) and the bandwidth were measured at the
     start, and the operator may have lowered them. The bandwidth is that of the machine, not of its line to a peer. With
     a `device_profile`, the machine holds itself to the memory and speed of a small board; it is not that board.

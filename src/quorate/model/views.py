@@ -177,12 +177,15 @@ class LivePart(msgspec.Struct, frozen=True):
 
 
 class LiveView(msgspec.Struct, frozen=True):
-    """What the members of a job tell while they work. Nobody has voted on it."""
+    """What the members of a job tell while they work. Nobody has voted on it. The members that are fetching need
+    `fetching_bytes` of data sets together, and the node has sent them about `fetched_bytes` of these."""
 
     agreement: str
     ended: bool
     members: tuple[MemberPulse, ...]
     parts: tuple[LivePart, ...]
+    fetched_bytes: int = 0
+    fetching_bytes: int = 0
 
 
 class Ids(msgspec.Struct, frozen=True):
@@ -279,6 +282,7 @@ class OfferLine(msgspec.Struct, frozen=True):
     memory_bytes_max: int
     fuel_max: int
     simulated: tuple[str, ...]
+    storage_bytes: int = 0
 
 
 class Risk(msgspec.Struct, frozen=True):

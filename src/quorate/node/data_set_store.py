@@ -3,6 +3,8 @@
 A set that a user of this node has added is *held*: it stays until the user removes it. A set that a provider has
 fetched stays for a week after its last job, or until another set needs the room. No set goes while a job needs it.
 The jobs of one organisation may need one set, or several in half of the room. Who has most makes room first.
+The large files of a result are a set that is *kept*: it stays until it is dropped or its time is over, and never makes
+room for another set.
 
 The store saves its rows itself and not in a turn. So a full disk is an error for the one who asked, and the node goes
 on.
@@ -14,12 +16,15 @@ import asyncio
 import logging
 from collections import Counter
 from collections.abc import Callable, Iterable
+from typing import NamedTuple
 
 import msgspec
+from cachetools import LRUCache
 
 from quorate.crypto.data_sealing import public_digest, use_of
 from quorate.crypto.digests import blob_digest
 from quorate.errors import DiskFull, QuotaReached, WorldError
+from quorate.model.codec import encode
 from quorate.model.dataset import SEALED_CHUNK_BYTES, ChunkList, DataUse, chunk_count, sealed_chunk_bytes, stored_bytes
 from quorate.model.units import DAY_MS, DIGEST_BYTES, Digest
 from quorate.node.rows import pack, unpack
@@ -30,6 +35,7 @@ log = logging.getLogger("quorate.node")
 FETCHED_DAYS = 7
 SETS_MAX = 1_024
 _SET, _DIGESTS, _HOLDER, _SENT = "data_set", "data_chunks", "data_holder", "data_sent"
+_KEPT, _KEPT_LIST = "data_kept", "data_kept_list"
 _FIX = "remove a data set with `quorate data remove NAME`, free some space, or raise data_bytes_max of the node"
 
 
@@ -42,6 +48,22 @@ class ShelvedSet(msgspec.Struct, frozen=True, omit_defaults=True):
     organisation: str = ""
 
 
+class KeepTerms(NamedTuple):
+    """How long a result is kept, which peer may ask for its list and release it, and whose share it takes."""
+
+    until_ms: int
+    reader: bytes = b""
+    organisation: str = ""
+
+
+class KeptSet(msgspec.Struct, frozen=True):
+    """The large files of one result."""
+
+    data: Digest
+    until_ms: int
+    reader: bytes
+
+
 class DataStore:
     """Sets are named by their public digests. `held` has the set of each holder. Each function in `needs` names the
     sets that jobs need right now."""
@@ -51,8 +73,11 @@ class DataStore:
         self.needs: list[Callable[[], Iterable[DataUse]]] = []
         self.sets = {Digest(key): unpack(row, ShelvedSet) for key, row in store.scan(_SET)}
         self.held = {holder: Digest(row) for holder, row in store.scan(_HOLDER)}
+        self.kept = {name: unpack(row, KeptSet) for name, row in store.scan(_KEPT)}
         self._here = {data: chunks.numbers(data) for data in self.sets}
         self._sent = {key: int.from_bytes(row) for key, row in store.scan(_SENT)}  # a bit for each chunk
+        self.sent_until: LRUCache[tuple[bytes, Digest], int] = LRUCache(SETS_MAX)
+        """Where the last range ended that a peer has fetched of a set. It only serves to show progress."""
         self._store = store
         self._clock = clock
         self._fetched_ms = max(FETCHED_DAYS, keep_days) * DAY_MS
@@ -74,6 +99,10 @@ class DataStore:
         """The digest of a chunk of a held set. Empty if there is no such chunk."""
         row = self._store.load(_DIGESTS, data) or b""
         return Digest(row[number * DIGEST_BYTES : (number + 1) * DIGEST_BYTES])
+
+    def load_kept_list(self, name: bytes) -> bytes:
+        """Return the encoded `ChunkList` of a kept set, or no bytes if there is none."""
+        return (self._store.load(_KEPT_LIST, name) or b"") if name in self.kept else b""
 
     async def is_sound(self, data: Digest, number: int, digest: Digest) -> bool:
         """Whether the chunk is here and has this digest. Removes it if it is damaged."""
@@ -113,6 +142,18 @@ class DataStore:
         async with self._changing:
             await self._admit(use, self._clock.now_ms() + self._fetched_ms, (), organisation)
 
+    async def keep(self, name: bytes, chunks: ChunkList, terms: KeepTerms, freed_bytes: int = 0) -> None:
+        """Keep the set of a result under `name`, in the place of an earlier one. The caller frees `freed_bytes` of the
+        disk while it stores the chunks. Raises DiskFull and QuotaReached."""
+        use = use_of(chunks)
+        if name in self.kept and self.kept[name].data != use.digest:
+            await self.drop_kept(name)
+        kept = KeptSet(use.digest, terms.until_ms, terms.reader)
+        async with self._changing:
+            rows = (Row(_KEPT, name, pack(kept)), Row(_KEPT_LIST, name, encode(chunks)))
+            await self._admit(use, 0, rows, terms.organisation, freed_bytes)
+            self.kept[name] = kept
+
     def _require_share(self, use: DataUse, organisation: str, idle: list[Digest]) -> None:
         """A single set may have all the room, because the offer has promised it."""
         busy = (self.sets[data] for data in self.sets.keys() - {use.digest, *idle})
@@ -130,13 +171,15 @@ class DataStore:
         largest = max((self.sets[data].organisation for data in idle), key=totals.__getitem__)
         return [data for data in idle if self.sets[data].organisation == largest]
 
-    async def _admit(self, use: DataUse, until_ms: int, rows: tuple[Row, ...], organisation: str = "") -> None:
+    async def _admit(
+        self, use: DataUse, until_ms: int, rows: tuple[Row, ...], organisation: str = "", freed_bytes: int = 0
+    ) -> None:
         """Removes no set for the sake of bytes that are only announced, because these may never come."""
         data, idle = use.digest, self._idle(use.digest)
         if data in self.sets:
             self._here[data] = self.chunks.numbers(data)
         wanted = stored_bytes(use.size_bytes) - (self._bytes_of(data) if data in self.sets else 0)
-        room = max(0, self._room() + sum(map(self._bytes_of, idle)))
+        room = max(0, self._room(freed_bytes) + sum(map(self._bytes_of, idle)))
         if wanted > room:
             raise DiskFull(f"the data set needs {wanted:,} bytes", field="data", limit=f"{room:,} are left", fix=_FIX)
         if organisation:
@@ -167,8 +210,8 @@ class DataStore:
                 await self._store.save([Row(_SENT, data + space, sent.to_bytes(sent.bit_length() // 8 + 1))])
                 self._sent[data + space] = sent
 
-    def _room(self) -> int:
-        return min(self.chunks.free_bytes(), self.chunks.bytes_max - sum(map(self._bytes_of, self.sets)))
+    def _room(self, freed_bytes: int = 0) -> int:
+        return min(self.chunks.free_bytes() + freed_bytes, self.chunks.bytes_max - sum(map(self._bytes_of, self.sets)))
 
     def _bytes_of(self, data: Digest) -> int:
         here, size = self._here[data], self.sets[data].size_bytes
@@ -187,8 +230,21 @@ class DataStore:
             else:
                 await self._store.save([Row(_HOLDER, holder, None)])
 
+    async def drop_kept(self, name: bytes) -> None:
+        """Remove the set of a result, if there is one. If the disk fails, a later sweep removes the rest."""
+        async with self._changing:
+            if (kept := self.kept.pop(name, None)) is None:
+                return
+            rows = [Row(_KEPT, name, None), Row(_KEPT_LIST, name, None)]
+            try:
+                await (self._remove(kept.data, *rows) if kept.data in self._idle() else self._store.save(rows))
+            except WorldError as fault:
+                log.warning("the large files of a result stay until a later sweep: %s", fault)
+
     async def sweep(self) -> None:
         """Removes the idle sets that are old, and further ones while the disk is nearly full."""
+        for name in [name for name, kept in self.kept.items() if kept.until_ms <= self._clock.now_ms()]:
+            await self.drop_kept(name)
         async with self._changing:
             try:
                 while (idle := self._idle()) and self._is_due(idle[0]):
@@ -202,6 +258,7 @@ class DataStore:
     def _idle(self, *spared: Digest) -> list[Digest]:
         """The sets that may go, the one with the oldest use first."""
         needed = {*spared, *self.held.values(), *(use.digest for needs in self.needs for use in needs())}
+        needed.update(kept.data for kept in self.kept.values())
         return sorted(self.sets.keys() - needed, key=lambda data: (self.sets[data].until_ms, data))
 
     async def _remove(self, data: Digest, *rows: Row) -> None:

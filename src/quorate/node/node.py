@@ -21,6 +21,7 @@ from functools import partial
 from typing import TypeVar, cast
 
 from quorate.crypto.checkpoints import ValidatorHistory
+from quorate.crypto.data_sealing import public_digest
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import OtherVersion, QuorateError
@@ -562,6 +563,8 @@ class Node:
         found = await self.ports.blobs.read_range(digest, offset, size) if may_download(digest) else None
         if found is None:
             found = self.data.read_range(digest, offset, size, may_download)
+            if found:
+                self.data.sent_until[peer, public_digest(digest)] = offset + len(found)
         for source in self.package_sources:
             if found is None:
                 found = await source(peer, digest, offset, size)

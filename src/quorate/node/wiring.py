@@ -50,7 +50,7 @@ from quorate.files.private import lack_of_room, replace_file
 from quorate.model.addresses import parse_endpoint
 from quorate.model.consensus_port_types import Voter
 from quorate.model.device_profiles import no_profile_on_ray, profile_named
-from quorate.model.network import Genesis
+from quorate.model.network import LIMITS_MAX, Genesis
 from quorate.model.offer import RAY_WEAKENS, SIM_ENCLAVE, Offer, enclave_classes, prices_of, tiers_of
 from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.node.admission.certificate_renewal import Certificates
@@ -69,9 +69,10 @@ from quorate.node.products import CONTRACT_PLUGIN, PROVIDER_PLUGINS, WORKER_PLUG
 from quorate.node.role import Role
 from quorate.node.roles.authority.role import AuthorityRole, Office
 from quorate.node.roles.ledger.history_settings import USUAL_PACE
-from quorate.node.roles.provider.available_memory import within_caps
+from quorate.node.roles.provider.available_memory import memory_of_provider, within_caps
 from quorate.node.roles.provider.dependencies import ProviderResources
 from quorate.node.roles.provider.functions import FunctionStore, SoldFunctions
+from quorate.node.roles.provider.memory_gate import MemoryGate
 from quorate.node.roles.provider.prover_processes import ProverProcesses
 from quorate.node.roles.provider.role import Provider
 from quorate.node.roles.provider.selftest import measured_offer
@@ -156,7 +157,8 @@ def _provider_resources(config: NodeConfig, node: Node) -> ProviderResources:
     seal_key = SealKey.from_bytes(read_secret(config.folder / "seal.key"))
     artefacts = ArtefactStore(Path(config.home) / "artefacts", read_secret(Path(config.home) / "artefact.key"))
     functions = FunctionStore(Path(config.home))
-    config = within_caps(config, [sale.name for sale in functions.listed()])
+    on_sale = [sale.name for sale in functions.listed()]
+    config = within_caps(config, on_sale)
     profile = profile_named(config.device_profile)
     share, governor = config.guest_memory_bytes_max, Governor(profile.cpu_per_mille) if profile else None
     node.fetcher.line = bandwidth_of(config.stated_bandwidth_bytes_per_s)
@@ -164,7 +166,7 @@ def _provider_resources(config: NodeConfig, node: Node) -> ProviderResources:
         slots=config.slots,
         warm=config.warm_workers,
         contract_engine=config.contract_engine,
-        memory_bytes_max=max(share, FULL.memory_bytes),
+        memory_bytes_max=max(min(share, LIMITS_MAX.memory_bytes), FULL.memory_bytes),
         governor=governor,
     )
     if config.ray:
@@ -176,8 +178,9 @@ def _provider_resources(config: NodeConfig, node: Node) -> ProviderResources:
     containers = Containers(config.folder / "containers", config.slots, cpu_per_mille)
     native = OfferedScripts(NativeStore(), config.slots, cpu_per_mille, is_local=is_local(config.home))
     jails = WithSandbox(WithSandbox(pool, containers) if config.containers else pool, native)
-    engine = WithWarmWorkers(jails, settings, ModelWorker, FunctionWorker)
-    sold = SoldFunctions(functions, settings, engine.workers.templates)
+    warm = WithWarmWorkers(jails, settings, ModelWorker, FunctionWorker)
+    engine = MemoryGate(warm, config.slots, memory_of_provider(config, on_sale))
+    sold = SoldFunctions(functions, settings, warm.workers.templates)
 
     async def measure(started: Engine) -> Offer:
         now_ms = node.ports.clock.now_ms()
@@ -197,7 +200,19 @@ def _provider_resources(config: NodeConfig, node: Node) -> ProviderResources:
     plugins = PROVIDER_PLUGINS + tuple(partial(make, local) for make in WORKER_PLUGINS)
     credentials = TrustStore(Path(config.home))
     prover = _prover(config, node)
-    return ProviderResources(engine, seal_key, measure, runtimes, enclave, sold, credentials, prover, native, plugins)
+    return ProviderResources(
+        engine,
+        seal_key,
+        measure,
+        runtimes,
+        enclave,
+        sold,
+        credentials,
+        prover,
+        native,
+        plugins,
+        config.folder / "results",
+    )
 
 
 def _prover(config: NodeConfig, node: Node) -> ProverProcesses | None:

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from tests.support.data_sets import PEEK, noise, sealed_set
 
-from quorate.client.data_files import DataSource
+from quorate.client.data_files import open_source
 from quorate.client.draft import Draft
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.crypto.data_sealing import DataCipher
@@ -36,26 +36,26 @@ def test_the_files_of_a_folder_lie_one_after_the_other() -> None:
     Path("d").mkdir()
     for path, content in files.items():
         Path(path).write_bytes(content)
-    source, (data, chunks) = DataSource("d"), sealed_set(files)
-    source.note_next()
-    source.note_next()
+    source, (data, chunks) = open_source("d"), sealed_set(files)
+    source.note(0)
+    source.note(1)
     assert source.files == data.files
     assert [source.sealed(DataCipher(data.key, data.size_bytes), number) for number in (0, 1)] == chunks
 
 
 def test_files_that_grow_are_missing_empty_or_too_large_are_refused() -> None:
-    source = DataSource("trips.csv")
-    source.note_next()
+    source = open_source("trips.csv")
+    source.note(0)
     os.truncate("trips.csv", DATA_BYTES_MAX + 1)
     with pytest.raises(UnreadableFile, match=r"trips\.csv changed"):
         source.fingerprint()
     with pytest.raises(TooLarge, match="68,719,476,737 bytes"):
-        DataSource("trips.csv")
+        open_source("trips.csv")
     os.truncate("trips.csv", 0)
     with pytest.raises(InvalidField, match="is empty"):
-        DataSource("trips.csv")
+        open_source("trips.csv")
     with pytest.raises(UnreadableFile, match="nowhere"):
-        DataSource("nowhere")
+        open_source("nowhere")
 
 
 def test_the_transfer_clock_grows_with_the_data() -> None:

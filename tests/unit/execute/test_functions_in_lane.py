@@ -152,5 +152,5 @@ def test_weights_count_against_the_memory(monkeypatch: pytest.MonkeyPatch) -> No
         available_memory.require_room(catalogue()["whisper-small"])
     with pytest.raises(UnsupportedMachine, match="for 2 providers"):
         available_memory.require_room(tiny, 2)
-    monkeypatch.setattr(available_memory, "memory_available", lambda: 4096 * MIB)
+    monkeypatch.setattr(available_memory, "memory_total", lambda: 5120 * MIB)
     assert available_memory.memory_for_a_guest(2, 2, 1024 * MIB) == 512 * MIB

@@ -8,7 +8,7 @@ import pytest
 
 from quorate.model.units import MIB
 from quorate.node.roles.provider import available_memory
-from quorate.node.roles.provider.available_memory import memory_available, memory_for_a_guest
+from quorate.node.roles.provider.available_memory import memory_available, memory_for_a_guest, memory_total
 
 MACHINE = 8_000 * MIB
 
@@ -17,7 +17,7 @@ MACHINE = 8_000 * MIB
 def machine(tmp_path: Path) -> Path:
     """8,000 MiB are free, and nothing is limited."""
     (tmp_path / "proc" / "self").mkdir(parents=True)
-    (tmp_path / "proc" / "meminfo").write_text(f"MemTotal: 9 kB\nMemAvailable: {MACHINE >> 10} kB\n")
+    (tmp_path / "proc" / "meminfo").write_text(f"MemTotal: {2 * MACHINE >> 10} kB\nMemAvailable: {MACHINE >> 10} kB\n")
     (tmp_path / "proc" / "self" / "cgroup").write_text("0::/user/app\n")
     return tmp_path
 
@@ -46,6 +46,12 @@ def test_the_narrowest_group_counts(machine: Path) -> None:
     assert available(machine) == 0, "more is used than allowed"
 
 
+def test_the_total_does_not_depend_on_what_is_in_use(machine: Path) -> None:
+    assert memory_total(machine / "proc", machine / "cgroup") == 2 * MACHINE
+    group(machine / "cgroup" / "user", str(900 * MIB), 800 * MIB, 0, ("memory.max", "memory.current", "inactive_file"))
+    assert memory_total(machine / "proc", machine / "cgroup") == 900 * MIB
+
+
 def test_groups_of_the_first_version(machine: Path) -> None:
     names = ("memory.limit_in_bytes", "memory.usage_in_bytes", "total_inactive_file")
     (machine / "proc" / "self" / "cgroup").write_text("5:cpu:/\n4:memory:/app\n0::/\n")
@@ -59,25 +65,25 @@ def test_a_system_that_does_not_say_has_none(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("free_mib", "slots", "providers", "each_mib"),
+    ("total_mib", "slots", "providers", "each_mib"),
     [
         (8_000, 4, 4, 256),
-        (8_000, 1, 1, 4096),
-        (64_000, 1, 1, 4096),
+        (8_000, 1, 1, 6_656),
+        (64_000, 1, 4, 13_824),
         (2_000, 4, 4, 64),
         (2_000, 2, 1, 512),
         (100, 4, 64, 0),
     ],
 )
-def test_all_slots_share_what_is_free(
-    monkeypatch: pytest.MonkeyPatch, free_mib: int, slots: int, providers: int, each_mib: int
+def test_guests_share_seven_eighths_of_the_memory(
+    monkeypatch: pytest.MonkeyPatch, total_mib: int, slots: int, providers: int, each_mib: int
 ) -> None:
-    monkeypatch.setattr(available_memory, "memory_available", lambda: free_mib * MIB)
+    monkeypatch.setattr(available_memory, "memory_total", lambda: total_mib * MIB)
     assert memory_for_a_guest(slots, providers) // MIB == each_mib
 
 
-@pytest.mark.parametrize(("free_mib", "slots"), [(64_000, 4), (13_000, 3), (9_000, 2), (1_000, 2)])
-def test_new_providers_give_up_slots_for_memory(monkeypatch: pytest.MonkeyPatch, free_mib: int, slots: int) -> None:
-    monkeypatch.setattr(available_memory, "memory_available", lambda: free_mib * MIB)
+@pytest.mark.parametrize(("total_mib", "slots"), [(64_000, 4), (13_000, 3), (9_000, 2), (1_000, 2)])
+def test_new_providers_give_up_slots_for_memory(monkeypatch: pytest.MonkeyPatch, total_mib: int, slots: int) -> None:
+    monkeypatch.setattr(available_memory, "memory_total", lambda: total_mib * MIB)
     monkeypatch.setattr("os.sched_getaffinity", lambda _: range(8))
     assert available_memory.slots_for_each(4) == slots

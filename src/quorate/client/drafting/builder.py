@@ -655,6 +655,7 @@ class Builder:
         clocks = {"match_ms": MATCH_MS, "transfer_ms": TRANSFER_MS, "run_ms": run_ms, "verify_ms": VERIFY_MS}
         clocks["prove_ms"] = PROVE_MS * self._proof.is_proved
         clocks["transfer_ms"] += sum(use.size_bytes for use in self._rest.get("data", ())) // DATA_BYTES_PER_MS
+        clocks["transfer_ms"] += sum(file.size_bytes for file in self._rest.get("local_files", ())) // DATA_BYTES_PER_MS
         if buy := self._rest.get("buy"):
             clocks["match_ms"] += buy.answer_ms
         code_bytes = len(self._module or b"") + sum(map(len, self._dependencies.values()))

@@ -132,7 +132,7 @@ class LaneChoice:
             if draft.hold != "named" and not draft.is_here:
                 raise ContradictoryOptions(said, field="array", fix=fix)
             self._lanes.note(f"{said}; fix: {fix}")
-        for line, holds in ((DATA_ON_DISK, draft.data), (NO_JURY, not draft.private)):
+        for line, holds in ((DATA_ON_DISK, draft.data or draft.local_files), (NO_JURY, not draft.private)):
             if holds and not draft.is_here:
                 self._lanes.note(line)
 

@@ -32,6 +32,9 @@ SIGNALS = {
 }
 """By their numbers in Linux. A jail reports 128 and that number, as a shell does. Without a fix, the log may help."""
 AT_THE_CAP = "do the work in parts: this network allows no more"
+AT_AN_OLD_CAP = f"{AT_THE_CAP}; a script can have more with --here, or on a newly founded network"
+AT_THE_END_OF_WEBASSEMBLY = "WebAssembly allows no more: run a script with --runtime native, or do the work in parts"
+BYTE_OPTIONS = {"memory_bytes": ("--memory-mib", MIB, MORE_MEMORY), "output_bytes": ("--output-kib", KIB, MORE)}
 
 
 class RunTerms(Protocol):
@@ -112,18 +115,28 @@ def limit_reached(view: RunTerms, caps: JobLimits, outcome: str, is_native: bool
         "out_of_fuel": (f"used up its instruction limit of {view.fuel_max:,}", _more_fuel(view, caps)),
         "memory_limit": (
             f"needed more than its {size(memory)} of memory, files included",
-            _more_bytes("--memory-mib", MIB, memory, min(MORE_MEMORY * memory, caps.memory_bytes)),
+            _more_bytes(view, caps, "memory_bytes", is_native),
         ),
         "disk_limit": ("wrote more files than fit into the storage that its job asked for", "a higher --storage-mib"),
         "output_limit": (
             f"wrote more than its {size(output)} of output and files",
-            _more_bytes("--output-kib", KIB, output, min(MORE * output, caps.output_bytes)),
+            _more_bytes(view, caps, "output_bytes", is_native),
         ),
     }.get(outcome)
 
 
-def _more_bytes(option: str, unit: int, before: int, more: int) -> str:
-    return f"{option} {math.ceil(more / unit)}" if more > before else AT_THE_CAP
+def _more_bytes(view: RunTerms, caps: JobLimits, limit: str, is_native: bool) -> str:
+    """Return the option that raises `limit`, or the way out if WebAssembly or the network allows no more."""
+    from quorate.model.network import LIMITS_MAX
+
+    option, unit, factor = BYTE_OPTIONS[limit]
+    before, cap, in_webassembly = getattr(view, f"{limit}_max"), getattr(caps, limit), getattr(LIMITS_MAX, limit)
+    more = min(factor * before, cap if is_native or before > in_webassembly else min(cap, in_webassembly))
+    if more > before:
+        return f"{option} {math.ceil(more / unit)}"
+    if not is_native and before == in_webassembly and (cap > before or not view.job):
+        return AT_THE_END_OF_WEBASSEMBLY
+    return AT_AN_OLD_CAP if view.job and cap <= in_webassembly else AT_THE_CAP
 
 
 def _more_fuel(view: RunTerms, caps: JobLimits) -> str:

@@ -26,7 +26,7 @@ from quorate.model.identity import DEFAULT_SUITE
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.network import (
     CHANNEL_WINDOW_MS,
-    LIMITS_MAX,
+    NEW_NETWORK_LIMITS,
     TERM_MS,
     Caps,
     Genesis,
@@ -252,7 +252,7 @@ def bare_genesis(name: str, founder: NodeId, now: Millis, founding: Founding) ->
         sequencer_evm=None,
         suites=(str(DEFAULT_SUITE),),
         caps=Caps(
-            limits=LIMITS_MAX,
+            limits=NEW_NETWORK_LIMITS,
             input_bytes=INPUT_BYTES_MAX,
             program_bytes=128 * MIB,
             replicas=15,

@@ -62,14 +62,22 @@ def offered_machine(config: NodeConfig) -> MachineFigures:
     require_measured(stated, MachineFigures(found[0], disk.f_blocks * disk.f_frsize, NOISE * found[2]))
     # An offer is valid for long, and must not change with every blob.
     storage = stated.storage_bytes if 0 < stated.storage_bytes <= found.storage_bytes else 0
+    own_share = found.storage_bytes // config.providers_here + _data_set_bytes(config.folder)
     bandwidth = steady(config.folder, "bandwidth_bytes_per_s", found.bandwidth_bytes_per_s)
     profile = profile_named(config.device_profile)
     cores = stated.cpu_cores or found.cpu_cores
     return MachineFigures(
         min(cores, profile.cpu_cores) if profile else cores,
-        min(storage or power_of_two_in(found.storage_bytes), config.data_bytes_max),
+        min(storage or power_of_two_in(own_share), config.data_bytes_max),
         min(stated.bandwidth_bytes_per_s or bandwidth, max(bandwidth, found.bandwidth_bytes_per_s)),
     )
+
+
+def _data_set_bytes(folder: Path) -> int:
+    """The data sets that a provider has fetched earlier count as storage, because they make room for new ones."""
+    with contextlib.suppress(OSError):
+        return sum(chunk.stat().st_size for chunk in folder.glob("data/*/*"))
+    return 0
 
 
 def steady(folder: Path, name: str, figure: int) -> int:

@@ -24,13 +24,14 @@ from quorate.execute.parties.task import RUNS_PLANS
 from quorate.execute.wasm.engine_fingerprint import behaviour_of
 from quorate.model.buying import FIRM
 from quorate.model.device_profiles import profile_named
+from quorate.model.network import LIMITS_MAX
 from quorate.model.offer import SIM_ENCLAVE, Offer, prices_of, tiers_of
 from quorate.model.program import TIER_LIMITS
 from quorate.model.trap import RunStatus
 from quorate.model.units import HOUR_MS, Digest, Fuel, Millis, NodeId
 from quorate.node.build_manifest import own_build
 from quorate.node.config import NodeConfig
-from quorate.node.roles.provider.available_memory import memory_for_a_guest, power_of_two_in
+from quorate.node.roles.provider.available_memory import memory_for_a_guest, power_of_two_in, round_memory
 from quorate.node.roles.provider.capacity import offered_machine, steady
 from quorate.privacy.tiers import tier_prices
 
@@ -162,9 +163,8 @@ async def _strength(config: NodeConfig, engine: Engine) -> tuple[list[str], int,
     """The tiers that passed, the memory that a guest got, and its speed. The light tier is tested at its limits.
     The full tier is tested with all of its memory, but only with the fuel of the light tier. Its speed shows whether
     the whole fuel would fit into the time limit; running all of it would take seconds at each start."""
-    memory = min(
-        memory_for_a_guest(config.slots, config.providers_here), power_of_two_in(config.guest_memory_bytes_max)
-    )
+    whole = min(memory_for_a_guest(1, config.providers_here), round_memory(config.guest_memory_bytes_max))
+    memory = tested = power_of_two_in(min(whole, LIMITS_MAX.memory_bytes))
     light = await _filled(engine, min(memory, TIER_LIMITS["light"][0]))
     if light is None:
         return [], 0, 0
@@ -177,7 +177,8 @@ async def _strength(config: NodeConfig, engine: Engine) -> tuple[list[str], int,
         else:
             log.info("tier %s is not offered: a guest may have %d MiB here", tier, memory >> 20)
     tiers = [f"tier:{tier}" for tier in tiers_of(config.device_class) if tier in fits]
-    return tiers, memory, 1000 * light.fuel_used // max(1, light.cpu_ms)
+    # The test program doubles its memory, and WebAssembly ends at 4 GiB. So the test can only lower the offer.
+    return tiers, whole if memory == tested else memory, 1000 * light.fuel_used // max(1, light.cpu_ms)
 
 
 async def _filled(engine: Engine, memory_bytes: int) -> Execution | None:

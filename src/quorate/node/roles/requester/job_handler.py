@@ -314,7 +314,13 @@ class JobHandler:
     def live(self, state: JobState, after: Mapping[StreamName, int]) -> LiveView:
         if state.stage == "here":
             return self._requester.here.live(state, after)
-        return self._requester.live.view(state, after, self._node.heard, self._node.now())
+        view = self._requester.live.view(state, after, self._node.heard, self._node.now())
+        fetching = [bytes.fromhex(member.node) for member in view.members if member.stage == "fetching"]
+        uses, sent_until = state.job.core.data, self._node.data.sent_until
+        sent = [min(use.size_bytes, sent_until.get((peer, use.digest), 0)) for peer in fetching for use in uses]
+        return replace(
+            view, fetched_bytes=sum(sent), fetching_bytes=len(fetching) * sum(use.size_bytes for use in uses)
+        )
 
     def explain(self, state: JobState) -> Explanation:
         return replace(explain(state, self._node.ports.clock.now_ms()), ranking=ranking(self._requester, state))
@@ -364,6 +370,11 @@ class JobHandler:
         if self._jobs.get(job) is None and (remains := self._jobs.old.get(job)):
             raise views.gone(job, remains.since_ms, max(RESULT_DAYS, self._node.sweeper.keep_days))
         return outcome
+
+    async def read_result_chunk(self, job: JobId, number: int) -> bytes:
+        """Return a sealed chunk of the large files of a result. Raises what `result` raises, too."""
+        self.result(job)
+        return await self._requester.large_results.read_chunk(job, number)
 
     def outputs(self, job: JobId) -> tuple[Digest, ...]:
         return outputs_of(self.state(job))

@@ -1,0 +1,49 @@
+"""Finishes the draft of a job with large files just before it is quoted or sealed: its large inputs become a data set,
+and its clock allows for large results. The fingerprint of a job is that of the draft before these changes, so a client
+key finds its job again without any upload."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import msgspec
+
+from quorate.client.draft import Draft
+from quorate.crypto.data_sealing import uses_of
+from quorate.jobs.large_files import estimate_sealing_ms
+from quorate.model.codec import decode, encode
+from quorate.model.dataset import DataSet, DataUse
+from quorate.model.units import DIGEST_BYTES, ROUNDS_MAX, Digest, Millis
+from quorate.model.workspace import RunFile, RunInput
+
+
+def attach_data_set(draft: Draft, data: DataSet | None) -> Draft:
+    """Return the draft with `data` in the place of its local files. `data` is None if these are all empty."""
+    given = decode(draft.input, RunInput)
+    if data is None:
+        files = (*given.workspace.files, *(RunFile(file.path, b"") for file in draft.local_files))
+        workspace = msgspec.structs.replace(given.workspace, files=tuple(sorted(files, key=lambda file: file.path)))
+    else:
+        workspace = msgspec.structs.replace(given.workspace, data=(*given.workspace.data, data))
+    content = encode(msgspec.structs.replace(given, workspace=workspace))
+    return replace(draft, input=content, data=uses_of(workspace.data), local_files=())
+
+
+def assume_data_set(draft: Draft) -> Draft:
+    """Return the draft for a quote, which needs only the size of the data set that its local files will become."""
+    if not (size_bytes := sum(file.size_bytes for file in draft.local_files)):
+        return draft
+    use = DataUse(digest=Digest(bytes(DIGEST_BYTES)), size_bytes=size_bytes)
+    return replace(draft, data=(*draft.data, use))
+
+
+def add_sealing_time(draft: Draft) -> Draft:
+    """Members seal large results after the run, but within its clock. A clock that the user has set apart from the
+    time limit stays as it is."""
+    more_ms = estimate_sealing_ms(draft.limits.output_bytes)
+    if not more_ms or draft.timeouts.run_ms != draft.limits.run_ms:
+        return draft
+    timeouts = msgspec.structs.replace(draft.timeouts, run_ms=Millis(draft.timeouts.run_ms + more_ms))
+    has_named_clock = draft.lanes is not None and draft.lanes.has_named_clock
+    expires_in_ms = draft.expires_in_ms + (0 if has_named_clock else ROUNDS_MAX * more_ms)
+    return replace(draft, timeouts=timeouts, expires_in_ms=Millis(expires_in_ms))
