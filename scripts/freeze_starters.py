@@ -7,12 +7,12 @@ import re
 import sys
 from pathlib import Path
 
-from quorate.bundle import known_starters
 from quorate.bundle.wasm_starter import split_starter
 from quorate.client.drafting.python.starter import Start, starter_file
 from quorate.errors import OtherVersion
 from quorate.execute.native import edition_starter
 from quorate.execute.native.program import entry
+from quorate.execute.runtimes import known_starters
 
 RELEASES = Path(__file__).resolve().parent.parent / "tests" / "releases"
 

@@ -21,8 +21,8 @@ import msgspec
 
 from quorate import __version__
 from quorate.bundle.code_files import CODE_HEADS, CODE_PATH, SERIALIZED_PATH
-from quorate.bundle.known_starters import load_starters
 from quorate.bundle.startup_code import load_rules
+from quorate.execute.runtimes.known_starters import load_starters
 from quorate.execute.runtimes.published import published
 from quorate.model.codec import encode
 from quorate.model.environment_lock import PYTHON_VERSIONS

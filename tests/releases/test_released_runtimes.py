@@ -93,10 +93,11 @@ def test_after_a_change_of_the_starter_both_sides_still_have_the_released_runtim
     new = copy_runtime("python-small", shelf)
     assert new.program != old.program
     for_chunks = tuple(one.for_chunks.capability for one in new.editions if one.for_chunks)
-    assert shelf.capabilities(64 * MIB) == (new.capability, old.capability, *for_chunks)
+    preloaded = tuple(each.capability for one in new.editions for each in one.preloaded)
+    assert shelf.capabilities(64 * MIB) == (new.capability, old.capability, *for_chunks, *preloaded)
     (tmp_path / "main.py").write_text("print(1)")
     draft = builder_of(RunRequest(program=tmp_path / "main.py", runtime="python-small")).build()
-    assert [variant.program for variant in draft.variants] == [new.program, old.program]
+    assert [variant.program for variant in draft.variants][-2:] == [new.program, old.program]
 
 
 def test_files_of_another_build_are_noticed_and_stay(

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from quorate.bundle import known_starters
 from quorate.execute.native import edition_starter
 from quorate.execute.native.program import EDITIONS, entry
+from quorate.execute.runtimes import known_starters
 from quorate.execute.starter_packing import plain_sources
 
 RELEASES = Path(__file__).parent

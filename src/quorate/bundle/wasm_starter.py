@@ -14,8 +14,8 @@ from typing import Any, TypeAlias
 import msgspec
 
 from quorate.bundle.format import RECIPE, WasmRuntime
-from quorate.bundle.known_starters import KnownStarter, load_starters
 from quorate.errors import BadBundle, OtherVersion
+from quorate.execute.runtimes.known_starters import KnownStarter, load_starters
 from quorate.model.units import MIB
 from quorate.model.workspace import PACKAGES, RunFile
 

@@ -167,6 +167,13 @@ class Worker:
             self._runtimes[digest] = MappedRuntime(self._engine, known, files)
         self._programs[digest] = program
 
+    def preload_runtimes(self) -> None:
+        """This runs guests, so the jail must stand. It comes before the first task, whose clock it must not use."""
+        for digest, runtime in self._runtimes.items():
+            program = self._programs[digest]
+            assert isinstance(program, CompiledProgram)
+            runtime.preload(program)
+
     def _runner(self, task: Task) -> WasmtimeEngine | MappedRuntime:
         return self._runtimes.get(task.digest, self._engine)
 
@@ -377,7 +384,8 @@ def main() -> None:
         gc.freeze()
         gc.enable()
         held = jail.apply(jail.JailPolicy(data_bytes=setup.data_bytes, parent=setup.parent, niceness=setup.niceness))
-    except (QuorateError, OSError, ValueError) as fault:
+        worker.preload_runtimes()
+    except (QuorateError, OSError, ValueError, HostFault) as fault:
         send(frames.Unfit(str(fault)))
         sys.exit(EXIT_HOST_FAULT)
     send(frames.WorkerReady(held, engine.version, engine.artefact_kind))

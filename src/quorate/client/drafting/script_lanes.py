@@ -15,7 +15,7 @@ from quorate.client.drafting.python.packages.choice import may_be_found
 from quorate.client.drafting.python.packages.known import PACKAGE_OF
 from quorate.client.drafting.python.packages.python_requests import PythonRequest
 from quorate.client.drafting.python.script import ReadScript, packed_for
-from quorate.client.drafting.python.starter import starter_file
+from quorate.client.drafting.python.starter import describe_current_starter, starter_file
 from quorate.client.drafting.request import RunRequest
 from quorate.client.drafting.steps.job_step import LANGUAGES, JobStep
 from quorate.client.lanes import Choices, Packing, ScriptLane, ScriptLanes
@@ -58,7 +58,9 @@ def refuse_native_options(request: RunRequest) -> None:
 
 def choices_of(runtimes: Sequence[PublishedRuntime], memory_bytes: int | None) -> Choices:
     fitting = [each for each in runtimes if memory_bytes is None or memory_bytes >= each.runtime.memory_bytes_min]
-    return tuple((one.program, one.description) for each in fitting or runtimes[-1:] for one in each.editions)
+    starter = describe_current_starter()
+    editions = (one for each in fitting or runtimes[-1:] for one in each.editions_for(starter))
+    return tuple((one.program, one.description) for one in editions)
 
 
 def lanes_of(

@@ -2,7 +2,7 @@
 
 A runtime with a prelude exports `turn`, which runs source code and returns. Between two turns all of its state is in
 its memory. So a copy of the memory, the image, can be mapped into a new store. A runtime without a prelude is a plain
-command, and starts from nothing each time.
+command, and starts from nothing each time, except in its preloaded editions.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from quorate.errors import InvalidField
 from quorate.execute.engine import COMMAND, WASM_PAGE_BYTES, RunEnd, Task
 from quorate.execute.runtimes.chunk_format import chunk_in
 from quorate.execute.runtimes.chunk_run import ChunkRun
+from quorate.execute.runtimes.preloaded import PreloadedPython, resuming_source
 from quorate.execute.runtimes.published import FONTS, IMAGE, LIBRARY, PRELUDE_ENTRY, SCRIPT_ENTRY, PublishedRuntime
 from quorate.execute.wasm.machine_code import MAC_BYTES
 from quorate.execute.wasm.memory_reset import MemorySnapshot
@@ -51,6 +52,12 @@ class MappedRuntime:
         self._image_bytes = len(_mapped(self._image)) if IMAGE in files else 0
         self._entry = PRELUDE_ENTRY if runtime.prelude and IMAGE not in files else SCRIPT_ENTRY
         self._contents = library_of(runtime, files)
+        self._preloaded = PreloadedPython(engine, runtime, known.preloading) if known.preloading else None
+
+    def preload(self, program: CompiledProgram) -> None:
+        """Call it once, when the jail stands. Raises HostFault."""
+        if self._preloaded:
+            self._preloaded.preload(program)
 
     def run(self, program: CompiledProgram, task: Task, dependencies: Libraries, world: GuestWorld) -> RunEnd:
         """Runs the script that the workspace names. While the runtime is being installed it has no image yet: it then
@@ -75,6 +82,8 @@ class MappedRuntime:
         elif self._runtime.prelude:
             world = world._replace(enter=partial(self._from_image, source), has_image=True)
         else:
+            if self._preloaded:
+                source, world = resuming_source(task), self._preloaded.resume(world)
             task = replace(task, workspace=workspace, entry="_start", args=("-c", source))
         return self._judged(task, self._engine.run_admitted(program, task, world))
 

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField
 from quorate.execute.packages.original_file import OriginalFile
+from quorate.execute.runtimes.known_starters import KnownStarter, load_starters
 from quorate.model.codec import encode
 from quorate.model.program import GIVEN, RUNTIME, Program
 from quorate.model.runtime import Runtime
@@ -38,10 +39,18 @@ class PinnedWheel(NamedTuple):
         return f"{self.package.replace('-', '_')}-{self.version}-py3-none-any.whl"
 
 
+class Preloading(NamedTuple):
+    """What `preloaded.py` needs to know of a preloaded edition."""
+
+    starter: KnownStarter
+    started_flag_address: int
+
+
 class PublishedRuntime(NamedTuple):
     """A job names `program`, whose bytes are `description`. A script can import the top-level `modules`. `packages` has
     the version of each package by its normalised name. `earlier` has what earlier releases called by this name, the
     newest first. `for_chunks` is the same runtime as another program, which also `runs_chunks` of calls.
+    `preloaded` has one more program for each known starter, which keeps that starter compiled; these have `preloading`.
     `original` is the makers' own module, if the wheel only mirrors it."""
 
     runtime: Runtime
@@ -57,6 +66,8 @@ class PublishedRuntime(NamedTuple):
     for_chunks: PublishedRuntime | None = None
     runs_chunks: bool = False
     original: OriginalFile | None = None
+    preloaded: tuple[PublishedRuntime, ...] = ()
+    preloading: Preloading | None = None
 
     @property
     def file_hashes(self) -> tuple[bytes, ...]:
@@ -72,7 +83,13 @@ class PublishedRuntime(NamedTuple):
     @property
     def variants(self) -> tuple[PublishedRuntime, ...]:
         """All programs that a provider with this runtime offers."""
-        return (*self.editions, *(one.for_chunks for one in self.editions if one.for_chunks))
+        for_chunks = (one.for_chunks for one in self.editions if one.for_chunks)
+        return (*self.editions, *for_chunks, *(each for one in self.editions for each in one.preloaded))
+
+    def editions_for(self, starter: KnownStarter) -> tuple[PublishedRuntime, ...]:
+        """Return the programs for a job that carries this starter, the fastest first."""
+        preloaded = (one for one in self.preloaded if one.preloading and one.preloading.starter == starter)
+        return (*preloaded, *self.editions)
 
     @property
     def name(self) -> str:
@@ -93,7 +110,9 @@ class PublishedRuntime(NamedTuple):
 def published() -> tuple[PublishedRuntime, ...]:
     """The newest edition of each, the smallest first."""
     return tuple(
-        _read(name, row)._replace(earlier=tuple(_read(name, row | other) for other in row.get("earlier", ())))
+        _read_edition(name, row)._replace(
+            earlier=tuple(_read_edition(name, row | other) for other in row.get("earlier", ()))
+        )
         for name, row in tomllib.loads(TABLE.read_text("utf-8")).items()
     )
 
@@ -118,8 +137,23 @@ def for_chunks(digest: bytes) -> PublishedRuntime | None:
     return known if known is None or known.runs_chunks else known.for_chunks
 
 
-def _read(name: str, row: dict[str, Any], runs_chunks: bool = False) -> PublishedRuntime:
-    starters = (row["starter"], row["chunk_starter"]) if runs_chunks else (row["starter"],)
+def _read_edition(name: str, row: dict[str, Any]) -> PublishedRuntime:
+    """Return the runtime of a row with the programs that share its files."""
+    starter = _read_text(row["starter"])
+    for_chunks = _describe(name, row, starter + _read_text(row["chunk_starter"]))._replace(runs_chunks=True)
+    preloaded = []
+    for known in load_starters().values() if "preloaded" in row else ():
+        text = f"{starter}{_read_text(row['preloaded']['starter'])}# The known starter is {known.id}.\n"
+        preloading = Preloading(known, row["preloaded"]["started_flag_address"])
+        preloaded.append(_describe(name, row, text)._replace(for_chunks=for_chunks, preloading=preloading))
+    return _describe(name, row, starter)._replace(for_chunks=for_chunks, preloaded=tuple(preloaded))
+
+
+def _read_text(file_name: str) -> str:
+    return TABLE.with_name(file_name).read_text("utf-8")
+
+
+def _describe(name: str, row: dict[str, Any], starter: str) -> PublishedRuntime:
     digests = {key: Digest(bytes.fromhex(row[key])) for key in ("module", "library", "image") if key in row}
     runtime = Runtime(
         name=name,
@@ -129,7 +163,7 @@ def _read(name: str, row: dict[str, Any], runs_chunks: bool = False) -> Publishe
         environment=tuple(row["environment"].split()),
         prelude=row.get("prelude", ""),
         image=digests.get("image"),
-        starter="".join(TABLE.with_name(file).read_text("utf-8") for file in starters),
+        starter=starter,
         memory_bytes_min=row["memory_mib_min"] * MIB,
     )
     description = encode(runtime)
@@ -153,8 +187,6 @@ def _read(name: str, row: dict[str, Any], runs_chunks: bool = False) -> Publishe
         wheel=PinnedWheel(**row["wheel"]),
         compile_bytes=row["compile_mib"] * MIB,
         compile_time=row["compile_time"],
-        for_chunks=None if runs_chunks else _read(name, row, runs_chunks=True),
-        runs_chunks=runs_chunks,
         original=_read_original(row["original"]) if "original" in row else None,
     )
 

@@ -14,6 +14,7 @@ import resource
 from typing import TYPE_CHECKING
 
 from quorate.execute import linux_calls
+from quorate.execute.engine import WASM_PAGE_BYTES
 from quorate.execute.wasm.linear_memory import PAGE_BYTES, LinearMemories, file_view, view_at
 from quorate.execute.wasm.wasmtime_engine import HostFault
 from quorate.model.units import MIB
@@ -120,6 +121,15 @@ class MemorySnapshot:
         self._file[: self._size] = memory.own.view[: self._size]
         self._file.madvise(mmap.MADV_DONTNEED)  # the file keeps the pages
         self._image.cover(memory)
+        return True
+
+    def cover_new(self, store: wasmtime.Store, exported: wasmtime.Memory) -> bool:
+        """Give the memory to a new instance of the same module. False if it exceeds the limit. Raises HostFault."""
+        lacking_bytes = self._size - exported.data_len(store)
+        if self._memory.held_bytes + lacking_bytes > self._memory.limit_bytes:
+            return False
+        exported.grow(store, lacking_bytes // WASM_PAGE_BYTES)
+        self._image.cover(self._memory)
         return True
 
     def restore(self, store: wasmtime.Store, exported: wasmtime.Memory) -> None:

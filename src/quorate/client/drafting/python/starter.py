@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
-from quorate.bundle.known_starters import prefer_stored
+from quorate.execute.runtimes.known_starters import KnownStarter, prefer_stored
 from quorate.execute.starter_packing import join_starter, packed_sources
 from quorate.model.workspace import PACKAGES, RunFile
 
@@ -54,6 +54,13 @@ def starter_file(
         "patterns": file_patterns(texts) if is_native else [],
     }
     return join_starter(core, settings)
+
+
+def describe_current_starter() -> KnownStarter:
+    """Return the starter that jobs in WebAssembly carry, in the form in which `scripts/known_starter.py` stores it."""
+    core, sources, adapted = packed_sources(False)
+    head = join_starter(core, {}).content.decode().removesuffix("{})")
+    return KnownStarter(head, ascii(prefer_stored(sources)), adapted)
 
 
 def starter_settings(starter: bytes, bytes_max: int | None = None) -> Any:

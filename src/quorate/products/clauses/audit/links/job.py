@@ -139,6 +139,7 @@ def check_program(story: Story, step: Step, core: JobCore) -> None:
     elif step.kind == "script":
         known = runtime_of(program.digest)
         require(not (known and known.runs_chunks), "the script ran in a runtime for chunks of calls")
+        require(not (known and known.preloading), "the script ran in a preloaded edition, which no clause uses")
         is_known = known is not None and known.program == program and step.runtime in ("", known.name)
         require(is_known, "the runtime is not that of the clause, or this version of Quorate does not know it")
     else:

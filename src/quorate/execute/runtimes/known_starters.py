@@ -1,5 +1,7 @@
 """The starters that jobs in WebAssembly have carried, as the files of `starters/` store them.
 
+A bundle names one of them, and a preloaded edition of a runtime keeps one compiled.
+
 `scripts/vectors.py` writes `unreleased.json`. A release gives that file its own number, and it never changes again.
 """
 
@@ -42,6 +44,9 @@ def prefer_stored(sources: Mapping[str, str]) -> Mapping[str, str]:
     """Return the sources of a known starter if they differ from `sources` only in how they are compressed.
 
     Another zlib writes other bytes, and no reader of a bundle would know a starter that contains those."""
+    literal = ascii(sources)
+    if any(starter.sources == literal for starter in load_starters().values()):
+        return sources
     stored = (ast.literal_eval(starter.sources) for starter in load_starters().values())
     unpacked = _unpack(sources)
     return next((one for one in stored if _unpack(one) == unpacked), sources)
