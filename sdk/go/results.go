@@ -108,6 +108,9 @@ func (c *Client) Result(ctx context.Context, job string) (*Result, error) {
 	return c.result(ctx, known, view)
 }
 
+// largeResultsFile lists the files of a result that are stored apart from it. This client cannot download them.
+const largeResultsFile = ".packages/large-results"
+
 func (c *Client) result(ctx context.Context, job knownJob, view values.JobView) (*Result, error) {
 	if ended := fault.Kind(view.Error); ended == fault.StateConflict || ended == fault.TransferRefused {
 		return nil, endOf(view)
@@ -130,6 +133,11 @@ func (c *Client) result(ctx context.Context, job knownJob, view values.JobView) 
 	one, err := values.Decode[values.Output](plain)
 	if err != nil {
 		return nil, err
+	}
+	for _, file := range one.Files {
+		if file.Path == largeResultsFile {
+			return nil, fault.InvalidField.In("result", "it has large files; save them with `quorate result JOB --out FOLDER`")
+		}
 	}
 	run := values.ElementOutcome{Status: one.Status, ExitCode: one.ExitCode, Output: one.Stdout, Files: one.Files}
 	return &Result{outcome, withoutRecord(run), job.voted, vote}, nil

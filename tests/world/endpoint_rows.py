@@ -227,6 +227,9 @@ ROWS = {
     **dict.fromkeys(("listing", "changes", "counts", "providers", "held_data"), plain("jobs:read")),
     **dict.fromkeys(("status", "events", "explain", "timeline"), of_job("jobs:read")),
     **dict.fromkeys(("live", "result", "receipt", "job_secrets", "job_thread"), of_job("results:read")),
+    "result_chunk": Row(
+        "results:read", lambda scene: {"job": scene.job, "number": 0}, "UnknownJob", "ResultGone", owner="ResultGone"
+    ),
     "case": of_job("jobs:submit")._replace(own="NotDisputable", owner="NotDisputable"),
     "evm_receipt": of_job("results:read")._replace(own="InvalidField", owner="InvalidField"),
     "evm_refutation": of_job("jobs:read")._replace(own="InvalidField", owner="InvalidField"),

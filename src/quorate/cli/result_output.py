@@ -6,6 +6,7 @@ import os
 import sys
 from base64 import b64encode
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -18,6 +19,7 @@ from quorate.cli.bytecode_output import shown_call
 from quorate.cli.error_sentences import sentence_of
 from quorate.cli.global_options import OutputOptions
 from quorate.cli.output_files import require_place, write_whole
+from quorate.cli.result_download import save_with_progress
 from quorate.client.formatting.run_endings import RunTerms, limit_reached, program_error, stopped
 from quorate.client.large_results import FileContent, list_contents
 from quorate.client.models.results import ModelResult
@@ -117,7 +119,9 @@ async def write_result(
         facts |= _shown_proof(found.proved, output)
     plaintext = stdout_of(parts)
     # The files come first, because a reader such as `head` may end this command.
-    saved = save_files(files_of(parts), where.folder, record.right_to_replace, record.is_expected)
+    files = files_of(parts)
+    save = partial(save_files, files, where.folder, record.right_to_replace, record.is_expected)
+    saved = await save_with_progress(files, save, json=output.json)
     if where.stdout is not None:
         write_whole(where.stdout, plaintext, secret=True)
     if output.json:

@@ -94,6 +94,12 @@ class ApiClient:
         """A client of the same node that shares no connection and no session with this one."""
         return ApiClient(self._address, key)
 
+    def copy(self) -> ApiClient:
+        """Return a client with the same session and its own connections, for use on another event loop."""
+        copied = ApiClient(self._address, self._key)
+        copied._authorization = self._authorization
+        return copied
+
     def sign_in_with(self, identity: Identity) -> None:
         """Asks with other keys from now on."""
         self._key, self._authorization = self._key and self._key._replace(identity=identity), ""

@@ -56,7 +56,7 @@ from quorate.client.node_address import api_client_for
 from quorate.client.preemption import is_stoppable, resumed, run_legs
 from quorate.client.products import ProductNamespaces
 from quorate.client.response_checks import error_without_result, node_behind, require_job, status_of
-from quorate.client.results import Result, read_array, read_array_log, read_log, read_output
+from quorate.client.results import Result, make_result, read_array, read_array_log, read_log, read_output
 from quorate.client.sealing import Parties
 from quorate.client.spot_checks import SpotChecks
 from quorate.client.submitter import ClientParts, Submitter
@@ -502,7 +502,7 @@ class Client(ProductNamespaces):
                 if view.agreed > 1 and not result.is_checked:
                     result.check_line = view.vote_line
                 return result
-            return Result(found, output)
+            return make_result(found, output, keys, self.api)
         except errors.WorldError:
             raise
         except errors.QuorateError as fault:

@@ -11,15 +11,17 @@ import errno
 import hashlib
 import io
 import os
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from contextlib import closing
 from functools import partial
-from itertools import accumulate
+from itertools import accumulate, chain
 from pathlib import Path
+from threading import Event
 from typing import BinaryIO, NamedTuple, Protocol, TypeAlias
 
 from quorate.errors import BadCommitment, InvalidField, MalformedBytes, ResultGone
 from quorate.model.codec import decode
-from quorate.model.dataset import CHUNK_BYTES
+from quorate.model.dataset import CHUNK_BYTES, chunk_count
 from quorate.model.large_files import LARGE_RESULTS_FILE, LargeFile, LargeFiles
 from quorate.model.units import MIB
 from quorate.model.workspace import RunFile, require_paths
@@ -103,27 +105,65 @@ class RunFolderSource(FolderSource):
 
 
 class NodeSource:
-    """Large files at the user's node. They form one data set, in the order of their list. `read_chunk` returns the
-    opened bytes of a chunk by its number, and blocks until they are there."""
+    """Large files at the user's node. They form one data set, in the order of their list. `read_chunks` yields the
+    opened chunks with the given numbers, and ends with an error once `stop` is set. `progress` is called with how many
+    bytes of all files lie before the present position, and with their total size."""
 
-    def __init__(self, files: Sequence[LargeFile], read_chunk: Callable[[int], bytes]) -> None:
-        starts = accumulate((file.size_bytes for file in files), initial=0)
+    def __init__(
+        self, files: Sequence[LargeFile], read_chunks: Callable[[range, Event], Generator[bytes, None, None]]
+    ) -> None:
+        starts = list(accumulate((file.size_bytes for file in files), initial=0))
+        self.size_bytes = starts[-1]
+        self.progress: Callable[[int, int], None] = lambda done_bytes, size_bytes: None
+        self.stop = Event()
         self._starts = {file.path: start for file, start in zip(files, starts, strict=False)}
-        self._read_chunk = read_chunk
+        self._read_chunks = read_chunks
         self._last_chunk = (-1, b"")
 
     def write_into(self, file: LargeFile, target: BinaryIO) -> None:
-        write_checked(file, self._read_parts(file), target)
+        with closing(self._read_parts(file, 0)) as parts:
+            write_checked(file, parts, target)
 
-    def _read_parts(self, file: LargeFile) -> Iterator[memoryview]:
-        start = self._starts[file.path]
-        end = start + file.size_bytes
-        for number in range(start // CHUNK_BYTES, -(-end // CHUNK_BYTES)):
-            # Neighbouring files share a chunk, which would otherwise be fetched for each of them.
-            if self._last_chunk[0] != number:
-                self._last_chunk = (number, self._read_chunk(number))
-            offset = number * CHUNK_BYTES
-            yield memoryview(self._last_chunk[1])[max(0, start - offset) : end - offset]
+    def resume_into(self, file: LargeFile, target: BinaryIO) -> None:
+        """Like `write_into`, for a readable file that may have the beginning of the content from an earlier attempt.
+        If that beginning turns out to be wrong, the whole file is downloaded again."""
+        if 0 < (kept_bytes := target.seek(0, os.SEEK_END)) <= file.size_bytes:
+            target.seek(0)
+            hashed = hashlib.sha256()
+            for block in iter(partial(target.read, COPY_BYTES), b""):
+                hashed.update(block)
+            with closing(self._read_parts(file, kept_bytes)) as parts:
+                for part in parts:
+                    hashed.update(part)
+                    target.write(part)
+            if hashed.digest() == file.sha256 and target.tell() == file.size_bytes:
+                return
+        target.truncate(target.seek(0))
+        self.write_into(file, target)
+
+    def stream(self, file: LargeFile) -> Iterator[bytes]:
+        """Yield the content of `file`. The last part comes only after the check, so a wrong file never looks whole."""
+        hashed, held = hashlib.sha256(), b""
+        with closing(self._read_parts(file, 0)) as parts:
+            for part in parts:
+                if held:
+                    yield held
+                hashed.update(held := bytes(part))
+        if hashed.digest() != file.sha256:
+            raise _differs(file)
+        yield held
+
+    def _read_parts(self, file: LargeFile, offset: int) -> Generator[memoryview, None, None]:
+        position, end = self._starts[file.path] + offset, self._starts[file.path] + file.size_bytes
+        numbers = range(position // CHUNK_BYTES, chunk_count(end)) if position < end else range(0)
+        # Neighbouring files share a chunk, which would otherwise be fetched for each of them.
+        last_number, last_chunk = self._last_chunk
+        known = [last_chunk] if numbers and numbers[0] == last_number else []
+        with closing(self._read_chunks(numbers[len(known) :], self.stop)) as fetched:
+            for number, chunk in zip(numbers, chain(known, fetched), strict=False):
+                self._last_chunk = (number, chunk)
+                yield memoryview(chunk)[max(0, position - number * CHUNK_BYTES) : end - number * CHUNK_BYTES]
+                self.progress(min(end, (number + 1) * CHUNK_BYTES), self.size_bytes)
 
 
 class _NoSource:
@@ -199,4 +239,8 @@ def write_checked(file: LargeFile, parts: Iterable[bytes | memoryview], target: 
         hashed.update(part)
         target.write(part)
     if size_bytes != file.size_bytes or hashed.digest() != file.sha256:
-        raise BadCommitment(f"{file.path} differs from the digest that the result names", field="result")
+        raise _differs(file)
+
+
+def _differs(file: LargeFile) -> BadCommitment:
+    return BadCommitment(f"{file.path} differs from the digest that the result names", field="result")

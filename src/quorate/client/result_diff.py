@@ -13,6 +13,7 @@ from typing import Literal, NamedTuple
 
 from quorate.client.array_elements import Element
 from quorate.client.chunk_ends import runs_of_chunk
+from quorate.client.large_results import LargeContent, hash_content, list_contents
 from quorate.errors import MalformedBytes
 from quorate.files.file_formatting import printable
 from quorate.guest.calling import RAISED, RETURNED
@@ -71,10 +72,15 @@ def _differences(one: Element, other: Element) -> Iterator[RunDifference]:
         yield RunDifference(f"only some reached {limit}", cause)
     if (one.status, one.exit_code) != (other.status, other.exit_code):
         yield RunDifference(f"it ended with {_end(one)} at one, and with {_end(other)} at another")
-    for path in sorted(one.files.keys() | other.files.keys()):
+    first, second = list_contents(one.files), list_contents(other.files)
+    for path in sorted(first.keys() | second.keys()):
         name = {RETURNED: "the returned value", RAISED: "the error"}.get(path, printable(path[-PATH_CHARACTERS:]))
         if path not in one.files or path not in other.files:
             yield RunDifference(f"only some wrote {name}")
+            continue
+        if isinstance(first[path], LargeContent) or isinstance(second[path], LargeContent):
+            if hash_content(first[path]) != hash_content(second[path]):
+                yield RunDifference(f"the large file {name} has another digest at one than at another")
             continue
         if path in (RETURNED, RAISED) and one.files[path] != other.files[path]:
             yield from byte_differences(name, _as_text(one.files[path]), _as_text(other.files[path]))

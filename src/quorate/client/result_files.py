@@ -18,7 +18,15 @@ from itertools import count
 from pathlib import Path
 from typing import Literal, NamedTuple, TypeAlias
 
-from quorate.client.large_results import FileContent, LargeContent, RunFolderSource, list_contents, measure_content
+from quorate.client.large_results import (
+    FileContent,
+    LargeContent,
+    NodeSource,
+    RunFolderSource,
+    list_contents,
+    measure_content,
+)
+from quorate.client.partial_downloads import download_file, measure_partial
 from quorate.errors import DISK_FULL_CODES, DiskFull, InvalidField
 from quorate.files.job_paths import name_of
 from quorate.model.workspace import FILES_MAX, require_paths
@@ -66,7 +74,8 @@ def save_files(
         named = {name: files[path] for name, path in paths.items()}
         saved = [_planned(name, named, out, guarded, partial(right, path)) for name, path in paths.items()]
         unwritten = [file for file in saved if _needs_writing(file)]
-        _require_space([named[file.path] for file in unwritten], out or Path())
+        downloaded_bytes = sum(measure_partial(named[file.path], file.place) for file in unwritten)
+        _require_space([named[file.path] for file in unwritten], out or Path(), downloaded_bytes)
         for file in unwritten:
             _write(file.place, named[file.path], file.backup)
     except OSError as fault:
@@ -91,7 +100,7 @@ def _needs_writing(file: SavedFile) -> bool:
     return file.how in ("new", "replaced") or (file.how == "beside" and not os.path.lexists(file.place))
 
 
-def _require_space(contents: list[FileContent], folder: Path) -> None:
+def _require_space(contents: list[FileContent], folder: Path, downloaded_bytes: int) -> None:
     """Refuse large files before the first is transferred, if the disk cannot hold them all."""
     large = [content for content in contents if isinstance(content, LargeContent)]
     if not large:
@@ -99,7 +108,7 @@ def _require_space(contents: list[FileContent], folder: Path) -> None:
     nearest = next(path for path in (folder, *folder.absolute().parents) if path.exists())
     device = nearest.stat().st_dev
     moved = [one for one in large if isinstance(one.source, RunFolderSource) and one.source.can_move(one.file, device)]
-    needed_bytes = sum(map(measure_content, contents)) - sum(map(measure_content, moved))
+    needed_bytes = sum(map(measure_content, contents)) - sum(map(measure_content, moved)) - downloaded_bytes
     if needed_bytes > (free_bytes := shutil.disk_usage(nearest).free):
         said = (
             f"the files need {needed_bytes / 1e6:,.0f} MB in {folder}, whose disk has {free_bytes / 1e6:,.0f} MB free"
@@ -160,6 +169,9 @@ def _holds(place: Path, content: FileContent) -> bool:
 
 def _write(place: Path, content: FileContent, backup: Path | None) -> None:
     place.parent.mkdir(parents=True, exist_ok=True)
+    if isinstance(content, LargeContent) and isinstance(content.source, NodeSource):
+        download_file(content.source, content.file, place, backup)
+        return
     descriptor, temporary = tempfile.mkstemp(prefix=".quorate-", dir=place.parent)
     try:
         with os.fdopen(descriptor, "wb") as file:

@@ -7,16 +7,20 @@ client tries the next. A public result is compared with its plain digest.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from hmac import compare_digest
+from pathlib import Path
 from typing import Any
 
 from quorate import errors
+from quorate.client.api_client import ApiClient
 from quorate.client.array_elements import Element, by_path, elements_of, joined_legs
+from quorate.client.large_results import NO_SOURCE, LargeSource, list_large_files
 from quorate.crypto.digests import EMPTY_BLOB
 from quorate.model.codec import decode, encode
 from quorate.model.contract_call import CallOutcome
 from quorate.model.demands import SIMULATED
+from quorate.model.large_files import LargeFiles
 from quorate.model.outcome import Delivered, Outcome
 from quorate.model.output import ArrayLog, ArrayOutcome, Log, Output
 from quorate.model.stark import StarkStatement
@@ -43,6 +47,7 @@ class Result:
     """Whether its provider has been found wrong since its last right answer."""
     check_line = ""
     checks_itself = False
+    _large_source: LargeSource = NO_SOURCE
     proved: StarkStatement | None = None
     """What the proof of the run says (proof stark). This client has checked it."""
 
@@ -75,6 +80,7 @@ class Result:
         except errors.QuorateError as fault:
             whole = Result(self.outcome, fault)
         whole.earlier, whole._own = earlier, self
+        whole._large_source = self._large_source
         return whole
 
     @property
@@ -127,13 +133,22 @@ class Result:
         """What the function of a job on shares has returned. Raises the errors of `arrays`."""
         return self.arrays()
 
-    def files(self) -> dict[str, bytes]:
-        """The files that the program made or changed, by their paths. Raises the errors of `decrypt`."""
-        return by_path(self._output().files)
+    def files(self) -> Mapping[str, bytes]:
+        """The files that the program made or changed, by their paths. Raises the errors of `decrypt`. This is a dict,
+        unless the result has large files. Each of those is downloaded into memory when it is looked up; `save`
+        needs no such memory."""
+        return by_path(self._output().files, self._large_source)
+
+    def save(self, folder: str | Path) -> list[Path]:
+        """Write all files into `folder`, as `quorate result --out` does, and return their places. Large files are
+        streamed to the disk, and an interrupted download continues. The call blocks until all files are checked."""
+        from quorate.client.result_files import save_files
+
+        return [file.place for file in save_files(self.files(), Path(folder)) if file.how != "withheld"]
 
     def elements(self) -> tuple[Element, ...]:
         """How each run of an array ended, in the order of the inputs. Raises the errors of `decrypt`."""
-        return elements_of(self._any_output())
+        return elements_of(self._any_output(), self._large_source)
 
     def call(self) -> CallOutcome:
         """The outcome of a contract call. Raises the errors of `decrypt`, and MalformedBytes if the job is not a
@@ -152,6 +167,16 @@ class Result:
         if isinstance(self._opened, errors.QuorateError):
             raise self._opened
         return self._opened
+
+
+def make_result(outcome: Outcome, output: Output, keys: JobKeys | None, api: ApiClient) -> Result:
+    """Return the result of a single run. Its large files, if it has any, are downloaded from `api` on demand."""
+    result = Result(outcome, output)
+    if large := list_large_files(output.files):
+        from quorate.client.result_chunks import make_node_source
+
+        result._large_source = make_node_source(api, result.job, keys, LargeFiles(files=large))
+    return result
 
 
 async def read_output(outcome: Outcome, keys: JobKeys | None, fetch: FetchBlob) -> Output:

@@ -7,13 +7,14 @@ from collections.abc import Awaitable, Callable, Collection
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from http import HTTPStatus
+from itertools import chain
 from urllib.parse import quote
 
 import msgspec
 from starlette.datastructures import FormData
 from starlette.formparsers import MultiPartException, MultiPartParser
 from starlette.requests import ClientDisconnect, Request
-from starlette.responses import Response
+from starlette.responses import Response, StreamingResponse
 from starlette.routing import compile_path
 from starlette.types import ASGIApp, Receive, Scope, Send
 
@@ -31,6 +32,7 @@ from quorate.client.draft import Draft
 from quorate.client.drafting.excluded_files import some
 from quorate.client.formatting.run_endings import program_error
 from quorate.client.job_forms import Form, draft_of
+from quorate.client.large_results import NodeSource, list_contents, measure_content
 from quorate.client.response_checks import error_without_result
 from quorate.client.results import Result
 from quorate.client.run_record_check import RunRecord
@@ -238,13 +240,20 @@ async def run_output(client: Client, request: Request) -> Response:
 
 
 async def run_file(client: Client, request: Request) -> Response:
-    files = (await _good_result(client, request)).files()
+    files = list_contents((await _good_result(client, request)).files())
     if (path := request.path_params["path"]) not in files:
         error = errors.UserError(
             f"the script has made no {path[:80]!r}", field="path", fix="its result lists the files"
         )
         return refusal(error, HTTPStatus.NOT_FOUND)
-    return Response(files[path], headers=PRIVATE, media_type=BYTES)
+    content = files[path]
+    if isinstance(content, bytes):
+        return Response(content, headers=PRIVATE, media_type=BYTES)
+    assert isinstance(content.source, NodeSource)
+    parts = content.source.stream(content.file)
+    first = await asyncio.to_thread(next, parts)  # A failure of the first part can still get its own status.
+    headers = {**PRIVATE, "content-length": str(content.file.size_bytes)}
+    return StreamingResponse(chain([first], parts), headers=headers, media_type=BYTES)
 
 
 async def run_receipt(client: Client, request: Request) -> Response:
@@ -292,7 +301,7 @@ async def _with_result(client: Client, shown: RunResult, view: JobView, url: str
     warnings = record.notes()
     if lacked := record.lacked():
         warnings.insert(0, f"it looked for {some(lacked)} in vain; if you have such files, this result may be wrong")
-    files = result.files() if result.ok else {}
+    files = list_contents(result.files()) if result.ok else {}
     is_voted = view.proof != DEFAULT_FOR_ONE and view.agreed > 1  # as in the SDKs, a second run by chance is no vote
     output = None
     with suppress(UnicodeDecodeError):
@@ -304,7 +313,9 @@ async def _with_result(client: Client, shown: RunResult, view: JobView, url: str
         exit_code=result.exit_code if result.ok or result.exit_code else None,
         output=output,
         log=log.decode(errors="replace"),
-        files=tuple(ResultFile(path, len(data), f"{url}/files/{quote(path)}") for path, data in files.items()),
+        files=tuple(
+            ResultFile(path, measure_content(data), f"{url}/files/{quote(path)}") for path, data in files.items()
+        ),
         voted=is_voted,
         vote=view.vote_line if is_voted else NO_VOTE,
         warnings=tuple(warnings),

@@ -25,6 +25,7 @@ from quorate.client.draft import PROTECTIONS, Draft
 from quorate.client.drafting.defaults import TRUST
 from quorate.client.drafting.sold_functions import voted_on
 from quorate.client.job_keys import KeyFinder
+from quorate.client.large_results import list_contents
 from quorate.client.placement import Placer
 from quorate.client.results import Result
 from quorate.crypto.digests import blob_digest, body_digest, digest
@@ -32,9 +33,10 @@ from quorate.crypto.signing import Identity
 from quorate.errors import BadCommitment, JobError, JobFailed, QuorateError, WrongResult
 from quorate.execute.kinds import kind_of
 from quorate.market.placement import beyond_class, hindrance
-from quorate.model.codec import decode
+from quorate.model.codec import decode, encode
 from quorate.model.demands import OPERATORS_MAX
 from quorate.model.job import Job
+from quorate.model.large_files import LargeFiles
 from quorate.model.offer import FunctionOffer, Offer, build_engine
 from quorate.model.outcome import Receipt
 from quorate.model.output import ElementOutcome
@@ -250,7 +252,11 @@ def difference_of(program: Program, given: Sequence[Element], known: Sequence[El
 
 
 def _outcome(run: Element) -> ElementOutcome:
-    files = tuple(RunFile(path, content) for path, content in sorted(run.files.items()))
+    """A large file is compared by its digest, so it is not downloaded."""
+    files = tuple(
+        RunFile(path, content if isinstance(content, bytes) else encode(LargeFiles(files=(content.file,))))
+        for path, content in sorted(list_contents(run.files).items())
+    )
     return ElementOutcome(run.status, run.exit_code, run.written, files)
 
 

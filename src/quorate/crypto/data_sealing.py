@@ -1,7 +1,7 @@
 """Seals and opens the blocks of a data set, and makes its address and its public digest.
 
 A block is AES-256-GCM with its number as the nonce and the size of the set as associated data. So a block opens only in
-its own place. **A key may seal only one content**; `client/data_files.py` sees to that.
+its own place. **A key may seal only one content**; `client/data_files.py` and `derive_result_key` see to that.
 """
 
 from __future__ import annotations
@@ -11,9 +11,10 @@ from collections.abc import Iterator
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from quorate.crypto.digests import digest, keyed, value_digest
+from quorate.crypto.digests import KEY_BYTES, digest, keyed, value_digest
 from quorate.errors import BadSeal
 from quorate.model.dataset import BLOCK_BYTES, CHUNK_BLOCKS, SEALED_BLOCK_BYTES, ChunkList, DataSet, DataUse
+from quorate.model.large_files import LargeFiles
 from quorate.model.units import Digest
 
 _NONCE_BYTES = 12
@@ -36,6 +37,12 @@ def use_of(chunks: ChunkList) -> DataUse:
 def uses_of(data: tuple[DataSet, ...]) -> tuple[DataUse, ...]:
     """What a job with these data sets says in public."""
     return tuple(use_of(chunk_list(one)) for one in data)
+
+
+def derive_result_key(out_key: bytes | None, listed: LargeFiles) -> bytes:
+    """Return the key of the large files of a result. `out_key` is that of the job's tags, and None for a public job.
+    The list has the digest of each file, so another content always gets another key."""
+    return keyed(out_key or bytes(KEY_BYTES), "large result key", value_digest(listed))
 
 
 class DataCipher:

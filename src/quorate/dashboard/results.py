@@ -18,6 +18,7 @@ from quorate.client.array_elements import Element
 from quorate.client.client import Client
 from quorate.client.formatting.mpc_results import plain_value, value_lines
 from quorate.client.formatting.units import file_size, readable
+from quorate.client.large_results import FileContent, list_contents, measure_content
 from quorate.client.models.formatting import shown_outputs
 from quorate.client.models.results import ModelResult
 from quorate.client.results import Result
@@ -128,13 +129,13 @@ async def _open_result(client: Client, job: JobView, found: OpenedJob) -> None:
     found.check_line = result.check_line if isinstance(result, ModelResult) else ""
     if not tier_in_view(job.privacy).is_joint:
         files = files_of(result)
-        found.files = {path: len(files[path]) for path in islice(files, FILES_MAX)}
+        found.files = {path: measure_content(files[path]) for path in islice(files, FILES_MAX)}
         found.files_left_out = len(files) - len(found.files)
         found.runs_failed = sum(not run.ok for run in result.elements())
         record = RunRecord(client.origin_of(job.job), result.elements())
         found.lacked = await asyncio.to_thread(record.lacked)
         found.notes = record.notes()
-        found.figures = figures_of({path: files[path] for path in found.files})
+        found.figures = figures_of({path: data for path in found.files if isinstance(data := files[path], bytes)})
         logs = await client.element_logs(job.job)
         found.log = end_of(b"".join(logs))
         failed = (log for run, log in zip(result.elements(), logs, strict=False) if not run.ok)
@@ -177,9 +178,13 @@ def _runs(result: Result) -> tuple[Element, ...]:
     return (shown_outputs(runs[0], result.labels, save_all=True).element,) if isinstance(result, ModelResult) else runs
 
 
-def files_of(result: Result) -> dict[str, bytes]:
+def files_of(result: Result) -> dict[str, FileContent]:
     runs = _runs(result)
-    return {f"{run.place}/{path}" if len(runs) > 1 else path: data for run in runs for path, data in run.files.items()}
+    return {
+        f"{run.place}/{path}" if len(runs) > 1 else path: content
+        for run in runs
+        for path, content in list_contents(run.files).items()
+    }
 
 
 def excerpt(data: bytes) -> Preview:

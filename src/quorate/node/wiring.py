@@ -200,18 +200,9 @@ def _provider_resources(config: NodeConfig, node: Node) -> ProviderResources:
     plugins = PROVIDER_PLUGINS + tuple(partial(make, local) for make in WORKER_PLUGINS)
     credentials = TrustStore(Path(config.home))
     prover = _prover(config, node)
+    result_root = config.folder / "results"
     return ProviderResources(
-        engine,
-        seal_key,
-        measure,
-        runtimes,
-        enclave,
-        sold,
-        credentials,
-        prover,
-        native,
-        plugins,
-        config.folder / "results",
+        engine, seal_key, measure, runtimes, enclave, sold, credentials, prover, native, plugins, result_root
     )
 
 

@@ -11,6 +11,9 @@ import { need } from "../rules/need.js";
 import { type KeysOfJob, wrapInfo } from "./keyring.js";
 import { withoutRecord } from "./starter.js";
 
+/** Lists the files of a result that are stored apart from it. */
+const LARGE_RESULTS_FILE = ".packages/large-results";
+
 /** A job whose bytes match its id, with its keys unless it is public. */
 export interface KnownJob {
   readonly job: Job;
@@ -84,6 +87,11 @@ export class Result {
       this.#runs = decode("array_outcome", plain).outcomes.map(withoutRecord);
     } else {
       const { status, exit_code, stdout, files } = decode("output", plain);
+      if (files.some(({ path }) => path === LARGE_RESULTS_FILE))
+        throw new InvalidField("it has large files, which this client cannot download", {
+          field: "result",
+          fix: "quorate result JOB --out FOLDER",
+        });
       this.#runs = [withoutRecord({ status, exit_code, output: stdout, files })];
     }
     need(this.#runs.length === elements, `the members agreed on ${this.#runs.length} of ${elements} elements`);

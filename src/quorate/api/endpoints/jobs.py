@@ -41,6 +41,10 @@ class SpotFinding(JobName, frozen=True):
     right: Annotated[bool, Meta(description="Whether the result was the known answer.")] = True
 
 
+class ResultChunk(JobName, frozen=True):
+    number: Annotated[int, Meta(ge=0, description="The number of the chunk, from 0.")]
+
+
 class LogPlace(JobName, frozen=True):
     stdout: Annotated[int, Meta(ge=0, description="How many bytes of standard output the caller has read.")] = 0
     stderr: Annotated[int, Meta(ge=0, description="How many bytes of standard error the caller has read.")] = 0
@@ -132,6 +136,13 @@ async def result(handler: JobHandler, caller: Caller, request: JobName) -> Outco
     """How the job ended, and the sealed copies of its result by digest."""
     state = await handler.once_saved(find_job(handler, caller, request))
     return handler.result(state.job_id)
+
+
+@REQUESTER.endpoint("GET", "/v1/jobs/{job}/result/chunks/{number}", Scope.RESULTS_READ, weight=2)
+async def result_chunk(handler: JobHandler, caller: Caller, request: ResultChunk) -> bytes:
+    """One sealed chunk of the large files of a result. While the node is still fetching it, ask again."""
+    state = await handler.once_saved(find_job(handler, caller, request))
+    return await handler.read_result_chunk(state.job_id, request.number)
 
 
 @REQUESTER.endpoint("GET", "/v1/jobs/{job}/secrets", Scope.RESULTS_READ)

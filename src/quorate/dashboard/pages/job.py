@@ -124,6 +124,9 @@ async def save_result(request: PageRequest) -> Download:
         raise errors.InvalidField(
             "the result has none of this name", field="file", fix="choose one on the page of the job"
         )
+    if not isinstance(content, bytes):
+        fix = f"quorate result {short(job.job)} --out FOLDER"
+        raise errors.InvalidField("it is too large to be saved from this page", field="file", fix=fix)
     return Download(path.rpartition("/")[2], content)
 
 

@@ -90,6 +90,7 @@ __all__ = [
     "begin",
     "deadline",
     "is_at_work",
+    "owes_no_result",
     "step",
 ]
 
@@ -165,6 +166,11 @@ def is_at_work(state: LeaseState) -> bool:
     silent seconds, the requester's node gives its place to another. After the commitment only the clocks of the job
     count."""
     return state.stage in AT_WORK
+
+
+def owes_no_result(state: LeaseState) -> bool:
+    """Return whether the member never voted, or the ledger has ended the job without an accepted result."""
+    return state.body is None or bool(state.settlement and not decode(state.settlement.event, Settlement).accepted)
 
 
 def _to(state: LeaseState, stage: LeaseStage, now: Millis, **changes: Any) -> LeaseState:

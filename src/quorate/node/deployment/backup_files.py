@@ -14,7 +14,7 @@ from quorate.node.deployment.migration import COPY
 _PROCESS = r"(node|validator|agents/[^/]+)"
 DISPOSABLE = (
     # of running processes
-    r"localnet\.json|supervisor\.json|warm|node/(door\.url|gateway\.port|containers)",
+    r"localnet\.json|supervisor\.json|warm|node/(door\.url|gateway\.port|containers|results)",
     rf"{_PROCESS}/error\.json",
     r".*(\.db|\.sqlite|\.jsonl|/start)\.lock|node/blobs/lock|client/(.+/)?issuer/lock|client/(.+/)?locks/[0-9a-f]{64}",
     # logs

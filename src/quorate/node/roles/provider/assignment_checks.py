@@ -7,6 +7,7 @@ from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.errors import QuorateError
 from quorate.execute.kinds import agreed_engine
+from quorate.jobs.large_files import require_returnable_output
 from quorate.jobs.member.lease import LeaseState
 from quorate.market.channel_dues import check_channel
 from quorate.market.offer_fit import broken_terms, misfit
@@ -107,6 +108,7 @@ def _channel(state: LeaseState, now_ms: Millis) -> str:
 def _job(state: LeaseState, offer: Offer, now_ms: Millis) -> str:
     job, terms = state.job, state.terms
     tier_of(job.core).public.verify(job)
+    require_returnable_output(job.core)  # Any other result would have to fit into this node's memory.
     if terms.attested and not state.order.wrap:
         return "the client has no evidence of its enclave"
     if terms.engine != agreed_engine(job.core.program.kind, offer.engine_for(job.core.program)):

@@ -40,15 +40,17 @@ class DataUnavailable(Exception):
 
 
 class WantedSet(NamedTuple):
-    """A data set of one lease. `is_wanted` says whether the lease still needs it."""
+    """A data set of one lease. `is_wanted` says whether the lease still needs it. The requester's node
+    fetches the large files of a result in the same way, but has no `cipher`."""
 
     use: DataUse
     address: Digest
     chunks: tuple[Digest, ...]
-    cipher: DataCipher
+    cipher: DataCipher | None
     source: NodeId
     is_wanted: Callable[[], bool]
     cap: Bandwidth | None = None
+    absence_s: float = ABSENCE_S_MAX
 
 
 def wanted_set(data: DataSet, source: NodeId, is_wanted: Callable[[], bool], cap: Bandwidth | None = None) -> WantedSet:
@@ -75,14 +77,18 @@ class MemberData:
                     await self._store.is_sound(data, damaged, wanted.chunks[damaged])
                 await self._store.expect(wanted.use, self._caps.share_of(wanted.source))
                 for number in self._store.missing(wanted.use):
-                    async with self._places.of(wanted.source):
-                        await self._store.put(data, number, await self._intact_chunk(wanted, number))
+                    await self.fetch_chunk(wanted, number)
         except QuotaReached as fault:
             raise DataUnavailable(fault.message) from None
         except DiskFull:
             raise DataUnavailable(f"disk full: no room for a data set of {wanted.use.size_bytes:,} bytes") from None
         except WorldError:
             raise DataUnavailable("its disk cannot store a data set") from None
+
+    async def fetch_chunk(self, wanted: WantedSet, number: int) -> None:
+        """Fetch, check and store one chunk of a set that the store expects. Also raises DiskFull and WorldError."""
+        async with self._places.of(wanted.source):
+            await self._store.put(wanted.use.digest, number, await self._intact_chunk(wanted, number))
 
     async def block(self, sets: tuple[WantedSet, ...], place: int, block: int) -> bytes:
         """The plaintext of a block of the set at `place`. Fetches its chunk again if the disk has damaged it."""
@@ -97,6 +103,7 @@ class MemberData:
             raise DataUnavailable(f"its disk damages chunk {number} of a data set") from None
 
     def _opened(self, wanted: WantedSet, block: int) -> bytes:
+        assert wanted.cipher is not None
         number, place = divmod(block, CHUNK_BLOCKS)
         sealed = self._store.chunks.read(wanted.use.digest, number, place * SEALED_BLOCK_BYTES, SEALED_BLOCK_BYTES)
         return wanted.cipher.open_block(block, sealed or b"")
@@ -125,7 +132,7 @@ class MemberData:
         """Returns its refusal, so that the other ranges of the chunk end first."""
         offset = number * SEALED_CHUNK_BYTES + at
         now = asyncio.get_running_loop().time
-        until = now() + ABSENCE_S_MAX
+        until = now() + wanted.absence_s
         while wanted.is_wanted() and now() < until:
             try:
                 part = await self._ranges.fetch(wanted.source, wanted.address, offset, RANGE_BYTES)
@@ -146,7 +153,8 @@ def _is_listed(wanted: WantedSet, number: int, chunk: bytes) -> bool:
     if blob_digest(chunk) != wanted.chunks[number]:
         return False
     try:
-        wanted.cipher.check_chunk(number, chunk)
+        if wanted.cipher is not None:
+            wanted.cipher.check_chunk(number, chunk)
     except BadSeal:
         raise DataUnavailable(f"chunk {number} of a data set was not sealed with its key for its place") from None
     return True

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from quorate.crypto.wrapping import SealKey
@@ -34,6 +35,8 @@ class ProviderResources(NamedTuple):
     prover: Prover | None = None
     native: OfferedScripts | None = None
     plugins: tuple[Callable[[Node], ProviderPlugin | None], ...] = ()
+    result_root: Path | None = None
+    """Where runs write the large files of their results before these are sealed."""
 
     def installed(self, memory_bytes: int) -> tuple[str, ...]:
         """The capabilities of the runtimes that are there now, for guests with this much memory."""

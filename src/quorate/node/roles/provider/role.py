@@ -51,6 +51,7 @@ from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.bandwidth import bandwidth_of
 from quorate.node.blob_fetcher import FetchLimits
 from quorate.node.fault_log import ends_node
+from quorate.node.kept_results import answer_requester
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.plugins import ProviderPlugin
@@ -117,6 +118,7 @@ class Provider(Role):
             node, self.leases.live, lambda key: self.runs.glimpse(key), lambda key: self.runs.is_fetching(key)
         )
         node.data.needs.append(self._data_in_use)
+        node.package_sources.append(partial(answer_requester, node.data))
         self._forget_briefs = node.alarm("briefs", self._forget_old_briefs)
 
     def plugin(self, kind: type[Plugin]) -> Plugin | None:
@@ -317,6 +319,8 @@ class Provider(Role):
         self._stale_leases.watch()
         if not lease.is_at_work(state):
             self.runs.forget(key)
+        if state.stage == "done" and key in self.node.data.kept and lease.owes_no_result(state):
+            turn.after.append(partial(self.node.data.drop_kept, key))
 
     def _carry_out(self, key: bytes, effects: tuple[Effect, ...], turn: Turn) -> None:
         for effect in effects:

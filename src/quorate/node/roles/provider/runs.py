@@ -25,19 +25,22 @@ from quorate.jobs.member.lease import LeaseState
 from quorate.model.program import Program
 from quorate.model.run_use import RunUse
 from quorate.model.trap import FAILURES
+from quorate.model.units import DAY_MS
 from quorate.mpc.frames import Trio
 from quorate.node.bandwidth import bandwidth_of
+from quorate.node.data_set_store import FETCHED_DAYS, KeepTerms
 from quorate.node.node import Node
 from quorate.node.organisation_caps import COMPILING, OrganisationCaps
 from quorate.node.roles.provider.blob_cache import BlobCache
 from quorate.node.roles.provider.data_sets import DataUnavailable, MemberData, wanted_set
 from quorate.node.roles.provider.dependencies import ProviderResources
 from quorate.node.roles.provider.enclave import EnclaveHost
+from quorate.node.roles.provider.result_sealing import ResultFolder, ResultSealer
 from quorate.node.roles.provider.selling.slot_scheduler import NoSlot, SlotScheduler
 from quorate.node.roles.provider.use_meter import UseMeter
 from quorate.node.roles.provider.wheels import MemberWheels, WheelsUnavailable
 from quorate.privacy.enclave_evidence import vouched_body
-from quorate.privacy.tier import Place
+from quorate.privacy.tier import Place, Sealed
 from quorate.privacy.tiers import tier_of
 
 log = logging.getLogger("quorate.node")
@@ -79,6 +82,7 @@ class Runs:
         self.enclave = enclave
         self.wheels = MemberWheels(node, resources.native) if resources.native else None
         self._awaiting_data: set[bytes] = set()
+        self.sealer = ResultSealer(node.data, resources.result_root)
         self._data = MemberData(node)
         self._caps = node.part(OrganisationCaps)
         self._node = node
@@ -92,15 +96,18 @@ class Runs:
 
     async def run(self, key: bytes, state: LeaseState, is_wanted: Callable[[], bool]) -> Ended:
         """Runs the guest of a lease. The blobs are its result, its log, and what the run leaves behind."""
-        async with AsyncExitStack() as held:
-            return await self._run(key, state, is_wanted, held)
+        try:
+            async with self.sealer.open_folder(key, state.job.core, is_wanted) as folder, AsyncExitStack() as held:
+                return await self._run(key, state, folder, held)
+        except DataUnavailable as fault:
+            return Ended(lease.Unopenable(str(fault)))
 
     def is_fetching(self, key: bytes) -> bool:
         """Whether the lease waits for data sets or wheels."""
         return key in self._awaiting_data or bool(self.wheels and self.wheels.is_fetching(key))
 
-    async def _run(self, key: bytes, state: LeaseState, is_wanted: Callable[[], bool], held: AsyncExitStack) -> Ended:
-        job = state.job
+    async def _run(self, key: bytes, state: LeaseState, folder: ResultFolder, held: AsyncExitStack) -> Ended:
+        job, is_wanted = state.job, folder.is_wanted
         kind, tier = kind_of(job.core.program), tier_of(job.core).member
         program = self._in_use.setdefault((state.node, job.core.program), ProgramInUse())
         try:
@@ -144,7 +151,7 @@ class Runs:
         self._start_notices[key] = loop.call_later(step_s + STARTED_AFTER_S, self._notify_started, state, began_s)
         try:
             task = replace(kind.task(key, job.core, guest), compiling=self._caps.allowance(COMPILING, state.node))
-            execution = await self.holds.run(task, state)
+            execution = await self.holds.run(replace(task, result_folder=folder.path), state)
             after = kind.left_behind(guest, execution)
         except (UserError, MalformedBytes) as fault:
             return Ended(lease.Unopenable(named(fault)))
@@ -157,16 +164,21 @@ class Runs:
         if execution.status == "cancelled":
             return Ended(None)
         execution = meter.measured(execution) if meter and execution.status in FAILURES else execution
-        draw = self._node.ports.entropy.draw
-        sealed = tier.seal(job, place, opened, execution, draw)
+        sealed = tier.seal(job, place, opened, execution, self._node.ports.entropy.draw)
+        sealed = await self.sealer.store_large_files(folder, opened, execution, sealed, self._keep_terms(state))
         if step_s:
             await asyncio.sleep((began_s - loop.time()) % step_s or step_s)
+        return self._hand_over(sealed, meter, after)
+
+    def _hand_over(self, sealed: Sealed, meter: UseMeter | None, left_behind: bytes) -> Ended:
         self._held.hold(sealed.body.result_digest, sealed.result)
         self._held.hold(sealed.body.log_digest, sealed.log)
-        return Ended(
-            lease.Ran(sealed.body, draw(32), use=meter.use(sealed.body) if meter else None),
-            (sealed.result, sealed.log, after),
-        )
+        ran = lease.Ran(sealed.body, self._node.ports.entropy.draw(32), use=meter.use(sealed.body) if meter else None)
+        return Ended(ran, (sealed.result, sealed.log, left_behind))
+
+    def _keep_terms(self, state: LeaseState) -> KeepTerms:
+        until_ms = self._node.ports.clock.now_ms() + FETCHED_DAYS * DAY_MS
+        return KeepTerms(until_ms, state.node, self._caps.share_of(state.node))
 
     async def _in_enclave(self, order: RunSealed, state: LeaseState) -> Ended:
         assert self.enclave is not None  # the assignment was checked against the offer

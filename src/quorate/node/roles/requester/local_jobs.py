@@ -24,13 +24,16 @@ from quorate.model.live_log import STREAMS, StreamName
 from quorate.model.offer import DeviceClass, Offer
 from quorate.model.units import HOUR_MS, Digest
 from quorate.model.views import LivePart, LiveView, MemberPulse, OwnMachine
+from quorate.node.data_set_store import KeepTerms
 from quorate.node.fault_log import ends_node
 from quorate.node.node import Node
 from quorate.node.roles.provider.data_sets import DataUnavailable, MemberData, wanted_set
 from quorate.node.roles.provider.dependencies import ProviderResources
+from quorate.node.roles.provider.result_sealing import ResultSealer
 from quorate.node.roles.provider.role import Provider
 from quorate.node.roles.provider.runs import named
 from quorate.node.roles.provider.selling.slot_scheduler import NoSlot
+from quorate.node.roles.requester.large_results import compute_keep_until_ms
 from quorate.node.state_machines import Machines
 from quorate.privacy.tier import Place, Sealed
 from quorate.privacy.tiers import tier_of
@@ -54,6 +57,7 @@ class OwnWorkers:
         self._jobs = jobs
         self._device_class = device_class
         self._own: tuple[Offer, Arrays] | None = None
+        self._own_sealer = ResultSealer(node.data, None)
         self._usual_ms = FIRST_USUAL_MS
 
     async def open(self) -> None:
@@ -62,6 +66,7 @@ class OwnWorkers:
             offer = await self._resources.measure(self._resources.engine)
             if self._resources.functions is not None:
                 offer = msgspec.structs.replace(offer, functions=await self._resources.functions.survey())
+            self._own_sealer = ResultSealer(self._node.data, self._resources.result_root)
             self._own = offer, Arrays(self._resources.engine, offer.slots)
             if self._resources.functions is not None:
                 await self._resources.functions.survey()
@@ -154,14 +159,18 @@ class OwnWorkers:
         guest = await self._guest(state, opened.plaintext)
         if self._arrays is None or not self._is_wanted(key):
             return None
-        task = kind_of(job.core.program).task(key, job.core, guest)
-        if self._provider:
-            execution = await self._provider.runs.holds.run_job(task, job.core)
-        else:
-            execution = await self._arrays.run(task, job.core.run_ms_most)
-        self._usual_ms = (3 * self._usual_ms + execution.wall_ms) // 4
-        draw = self._node.ports.entropy.draw
-        return tier.seal(job, place, opened, execution, draw)
+        sealer = self._provider.runs.sealer if self._provider else self._own_sealer
+        async with sealer.open_folder(key, job.core, partial(self._is_wanted, key)) as folder:
+            task = kind_of(job.core.program).task(key, job.core, guest)
+            task = msgspec.structs.replace(task, result_folder=folder.path)
+            if self._provider:
+                execution = await self._provider.runs.holds.run_job(task, job.core)
+            else:
+                execution = await self._arrays.run(task, job.core.run_ms_most)
+            self._usual_ms = (3 * self._usual_ms + execution.wall_ms) // 4
+            sealed = tier.seal(job, place, opened, execution, self._node.ports.entropy.draw)
+            terms = KeepTerms(compute_keep_until_ms(self._node))
+            return await sealer.store_large_files(folder, opened, execution, sealed, terms)
 
     async def _guest(self, state: JobState, plaintext: bytes) -> Guest:
         core = state.value.core

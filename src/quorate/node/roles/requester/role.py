@@ -70,6 +70,7 @@ from quorate.node.roles.requester.job_event_recorder import JobEventRecorder
 from quorate.node.roles.requester.job_history import JobHistory, listing
 from quorate.node.roles.requester.job_waiters import Waiting
 from quorate.node.roles.requester.juries import Juries
+from quorate.node.roles.requester.large_results import LargeResults
 from quorate.node.roles.requester.live_logs import LiveJobs
 from quorate.node.roles.requester.local_jobs import OwnWorkers
 from quorate.node.roles.requester.policy_enforcement import PolicyEnforcement
@@ -132,6 +133,7 @@ class Requester(Role):
         self._inline_blobs = InlineBlobs(node.ports.blobs)
         self.paying = PayerChannels(node, self.market, lambda: self.jobs, self.offers.follow)
         self.asks = Asks(node, self._match_again)  # before the jobs, so that it is restored before them
+        self.large_results = LargeResults(node)
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
         self._shortfalls = Shortfalls(node, self.jobs.live, self.jobs.step)
         self.here = OwnWorkers(node, self.jobs, device_class, own_workers)
@@ -174,6 +176,7 @@ class Requester(Role):
     def restore(self, turn: Turn) -> None:
         self.offers.restore()
         self.juries.restore()
+        self.large_results.restore(turn)
         self.experience.restore()
         self.finder.search_soon()
 
@@ -285,6 +288,7 @@ class Requester(Role):
         elif state.agreement:
             turn.put(self.by_agreement, state.agreement_id, state.job_id)
         self.blob_access.changed(state, turn)
+        self.large_results.note_state(state, turn)
         self.event_recorder.changed(state, turn)
         if state.ended_ms:
             turn.put(self.unsaved_ends, state.job_id, state)

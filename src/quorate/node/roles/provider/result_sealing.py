@@ -1,0 +1,172 @@
+"""Seals the large files of a result as a data set in the node's store (docs/adr/0172-large-files.md).
+
+A run writes them into a private folder. They are sealed twice: first to learn the digests of the chunks, which name the
+set, and then to store the chunks. The second pass begins at the end and truncates the files behind it, so the disk
+never holds the result twice.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import shutil
+import tempfile
+from bisect import bisect_right
+from collections.abc import AsyncIterator, Callable
+from itertools import accumulate
+from pathlib import Path
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from quorate.crypto.data_sealing import DataCipher, chunk_list, derive_result_key, use_of
+from quorate.crypto.digests import blob_digest
+from quorate.crypto.sealing import out_key
+from quorate.errors import DiskFull, QuotaReached, WorldError
+from quorate.execute.engine import Execution
+from quorate.files.private import make_private_folder, world_error
+from quorate.jobs.large_files import allows_large_results
+from quorate.model.codec import decode
+from quorate.model.dataset import CHUNK_BYTES, DataFile, DataSet, chunk_count
+from quorate.model.job import JobCore
+from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX, LARGE_RESULTS_FILE, LargeFiles
+from quorate.node.data_set_store import DataStore, KeepTerms
+from quorate.node.roles.provider.data_sets import DataUnavailable
+from quorate.privacy.claims import bucket
+from quorate.privacy.tier import OpenedInput, Sealed
+
+
+class ResultFolder(NamedTuple):
+    """The folder of one run, and the name under which its large files will be kept. `path` is empty if the job can
+    have no large files."""
+
+    name: bytes
+    path: str
+    is_wanted: Callable[[], bool]
+
+
+class _PlainFiles:
+    """The large files of a run, read as one sequence of chunks. The methods block."""
+
+    def __init__(self, folder: str, listed: LargeFiles, key: bytes) -> None:
+        self._paths = [os.path.join(folder, file.path) for file in listed.files]
+        self._starts = list(accumulate((file.size_bytes for file in listed.files), initial=0))
+        self._cipher = DataCipher(key, self._starts[-1])
+
+    def digest_chunk(self, number: int) -> bytes:
+        return blob_digest(self._seal_chunk(number))
+
+    def take_last_chunk(self, number: int, digest: bytes) -> bytes:
+        """Return the sealed chunk, and remove its plaintext from the disk."""
+        chunk = self._seal_chunk(number)
+        if blob_digest(chunk) != digest:  # The key must not seal a second content.
+            raise DataUnavailable("its disk has changed a large file of the result")
+        for path, offset, _ in self._list_parts(number):
+            if offset:
+                os.chmod(path, 0o600)
+                os.truncate(path, offset)
+            else:
+                os.unlink(path)
+        return chunk
+
+    def _seal_chunk(self, number: int) -> bytes:
+        parts = []
+        for path, offset, size in self._list_parts(number):
+            with open(path, "rb", buffering=0) as file:
+                parts.append(os.pread(file.fileno(), size, offset))
+            if len(parts[-1]) != size:
+                raise DataUnavailable("its disk has lost a part of a large file of the result")
+        return self._cipher.seal_chunk(number, b"".join(parts))
+
+    def _list_parts(self, number: int) -> list[tuple[str, int, int]]:
+        """Return the path, offset and size of each part of a file that belongs to this chunk."""
+        position, end = number * CHUNK_BYTES, min(self._starts[-1], (number + 1) * CHUNK_BYTES)
+        parts = []
+        while position < end:
+            index = bisect_right(self._starts, position) - 1
+            size = min(end, self._starts[index + 1]) - position
+            parts.append((self._paths[index], position - self._starts[index], size))
+            position += size
+        return parts
+
+
+class ResultSealer:
+    """Owns the folders of runs under `root`, and removes those that an earlier process has left there. Without a
+    `root`, no run can have large files. The methods raise DataUnavailable, whose text is the member's refusal."""
+
+    def __init__(self, store: DataStore, root: Path | None) -> None:
+        self._store = store
+        self._root = root
+        if root is not None:
+            shutil.rmtree(root, ignore_errors=True)
+
+    @contextlib.asynccontextmanager
+    async def open_folder(
+        self, name: bytes, core: JobCore, is_wanted: Callable[[], bool]
+    ) -> AsyncIterator[ResultFolder]:
+        """Provide an empty folder for a run, and remove it afterwards."""
+        if self._root is None or not allows_large_results(core):
+            yield ResultFolder(name, "", is_wanted)
+            return
+        try:
+            make_private_folder(self._root)
+            path = tempfile.mkdtemp(dir=self._root.absolute())
+        except (OSError, WorldError) as fault:
+            raise self._explain(fault) from None
+        try:
+            yield ResultFolder(name, path, is_wanted)
+        finally:
+            try:
+                os.rmdir(path)  # Most runs leave it empty, and then need no thread.
+            except OSError:
+                await asyncio.to_thread(shutil.rmtree, path, ignore_errors=True)
+
+    async def store_large_files(
+        self, folder: ResultFolder, opened: OpenedInput, execution: Execution, sealed: Sealed, terms: KeepTerms
+    ) -> Sealed:
+        """Store the large files of `execution` durably, if it has any, and return `sealed` with a claim that says so.
+        After a failure, nothing of them stays in the store."""
+        listing = next((file.content for file in execution.files if file.path == LARGE_RESULTS_FILE), None)
+        if not folder.path or listing is None:
+            return sealed
+        listed = decode(listing, LargeFiles)
+        key = derive_result_key(out_key(opened.secret.content_key) if opened.secret else None, listed)
+        try:
+            await self._store_chunks(folder, listed, key, terms)
+        except (OSError, WorldError, QuotaReached, DataUnavailable) as fault:
+            await self._store.drop_kept(folder.name)
+            raise self._explain(fault) from None
+        # The requester's node cannot open the result. It learns from this size that there are large files to fetch.
+        size_bytes = max(listed.size_bytes, INLINE_TOTAL_BYTES_MAX + 1)
+        return sealed._replace(body=replace(sealed.body, out_bucket_bytes=bucket(size_bytes, 1)))
+
+    async def _store_chunks(self, folder: ResultFolder, listed: LargeFiles, key: bytes, terms: KeepTerms) -> None:
+        plain = _PlainFiles(folder.path, listed, key)
+        numbers = range(chunk_count(listed.size_bytes))
+        digests = []
+        for number in numbers:
+            _require_wanted(folder)
+            digests.append(await asyncio.to_thread(plain.digest_chunk, number))
+        files = tuple(DataFile(file.path, file.size_bytes) for file in listed.files)
+        chunks = chunk_list(DataSet(key=key, files=files, chunks=tuple(digests)))
+        data = use_of(chunks).digest
+        await self._store.keep(folder.name, chunks, terms, freed_bytes=listed.size_bytes)
+        for number in reversed(numbers):
+            _require_wanted(folder)
+            await self._store.put(data, number, await asyncio.to_thread(plain.take_last_chunk, number, digests[number]))
+
+    def _explain(self, fault: Exception) -> DataUnavailable:
+        """Return the refusal for a fault. It goes to the requester's node, so it names no file."""
+        if isinstance(fault, OSError):
+            fault = world_error(fault, self._root or Path(), "writing under")
+        if isinstance(fault, DiskFull):
+            return DataUnavailable("disk full: no room for the large files of the result")
+        if isinstance(fault, QuotaReached):
+            return DataUnavailable(fault.message)
+        return fault if isinstance(fault, DataUnavailable) else DataUnavailable("its disk cannot store the result")
+
+
+def _require_wanted(folder: ResultFolder) -> None:
+    if not folder.is_wanted():
+        raise DataUnavailable("the job was stopped while its result was sealed")

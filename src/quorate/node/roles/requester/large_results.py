@@ -1,0 +1,307 @@
+"""Fetches the large files of accepted results from the members, and serves their sealed chunks to the user
+(docs/adr/0172-large-files.md).
+
+The node has no key. So it asks the agreeing members for the list of the chunks, and takes the one that most of them
+give. A download is saved together with the end of its job, continues after a restart, and needs no client. The members
+keep their copies until this node has all chunks of a list that a majority has confirmed, or for a week.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections import Counter
+from collections.abc import Mapping
+from functools import partial
+
+import msgspec
+
+from quorate.crypto.data_sealing import use_of
+from quorate.crypto.digests import blob_digest, value_digest
+from quorate.errors import DiskFull, InvalidField, NotFinished, QuorateError, ResultGone, WorldError
+from quorate.jobs.large_files import allows_large_results
+from quorate.jobs.requester.state import JobState
+from quorate.jobs.requester.statements import openings
+from quorate.model.codec import decode
+from quorate.model.dataset import SEALED_CHUNK_BYTES, ChunkList
+from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX
+from quorate.model.units import DAY_MS, HOUR_MS, MIB, Digest, NodeId
+from quorate.node.bandwidth import bandwidth_of
+from quorate.node.data_set_store import FETCHED_DAYS, KeepTerms
+from quorate.node.kept_results import answer_requester, name_release
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Node
+from quorate.node.roles.provider.data_sets import DataUnavailable, MemberData, WantedSet
+from quorate.node.roles.requester.retention import RESULT_DAYS
+from quorate.node.rows import pack, unpack
+from quorate.node.timers import set_within
+from quorate.ports import Row
+
+log = logging.getLogger("quorate.node")
+
+LIST_BYTES_MAX = MIB
+"""More than the list of the largest data set takes."""
+RETRY_MS_MIN, RETRY_MS_MAX = 1_000, 600_000
+CHUNK_WAIT_MS = 5_000
+"""How long a user's request waits for a chunk that has not arrived yet."""
+MEMBER_ABSENCE_S = 1.0
+"""A member that does not answer is not waited for, because the others have the same chunks."""
+_ROW = "result_download"
+
+
+class DownloadOrder(msgspec.Struct, frozen=True):
+    """What a restarted node needs to continue a download. `agreed` have the result; `asked` may have a copy."""
+
+    agreement: Digest
+    agreed: tuple[NodeId, ...]
+    asked: tuple[NodeId, ...]
+    size_bytes_max: int
+    bandwidth_bytes_per_s: int
+    until_ms: int
+
+
+class _Download:
+    """A download under way. `fault` says why its last attempt did not finish."""
+
+    def __init__(self, order: DownloadOrder) -> None:
+        self.order = order
+        self.fault: QuorateError | None = None
+        self.is_demanded = asyncio.Event()
+        self.has_advanced = asyncio.Event()
+
+    def announce(self) -> None:
+        """Wake the requests that wait for a chunk."""
+        self.has_advanced.set()
+        self.has_advanced = asyncio.Event()
+
+
+class _Attempt:
+    """The chunks that one attempt still lacks, shared by the tasks that fetch them from one member each."""
+
+    def __init__(self, missing: list[int], members: int) -> None:
+        self.missing = dict.fromkeys(missing)
+        self.unasked = dict.fromkeys(missing)
+        self.members = members
+        self.has_ended = asyncio.Event()
+        self.disk_fault: WorldError | None = None
+
+    def take_number(self) -> int:
+        """Return the first chunk that nobody fetches. At the end, a fast member repeats what a slow one has taken."""
+        number = min(self.unasked or self.missing)
+        self.unasked.pop(number, None)
+        return number
+
+
+def compute_keep_until_ms(node: Node) -> int:
+    """Return when the large files of a job that ends now are removed: just after the rest of its result."""
+    return node.ports.clock.now_ms() + max(RESULT_DAYS, node.sweeper.keep_days) * DAY_MS + 2 * HOUR_MS
+
+
+def choose_list(answers: Mapping[NodeId, ChunkList | None], agreed: int) -> tuple[ChunkList | None, bool]:
+    """Return the list that more members give than any other, and whether they are a majority of all `agreed`."""
+    ranked = Counter(filter(None, answers.values())).most_common(2)
+    if not ranked or (len(ranked) > 1 and ranked[0][1] == ranked[1][1]):
+        return None, False
+    return ranked[0][0], 2 * ranked[0][1] > agreed
+
+
+class LargeResults:
+    """The large files of the jobs of one requester's node. The store keeps each set under the id of its job."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._store = node.data
+        self._data = MemberData(node)
+        self._downloads: dict[bytes, _Download] = {}
+
+    def restore(self, turn: Turn) -> None:
+        for job, row in self._node.ports.store.scan(_ROW):
+            self._begin(job, unpack(row, DownloadOrder), turn)
+
+    def note_state(self, state: JobState, turn: Turn) -> None:
+        """Begin the download in the turn that saves the end of the job, so that no crash can come between them."""
+        job = state.job_id
+        if not state.accepted or not state.agreement or job in self._downloads or job in self._store.kept:
+            return
+        core, tally = state.value.core, state.current.tally
+        if tally is None or not allows_large_results(core):
+            return
+        claims = [opening.body for member, opening in openings(state.current).items() if member in tally.agreed]
+        if 2 * sum(claim.out_bucket_bytes > INLINE_TOTAL_BYTES_MAX for claim in claims) < len(claims):
+            return
+        order = DownloadOrder(
+            agreement=state.agreement_id,
+            agreed=tally.agreed,
+            asked=tuple(slot.member for past in state.rounds for slot in past.slots),
+            size_bytes_max=core.limits.output_bytes,
+            bandwidth_bytes_per_s=core.resources.bandwidth_bytes_per_s,
+            until_ms=compute_keep_until_ms(self._node),
+        )
+        turn.save(_ROW, job, pack(order))
+        self._begin(job, order, turn)
+
+    def _begin(self, job: bytes, order: DownloadOrder, turn: Turn) -> None:
+        download = _Download(order)
+        turn.put(self._downloads, job, download)
+        turn.after.append(partial(self._download, job, download))
+
+    # Fetching
+
+    async def _download(self, job: bytes, download: _Download) -> None:
+        order, pause_ms = download.order, RETRY_MS_MIN
+        while True:
+            download.is_demanded.clear()
+            answers = await self._gather_lists(order)
+            chosen, is_confirmed = choose_list(answers, len(order.agreed))
+            # A list without a majority is better than none, but it never replaces another, and releases no copy.
+            chosen = chosen if is_confirmed else self._read_list(job) or chosen
+            is_whole = chosen is not None and await self._fetch_set(job, download, chosen, answers)
+            have_all_answered = len(answers) == len(order.agreed)
+            if is_whole and (is_confirmed or have_all_answered):
+                break
+            if (have_all_answered and not any(answers.values())) or self._node.ports.clock.now_ms() >= order.until_ms:
+                break
+            if chosen is None and answers:
+                download.fault = _explain_delay("its providers name different chunks, or do not answer")
+            await asyncio.sleep(RETRY_MS_MIN / 1000)
+            await set_within(download.is_demanded, pause_ms)
+            pause_ms = min(2 * pause_ms, RETRY_MS_MAX)
+        if not is_whole:
+            await self._store.drop_kept(job)
+        # The row goes first. A download that continued after the release would hear only the members that lie.
+        await self._node.ports.store.save([Row(_ROW, job, None)])
+        del self._downloads[job]
+        download.announce()
+        if is_whole and is_confirmed:
+            await asyncio.gather(*(self._release(member, order) for member in order.asked))
+
+    async def _gather_lists(self, order: DownloadOrder) -> dict[NodeId, ChunkList | None]:
+        """Return the answers of the agreeing members, as soon as a majority gives one list or all have had time."""
+        answers: dict[NodeId, ChunkList | None] = {}
+
+        async def ask(member: NodeId) -> None:
+            with contextlib.suppress(QuorateError):
+                listing = await self._request(member, order.agreement)
+                answers[member] = _decode_list(listing, order.size_bytes_max)
+
+        tasks = [asyncio.ensure_future(ask(member)) for member in order.agreed]
+        try:
+            for task in asyncio.as_completed(tasks):
+                await task
+                if choose_list(answers, len(order.agreed))[1]:
+                    break
+        finally:
+            for task in tasks:
+                task.cancel()
+        return dict(answers)
+
+    async def _request(self, member: NodeId, name: Digest) -> bytes | None:
+        if member == self._node.node_id:
+            return await answer_requester(self._store, member, name, 0, LIST_BYTES_MAX)
+        return await self._node.fetcher.ranges.fetch(member, name, 0, LIST_BYTES_MAX)
+
+    async def _release(self, member: NodeId, order: DownloadOrder) -> None:
+        with contextlib.suppress(QuorateError):  # A member that misses this removes its copy after a week.
+            await self._request(member, name_release(order.agreement))
+
+    async def _fetch_set(
+        self, job: bytes, download: _Download, chunks: ChunkList, answers: Mapping[NodeId, ChunkList | None]
+    ) -> bool:
+        """Fetch the missing chunks from all members at once, and return whether the set is whole."""
+        order, use = download.order, use_of(chunks)
+        members = [one for one in order.agreed if answers.get(one, chunks) == chunks and one != self._node.node_id]
+        try:
+            await self._store.keep(job, chunks, KeepTerms(order.until_ms))
+            attempt = _Attempt(self._store.missing(use), len(members))
+        except WorldError as fault:
+            self._note_disk_fault(job, download, fault, chunks)
+            return False
+        download.fault = None
+        download.announce()
+        if attempt.missing and members:
+            address, cap = value_digest(chunks), bandwidth_of(order.bandwidth_bytes_per_s)
+            for member in members:
+                wanted = WantedSet(use, address, chunks.chunks, None, member, lambda: bool(attempt.missing), cap)
+                wanted = wanted._replace(absence_s=MEMBER_ABSENCE_S)
+                self._node.spawn_contained(job, self._fetch_from_member(wanted, attempt, download))
+            await attempt.has_ended.wait()
+        if attempt.missing and attempt.disk_fault:
+            self._note_disk_fault(job, download, attempt.disk_fault, chunks)
+        return not attempt.missing
+
+    async def _fetch_from_member(self, wanted: WantedSet, attempt: _Attempt, download: _Download) -> None:
+        """Fetch chunks until none is missing, or this member fails. The others then take over its chunk."""
+        try:
+            while attempt.missing:
+                number = attempt.take_number()
+                await self._data.fetch_chunk(wanted, number)
+                attempt.missing.pop(number, None)
+                attempt.unasked.pop(number, None)
+                download.announce()
+        except DataUnavailable:
+            if number in attempt.missing:
+                attempt.unasked[number] = None
+        except WorldError as fault:
+            attempt.disk_fault = fault
+        finally:
+            attempt.members -= 1
+            if not attempt.missing or not attempt.members:
+                attempt.has_ended.set()
+
+    def _note_disk_fault(self, job: bytes, download: _Download, fault: WorldError, chunks: ChunkList) -> None:
+        kind, cause = (DiskFull, "has no room for") if isinstance(fault, DiskFull) else (WorldError, "cannot store")
+        said = f"the node {cause} the {chunks.size_bytes:,} bytes of large files of job {job.hex()[:12]}, and waits"
+        if not isinstance(download.fault, WorldError):
+            log.warning("%s: %s", said, fault)
+        fix = f"free space on the node's disk or raise its data_bytes_max, then: quorate result {job.hex()[:12]}"
+        download.fault = kind(said, field="result", limit=f"providers keep them for {FETCHED_DAYS} days", fix=fix)
+
+    # Serving
+
+    async def read_chunk(self, job: bytes, number: int) -> bytes:
+        """Return a sealed chunk, after a short wait if necessary. Raises NotFinished while it may still arrive,
+        DiskFull while this node has no room for it, and ResultGone if it will not come."""
+        end_ms = self._node.now() + CHUNK_WAIT_MS
+        while True:
+            download = self._downloads.get(job)
+            advance = download.has_advanced if download else None
+            if (chunk := await self._read_sound_chunk(job, number)) is not None:
+                return chunk
+            if download is None or advance is None:
+                said = f"the node does not have chunk {number} of the large files of job {job.hex()[:12]}"
+                limit = f"providers keep them until the node has them, or for {FETCHED_DAYS} days"
+                raise ResultGone(said, field="result", limit=limit, fix="run the job again")
+            if self._node.now() >= end_ms:
+                raise (download.fault or _explain_delay("no provider has sent the next part yet")).with_traceback(None)
+            download.is_demanded.set()
+            await set_within(advance, end_ms - self._node.now())
+
+    async def _read_sound_chunk(self, job: bytes, number: int) -> bytes | None:
+        if (chunks := self._read_list(job)) is None:
+            return None
+        if number >= len(chunks.chunks):
+            raise InvalidField(f"the large files have no chunk {number}", field="number", fix="count from 0")
+        data, listed = self._store.kept[job].data, chunks.chunks[number]
+        return await asyncio.to_thread(self._read_if_listed, data, number, listed)
+
+    def _read_if_listed(self, data: Digest, number: int, listed: Digest) -> bytes | None:
+        chunk = self._store.chunks.read(data, number, 0, SEALED_CHUNK_BYTES)
+        return chunk if chunk is not None and blob_digest(chunk) == listed else None
+
+    def _read_list(self, job: bytes) -> ChunkList | None:
+        listing = self._store.load_kept_list(job)
+        return decode(listing, ChunkList) if listing else None
+
+
+def _decode_list(listing: bytes | None, size_bytes_max: int) -> ChunkList | None:
+    """Return None for a member that has no list, or gives one that this job cannot have."""
+    with contextlib.suppress(QuorateError):
+        if listing and (chunks := decode(listing, ChunkList)).size_bytes <= size_bytes_max:
+            return chunks
+    return None
+
+
+def _explain_delay(cause: str) -> NotFinished:
+    said = f"the node is still fetching the large files of the result: {cause}"
+    return NotFinished(said, field="result", fix="it keeps trying by itself; run `quorate result` again later")
