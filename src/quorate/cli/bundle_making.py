@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 import os
 import re
 from collections.abc import Collection, Sequence
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -30,6 +32,7 @@ from quorate.client.bundles.large_copies import (
     stamp_local_files,
 )
 from quorate.client.bundles.making import publish, read_voted_run, require_free_place, require_publishable_run
+from quorate.client.bundles.needed_limits import choose_limits
 from quorate.client.bundles.packages import carry_own_wheels
 from quorate.client.bundles.recipe_runs import JobParts, RecipeRun, draft_run, read_run, require_bundle_terms
 from quorate.client.bundles.signing_key import load_signing_key, prepare_signing
@@ -38,13 +41,13 @@ from quorate.client.draft import Draft
 from quorate.client.drafting.files import placed
 from quorate.client.drafting.python.native.private_packages import refuse_in_bundle
 from quorate.client.drafting.steps.job_step import is_step
-from quorate.client.local_run import arun_here, core_here, runnable_here
-from quorate.client.rerun_differences import find_differences
+from quorate.client.local_run import RanHere, arun_here, core_here, runnable_here
+from quorate.client.rerun_differences import Difference, find_differences
 from quorate.client.wall_clock import now_ms
 from quorate.files.job_paths import name_of
 from quorate.model.codec import encode
 from quorate.model.program import NATIVE
-from quorate.model.units import Millis
+from quorate.model.units import MIB, Millis
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -76,7 +79,8 @@ class BundleMaker:
         )
 
     def fix_recipe(self, draft: Draft) -> Draft:
-        """Return the draft with the clock and the seed of the bundle. Raises a UserError."""
+        """Return the draft with the clock and the seed of the bundle. Its limits are still the usual ones, below which
+        the recipe never goes. Raises a UserError."""
         require_bundle_terms(draft)
         refuse_in_bundle(draft.lanes.packing.private if draft.lanes else ())
         draft = dataclasses.replace(runnable_here(draft), choices=(), started_ms=Millis(now_ms()))
@@ -99,23 +103,21 @@ class BundleMaker:
         origin = draft.origin and msgspec.structs.replace(draft.origin, seed_kind="known")  # the bundle shows the seed
         return dataclasses.replace(draft, input=encode(given), origin=origin)
 
-    def publish(self, draft: Draft, first: Element, output: OutputOptions) -> dict[str, Any]:
+    def publish(self, draft: Draft, ran: RanHere, elapsed_ms: int, output: OutputOptions) -> dict[str, Any]:
         """Run the recipe as a reader will, and write the bundle if that gives the same bytes.
         Return the fields for --json."""
         run = self._run
         assert run is not None
+        (first,) = ran.elements
+        run.require_unchanged_inputs()
         withholding.require_no_copies(run, first.written, first.files)
         if _IDLE_MAKE.search(first.written) and not first.files:
             said = "no bundle was written, because make has remade nothing, so a rerun would confirm nothing"
             raise errors.InvalidField(said, field="bundle", fix="let it remake all targets: make -B")
         if not output.json:
             render.note_field("again", "it runs a second time, to see whether it gives the same bytes")
-        (second,) = foreground.run(lambda: arun_here(draft_run(run))).elements
-        if difference := next(find_differences(first, second), None):
-            quoted = f": {difference.first!r} and {difference.again!r}" if difference.first is not None else ""
-            said = f"no bundle was written, because in a second run {difference.summary}{quoted}"
-            fix = "make the order of threads and processes irrelevant to the output, or use one core"
-            raise errors.RerunDiffers(said, field="bundle", fix=fix)
+        run = run.with_limits(choose_limits(run.recipe.limits, draft.limits, ran, elapsed_ms))
+        run = self._confirm(run, first, draft.limits.memory_bytes, output)
         complete = foreground.run(lambda: carry_own_wheels(run, draft.dependencies))
         opening = withholding.opening_beside(self._path) if run.recipe.withheld else None
         require_free_place(self._path, self._key)
@@ -127,6 +129,29 @@ class BundleMaker:
             render.note_field("opening", f"keep {opening.name} private; a rerun needs it with the withheld files")
         facts = _announce(self._path, report, did_of_key(self._key), output)
         return {"bundle": facts | ({"opening": str(opening)} if opening else {})}
+
+    def _confirm(self, run: RecipeRun, first: Element, first_memory_bytes: int, output: OutputOptions) -> RecipeRun:
+        """Repeat the run under its recorded limits, and return it with the limits that were enough. Raises
+        RerunDiffers unless it gives the bytes of the `first` run."""
+        while True:
+            memory_bytes = run.recipe.limits.memory_bytes
+            with contextlib.closing(
+                foreground.run(partial(arun_here, draft_run(run), destination=self._path.parent))
+            ) as ran:
+                run.require_unchanged_inputs()
+                difference = next(find_differences(first, ran.elements[0]), None)
+            if difference is None:
+                return run
+            if ran.elements[0].ok or memory_bytes >= first_memory_bytes:
+                raise _describe_difference(difference, memory_bytes, first_memory_bytes)
+            # The use of memory is only sampled, and a program may also reserve more than it uses.
+            more_bytes = min(first_memory_bytes, 2 * memory_bytes)
+            run = run.with_limits(msgspec.structs.replace(run.recipe.limits, memory_bytes=more_bytes))
+            if not output.json:
+                said = (
+                    f"that run failed with {memory_bytes // MIB:,} MiB of memory, so it gets {more_bytes // MIB:,} MiB"
+                )
+                render.note_field("again", said)
 
     def _find_withheld_paths(self, draft: Draft, run: RecipeRun) -> list[str]:
         assert draft.origin is not None
@@ -145,6 +170,16 @@ class BundleMaker:
                 raise errors.PolicyRefused(said, field="withhold", fix=fix)
             paths += found
         return paths
+
+
+def _describe_difference(difference: Difference, memory_bytes: int, first_memory_bytes: int) -> errors.RerunDiffers:
+    quoted = f": {difference.first!r} and {difference.again!r}" if difference.first is not None else ""
+    said = f"no bundle was written, because in a second run {difference.summary}{quoted}"
+    fix = "make the order of threads and processes irrelevant to the output, or use one core"
+    if memory_bytes != first_memory_bytes:
+        size_mb = memory_bytes // MIB
+        fix = f"the second run saw less memory, so add --memory-mb {size_mb} to give both the same; otherwise {fix}"
+    return errors.RerunDiffers(said, field="bundle", fix=fix)
 
 
 def _list_inputs_below(run: RecipeRun, tops: Collection[str]) -> list[str]:

@@ -32,6 +32,7 @@ from quorate.client.bundles import packages
 from quorate.client.bundles.checkouts import check_network_attempts, check_new_files
 from quorate.client.bundles.large_copies import read_published_files
 from quorate.client.bundles.making import describe_outcome, encode_receipt_file
+from quorate.client.bundles.needed_limits import require_memory, require_space_for_results
 from quorate.client.bundles.recipe_runs import RecipeRun, draft_run, require_bundle_terms, require_known_edition
 from quorate.client.bundles.signing_key import load_signing_key, prepare_signing
 from quorate.client.client import Client
@@ -85,8 +86,9 @@ class RerunOptions:
     """With --network: the most that may be held for the job, in micro-credits (default 100,000,000)."""
     out: Path | None = None
     """Save the files of the rerun in this folder. Without it, nothing is saved."""
-    allow: tuple[Literal["carried-wheels"], ...] = ()
-    """carried-wheels: install the wheels that the author has put into the bundle. Their code runs before the script."""
+    allow: tuple[Literal["carried-wheels", "less-memory"], ...] = ()
+    """carried-wheels: install the wheels that the author has put into the bundle. Their code runs before the script.
+    less-memory: run it although this machine has less memory than the recipe asks for."""
     save_packages: Path | None = None
     """Also copy the runtime and all packages into this folder, as an archive for reruns without an index."""
     packages: Path | None = None
@@ -145,12 +147,14 @@ def rerun(
         said = f"{render.printable(name_of(given.changed[0]))} differs from the bundle's, so this is another recipe"
         raise errors.ContradictoryOptions(said, field="sign" if options.sign else "network", fix="leave it out")
     facts = _prepare(given.run, options, output, note)
-    again = _run_on_network(given.run, options, output) if options.network else _run_here(given.run)
+    again = _run_on_network(given.run, options, output) if options.network else _run_here(given.run, options.out)
     if not options.network:
         given.run.require_unchanged_inputs()
     if again.result.status not in _OWN_ENDS:
         said = f"nothing was compared, because the run ended with {again.result.status.replace('_', ' ')}"
-        raise errors.JobFailed(said, field="rerun", fix="try it on a machine with more room")
+        is_other = given.changed or inputs.seed is not None
+        fix = "the bundle's limits hold, so make a new bundle" if is_other else "try it on a machine with more room"
+        raise errors.JobFailed(said, field="rerun", fix=fix)
     if given.checkout and again.result.ok:
         results = [given.checkout.folder / name_of(path) for path in published.result.files]
         committed = [Path(os.path.realpath(path)) for path in (bundle, locate_large_folder(bundle), *results)]
@@ -197,6 +201,10 @@ def _read_bundle(path: Path, options: RerunOptions) -> _Published:
     with open_bundle(path) as bundle:
         report = check_bundle(bundle)
         require_known_edition(bundle.recipe)
+        if not options.network:
+            if "less-memory" not in options.allow:
+                require_memory(bundle.recipe)
+            require_space_for_results(bundle.outcome, options.out)
         bundle.require_size_of_job()
         if (wheels := bundle.recipe.carried_wheels) and "carried-wheels" not in options.allow:
             names = render.printable(", ".join(wheel.file_name for wheel in wheels))
@@ -238,12 +246,12 @@ def _prepare(
     return foreground.run(work)
 
 
-def _run_here(run: RecipeRun) -> _Rerun:
+def _run_here(run: RecipeRun, out: Path | None) -> _Rerun:
     is_watched = sys.stderr.isatty()
     if is_watched:
         render.note_field("running", "in a jail on this machine")
     note = (lambda line: render.note_field("note", line)) if is_watched else (lambda line: None)
-    ran = foreground.run(lambda: arun_here(draft_run(run), note=note))
+    ran = foreground.run(lambda: arun_here(draft_run(run), note=note, destination=out))
     return _Rerun(ran.elements[0], ran.logs[0])
 
 

@@ -154,9 +154,7 @@ def stand_in(draft: Draft, ready: Draft, where: Destination, output: OutputOptio
 
 
 def _run_once(ready: Draft, where: Destination, output: OutputOptions, live: PassingOn) -> _Run:
-    draft = with_machine_limits(ready, where.folder)
-    if where.bundle:
-        draft = where.bundle.fix_recipe(draft)
+    draft = with_machine_limits(where.bundle.fix_recipe(ready) if where.bundle else ready, where.folder)
     if not output.json:
         run_summary.announce_packages(draft)
     run_summary.print_held_notes()
@@ -212,7 +210,7 @@ def _hand_out(run: _Run, where: Destination, output: OutputOptions, live: Passin
         write_whole(where.stdout, stdout_of(parts), secret=True)
     maker = None if error else where.bundle
     if output.json:
-        facts |= maker.publish(draft, parts[0], output) if maker else {}
+        facts |= maker.publish(draft, run.ran, elapsed_ms, output) if maker else {}
         spent = {"elapsed_ms": elapsed_ms, "paid_micro": 0, "fuel": fuel, "log": text, "files": saved_as_data(saved)}
         render.say_json({"state": "failed" if error else "completed", **ends_as_data(parts, None), **facts, **spent})
         return ended(error, parts, where, output)
@@ -225,5 +223,5 @@ def _hand_out(run: _Run, where: Destination, output: OutputOptions, live: Passin
         return ended(error, parts, where, output)
     render.note_field("done", "; ".join((run_summary.done_here(elapsed_ms), *run_summary.files_parts(saved))))
     if maker:
-        maker.publish(draft, parts[0], output)
+        maker.publish(draft, run.ran, elapsed_ms, output)
     return 0

@@ -36,7 +36,7 @@ from quorate.execute.starter_packing import STARTER
 from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
 from quorate.model.codec import decode
 from quorate.model.job import JobCore
-from quorate.model.large_files import LocalFile
+from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX, LocalFile
 from quorate.model.program import DEPENDENCIES_MAX, GIVEN, Program
 from quorate.model.units import HOUR_MS, Millis
 from quorate.model.workspace import RUN_INPUT, RunInput
@@ -62,6 +62,9 @@ class RecipeRun:
 
     def with_runtime(self, runtime: NativeRuntime | WasmRuntime) -> RecipeRun:
         return replace(self, recipe=msgspec.structs.replace(self.recipe, runtime=runtime))
+
+    def with_limits(self, limits: RecipeLimits) -> RecipeRun:
+        return replace(self, recipe=msgspec.structs.replace(self.recipe, limits=limits))
 
     def with_native_settings(self, **changes: object) -> RecipeRun:
         """A run in WebAssembly stays as it is."""
@@ -113,6 +116,10 @@ def read_run(job: JobParts, large_inputs: Sequence[InputFile] = ()) -> RecipeRun
     clock_ms: int = core.started_ms
     is_native = kind_of(core.program).has_wheels
     runtime: NativeRuntime | WasmRuntime
+    if large_inputs and not is_native:
+        raise InvalidField(
+            "only the runtime native keeps large files beside a bundle", field="bundle", fix="leave out --runtime"
+        )
     if not is_native and given.workspace.name == STARTER:
         runtime = WasmRuntime(core.program.digest.hex(), *split_starter(first))
     elif is_native and edition_of(core.program.entry) > 1:
@@ -169,6 +176,7 @@ def draft_run(run: RecipeRun, *, on_network: bool = False, budget_micro: int | N
         memory_bytes=limits.memory_bytes,
         fuel=limits.fuel if limits.fuel > FUEL else None,
         run_ms=limits.run_ms if limits.run_ms > HOUR_MS else None,
+        output_bytes=limits.output_bytes if limits.output_bytes > INLINE_TOTAL_BYTES_MAX else None,
     )
     builder = Builder().program(*_find_program(recipe)).workspace(given.workspace).arguments(*given.arguments)
     builder.private_input(run.stdin).with_ownership_proof().everyday(asked)

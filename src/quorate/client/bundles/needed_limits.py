@@ -1,0 +1,70 @@
+"""Chooses the limits that a recipe records, and checks them against the machine of a rerun.
+
+The first run has all that the author's machine offers. The recipe has only what that run needed, so that a smaller
+machine can repeat it. The amounts are rounded coarsely, so that two runs of one script nearly always get the same ones.
+"""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+import msgspec
+
+from quorate.bundle.format import Recipe, RecipeLimits, RunOutcome
+from quorate.client.large_results import list_contents, measure_content
+from quorate.client.local_result_folder import find_nearest_folder
+from quorate.client.local_run import RanHere
+from quorate.client.machine_limits import machine_memory_bytes
+from quorate.errors import DiskFull, UnsupportedMachine
+from quorate.files.file_formatting import file_size
+from quorate.model.job import JobLimits
+from quorate.model.units import MIB
+
+SPACE_MARGIN = 1.25
+TIME_MARGIN = 4
+"""Another machine may be much slower, and a generous time excludes nobody."""
+
+
+def choose_limits(usual: RecipeLimits, offered: JobLimits, ran: RanHere, elapsed_ms: int) -> RecipeLimits:
+    """Return the limits for a run that had the `offered` ones. They stay `usual` where that was enough. A limit that
+    the user has named is the same in both, and so does not change."""
+    (result,) = ran.elements
+    files_bytes = sum(len(path.encode()) + measure_content(one) for path, one in list_contents(result.files).items())
+    needed = {
+        "memory_bytes": ran.memory_peak_bytes * SPACE_MARGIN,
+        "output_bytes": (len(result.written) + len(result.record) + files_bytes) * SPACE_MARGIN,
+        "run_ms": elapsed_ms * TIME_MARGIN,
+        "fuel": ran.fuel_used * TIME_MARGIN,
+    }
+    raised = {
+        name: min(getattr(offered, name), round_up(int(amount)))
+        for name, amount in needed.items()
+        if amount > getattr(usual, name)
+    }
+    return msgspec.structs.replace(usual, **raised)
+
+
+def round_up(amount: int) -> int:
+    """Return the next amount of the series 2, 3, 4, 6, 8, 12 and so on."""
+    power = 1 << (amount - 1).bit_length()
+    return power * 3 // 4 if amount <= power * 3 // 4 else power
+
+
+def require_memory(recipe: Recipe) -> None:
+    """Raises UnsupportedMachine if this machine cannot give a run the memory of the recipe."""
+    needed_bytes, own_bytes = recipe.limits.memory_bytes, machine_memory_bytes()
+    if needed_bytes > own_bytes:
+        said = f"nothing was run, because the recipe asks for {needed_bytes // MIB:,} MiB of memory"
+        fix = "use a larger machine or --network; --allow less-memory tries it here, since the amount has a margin"
+        raise UnsupportedMachine(said, field="memory", limit=f"{own_bytes // MIB:,} MiB on this machine", fix=fix)
+
+
+def require_space_for_results(outcome: RunOutcome, destination: Path | None) -> None:
+    """Raises DiskFull. A run writes its large results to the disk, even if they are only compared."""
+    needed_bytes = sum(file.size_bytes for file in outcome.files if file.beside)
+    folder = find_nearest_folder(destination)
+    if needed_bytes and needed_bytes > (free_bytes := shutil.disk_usage(folder).free):
+        said = f"nothing was run, because the results need {file_size(needed_bytes)}"
+        fix = "free some space, or name a folder on another disk with --out"
+        raise DiskFull(said, field="out", limit=f"{file_size(free_bytes)} free in {folder}", fix=fix)
