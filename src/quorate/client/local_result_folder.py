@@ -12,6 +12,7 @@ from pathlib import Path
 
 from quorate.client.drafting.excluded_files import RESULTS_FOLDER
 from quorate.errors import DISK_FULL_CODES, DiskFull, InvalidField
+from quorate.execute.native.result_folder import remove_tree
 from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.cache import locked
 
@@ -58,6 +59,8 @@ def _sweep(parent: Path) -> None:
     for left in parent.glob("*"):
         with suppress(OSError):
             if (lock := locked(left, fcntl.LOCK_EX)) is not None:
+                with suppress(OSError):
+                    remove_tree(lock)
                 shutil.rmtree(left, ignore_errors=True)
                 os.close(lock)
 

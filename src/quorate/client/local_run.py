@@ -163,7 +163,10 @@ async def arun_here(
         if mounts_files:
             folder = LocalResultFolder(destination) if draft.elements == 1 else None
             task = msgspec.structs.replace(
-                task, local_files=draft.local_files, result_folder=str(folder.path) if folder else ""
+                task,
+                local_files=draft.local_files,
+                result_folder=str(folder.path) if folder else "",
+                keeps_files_on_disk=True,
             )
             stack.push(partial(_close_after_error, folder))
         if kept and not kind.has_wheels and (execution := await kept(task, watch)):

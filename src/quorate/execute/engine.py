@@ -145,6 +145,9 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     result_folder: str = ""
     """An empty folder that the caller owns and removes. After the run it contains each file that LARGE_RESULTS_FILE
     lists, under its path. Without such a folder, a result that would have large files exceeds the output limit."""
+    keeps_files_on_disk: bool = False
+    """Whether the job's files may lie in `result_folder` while it runs, where they do not count as memory. Only the
+    size of the disk bounds them there, so this is for the machine's own user."""
 
     @property
     def modules(self) -> tuple[Module, ...]:

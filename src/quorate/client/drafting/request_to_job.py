@@ -270,13 +270,14 @@ def _surroundings(
     variables = {name: value for name, value in defaults.items() if name not in request.environment}
     has_commands = any(not step.script for step in steps) or any(Path(path).name in MAKEFILES for path in paths)
     parts = world_parts(request, code, files, is_native=is_native, has_commands=is_native and has_commands)
-    if "file_times" in parts and data.local_files:
+    large_times = tuple((file.path, max(0, file.modified_ns)) for file in data.local_files if "file_times" in parts)
+    if large_times and not is_native:
         names = some([file.path for file in data.local_files])
-        request.note(ImportantNote(f"large files keep no time of change, so make and others take {names} for old"))
+        request.note(ImportantNote(f"large files keep no time of change, so {names} will have the time of the job"))
     if request.hidden_seed is not None and steps[0].kind != "function":  # a bundle allows a seed only there
         parts = with_seed_part(parts, request.hidden_seed)
     seed_of_calls = request.hidden_seed if steps[0].kind == "function" else None
-    return JobSurroundings(job, sorted(empty), variables, parts, seed_of_calls)
+    return JobSurroundings(job, sorted(empty), variables, parts, seed_of_calls, large_times)
 
 
 def _arguments_in_folders(request: RunRequest) -> list[str]:

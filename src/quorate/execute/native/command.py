@@ -6,7 +6,7 @@ from __future__ import annotations
 import msgspec
 
 from quorate.crypto.digests import digest
-from quorate.execute.engine import Task
+from quorate.execute.engine import OUTPUT_BYTES_MAX, Task
 from quorate.execute.native.edition_starter import edition_starter, settings_of
 from quorate.execute.native.program import edition_of
 from quorate.execute.pins.pinning import pinned
@@ -20,6 +20,10 @@ PYTHON = "/usr/bin/python3"
 FOLDER = "/.job"
 DATA = "/dev/job/data"
 """Where the files of data sets are mounted. The working folder has links to them, because the starter moves it."""
+OUTPUT_LIMIT = "/dev/job/output-limit"
+"""This file tells the shim that the job has large inputs (`pins/c/inputs.c`)."""
+DISK_CLOCK_MS_MAX = 2**32 * 1000
+"""The times of a later job would not fit on a disk (`sandbox/disk_tree.py`)."""
 LINKS = {"/bin": "usr/bin", "/lib": "usr/lib", "/lib64": "usr/lib64"}
 ENVIRONMENT = ("HOME=/tmp", "LANG=C.UTF-8", "PATH=/usr/bin", "PYTHONDONTWRITEBYTECODE=1")
 LOCAL_PATH = "PATH=/usr/local/bin:/usr/bin"
@@ -67,19 +71,29 @@ def _first_edition(command: JailCommand, task: Task) -> JailCommand:
     return pinned(command, digest("native random", task.digest, given))
 
 
+def _disk_folder(task: Task, started_ms: int) -> str:
+    """A limit for the files that the user has named can only be enforced in memory."""
+    is_wanted = task.keeps_files_on_disk and task.limits.output_bytes > OUTPUT_BYTES_MAX and not task.limits.disk_bytes
+    return task.result_folder if is_wanted and started_ms < DISK_CLOCK_MS_MAX else ""
+
+
 def _second_edition(command: JailCommand, task: Task) -> JailCommand:
     workspace = task.workspace
     settings = settings_of(workspace)
     starter = edition_starter(settings, {entry.partition("=")[0] for entry in workspace.environment})
     reserved = (f"{SETTINGS_FILE}/", f"{starter.path}/")  # a folder of that name would be in the way too
     own_files = (file for file in workspace.files if not f"{file.path}/".startswith(reserved))
+    started_ms = settings.clock_ms or task.started_ms
+    for_inputs = {OUTPUT_LIMIT: task.limits.output_bytes.to_bytes(8, "little")} if large_input_paths(task) else {}
     command = msgspec.structs.replace(
         command,
         limits=msgspec.structs.replace(task.limits, allows_large=True),
         argv=(PYTHON, "--", starter.path, *task.args),
         environment=(*ENVIRONMENT, LOCAL_PATH, *workspace.environment),
         files=(*own_files, starter),
-        started_ms=settings.clock_ms or task.started_ms,
+        started_ms=started_ms,
+        system_files=command.system_files | for_inputs,
+        disk_folder=_disk_folder(task, started_ms),
         # A project usually contains its earlier results, and a reader must see which of them the run has computed.
         returns_rewritten=True,
     )

@@ -81,12 +81,13 @@ class NativeScripts(SandboxEngine):
                 opened = await held.enter_async_context(self._data.folder_of(task))
                 inputs = await held.enter_async_context(self._data.local_tree_of(task))
                 mounts += (JailMount(str(opened.relative_to(self.store.folder)), DATA),)
-            results = held.enter_context(lend_folder(task.result_folder)) if task.result_folder else None
-            command = script_command(task, mounts)
+            command, handles = script_command(task, mounts), NO_HANDLES
+            if task.result_folder:
+                handles = await held.enter_async_context(lend_folder(task.result_folder, command))
             async with self._slots:
                 # A result that was computed while files were deleted must count as this machine's failure.
                 with self.store.cache.guard(environment):
-                    return await self._run_command(task, self.store.folder, command, JailHandles(results, inputs))
+                    return await self._run_command(task, self.store.folder, command, handles._replace(inputs=inputs))
 
 
 class OfferedScripts(NativeScripts):

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from quorate.errors import UnsupportedMachine
+from quorate.execute.engine import OUTPUT_BYTES_MAX
 from quorate.execute.sandbox.command import JailCommand
 from quorate.model.units import MIB
 from quorate.model.workspace import files_bytes
@@ -53,7 +54,7 @@ def prepared(group: Path) -> Path:
 
 @contextlib.contextmanager
 def run_group(parent: Path, command: JailCommand) -> Iterator[Path]:
-    carried = len(command.stdin) + files_bytes(command.files) + command.limits.output_bytes
+    carried = len(command.stdin) + files_bytes(command.files) + min(command.limits.output_bytes, OUTPUT_BYTES_MAX)
     group = Path(tempfile.mkdtemp(prefix="run-", dir=parent))
     try:
         (group / "memory.max").write_text(str(command.limits.memory_bytes + SUPERVISOR_BYTES + COPIES * carried))

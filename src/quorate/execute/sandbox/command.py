@@ -32,10 +32,12 @@ class JailMount(msgspec.Struct, frozen=True):
 
 class JailHandles(NamedTuple):
     """Descriptors of what a supervisor could not reach by a path. `results` is the folder for large results. `inputs`
-    is a detached tree of mounts, which takes the place of the mount at `JailCommand.inputs_target`."""
+    is a detached tree of mounts, which takes the place of the mount at `JailCommand.inputs_target`. `disk`
+    is `JailCommand.disk_folder` as a detached mount."""
 
     results: int | None = None
     inputs: int | None = None
+    disk: int | None = None
 
 
 NO_HANDLES = JailHandles()
@@ -67,6 +69,8 @@ class JailCommand(msgspec.Struct, frozen=True, kw_only=True):
     """Whether a file also comes back if it was written with the bytes that it had. It needs the shim."""
     inputs_target: str = ""
     """The target of the mount with the large inputs."""
+    disk_folder: str = ""
+    """The path of the folder for large results, if the writable tree should lie in it. It needs the shim."""
 
     @property
     def processes_max(self) -> int:

@@ -6,22 +6,25 @@ import contextlib
 import errno
 import hashlib
 import os
+from collections.abc import Mapping
 from pathlib import Path
 
 from quorate.errors import WorldError
+from quorate.execute.sandbox import disk_tree, scratch
 from quorate.model.codec import encode
 from quorate.model.large_files import LARGE_RESULTS_FILE, LargeFile, LargeFiles
 from quorate.model.units import MIB
 from quorate.model.workspace import RunFile
 
 PIECE_BYTES = MIB
+FILE_MODE = 0o644
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 
 
-def store_large_files(work: Path, paths: list[str], result_folder: int) -> RunFile:
-    """Store these regular files of `work`, and return their list. Raises a WorldError if the disk is full."""
+def store_large_files(sources: Mapping[str, Path], result_folder: int) -> RunFile:
+    """Store these regular files under their paths, and return their list. Raises a WorldError if the disk is full."""
     try:
-        files = tuple(_copy_file(work, path, result_folder) for path in paths)
+        files = tuple(_store_file(source, path, result_folder) for path, source in sorted(sources.items()))
     except OSError as fault:
         if fault.errno not in NO_ROOM:
             raise
@@ -33,20 +36,33 @@ def disk_is_full() -> WorldError:
     return WorldError("the disk has no room for the files of the run", fix="free some space and run the job again")
 
 
-def _copy_file(work: Path, path: str, result_folder: int) -> LargeFile:
-    _make_parents(path, result_folder)
-    hashed, piece = hashlib.sha256(), memoryview(bytearray(PIECE_BYTES))
-    with (
-        open(os.open(work / path, os.O_RDONLY | os.O_NOFOLLOW), "rb", buffering=0) as source,
-        open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o644, dir_fd=result_folder), "wb") as target,
-    ):
-        while count := source.readinto(piece):
-            hashed.update(piece[:count])
-            target.write(piece[:count])
-        return LargeFile(path, target.tell(), hashed.digest())
-
-
-def _make_parents(path: str, result_folder: int) -> None:
+def _store_file(source: Path, path: str, result_folder: int) -> LargeFile:
     for parent in reversed(Path(path).parents[:-1]):
         with contextlib.suppress(FileExistsError):
             os.mkdir(parent, dir_fd=result_folder)
+    if scratch.is_on_disk() and source.is_relative_to(scratch.TREE) and source.lstat().st_nlink == 1:
+        return _move_file(source, path)
+    return _copy_file(source, path, result_folder)
+
+
+def _move_file(source: Path, path: str) -> LargeFile:
+    """The kernel renames only within one mount."""
+    target = scratch.RESULTS / path
+    (scratch.RESULTS / disk_tree.NAME / source.relative_to(scratch.TREE)).rename(target)
+    with open(os.open(target, os.O_RDONLY | os.O_NOFOLLOW), "rb", buffering=0) as file:
+        os.chmod(file.fileno(), FILE_MODE)
+        os.utime(file.fileno())  # the shim may have stored a time in the far future
+        sha256 = hashlib.file_digest(file, "sha256").digest()
+        return LargeFile(path, file.tell(), sha256)
+
+
+def _copy_file(source: Path, path: str, result_folder: int) -> LargeFile:
+    hashed, piece = hashlib.sha256(), memoryview(bytearray(PIECE_BYTES))
+    with (
+        open(os.open(source, os.O_RDONLY | os.O_NOFOLLOW), "rb", buffering=0) as file,
+        open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, FILE_MODE, dir_fd=result_folder), "wb") as target,
+    ):
+        while count := file.readinto(piece):
+            hashed.update(piece[:count])
+            target.write(piece[:count])
+        return LargeFile(path, target.tell(), hashed.digest())

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import filecmp
 import os
 import stat
 from collections.abc import Iterator
@@ -14,7 +15,7 @@ from quorate.execute.sandbox.large_results import store_large_files
 from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX, LARGE_RESULTS_FILE, select_large_paths
 from quorate.model.workspace import FILES_MAX, RunFile, files_bytes, path_fault
 
-_SET_BY_SHIM_NS = 2**39 * 10**9
+_SET_BY_SHIM_NS = 2**32 * 10**9
 """Half of SHIFT_S in `pins/c/status.c`."""
 
 
@@ -30,37 +31,52 @@ def collect_files(command: JailCommand, printed_bytes: int, result_folder: int |
     work = scratch.place(command.folder)
     if work.is_symlink() or not work.is_dir():  # a link would lead the supervisor to the provider's own files
         return FilesLeft((), 1)
-    sizes, left_out = _measure_results(command, work)
+    sources, left_out = _find_results(command, work)
+    sizes = {path: source.lstat().st_size for path, source in sources.items()}
     total_bytes = printed_bytes + sum(len(path.encode()) + size for path, size in sizes.items())
     if total_bytes > command.limits.output_bytes or len(sizes) > FILES_MAX:
         return None
     room_bytes = INLINE_TOTAL_BYTES_MAX - printed_bytes
     large = select_large_paths(sizes, room_bytes)
-    files = [RunFile(path, (work / path).read_bytes()) for path in sizes.keys() - large]
+    files = [RunFile(path, sources[path].read_bytes()) for path in sizes.keys() - large]
     if large:
         if result_folder is None:
             return None
-        files.append(store_large_files(work, large, result_folder))
+        files.append(store_large_files({path: sources[path] for path in large}, result_folder))
     if files_bytes(files) > room_bytes:
         return None
     return FilesLeft(tuple(sorted(files, key=lambda file: file.path)), left_out)
 
 
-def _measure_results(command: JailCommand, work: Path) -> tuple[dict[str, int], int]:
-    """Return the size of each file that comes back, and the number of entries that cannot."""
-    before = {file.path: file.content for file in command.files}
-    sizes, left_out = {}, 0
+def find_inputs(command: JailCommand) -> dict[str, Path]:
+    """Return where the supervisor can read each large input, by the target of its link."""
+    return {
+        target: scratch.BASE / mount.source / target.removeprefix(f"{mount.target}/")
+        for mount in command.mounts
+        if mount.target == command.inputs_target
+        for target in command.links.values()
+        if target.startswith(f"{mount.target}/")
+    }
+
+
+def _find_results(command: JailCommand, work: Path) -> tuple[dict[str, Path], int]:
+    """Return the regular file that has the content of each result, and the number of entries that cannot come back."""
+    before: dict[str, bytes | Path] = {file.path: file.content for file in command.files}
+    inputs = find_inputs(command) if command.limits.allows_large else {}
+    before |= {target.removeprefix(f"{command.inputs_target}/"): source for target, source in inputs.items()}
+    sources, left_out = {}, 0
     for path, entry in _list_entries(work, ""):
         status = entry.stat(follow_symlinks=False)
-        if entry.is_symlink() and f"{command.folder}/{path}" in command.links:
+        moved = inputs.get(os.readlink(entry)) if entry.is_symlink() else None
+        if entry.is_symlink() and f"{command.folder}/{path}" in command.links and moved in (None, before.get(path)):
             continue
         if stat.S_ISCHR(status.st_mode):  # how an overlay notes a removed file
             continue
-        if path_fault(path) or not stat.S_ISREG(status.st_mode) or _is_reserved(command, path):
+        if path_fault(path) or not (moved or stat.S_ISREG(status.st_mode)) or _is_reserved(command, path):
             left_out += 1
-        elif _is_written(command, status) or _differs(work / path, status, before.get(path)):
-            sizes[path] = status.st_size
-    return sizes, left_out
+        elif moved or _is_written(command, status) or _differs(work / path, status, before.get(path)):
+            sources[path] = moved or work / path
+    return sources, left_out
 
 
 def _is_reserved(command: JailCommand, path: str) -> bool:
@@ -69,7 +85,9 @@ def _is_reserved(command: JailCommand, path: str) -> bool:
     return command.limits.allows_large and longer.startswith(shorter)
 
 
-def _differs(path: Path, status: os.stat_result, given: bytes | None) -> bool:
+def _differs(path: Path, status: os.stat_result, given: bytes | Path | None) -> bool:
+    if isinstance(given, Path):  # a large input that was opened for writing
+        return not filecmp.cmp(path, given, shallow=False)
     return given is None or status.st_size != len(given) or path.read_bytes() != given
 
 

@@ -18,9 +18,10 @@ from quorate.execute import linux_calls
 from quorate.execute.cpu_share import CpuAccount
 from quorate.execute.engine import OUTPUT_BYTES_MAX, Execution, Glimpse, Limits, Tail
 from quorate.execute.frames import READ_BYTES
-from quorate.execute.sandbox import bubblewrap, result_files, scratch
+from quorate.execute.sandbox import bubblewrap, disk_tree, result_files, scratch
 from quorate.execute.sandbox.bubblewrap_program import PINNED_PROGRAM
 from quorate.execute.sandbox.command import JailHandles
+from quorate.execute.sandbox.large_results import disk_is_full
 from quorate.execute.sandbox.messages import JailNews, RunCommand
 from quorate.execute.sandbox.usage import JailUsage, processes, threads_started
 from quorate.model.claim import FUEL_PER_CPU_MS
@@ -42,6 +43,11 @@ NO_SPACE = re.compile(rb"(?m)^OSError: \[Errno 28\] .*\n\Z")
 TOO_MANY_PROCESSES = b"quorate: the program wanted more than %d processes and threads; start fewer at once, in a pool\n"
 TOO_MANY_FILES = b"quorate: the program made more than %d files and folders; remove some, or write larger ones\n"
 TOO_MUCH_PRINTED = b"quorate: the program printed more than 64 MiB; write large results to a file\n"
+READ_ONLY = re.compile(rb"(?i)read-only file system|readonly database")
+UNCHANGEABLE_INPUT = (
+    b"quorate: a large input cannot be changed in place if it exceeds the output limit, or by a static program; "
+    b"raise the limit, open the file for reading only, or write a new file\n"
+)
 DEFIANCE_MS = 1_000
 """A program can wake itself with a timer. It is ended once it has computed this long during one rest."""
 HELD_ONE_IN = 10
@@ -97,18 +103,26 @@ def run(order: RunCommand, report: Callable[[JailNews], None], descriptors: Sequ
     except OSError as fault:
         if fault.errno != errno.ENOSPC:
             raise
+        if scratch.is_on_disk():
+            raise disk_is_full() from None
         return Execution(status=_when_full(limits))
     jail = _Jail(order)
     jail.watch(report)
     jail.end()
     usage = jail.usage
+    disk_bytes = usage.disk_bytes + (disk_tree.measure_tree(scratch.TREE) if scratch.is_on_disk() else 0)
     return msgspec.structs.replace(
-        jail.outcome(), cpu_ms=usage.cpu_ms, memory_peak_bytes=usage.memory_bytes, disk_peak_bytes=usage.disk_bytes
+        jail.outcome(), cpu_ms=usage.cpu_ms, memory_peak_bytes=usage.memory_bytes, disk_peak_bytes=disk_bytes
     )
 
 
 def _when_full(limits: Limits) -> RunStatus:
     return RunStatus.DISK_LIMIT if 0 < limits.disk_bytes < limits.memory_bytes else RunStatus.MEMORY_LIMIT
+
+
+def _require_room() -> None:
+    if scratch.is_on_disk() and not disk_tree.has_room(scratch.TREE):
+        raise disk_is_full()
 
 
 def _killed(remark: bytes) -> Execution:
@@ -174,6 +188,7 @@ class _Jail:
                 self._read(stream)
             if time.monotonic() >= poll_at:
                 self.usage.poll()
+                _require_room()
                 self._share.poll(self.usage.cpu_ms)
                 poll_at = time.monotonic() + POLL_S
             if time.monotonic() >= news_at:
@@ -195,6 +210,7 @@ class _Jail:
     def outcome(self) -> Execution:
         """A run above a limit leaves nothing. Each provider stops it at another moment, and they still have to
         agree."""
+        _require_room()
         if refused := self._refused():
             return refused
         if limit := self._exceeded():
@@ -204,6 +220,8 @@ class _Jail:
         left = result_files.collect_files(self._command, self._output.size, self._handles.results)
         if left is None:
             return Execution(status=RunStatus.OUTPUT_LIMIT)
+        if code and self._has_large_inputs() and READ_ONLY.search(self._log.kept):
+            self._log.add(UNCHANGEABLE_INPUT)
         if left.left_out:
             self._log.add(LEFT_OUT % left.left_out)
         return Execution(
@@ -223,7 +241,14 @@ class _Jail:
             return _killed(TOO_MANY_PROCESSES % self._command.processes_max)
         if scratch.has_all_entries():
             return _killed(TOO_MANY_FILES % scratch.ENTRIES_MAX)
-        return Execution(status=_when_full(self._limits)) if NO_SPACE.search(self._log.kept) else None
+        if not NO_SPACE.search(self._log.kept):
+            return None
+        if scratch.is_on_disk():
+            raise disk_is_full()
+        return Execution(status=_when_full(self._limits))
+
+    def _has_large_inputs(self) -> bool:
+        return self._limits.allows_large and bool(result_files.find_inputs(self._command))
 
     def _is_crowded(self, threads: int) -> bool:
         return self._command.is_pinned and threads + SUPERVISOR_THREADS >= self._command.processes_max

@@ -1,17 +1,21 @@
-"""The folders in which a jail can write. They lie in memory, and only the supervisor's namespace has them."""
+"""The folders in which a jail can write. They lie in memory, and only the supervisor's namespace has them.
+`disk_tree` may put a disk under the largest.
+"""
 
 from __future__ import annotations
 
 import os
 from pathlib import Path
 
-from quorate.execute.sandbox import local_mounts, namespaces
+from quorate.execute.sandbox import disk_tree, local_mounts, namespaces
 from quorate.execute.sandbox.command import NO_HANDLES, JailCommand, JailHandles
 from quorate.model.units import KIB
 from quorate.model.workspace import FILES_MAX
 
 TOP = Path("/tmp")
 BASE, TREE, SHARED, MERGED, SPARE = FOLDERS = tuple(TOP / name for name in ("base", "tree", "shm", "merged", "spare"))
+RESULTS = SPARE
+"""Where the folder for large results is mounted if the tree lies in it. Only an image needs SPARE."""
 PROGRESS = TOP / "progress"
 ENTRIES_MAX = 4 * FILES_MAX
 ENTRY_BYTES = KIB
@@ -25,8 +29,15 @@ def place(path: str) -> Path:
 
 def fill(command: JailCommand, size_bytes: int, handles: JailHandles = NO_HANDLES) -> None:
     """Raises OSError with ENOSPC if the files do not fit."""
+    disk = handles.disk
+    if disk is None and command.disk_folder:
+        disk = disk_tree.detach_folder(command.disk_folder)  # first, because it may lie below TOP
     namespaces.mount_memory(TOP, size_bytes, ENTRIES_MAX)
-    for folder in (*FOLDERS, place("/tmp"), place(command.folder)):
+    for folder in FOLDERS:
+        folder.mkdir()
+    if disk is not None:
+        disk_tree.mount_tree(disk, RESULTS, TREE)
+    for folder in (place("/tmp"), place(command.folder)):
         folder.mkdir()
     os.mkfifo(PROGRESS)
     namespaces.mount_working_folder(BASE)
@@ -59,6 +70,10 @@ def _mount_overlays(command: JailCommand, unshared: set[str]) -> None:
         if not any(folder.is_relative_to(BASE / source) for folder in writable):
             namespaces.cover_with_overlay(BASE / source, empty)
     os.close(empty)
+
+
+def is_on_disk() -> bool:
+    return os.path.ismount(TREE)
 
 
 def has_all_entries() -> bool:

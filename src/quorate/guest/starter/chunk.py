@@ -59,6 +59,7 @@ class _Chunk:
         part("journal")  # or each fork would compile it
         self._journal = os.open(JOURNAL, os.O_RDWR)
         self._records: dict[bytes, dict[str, bytes]] = {b"": {}}
+        os.path.exists("/dev/job/show-links")  # the shim hides those of large inputs, which must not be saved
         self._files = SavedFiles(template.shim)
         # The starter has the seed of the job.
         self._seed = blake2b(ascii(sorted(os.environ.items())).encode(), digest_size=32)
@@ -151,7 +152,7 @@ class _Chunk:
         for path, status in entries(ROOT):
             name = path[len(ROOT) + 1 :]
             if not S_ISREG(status.st_mode):
-                left_out += not S_ISDIR(status.st_mode) and not os.path.realpath(path).startswith(DATA)
+                left_out += not S_ISDIR(status.st_mode) and os.path.realpath(path) != DATA + name
                 continue
             before = self._files.content(working_folder.place(name))
             if status.st_size > max(room_bytes, len(before or b"")):

@@ -181,6 +181,7 @@ class NativeJob:
         steps = tuple(map(_step_value, self._steps))
         zone_name, zone = parts.get("native_zone", ("", b""))
         sources = {**self._files, **{file.path: file.content for file in packages}}
+        file_times = (*parts.get("file_times", {}).items(), *surroundings.large_file_times)
         return RunSettings(
             steps=steps,
             seed=choose_seed(request, steps, self._files),
@@ -194,7 +195,7 @@ class NativeJob:
             patterns=tuple(file_patterns(content for path, content in sources.items() if _is_source(path))),
             zone_name=zone_name,
             zone=zone,
-            file_times=tuple(FileTime(*pair) for pair in parts.get("file_times", {}).items()),
+            file_times=tuple(FileTime(*pair) for pair in file_times),
             observers=tuple(name for name in get_args(Observer) if name in parts),
             findings=tuple(parts["static_findings"]),
             skips_missing=request.needed == "skip",

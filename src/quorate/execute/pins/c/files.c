@@ -28,8 +28,12 @@ int open_file(int folder, const char *path, int flags, mode_t mode, void *caller
     bool is_replaced = flags & (O_TRUNC | O_EXCL);
     if (flags & O_CREAT)
         watch_name(folder, path, flags & O_TRUNC);
-    bool is_made = !is_replaced && flags & O_CREAT && KERNEL(faccessat, folder, path, F_OK) == -ENOENT;
-    long file = KERNEL(openat, folder, path, flags, mode);
+    bool is_made = flags & O_CREAT && KERNEL(faccessat, folder, path, F_OK) == -ENOENT;
+    long file = prepare_input(folder, path, &flags) ?: KERNEL(openat, folder, path, flags, mode);
+    if (file >= 0 && (is_made || (flags & O_TMPFILE) == O_TMPFILE))
+        forget_former_file(file, "");
+    if (file >= 0 && is_made)
+        note_new_entry(folder, path);
     if (is_replaced || is_made || file == -ENOENT)
         record(is_replaced ? 'W' : 'R', folder, path, caller);
     if (flags & O_CREAT && file == -ENOENT)

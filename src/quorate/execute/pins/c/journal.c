@@ -87,19 +87,18 @@ long record_if_missing(long result, int folder, const char *path, void *caller) 
     return with_errno(result);
 }
 
-static int record_if_failed(int result, const char *path, void *caller) {
-    return record_if_missing(result ? -errno : 0, AT_FDCWD, path, caller);
-}
-
+/* A job has only one user, so its effective rights are its real ones. */
 EXPORT int eaccess(const char *path, int mode) {
-    return record_if_failed(NEXT(eaccess)(path, mode), path, CALLER);
+    return record_if_missing(check_access(AT_FDCWD, path, mode), AT_FDCWD, path, CALLER);
 }
 
 EXPORT int euidaccess(const char *path, int mode) {
-    return record_if_failed(NEXT(euidaccess)(path, mode), path, CALLER);
+    return record_if_missing(check_access(AT_FDCWD, path, mode), AT_FDCWD, path, CALLER);
 }
 
 EXPORT int faccessat(int folder, const char *path, int mode, int flags) {
+    if (!(flags & ~AT_EACCESS))
+        return record_if_missing(check_access(folder, path, mode), folder, path, CALLER);
     return record_if_missing(NEXT(faccessat)(folder, path, mode, flags) ? -errno : 0, folder, path, CALLER);
 }
 
@@ -176,7 +175,7 @@ EXPORT int getaddrinfo(const char *host, const char *service, const struct addri
 EXPORT int access(const char *path, int mode) {
     if (path && !strcmp(path, SCRIPT_BEGINS))
         is_main_process = true;
-    return record_if_missing(KERNEL(faccessat, AT_FDCWD, path, mode), AT_FDCWD, path, CALLER);
+    return record_if_missing(check_access(AT_FDCWD, path, mode), AT_FDCWD, path, CALLER);
 }
 
 EXPORT char *realpath(const char *path, char *resolved) {
@@ -188,7 +187,7 @@ EXPORT char *realpath(const char *path, char *resolved) {
 
 EXPORT int mkdir(const char *path, mode_t mode) {
     record('M', AT_FDCWD, path, CALLER);
-    long result = KERNEL(mkdirat, AT_FDCWD, path, mode);
+    long result = note_if_created(KERNEL(mkdirat, AT_FDCWD, path, mode), AT_FDCWD, path);
     if (result == -ENOENT)
         record_missing_folder(AT_FDCWD, path, CALLER);
     return with_errno(result);
@@ -198,6 +197,8 @@ EXPORT int rename(const char *from, const char *to) {
     record('W', AT_FDCWD, to, CALLER);
     watch_name(AT_FDCWD, to, true);
     long result = KERNEL(renameat, AT_FDCWD, from, AT_FDCWD, to);
+    if (!result)
+        note_new_entry(AT_FDCWD, to);
     if (result == -ENOENT && KERNEL(faccessat, AT_FDCWD, from, F_OK))
         record('R', AT_FDCWD, from, CALLER);
     else if (result == -ENOENT)

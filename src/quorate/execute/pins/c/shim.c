@@ -2,7 +2,6 @@
 #include "shim.h"
 
 #define SETTINGS "/dev/job/pins"
-#define SHARED_FOLDER "/dev/shm"
 
 dev_t scratch_device;
 

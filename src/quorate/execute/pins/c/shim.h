@@ -27,6 +27,7 @@
         (__typeof__(&name))(next ?: (next = glibc_function(#name))); \
     })
 
+#define SHARED_FOLDER "/dev/shm"
 #define MICROSECOND 1000L
 #define MILLISECOND 1000000L
 #define SECOND 1000000000L
@@ -58,6 +59,7 @@ struct job {
     struct inode {
         _Atomic uint64_t identity;
         _Atomic uint32_t number;
+        uint32_t input_mode; /* 0 unless it is a large input */
         int64_t written_ns;
     } inodes[65536];
 };
@@ -141,11 +143,26 @@ bool is_own_module(const char *module);
 extern PER_THREAD long region;
 long new_region(void);
 
+/* inputs.c. With an empty path, `folder` is the file itself. `real` is only set for a large input. */
+struct inode *find_input(int folder, const char *path, int flags, struct stat *real);
+long prepare_input(int folder, const char *path, int *flags);
+long check_access(int folder, const char *path, int mode);
+void take_link_request(const char *path);
+
+/* disks.c */
+bool is_scratch(dev_t device);
+int64_t folder_changed_ns(int folder, const char *path, const struct stat *real);
+void note_new_entry(int folder, const char *path);
+void forget_former_file(int folder, const char *path);
+long note_if_created(long result, int folder, const char *path);
+
 /* files.c, status.c, patterns.c and journal.c */
 extern PER_THREAD bool is_matching_pattern;
 int open_file(int folder, const char *path, int flags, mode_t mode, void *caller);
 int pinned_statx(int folder, const char *path, int flags, unsigned mask, struct statx *status);
 uint64_t inode_number(dev_t device, ino_t inode, bool is_wanted);
+struct inode *inode_of(const struct stat *real, bool is_wanted);
+void forget_inode(const struct stat *real);
 void note_written(int file);
 int64_t written_ns(const struct stat *real);
 void append(char kind, const char *text);

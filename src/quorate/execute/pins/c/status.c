@@ -6,8 +6,9 @@
 #include <sys/time.h>
 #include <utime.h>
 
-/* A time that the job sets is stored this far in the future. So it cannot be taken for one that the kernel has set. */
-#define SHIFT_S (1L << 40)
+/* A time that the job sets is stored this far in the future. So it cannot be taken for one that the kernel has set.
+   The times of ext4 end in the year 2446. */
+#define SHIFT_S (1L << 33)
 /* The files below /usr/local keep this time (`native/jailed_local.py`). Python 3.6 compares it with its .pyc files. */
 #define PACKAGE_TIME_S 1000000002
 #define FIRST_INODE 1000
@@ -27,6 +28,8 @@ static struct inode *find_inode(uint64_t identity, bool is_wanted) {
         atomic_compare_exchange_strong(&inode->identity, &(uint64_t){0}, identity);
         if (inode->identity != identity)
             continue;
+        if (!inode->number && (!is_wanted || shared->inode_count >= COUNT(shared->inodes) * 7 / 8))
+            return NULL; /* it was forgotten */
         if (!inode->number)
             atomic_compare_exchange_strong(&inode->number, &(uint32_t){0}, FIRST_INODE + shared->inode_count++);
         return inode;
@@ -36,6 +39,16 @@ static struct inode *find_inode(uint64_t identity, bool is_wanted) {
 uint64_t inode_number(dev_t device, ino_t inode, bool is_wanted) {
     struct inode *found = find_inode(identity_of(device, inode), is_wanted);
     return found ? found->number : identity_of(device, inode);
+}
+
+struct inode *inode_of(const struct stat *real, bool is_wanted) {
+    return find_inode(identity_of(real->st_dev, real->st_ino), is_wanted);
+}
+
+void forget_inode(const struct stat *real) {
+    struct inode *inode = inode_of(real, false);
+    if (inode)
+        inode->number = inode->written_ns = 0;
 }
 
 void note_written(int file) {
@@ -51,26 +64,30 @@ int64_t written_ns(const struct stat *real) {
 }
 
 static struct timespec own_time(struct timespec stored, struct timespec otherwise) {
-    return stored.tv_sec > SHIFT_S / 2 ? (struct timespec){stored.tv_sec - SHIFT_S, stored.tv_nsec} : otherwise;
+    bool is_own = stored.tv_sec > SHIFT_S / 2 && stored.tv_sec != settings()->started_ns / SECOND;
+    return is_own ? (struct timespec){stored.tv_sec - SHIFT_S, stored.tv_nsec} : otherwise;
 }
 
-static void pin(struct stat *status) {
+static void pin(int folder, const char *path, struct stat *status) {
     struct inode *inode = find_inode(identity_of(status->st_dev, status->st_ino), true);
-    bool is_scratch = status->st_dev == scratch_device;
+    bool is_input = inode && inode->input_mode;
+    bool is_writable = !is_input && is_scratch(status->st_dev);
     bool is_folder = S_ISDIR(status->st_mode);
-    /* Python finds a new module only if the time of its folder has changed. In memory, the size counts the entries. */
-    int64_t changed_ns = is_scratch && is_folder ? status->st_size * MICROSECOND : inode ? inode->written_ns : 0;
+    int64_t changed_ns = is_writable && is_folder ? folder_changed_ns(folder, path, status) : written_ns(status);
     status->st_ctim = from_ns(settings()->started_ns + changed_ns);
-    bool is_from_archive = settings()->has_image && !is_scratch && !status->st_mtim.tv_nsec;
-    bool is_of_package = !settings()->has_image && !is_scratch && status->st_mtim.tv_sec == PACKAGE_TIME_S;
-    if (!is_from_archive && !is_of_package)
+    bool is_from_archive = settings()->has_image && !is_writable && !status->st_mtim.tv_nsec;
+    bool is_of_package = !settings()->has_image && !is_writable && status->st_mtim.tv_sec == PACKAGE_TIME_S;
+    if (is_input) {
+        status->st_mode = inode->input_mode;
+        status->st_mtim = status->st_atim = status->st_ctim;
+    } else if (!is_from_archive && !is_of_package)
         status->st_mtim = own_time(status->st_mtim, status->st_ctim);
-    status->st_atim = own_time(status->st_atim, status->st_mtim);
+    status->st_atim = is_input ? status->st_atim : own_time(status->st_atim, status->st_mtim);
     status->st_ino = inode_number(status->st_dev, status->st_ino, true);
     status->st_dev = 1;
     status->st_uid = GUEST_ID;
     status->st_gid = GUEST_ID;
-    status->st_nlink = is_scratch ? status->st_nlink : 1;
+    status->st_nlink = is_writable && !is_folder ? status->st_nlink : 1;
     status->st_size = is_folder ? PAGE : status->st_size;
     status->st_blksize = PAGE;
     status->st_blocks = roundup(status->st_size, PAGE) / 512;
@@ -78,10 +95,14 @@ static void pin(struct stat *status) {
 
 static int get_status(int folder, const char *path, struct stat *status, int flags, void *caller) {
     long result = KERNEL(newfstatat, folder, path, status, flags);
-    if (!result)
-        pin(status);
-    else if (result == -ENOENT)
+    if (!result && path && *path && !S_ISDIR(status->st_mode))
+        find_input(folder, path, flags, status);
+    if (!result) {
+        pin(folder, path, status);
+    } else if (result == -ENOENT) {
         take_clock_request(path);
+        take_link_request(path);
+    }
     return record_if_missing(result, folder, path, caller);
 }
 
@@ -131,7 +152,11 @@ EXPORT int utimensat(int folder, const char *path, const struct timespec times[2
         stored[index] = times && times[index].tv_nsec != UTIME_NOW ? times[index] : now;
         stored[index].tv_sec += SHIFT_S;
     }
-    return with_errno(KERNEL(utimensat, folder, path, stored, flags));
+    struct stat real;
+    struct inode *input = find_input(folder, path, flags, &real);
+    if (input && stored[1].tv_nsec != UTIME_OMIT)
+        input->written_ns = (stored[1].tv_sec - SHIFT_S) * SECOND + stored[1].tv_nsec - settings()->started_ns;
+    return input ? 0 : with_errno(KERNEL(utimensat, folder, path, stored, flags));
 }
 
 EXPORT int futimens(int file, const struct timespec times[2]) {

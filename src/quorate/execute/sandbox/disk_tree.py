@@ -1,0 +1,81 @@
+"""Puts the writable tree of a jail into the folder for its results, so that its files do not count as memory.
+
+Only runs of the machine's own user get this, because nothing but the size of the disk bounds the tree.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import os
+from pathlib import Path
+
+from quorate.execute.sandbox import local_mounts
+from quorate.model.units import MIB
+
+NAME = "tmp"
+"""The tree's name in the folder. No file of a result can have it."""
+SPARE_BYTES = 128 * MIB
+"""A run is stopped before it takes the last of the disk, because a script might ignore a failed write."""
+FILE_SYSTEMS = {"ext4": 0xEF53, "xfs": 0x58465342, "btrfs": 0x9123683E, "zfs": 0x2FC12FC1, "overlay": 0x794C7630}
+"""By their numbers in statfs(2). Those of networks and of other systems treat locks and deleted files differently."""
+LATEST_TIME_NS = (2**33 + 2**32) * 10**9 + 1
+"""The shim stores the times that a job sets in the far future (SHIFT_S in `pins/c/status.c`)."""
+_STATFS_WORDS = 15
+
+
+def detach_folder(path: str) -> int | None:
+    """Return the folder as a detached mount, or None if this process cannot reach it or may not mount."""
+    try:
+        return local_mounts.clone_tree(os.fsencode(path))
+    except OSError:
+        return None
+
+
+def mount_tree(detached: int, folder: Path, tree: Path) -> None:
+    """Show the detached folder at `folder` and a new folder in it at `tree`. But `tree` stays in memory if the disk is
+    nearly full or would not behave as the files in memory do."""
+    local_mounts.attach_tree(detached, bytes(folder))
+    try:
+        (folder / NAME).mkdir()
+        if not (has_room(folder) and _is_local(folder) and _behaves_like_memory(folder / NAME)):
+            return
+    except OSError:
+        return
+    inner = local_mounts.clone_tree(bytes(folder / NAME))
+    local_mounts.attach_tree(inner, bytes(tree))
+    os.close(inner)
+
+
+def has_room(folder: Path) -> bool:
+    found = os.statvfs(folder)
+    return found.f_bavail * found.f_frsize >= SPARE_BYTES and (found.f_favail > 0 or not found.f_files)
+
+
+def measure_tree(tree: Path) -> int:
+    """Return the size of all files, when no process can change them any more."""
+    total_bytes = 0
+    with contextlib.suppress(RecursionError):  # such deep files are no results
+        for folder, _, names in os.walk(tree):
+            for name in names:
+                with contextlib.suppress(OSError):
+                    total_bytes += os.lstat(f"{folder}/{name}").st_size
+    return total_bytes
+
+
+def _is_local(folder: Path) -> bool:
+    found = (ctypes.c_ulong * _STATFS_WORDS)()
+    return ctypes.CDLL(None).statfs(bytes(folder), found) == 0 and found[0] in FILE_SYSTEMS.values()
+
+
+def _behaves_like_memory(tree: Path) -> bool:
+    probe = tree / "probe"
+    probe.touch()
+    try:
+        os.utime(probe, ns=(LATEST_TIME_NS, LATEST_TIME_NS))
+        file, folder = probe.stat(), tree.stat()
+        seen = (file.st_mtime_ns, file.st_dev, file.st_mode & 0o7777, folder.st_mode & 0o7777)
+        ignores_case, forbids_programs = (tree / "PROBE").exists(), os.statvfs(tree).f_flag & os.ST_NOEXEC
+        return seen == (LATEST_TIME_NS, folder.st_dev, 0o644, 0o755) and not ignores_case and not forbids_programs
+    finally:
+        probe.unlink()
