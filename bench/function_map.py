@@ -26,12 +26,15 @@ from _ray import local_ray
 
 import quorate
 
+RUNTIMES = ("python-small", "python", "native")
+"""Users have all three. Small calls then run in `python`, where a clean start costs more than in `python-small`."""
 REPLICAS = 4
 SMALL_CALLS = sized(300, 3)
 SHORT_CALLS = sized(10_000, 3)
 LONG_CALLS = sized(40, 2)
 METHOD = (
     'A sum of squares. Calls of 100 ms and of 1 ms name `runtime="native"`; small calls have the default options. '
+    "All three runtimes are installed. "
     "Each call starts clean unless its row says otherwise; Ray's tasks share interpreters. "
     "Each large `map` runs once, after a warm-up."
 )
@@ -52,7 +55,7 @@ def map_s(net: Network, calls: int, count: int, **options: object) -> float:
 
 def with_replicas(count_per_ms: int) -> Iterator[Figure]:
     with network(REPLICAS) as net:
-        one_s, many_s = alternating(sized(3), lambda: map_s(net, 1, 1), lambda: map_s(net, SMALL_CALLS, 1))
+        one_s, many_s = alternating(sized(7), lambda: map_s(net, 1, 1), lambda: map_s(net, SMALL_CALLS, 1))
         map_s(net, 2, 1, runtime="native")
         before = net.cpu_s() + time.process_time()
         map_s(net, LONG_CALLS, 100 * count_per_ms, runtime="native")
@@ -84,8 +87,8 @@ def beside_ray(count_per_ms: int) -> Iterator[Figure]:
 def main() -> None:
     count_per_ms = round(100 / min(seconds_of(lambda: squares(100_000)) for _ in range(9)))
     with workplace():
-        run(QUORATE, "runtime", "add", "python-small")
-        run(QUORATE, "runtime", "add", "native")
+        for runtime in RUNTIMES:
+            run(QUORATE, "runtime", "add", runtime)
         report(METHOD, [*with_replicas(count_per_ms), *beside_ray(count_per_ms)])
 
 

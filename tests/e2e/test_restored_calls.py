@@ -16,6 +16,7 @@ from quorate.execute.engine import Execution, Task
 from quorate.execute.runtimes.install import script_task
 from quorate.guest.calling import FUNCTION, RETURNED
 from quorate.guest.chunks import pack_chunk
+from quorate.guest.starter import RECORD
 from quorate.guest.values import pack, unpack
 from quorate.model.codec import decode
 from quorate.model.workspace import PACKAGES, RunFile, RunInput
@@ -32,6 +33,8 @@ def f(code):
 """
 SPOILS = "os.mark = open('notes.txt', 'a'); os.mark.write('!'); open('/tmp/left', 'w'); time.sleep(9); print('hi')"
 FUEL = 5 * 10**8
+SMALL_CALL_FUEL_MAX = 3_500_000
+"""The host takes 2,000,000 of this for the restoring."""
 
 
 @pytest.fixture(autouse=True)
@@ -40,12 +43,12 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     Path("notes.txt").write_text("sent")
 
 
-def function_task(name: str) -> Task:
+def function_task(name: str, source: str = SOURCE) -> Task:
     known = needs_runtime(name).for_chunks
     assert known is not None
     request = RunRequest(program="function.py", runtime=name, files=["notes.txt"])
-    runnable = python_runnable(request, Script("a.py", SOURCE.encode(), Path.cwd(), "f", "", SOURCE.encode(), ()))
-    files = (*runnable.files, RunFile(PACKAGES + FUNCTION, pack(("a.py", SOURCE, "f", {}))))
+    runnable = python_runnable(request, Script("a.py", source.encode(), Path.cwd(), "f", "", source.encode(), ()))
+    files = (*runnable.files, RunFile(PACKAGES + FUNCTION, pack(("a.py", source, "f", {}))))
     draft = builder_of(request, runnable._replace(files=files)).build()
     return replace(script_task(known, b""), workspace=decode(draft.input, RunInput).workspace)
 
@@ -97,3 +100,25 @@ async def test_a_chunk_pays_for_one_import_and_stops_where_fuel_or_room_end() ->
     assert starved.fuel_used == fuel
     assert 2 < len(ends_of(starved)) < 10
     assert {end[0] for end in ends_of(starved)} == {"success"}
+
+
+async def test_a_further_small_call_costs_little_in_the_runtime_with_numpy() -> None:
+    task = function_task("python", "def f(code): return code")
+    async with runtime_pool() as pool:
+        few, more = await pool.run(chunk(task, "", "")), await pool.run(chunk(task, "", "", ""))
+    assert len(ends_of(more)) == 3
+    assert more.fuel_used - few.fuel_used < SMALL_CALL_FUEL_MAX
+
+
+async def test_only_a_call_that_draws_without_a_seed_of_its_own_is_recorded() -> None:
+    task = function_task("python", "import random, numpy\ndef f(code): exec(code)")
+    is_recorded = {
+        "random.random()": True,
+        "": False,
+        "numpy.random.random()": True,
+        "random.seed(1); random.random(); numpy.random.seed(1); numpy.random.random()": False,
+    }
+    async with runtime_pool() as pool:
+        ends = ends_of(await pool.run(chunk(task, *is_recorded)))
+    assert {end[0] for end in ends} == {"success"}
+    assert [b"random\0" in end[4].get(RECORD, b"") for end in ends] == list(is_recorded.values())

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 PIECE_BYTES = 16_384
+SEED_BYTES = 32
 
 
 def run(source: str, function: Callable[[bytes], tuple[str, bytes]]) -> None:
@@ -23,17 +24,29 @@ def run(source: str, function: Callable[[bytes], tuple[str, bytes]]) -> None:
             __import__(name)
         except BaseException:
             pass  # a call that needs it fails by itself
-    generators = [sys.modules[name] for name in ("random", "numpy.random") if name in sys.modules]
+    _seed_generators()  # what its first use sets up then lies in the snapshot
     results: list[tuple[str, bytes]] = []
     _leave_sooner(results)
 
     def call() -> int:
-        for generator in generators:
-            generator.seed()
+        _seed_generators()
+        if watcher := sys.modules.get("_starter.unseeded_random"):
+            watcher.watch_global_generators()
         results.append(function(_given()))
         return int(results[0][0] == RAISED)
 
     vars(sys)["_for_each_call"](call)
+
+
+def _seed_generators() -> None:
+    """Give each global generator a key of 256 bits. Without a key, `seed` takes longer than a small call."""
+    if "random" not in sys.modules and "numpy.random" not in sys.modules:
+        return
+    keys = sys.modules[os.name].urandom(2 * SEED_BYTES)  # `os.urandom` would count as the function's own draw
+    if generator := sys.modules.get("random"):
+        generator.seed(int.from_bytes(keys[:SEED_BYTES]))
+    if generator := sys.modules.get("numpy.random"):
+        generator.seed(memoryview(keys)[SEED_BYTES:].cast("I"))
 
 
 def _given() -> bytes:

@@ -142,6 +142,8 @@ def _read_simple(letter: bytes, data: bytes) -> object:
 
 def _keys(keys: list[Any]) -> list[Any]:
     """Numbers can be chosen to have one hash. A dict of a million such keys would take hours to build."""
+    if len(keys) <= EQUAL_HASHES_MAX:
+        return keys
     hashes = sorted(map(hash, keys))
     if any(first == later for first, later in zip(hashes, hashes[EQUAL_HASHES_MAX:], strict=False)):
         raise ValueError("too many keys have the same hash")

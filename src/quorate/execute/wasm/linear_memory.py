@@ -46,13 +46,15 @@ class MemoryRefused(Exception):
 class Region:
     """One memory: its address, its present size, and the size that it can grow to."""
 
-    __slots__ = ("address", "base", "capacity", "mapped_bytes", "size", "view")
+    __slots__ = ("address", "base", "capacity", "image", "mapped_bytes", "size", "view")
 
     def __init__(self, base: int, mapped_bytes: int, guard: int) -> None:
         self.base, self.mapped_bytes = base, mapped_bytes
         self.address = base + guard
         self.capacity = mapped_bytes - 2 * guard
         self.size = 0
+        self.image = -1, 0
+        """The file that last covered this memory, and how many bytes it covered."""
         self.view = view_at(base, mapped_bytes)[guard:]
         """Only its first `size` bytes may be touched."""
 
@@ -130,8 +132,15 @@ class LinearMemories:
     def cover(self, descriptor: int) -> bool:
         """Replaces all of the program's own memory by the start of a file. The guest's writes never reach the file."""
         assert self.own is not None
-        address, flags = self.own.address, _MAP_PRIVATE | _MAP_FIXED | _MAP_NORESERVE
-        return bool(_mmap(address, self.own.size, _PROT_READ_WRITE, flags, descriptor, 0) == address)
+        self.own.image = descriptor, self.own.size
+        return self.cover_part(descriptor, 0, self.own.size)
+
+    def cover_part(self, descriptor: int, start: int, end: int) -> bool:
+        """Replace whole pages of the program's own memory by the same pages of a file."""
+        assert self.own is not None
+        assert 0 <= start < end <= self.own.size
+        address, flags = self.own.address + start, _MAP_PRIVATE | _MAP_FIXED | _MAP_NORESERVE
+        return bool(_mmap(address, end - start, _PROT_READ_WRITE, flags, descriptor, start) == address)
 
     def shrink(self, size: int) -> bool:
         """Drops the end of the program's own memory. The engine must then ask for the size again."""

@@ -32,6 +32,8 @@ _PRESENT, _SWAPPED, _OF_A_FILE = 0x80, 0x40, 0x20
 _IS_WRITTEN = bytes(bool(top & _SWAPPED or top & (_PRESENT | _OF_A_FILE) == _PRESENT) for top in range(256))
 """By the highest byte of an entry."""
 _RUN = re.compile(b"\x01+")
+_NEAR_RUNS = re.compile(b"\x01+(?:\x00{1,3}\x01+)*")
+"""Copying a short gap takes no longer than another mapping, and a process may have only 65,530 mappings."""
 
 
 class MemoryImage:
@@ -75,16 +77,22 @@ class MemoryImage:
         assert memory.own is not None
         address, size = memory.own.address, memory.own.size
         written = self._written(address, size)
-        image = self._view = self._view or file_view(self._descriptor, self.size_bytes)
         # Each call writes something. A kernel that shows nothing does not keep this table.
-        if image is None or not 0 < written.count(1) <= COPIED_PAGES_MAX:
+        if not 0 < written.count(1) <= COPIED_PAGES_MAX:
             return False
         if self._last != (address, written):  # a page that was written once stays so, and the set soon stops growing
-            target = view_at(address, size)
-            self._last = (address, written)
-            spans = (slice(run.start() * PAGE_BYTES, run.end() * PAGE_BYTES) for run in _RUN.finditer(written))
-            self._copies = [(target[span], image[span]) for span in spans]
+            target, copies = view_at(address, size), []
+            for image, pages in self._divide_by_file(written):
+                if image is None:
+                    return False
+                copies += [(target[span], image[span]) for span in _find_spans(pages)]
+            self._last, self._copies = (address, written), copies
         return True
+
+    def _divide_by_file(self, pages: bytes) -> list[tuple[memoryview | None, bytes]]:
+        """Return each file of the image, with those of the marked pages that it holds."""
+        self._view = self._view or file_view(self._descriptor, self.size_bytes)
+        return [(self._view, pages)]
 
     def _written(self, address: int, size: int) -> bytes:
         """One byte for each page, or nothing."""
@@ -96,8 +104,55 @@ class MemoryImage:
         return entries[_ENTRY_BYTES - 1 :: _ENTRY_BYTES].translate(_IS_WRITTEN) if len(entries) == wanted else b""
 
 
+class _PatchedImage(MemoryImage):
+    """An image whose file holds only the pages in which it differs from a base, the image of the runtime."""
+
+    def __init__(self, descriptor: int) -> None:
+        super().__init__(descriptor)
+        self._base = -1, 0
+        self._base_views: dict[tuple[int, int], memoryview | None] = {}
+        self._own_pages = b""
+
+    def find_differences(self, memory: LinearMemories) -> list[slice]:
+        """Make the file that covers `memory` the base, and return the spans that this image's file must hold."""
+        assert memory.own is not None
+        self._base, self._last = memory.own.image, (0, b"")
+        written = self._written(memory.own.address, self._base[1])
+        # Pages beyond the base are held too. So are all pages, if the kernel does not show the written ones.
+        marked = (written if 1 in written else b"").ljust(memory.own.size // PAGE_BYTES, b"\x01")
+        self._own_pages = _NEAR_RUNS.sub(lambda run: b"\x01" * len(run[0]), marked)
+        return _find_spans(self._own_pages)
+
+    def cover_differences(self, memory: LinearMemories) -> None:
+        self._faults = 0
+        for span in _find_spans(self._own_pages):
+            if not memory.cover_part(self._descriptor, span.start, span.stop):
+                raise HostFault("the snapshot cannot be mapped")
+
+    def cover(self, memory: LinearMemories) -> None:
+        base, base_bytes = self._base
+        if base_bytes and not memory.cover_part(base, 0, base_bytes):
+            raise HostFault("the image cannot be mapped")
+        self.cover_differences(memory)
+
+    def _divide_by_file(self, pages: bytes) -> list[tuple[memoryview | None, bytes]]:
+        marked, own = int.from_bytes(pages), int.from_bytes(self._own_pages)
+        files = super()._divide_by_file((marked & own).to_bytes(len(pages)))
+        if in_base := marked & ~own:
+            view = self._base_views[self._base] = self._base_views.get(self._base) or file_view(*self._base)
+            files.append((view, in_base.to_bytes(len(pages))))
+        return files
+
+
+def _find_spans(pages: bytes) -> list[slice]:
+    return [slice(run.start() * PAGE_BYTES, run.end() * PAGE_BYTES) for run in _RUN.finditer(pages)]
+
+
 class MemorySnapshot:
-    """An image that a worker takes of its running guest. Make it before the jail stands."""
+    """An image that a worker takes of its running guest. Make it before the jail stands.
+
+    A guest that has started from the image of its runtime has written few of its pages, and only these are copied.
+    """
 
     def __init__(self, memory: LinearMemories) -> None:
         self._memory = memory
@@ -105,7 +160,7 @@ class MemorySnapshot:
         os.ftruncate(descriptor, SNAPSHOT_BYTES_MAX)
         linux_calls.add_seals(descriptor, linux_calls.SEAL_SHRINK | linux_calls.SEAL_GROW | linux_calls.SEAL_SEAL)
         self._file = mmap.mmap(descriptor, SNAPSHOT_BYTES_MAX)
-        self._image = MemoryImage(descriptor)
+        self._image = _PatchedImage(descriptor)
         self._size = self._files_bytes = 0
         self._was_refused = False
 
@@ -118,9 +173,10 @@ class MemorySnapshot:
             return False
         self._size = memory.own.size
         self._was_refused = memory.refused
-        self._file[: self._size] = memory.own.view[: self._size]
+        for span in self._image.find_differences(memory):
+            self._file[span] = memory.own.view[span]
         self._file.madvise(mmap.MADV_DONTNEED)  # the file keeps the pages
-        self._image.cover(memory)
+        self._image.cover_differences(memory)
         return True
 
     def cover_new(self, store: wasmtime.Store, exported: wasmtime.Memory) -> bool:

@@ -171,7 +171,7 @@ def finish() -> None:
         __import__("gc").collect()  # a connection that nobody has closed would leave its journal
     pairs = [(name, text) for name, texts in record.items() for text in ([""] if texts is True else texts)]
     part("lookups").EVENTS.clear()
-    if os.path.exists(FIGURES):
+    if sys.modules[os.name].access(FIGURES, os.F_OK):  # each call of a chunk pays for this, and `os.stat` is watched
         part("figures").name_all()
     pairs += [("left", path) for path in part("working_folder").leave()[:10]]
     if pairs:

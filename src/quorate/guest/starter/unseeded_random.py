@@ -16,6 +16,8 @@ GENERATORS_MAX = 64
 _adapted: "set[str]" = set()
 _unseeded: "dict[Any, Any]" = {}
 """For each generator without a seed: the function that reads its state, and the state with which it began."""
+_global_states: "list[Any]" = []
+"""The functions that read the states of the generators behind `random.random` and `numpy.random.random`."""
 _BETWEEN = ("random", "secrets", "uuid", __name__)
 CLOCK_SEED_MIN = 10**6
 CLOCK_SEED_AGE_S = 2
@@ -38,6 +40,12 @@ def _watch(state: "Any") -> None:
     for other in list(_unseeded)[GENERATORS_MAX - 1 :]:
         _settle(other)
     _unseeded[state] = state()
+
+
+def watch_global_generators() -> None:
+    """Count these generators as unseeded again, after a chunk has given them the seed of a call."""
+    for state in _global_states:
+        _watch(state)
 
 
 def _settle(state: "Any") -> None:
@@ -147,6 +155,7 @@ def _adapt_global(module: "Any", state: "Any", set_state: str) -> None:
         if seed is None:
             _watch(state)
 
+    _global_states.append(state)
     _watch(state)
     for name in ("seed", set_state):
         _after(module, name, seeded, lambda *_: _settle(state))
@@ -178,7 +187,11 @@ def _adapt_numpy(module: "Any") -> None:
             note("random")
         return int.from_bytes(sys.modules[os.name].urandom(bits // 8), "big")
 
-    _adapt_global(module, lambda: (module.get_state()[1].tobytes(), module.get_state()[2]), "set_state")
+    def read_state() -> "tuple[bytes, int]":
+        key, position = module.get_state()[1:3]
+        return key.tobytes(), position
+
+    _adapt_global(module, read_state, "set_state")
     if hasattr(module, "default_rng"):  # since numpy 1.17
         _after(module, "default_rng", made)
         vars(sys.modules[module.SeedSequence.__module__])["randbits"] = entropy
