@@ -58,7 +58,7 @@ CASES = [
     ("UnusedDependency", (*ANSWER, "--dependency", str(guests.REVERSE)), ("dependencies: ", "fix: ")),
     ("NotWasm", (*ANSWER, "--dependency", "{files}/plain.txt"), ("dependency: ",)),
     ("TooLarge", ("--wasm", str(guests.REVERSE), "--input", "{files}/large.bin", "--private"), ("input: ", "limit: ")),
-    ("AboveCap", (*ANSWER, "--memory-mib", "5000"), ("memory-mib: ", " MiB, the cap", "fix: ")),
+    ("AboveCap", (*ANSWER, "--memory-mib", "5000"), ("memory-mib: ", "4096 MiB, the most", "--runtime native")),
     ("AboveCap", (*ANSWER, "--fuel", str(10**16)), ("fuel", "limit: ")),
     ("AboveCap", (*ANSWER, "--run-seconds", "100000"), ("run-seconds", "limit: ")),
     (

@@ -233,6 +233,13 @@ def after_first_chunk(step: str, act: Callable[[], object]) -> Callable[[str, in
     return progress
 
 
+@pytest.fixture
+def one_chunk_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    """What a test does after the first chunk then comes before the others are read."""
+    monkeypatch.setattr("quorate.client.datasets.CHUNKS_AT_ONCE", 1)
+
+
+@pytest.mark.usefixtures("one_chunk_at_once")
 def test_adding_goes_on_where_it_stopped(file: Path) -> None:
     async def story(world: World) -> None:
         client, chunks = world.customers[0], world.nodes[0].disk.chunks
@@ -250,6 +257,7 @@ def test_adding_goes_on_where_it_stopped(file: Path) -> None:
     play(story, providers=1)
 
 
+@pytest.mark.usefixtures("one_chunk_at_once")
 def test_changed_content_is_never_sealed_under_an_earlier_key(file: Path) -> None:
     async def story(world: World) -> None:
         client, files = world.customers[0], world.nodes[0].disk.chunks.files

@@ -342,9 +342,7 @@ def _print_tests(found: dict[str, Any]) -> None:
         render.say_filled(f"did not run: {found['self_test_failed']}")
     else:
         render.say_table(("program", "state"), [(row["capability"], row["state"]) for row in found["self_test"]])
-        render.say_filled(
-            f"a guest can use {render.size(found['guest_memory_bytes'])} of memory: the self-test filled it"
-        )
+        render.say_filled(f"a guest can use {render.size(found['guest_memory_bytes'])} of memory")
     render.title("Privacy")
     print_tiers("state", {row["tier"]: row["state"] for row in found["privacy"]})
     render.title("Proof")

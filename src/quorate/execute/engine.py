@@ -81,8 +81,9 @@ LIGHT, FULL = (
 
 
 BlockSource: TypeAlias = Callable[[int, int], Awaitable[bytes]]
-"""Gets the place of a data set in the workspace and the number of a block, and returns the plaintext of this block. If
-it raises an error, the guest is ended and `Engine.run` raises the same error."""
+"""Gets the place of a data set in the workspace and the number of a block, and returns the plaintext of this block. For
+a native script it may append the following blocks. If it raises an error, the guest is ended and `Engine.run` raises
+the same error."""
 
 
 class Saves:

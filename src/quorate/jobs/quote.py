@@ -205,7 +205,9 @@ def _who_sees(core: JobCore) -> tuple[str, ...]:
     split = [line.replace(f"ran on shares, in job {'0' * 64}", "run on shares") for line in split_lines(core.split)]
     bidders = PRICE_CHOOSES if core.buy and core.buy.is_auction else ""
     wheels = WHEELS_SEEN if kind_of(core.program).has_wheels else ""
-    return tuple(filter(None, (words.who_sees, *split, *words.others_see, program, wheels, data_sets(core), bidders)))
+    # Large inputs have no digest yet when they are quoted.
+    sets = data_sets(core).replace(f"{'0' * 16} (", "your large files (")
+    return tuple(filter(None, (words.who_sees, *split, *words.others_see, program, wheels, sets, bidders)))
 
 
 def _sentences(core: JobCore) -> tuple[str, ...]:

@@ -24,7 +24,7 @@ from quorate.execute.native.command import large_input_paths
 from quorate.execute.native.local_files import mount_files, require_unchanged
 from quorate.execute.packages.cache import SPARE_BYTES, locked
 from quorate.execute.packages.tree_cache import deleted_meanwhile
-from quorate.model.dataset import DataSet
+from quorate.model.dataset import DataSet, block_count
 from quorate.model.large_files import LocalFile
 
 LINGER_S = 1.0
@@ -169,7 +169,7 @@ class _PlainCopy:
                 while left := file.size_bytes - target.tell():
                     if not block:
                         block = memoryview(await task.blocks(place, number))
-                        number += 1
+                        number += block_count(len(block))
                     await asyncio.to_thread(target.write, block[:left])
                     block = block[left:]
 

@@ -8,20 +8,24 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
 from typing import NamedTuple
 from weakref import WeakValueDictionary
 
 from quorate.crypto.data_sealing import DataCipher, chunk_list, use_of
 from quorate.crypto.digests import blob_digest, value_digest
 from quorate.errors import BadSeal, DiskFull, QuorateError, QuotaReached, WorldError
+from quorate.execute.engine import BlockSource
 from quorate.model.dataset import (
     CHUNK_BLOCKS,
     SEALED_BLOCK_BYTES,
     SEALED_CHUNK_BYTES,
     DataSet,
     DataUse,
+    block_count,
     sealed_chunk_bytes,
 )
+from quorate.model.program import NATIVE, Program
 from quorate.model.units import Digest, NodeId
 from quorate.node.bandwidth import Bandwidth, pay
 from quorate.node.node import Node
@@ -90,23 +94,33 @@ class MemberData:
         async with self._places.of(wanted.source):
             await self._store.put(wanted.use.digest, number, await self._intact_chunk(wanted, number))
 
-    async def block(self, sets: tuple[WantedSet, ...], place: int, block: int) -> bytes:
-        """The plaintext of a block of the set at `place`. Fetches its chunk again if the disk has damaged it."""
+    def source_for(self, sets: tuple[WantedSet, ...], program: Program) -> BlockSource:
+        """A native script gets all of its data before it starts, so whole chunks save changes of thread."""
+        return partial(self.block, sets, count=CHUNK_BLOCKS if program.kind == NATIVE else 1)
+
+    async def block(self, sets: tuple[WantedSet, ...], place: int, block: int, count: int = 1) -> bytes:
+        """The plaintext of `count` blocks of the set at `place`, or of fewer where their chunk ends. Fetches the chunk
+        again if the disk has damaged it."""
         wanted, number = sets[place], block // CHUNK_BLOCKS
         try:
-            return await asyncio.to_thread(self._opened, wanted, block)
+            return await asyncio.to_thread(self._opened, wanted, block, count)
         except BadSeal:
             await self.fetch(wanted, number)
         try:
-            return await asyncio.to_thread(self._opened, wanted, block)
+            return await asyncio.to_thread(self._opened, wanted, block, count)
         except BadSeal:
             raise DataUnavailable(f"its disk damages chunk {number} of a data set") from None
 
-    def _opened(self, wanted: WantedSet, block: int) -> bytes:
+    def _opened(self, wanted: WantedSet, first: int, count: int) -> bytes:
         assert wanted.cipher is not None
-        number, place = divmod(block, CHUNK_BLOCKS)
-        sealed = self._store.chunks.read(wanted.use.digest, number, place * SEALED_BLOCK_BYTES, SEALED_BLOCK_BYTES)
-        return wanted.cipher.open_block(block, sealed or b"")
+        number, place = divmod(first, CHUNK_BLOCKS)
+        end = min(first + count, (number + 1) * CHUNK_BLOCKS, max(first + 1, block_count(wanted.use.size_bytes)))
+        size = (end - first) * SEALED_BLOCK_BYTES
+        sealed = memoryview(self._store.chunks.read(wanted.use.digest, number, place * SEALED_BLOCK_BYTES, size) or b"")
+        return b"".join(
+            wanted.cipher.open_block(block, sealed[at : at + SEALED_BLOCK_BYTES])
+            for block, at in enumerate(range(0, size, SEALED_BLOCK_BYTES), first)
+        )
 
     async def _intact_chunk(self, wanted: WantedSet, number: int) -> bytes:
         size = sealed_chunk_bytes(wanted.use.size_bytes, number)

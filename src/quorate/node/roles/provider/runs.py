@@ -229,7 +229,7 @@ class Runs:
                 await self._data.fetch(wanted)
         finally:
             self._awaiting_data.discard(key)
-        return guest._replace(blocks=partial(self._data.block, sets))
+        return guest._replace(blocks=self._data.source_for(sets, state.job.core.program))
 
     def _notify_started(self, state: LeaseState, waited_until_s: float) -> None:
         """Tells the requester's side that the guest runs. This starts the run clock, so it is sent only when the guest

@@ -1,0 +1,83 @@
+"""A native script gets the memory and storage that providers offer, and a limit that is reached names the way out."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+from tests.support import guests
+
+from quorate import Job
+from quorate.client.draft import Draft
+from quorate.client.drafting.defaults import QUORUM, AskedLimits
+from quorate.client.drafting.offered_limits import raise_to_offers
+from quorate.client.formatting.run_endings import limit_reached
+from quorate.client.large_jobs import add_sealing_time
+from quorate.execute.native.program import NO_PACKAGES, NO_WHEELS, native_program
+from quorate.jobs.large_files import estimate_sealing_ms
+from quorate.model.job import JobLimits
+from quorate.model.network import LIMITS_MAX, NEW_NETWORK_LIMITS
+from quorate.model.units import HOUR_MS, MIB
+from quorate.model.views import OfferLine
+
+GIB = 1024 * MIB
+
+
+def script(**changes: object) -> Draft:
+    plain = Job.builder().wasm(guests.ANSWER).public_input(b"").build()
+    usual = {
+        "program": native_program(NO_PACKAGES)[0],
+        "limits": AskedLimits().filled(1).exact(),
+        "left_open": frozenset(AskedLimits.__struct_fields__),
+        "proof": QUORUM,
+    }
+    return replace(plain, **(usual | changes))  # type: ignore[arg-type]
+
+
+def fit(draft: Draft, memory_gib: tuple[int, ...] = (8,) * 4, caps: JobLimits = NEW_NETWORK_LIMITS) -> tuple[int, int]:
+    """Return memory and output in MiB. Each provider offers twice its memory as storage."""
+    offers = [
+        OfferLine("", str(place), "", "", 100, 5, 0, 0, True, 0, 0, 10, gib * GIB, 10**15, (), 2 * gib * GIB)
+        for place, gib in enumerate(memory_gib)
+    ]
+    limits = raise_to_offers(draft, offers, caps).limits
+    return limits.memory_bytes // MIB, limits.output_bytes // MIB
+
+
+@pytest.mark.parametrize(
+    ("memory_gib", "expected_gib"),
+    [((8, 8, 8, 8), 8), ((2, 8, 8, 8), 2), ((2, 6, 8, 8, 8, 30), 6), ((2,) * 7 + (30,) * 6, 2)],
+)
+def test_a_majority_and_one_spare_provider_decide(memory_gib: tuple[int, ...], expected_gib: int) -> None:
+    assert fit(script(), memory_gib) == (1024 * expected_gib, 2048 * expected_gib)
+
+
+def test_named_limits_old_caps_and_other_shapes_hold() -> None:
+    assert fit(script(left_open=frozenset({"output_bytes"}))) == (1024, 16 * 1024)
+    assert fit(script(), caps=LIMITS_MAX) == (4096, 64)
+    assert fit(script(program=native_program(NO_WHEELS)[0])) == (1024, 64)
+    assert fit(script(elements=2)) == (8 * 1024, 64)
+
+
+def test_the_run_clock_allows_for_sealing_large_results() -> None:
+    usual = script()
+    limits = AskedLimits(output_bytes=GIB, run_ms=usual.timeouts.run_ms).filled(1).exact()
+    assert add_sealing_time(script(limits=limits)).timeouts.run_ms == limits.run_ms + estimate_sealing_ms(GIB)
+    assert add_sealing_time(usual) == usual
+
+
+@pytest.mark.parametrize(
+    ("caps", "is_native", "memory_gib", "fix"),
+    [
+        (NEW_NETWORK_LIMITS, False, 3, "--memory-mib 4096"),
+        (NEW_NETWORK_LIMITS, False, 4, "run a script with --runtime native"),
+        (NEW_NETWORK_LIMITS, True, 4, "--memory-mib 8192"),
+        (LIMITS_MAX, True, 4, "with --here, or on a newly founded network"),
+    ],
+)
+def test_a_limit_that_is_reached_names_the_way_out(caps: JobLimits, is_native: bool, memory_gib: int, fix: str) -> None:
+    view = SimpleNamespace(
+        job="ab", memory_bytes_max=memory_gib * GIB, output_bytes_max=MIB, fuel_max=1, run_ms_max=HOUR_MS
+    )
+    assert fix in limit_reached(view, caps, "memory_limit", is_native)[1]  # type: ignore[arg-type, index]

@@ -1,0 +1,104 @@
+"""A provider runs only as many guests at once as fit into its memory."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from quorate.execute.engine import Execution, Glimpse, Limits, Task
+from quorate.model.program import NATIVE
+from quorate.model.trap import RunStatus
+from quorate.model.units import MIB, Digest
+from quorate.node.roles.provider import memory_gate
+from quorate.node.roles.provider.memory_gate import MemoryGate
+
+GIB = 1024 * MIB
+
+
+class ManualEngine:
+    """Its guests run until the test ends them, and use the memory that the test sets."""
+
+    def __init__(self) -> None:
+        self.running: dict[bytes, asyncio.Future[RunStatus]] = {}
+        self.used_bytes: dict[bytes, int] = {}
+
+    async def run(self, task: Task) -> Execution:
+        self.running[task.id] = asyncio.get_running_loop().create_future()
+        try:
+            return Execution(status=await self.running[task.id])
+        finally:
+            del self.running[task.id]
+            self.used_bytes.pop(task.id, None)
+
+    def is_running(self, task_id: bytes) -> bool:
+        return task_id in self.running
+
+    def glimpse(self, task_id: bytes) -> Glimpse:
+        return Glimpse(memory_bytes=self.used_bytes.get(task_id, 0))
+
+    async def cancel(self, task_id: bytes) -> bool:
+        if task_id in self.running:
+            self.running[task_id].set_result(RunStatus.CANCELLED)
+            await asyncio.sleep(0)
+        return True
+
+
+class Provider:
+    """Four slots and 6 GiB."""
+
+    def __init__(self) -> None:
+        self.engine = ManualEngine()
+        self.gate = MemoryGate(self.engine, 4, 6 * GIB)  # type: ignore[arg-type]
+        self.runs: dict[bytes, asyncio.Task[Execution]] = {}
+
+    def start(self, name: bytes, memory_gib: int, *, is_script: bool = False) -> None:
+        limits = Limits(memory_bytes=memory_gib * GIB, allows_large=is_script)
+        task = Task(id=name, module=b"", digest=Digest(b""), limits=limits, profile=NATIVE if is_script else "command")
+        self.runs[name] = asyncio.create_task(self.gate.run(task))
+
+    async def list_running(self) -> list[bytes]:
+        for _ in range(20):
+            await asyncio.sleep(0)
+        return sorted(self.engine.running)
+
+    async def finish(self, name: bytes) -> RunStatus:
+        self.engine.running[name].set_result(RunStatus.SUCCESS)
+        return (await self.runs[name]).status
+
+
+@pytest.fixture
+def provider(monkeypatch: pytest.MonkeyPatch) -> Provider:
+    monkeypatch.setattr(memory_gate, "POLL_S", 0)
+    return Provider()
+
+
+async def test_guests_wait_in_order_until_their_limits_fit(provider: Provider) -> None:
+    for name, memory_gib in ((b"a", 4), (b"b", 4), (b"c", 1), (b"d", 1)):
+        provider.start(name, memory_gib)
+    assert await provider.list_running() == [b"a"]
+    assert await provider.gate.cancel(b"c")
+    assert (await provider.runs[b"c"]).status is RunStatus.CANCELLED
+    await provider.finish(b"a")
+    assert await provider.list_running() == [b"b", b"d"]
+    await provider.finish(b"b")
+    await provider.finish(b"d")
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True])
+async def test_the_youngest_script_starts_again_if_the_scripts_outgrow_the_provider(
+    provider: Provider, is_cancelled: bool
+) -> None:
+    provider.start(b"old", 6, is_script=True)
+    provider.start(b"young", 6, is_script=True)
+    assert await provider.list_running() == [b"old", b"young"]
+    provider.engine.used_bytes = {b"old": 4 * GIB, b"young": 3 * GIB}
+    assert await provider.list_running() == [b"old"]
+    if is_cancelled:
+        await provider.gate.cancel(b"young")
+    await provider.finish(b"old")
+    if is_cancelled:
+        assert (await provider.list_running(), (await provider.runs[b"young"]).status) == ([], RunStatus.CANCELLED)
+    else:
+        assert await provider.list_running() == [b"young"]
+        assert await provider.finish(b"young") is RunStatus.SUCCESS
