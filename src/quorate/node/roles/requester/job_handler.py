@@ -374,7 +374,10 @@ class JobHandler:
     async def read_result_chunk(self, job: JobId, number: int) -> bytes:
         """Return a sealed chunk of the large files of a result. Raises what `result` raises, too."""
         self.result(job)
-        return await self._requester.large_results.read_chunk(job, number)
+        large_results = self._requester.large_results
+        if not large_results.knows(job):  # The job may have ended under a release that did not fetch large files.
+            await in_turn(self._node.put, partial(large_results.note_state, self.state(job)))
+        return await large_results.read_chunk(job, number)
 
     def outputs(self, job: JobId) -> tuple[Digest, ...]:
         return outputs_of(self.state(job))

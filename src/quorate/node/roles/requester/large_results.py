@@ -29,7 +29,7 @@ from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX
 from quorate.model.units import DAY_MS, HOUR_MS, MIB, Digest, NodeId
 from quorate.node.bandwidth import bandwidth_of
 from quorate.node.data_set_store import FETCHED_DAYS, KeepTerms
-from quorate.node.kept_results import answer_requester, name_release
+from quorate.node.kept_results import name_release
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.roles.provider.data_sets import DataUnavailable, MemberData, WantedSet
@@ -113,16 +113,21 @@ class LargeResults:
         self._node = node
         self._store = node.data
         self._data = MemberData(node)
+        self._ranges = node.fetcher.ranges
         self._downloads: dict[bytes, _Download] = {}
 
     def restore(self, turn: Turn) -> None:
         for job, row in self._node.ports.store.scan(_ROW):
             self._begin(job, unpack(row, DownloadOrder), turn)
 
+    def knows(self, job: bytes) -> bool:
+        """Return whether the node has the large files of this job, or is fetching them."""
+        return job in self._downloads or job in self._store.kept
+
     def note_state(self, state: JobState, turn: Turn) -> None:
         """Begin the download in the turn that saves the end of the job, so that no crash can come between them."""
         job = state.job_id
-        if not state.accepted or not state.agreement or job in self._downloads or job in self._store.kept:
+        if not state.accepted or not state.agreement or self.knows(job):
             return
         core, tally = state.value.core, state.current.tally
         if tally is None or not allows_large_results(core):
@@ -162,7 +167,7 @@ class LargeResults:
                 break
             if (have_all_answered and not any(answers.values())) or self._node.ports.clock.now_ms() >= order.until_ms:
                 break
-            if chosen is None and answers:
+            if chosen is None:
                 download.fault = _explain_delay("its providers name different chunks, or do not answer")
             await asyncio.sleep(RETRY_MS_MIN / 1000)
             await set_within(download.is_demanded, pause_ms)
@@ -182,7 +187,7 @@ class LargeResults:
 
         async def ask(member: NodeId) -> None:
             with contextlib.suppress(QuorateError):
-                listing = await self._request(member, order.agreement)
+                listing = await self._ranges.fetch(member, order.agreement, 0, LIST_BYTES_MAX)
                 answers[member] = _decode_list(listing, order.size_bytes_max)
 
         tasks = [asyncio.ensure_future(ask(member)) for member in order.agreed]
@@ -196,21 +201,16 @@ class LargeResults:
                 task.cancel()
         return dict(answers)
 
-    async def _request(self, member: NodeId, name: Digest) -> bytes | None:
-        if member == self._node.node_id:
-            return await answer_requester(self._store, member, name, 0, LIST_BYTES_MAX)
-        return await self._node.fetcher.ranges.fetch(member, name, 0, LIST_BYTES_MAX)
-
     async def _release(self, member: NodeId, order: DownloadOrder) -> None:
         with contextlib.suppress(QuorateError):  # A member that misses this removes its copy after a week.
-            await self._request(member, name_release(order.agreement))
+            await self._ranges.fetch(member, name_release(order.agreement), 0, 1)
 
     async def _fetch_set(
         self, job: bytes, download: _Download, chunks: ChunkList, answers: Mapping[NodeId, ChunkList | None]
     ) -> bool:
         """Fetch the missing chunks from all members at once, and return whether the set is whole."""
         order, use = download.order, use_of(chunks)
-        members = [one for one in order.agreed if answers.get(one, chunks) == chunks and one != self._node.node_id]
+        members = [member for member in order.agreed if answers.get(member, chunks) == chunks]
         try:
             await self._store.keep(job, chunks, KeepTerms(order.until_ms))
             attempt = _Attempt(self._store.missing(use), len(members))
