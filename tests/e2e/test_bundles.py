@@ -17,6 +17,7 @@ from tests.support.terminal import cli_for
 
 from quorate.bundle.format import sha256_of
 from quorate.cli import bundle_making
+from quorate.client import machine_limits
 from quorate.execute.native.program import entry
 
 pytestmark = pytest.mark.slow
@@ -29,6 +30,12 @@ print("total", total, sys.argv[1:], os.environ.get("UNIT"), sys.stdin.read())
 with gzip.open("draw.gz", "wt") as file:
     file.write(f"{random.random()} {time.time()} {os.getcwd()}")
 """
+LARGE_STUDY = """\
+text = open("tables/a.csv", "rb").read()
+open("large.csv", "wb").write(b"0,0\\n" * 17 * 2**20 + text)
+"""
+LARGE_RUN = ("run", "large.py", "--data", "tables", "--out", "results")
+"""The path after --data is a large input, whatever its size."""
 RUN = ("run", "study.py", "--dir", "data")
 
 
@@ -179,7 +186,8 @@ def test_what_cannot_run_never_differs(author):
     with loopback_index():
         refuse(author("rerun", "gone.zip"), 96, "gone-1-py3-none-any.whl could not be downloaded")
     refuse(author("rerun", "small.zip"), 51, "nothing was compared")
-    refuse(author("rerun", "large.zip"), 27, "memory")
+    refuse(author("rerun", "large.zip"), 68, "nothing was run, because the recipe asks for 1,073,741,824 MiB")
+    refuse(author("rerun", "large.zip", "--allow", "less-memory"), 27, "memory")
     refuse(author("rerun", "changed.zip"), 4, "in/study.py: was changed")
 
 
@@ -245,6 +253,41 @@ def test_no_bundle_is_written_unless_two_runs_agree(author, monkeypatch):
     assert not Path("study.zip").exists()
 
 
+def test_large_files_are_kept_beside_the_bundle_and_rerun(author, reader):
+    write({"large.py": LARGE_STUDY, "tables/a.csv": "1,2.5\n"})
+    assert "study.large has 2 large files" in succeed(author(*LARGE_RUN, "--bundle", "study.zip")).err
+    limits = json.loads(zipfile.ZipFile("study.zip").read("recipe.json"))["limits"]
+    assert (limits["memory_bytes"], limits["output_bytes"]) == (2**30, 96 * 2**20)
+    write({"tables/a.csv": "1,2.0\n"})
+    assert reader("rerun", "study.zip", "--sign").out == "same     output and 1 file; your signature is added\n"
+    changed = reader("rerun", "study.zip", "--from", ".")
+    assert (changed.code, changed.out.partition("\n")[0]) == (DIFFERS, "changed  tables/a.csv")
+    assert "1 number differs, by at most 0.5;" in changed.out
+    shutil.rmtree("study.large")
+    refuse(reader("rerun", "study.zip"), 21, "large inputs are not in study.large: tables/a.csv")
+    write({"mine.csv": "1,2.5\n"})
+    succeed(reader("rerun", "study.zip", "--file", "tables/a.csv=mine.csv"))
+    refuse(author(*RUN, "--withhold", "results", "--bundle", "other.zip"), 37, "results/large.csv is a large file")
+    shutil.rmtree("results")
+
+
+def test_a_withheld_file_is_found_in_a_large_one(author):
+    secret = "".join(f"{number}\n" for number in range(100))
+    write({"data/a.csv": secret, "tables/all.csv": "0" * (2**20 - 50) + secret})
+    done = author(*RUN, "--data", "tables", "--withhold", "data", "--bundle", "study.zip")
+    refuse(done, 37, "tables/all.csv contains the withheld file data/a.csv")
+    assert not list(Path().glob("study.[zl]*"))
+
+
+def test_the_second_run_has_the_recorded_memory(author, monkeypatch):
+    monkeypatch.setattr(machine_limits, "machine_memory_bytes", lambda runs=1: 3 * 2**30)
+    write({"study.py": "import os\nsize = os.sysconf('SC_PHYS_PAGES') * 4096\nprint(size)"})
+    refuse(author("run", "study.py", "--bundle", "study.zip"), DIFFERS, "add --memory-mib 1024")
+    write({"study.py": "import os\nassert os.sysconf('SC_PHYS_PAGES') * 4096 > 2**30"})
+    succeed(author("run", "study.py", "--bundle", "study.zip"))
+    assert json.loads(zipfile.ZipFile("study.zip").read("recipe.json"))["limits"]["memory_bytes"] == 2 * 2**30
+
+
 def test_own_wheels_need_consent_and_the_cache_is_no_index(author, reader):
     wheels.wheel("mine", {"mine/__init__.py": "VALUE = 41", "mine-1.0.data/data/share/mine.txt": "text"})
     requirement = "./wheels/mine-1.0-py3-none-any.whl"
@@ -303,6 +346,17 @@ def test_voted_jobs_become_bundles_and_providers_confirm_one(author, reader, cap
         write({"forged.zip": current(files_of("signed"), {"stdout": b"other"})})
         assert user("rerun", "forged.zip", "--network").code == DIFFERS
         assert json.loads(reader("verify", "forged.zip", "--json").out)["receipts"] == []
+        write({"large.py": LARGE_STUDY, "tables/a.csv": "1,2.5\n"})
+        succeed(user(*LARGE_RUN, "--runtime", "native"))
+        succeed(user("receipt", "--bundle", "large.zip"))
+        checked = json.loads(succeed(reader("verify", "large.zip", *pinned, "--json")).out)["large_files"]
+        assert [(file["is_checked"], file["is_untied"]) for file in checked] == [(True, False)] * 2
+        (automatic,) = json.loads(succeed(user("data", "list", "--json")).out)
+        succeed(user("data", "remove", automatic["name"]))
+        write({"tables/a.csv": "1,2.0\n"})
+        refuse(user("receipt", "--bundle", "large.zip"), 93, "a folder that has tables/a.csv")
+        write({"tables/a.csv": "1,2.5\n"})
+        succeed(user("receipt", "--bundle", "large.zip"))
         write({"study.py": "raise SystemExit(1)"})
         user("run", "study.py")
         refuse(user("receipt", "--bundle", "failed.zip"), 29, "has failed")

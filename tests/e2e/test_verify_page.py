@@ -54,7 +54,8 @@ def test_every_specimen_gets_the_verdict_of_the_command(in_node, tmp_path):
     assert {name: said for name, said in found.items() if said["outcome"] != specimens()[name].outcome} == {}
     for name in ("line endings of in/visits.csv", "Git LFS", "bomb", "wheel with .pth", "voted with other table"):
         assert specimens()[name].said in found[name]["reason"]
-    for name in ("withheld", "webassembly", "repacked by Finder"):
+    assert "NOT CHECKED: 3 large files" in found["voted with large files"]["reason"]
+    for name in ("withheld", "webassembly", "repacked by Finder", "voted with large files"):
         (tmp_path / "bundle.zip").write_bytes(specimens()[name].data)
         report = verify_bundle(tmp_path / "bundle.zip")
         assert (found[name]["id"], found[name]["code"]) == (report.bundle, [file.path for file in report.code])
@@ -192,6 +193,12 @@ def test_the_page_is_green_only_for_those_whom_the_reader_names(page):
     assert choose(page, specimens()["voted with other table"].data) == "invalid"
     assert (page.locator(".good").count(), page.inner_text("#contents")) == (0, "")
     assert choose(page, specimens()["newer format"].data) == "other_version"
+
+
+def test_the_page_lists_large_files_as_not_checked(page):
+    assert choose(page, specimens()["voted with large files"].data) == "unauthenticated"
+    assert "NOT CHECKED: 3 large files" in page.inner_text("#verdict")
+    assert page.locator("#contents .tag.warn").all_text_contents() == ["Not checked"] * 3
 
 
 def drop(page, path):

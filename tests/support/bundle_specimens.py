@@ -1,6 +1,7 @@
 """Good, repacked and damaged bundles with the verdict that every reader must give. Nothing is run to make them.
 
-They are derived from the frozen examples in `tests/vectors/bundles/`, which hold the run of `examples/study/`."""
+They are derived from the frozen examples in `tests/vectors/bundles/`, which hold the run of `examples/study/`.
+`voted-large` holds a job that read `LARGE_FILES` as a data set, and wrote 65 MiB of zeros into `zeros.bin`."""
 
 import base64
 import hashlib
@@ -31,6 +32,8 @@ FROZEN = ROOT / "tests" / "vectors" / "bundles"
 AUTHOR = "did:key:z6MknEMvWxHHmHjcn5BVJMfMmfFdQJ1qAfrQFvSo7vejs9V8"
 READER = "did:key:z6MkeXRyQaYHZNSzUivtZHTBcxxoSyhZ3qVXEpRkQWy9HxqL"
 NETWORK = "b37e9bc7e2ed18e37fad0f3696043604f3d99a946549985cc53d633c53deccec"
+LARGE_NETWORK = "94d69a54ad0505f16dab2f49e0bd2a14fc79862d82e7b99ecdbf56d83dbe7ebb"
+LARGE_FILES = {"tables/a.bin": b"a" * (4 * 2**20 + 5), "tables/b.csv": b"1,2\n"}
 KEY = Ed25519PrivateKey.from_private_bytes(bytes(range(32)))
 STRANGER = did_of_key(KEY)
 
@@ -100,6 +103,16 @@ def forged(files, changes=None, edit=lambda recipe: None):
     recipe |= {"inputs": describe(files, "in/"), "stdin": content_of(files.get("stdin", b""))}
     outcome |= {"files": describe(files, "out/"), "stdout": content_of(files["stdout"])}
     edit(recipe)
+    files |= {"recipe.json": json.dumps(recipe).encode(), "outcome.json": json.dumps(outcome).encode()}
+    return with_evidence(files, SIGNATURES, signature_of(files))
+
+
+def relisted(files, path, **changes):
+    """Change the entry of `path` in the recipe or the outcome, and sign anew. A large file leaves the zip."""
+    recipe, outcome = json.loads(files["recipe.json"]), json.loads(files["outcome.json"])
+    next(entry for entry in (*recipe["inputs"], *outcome["files"]) if entry["path"] == path).update(changes)
+    gone = (f"in/{path}", f"out/{path}") if changes.get("beside") else ()
+    files = {name: content for name, content in without(files, SIGNATURES).items() if name not in gone}
     files |= {"recipe.json": json.dumps(recipe).encode(), "outcome.json": json.dumps(outcome).encode()}
     return with_evidence(files, SIGNATURES, signature_of(files))
 
@@ -364,6 +377,37 @@ def forged_vote_specimens():
     return {name: (packed(files), said) for name, (files, said) in cases.items()}
 
 
+def large_specimens():
+    """No specimen has its folder, so its large files are absent."""
+    signed, voted = files_of("signed"), files_of("voted-large")
+    moved = relisted(signed, "visits.csv", beside=True)
+
+    def with_set(**changes):
+        return with_edited(voted, RECEIPTS, lambda it: it["data_sets"][0].update(changes))
+
+    bad = {
+        "large file in the zip": (moved | {"in/visits.csv": signed["in/visits.csv"]}, "was added"),
+        "large script": (relisted(signed, "study.py", beside=True), "that the bundle contains"),
+        "large and withheld": (relisted(moved, "visits.csv", size_bytes=None), "withheld or too large"),
+        "too large a result": (relisted(voted, "zeros.bin", size_bytes=2**36 + 1), "withheld or too large"),
+        "large in WebAssembly": (relisted(in_webassembly(signed), "table.csv", beside=True), "WebAssembly"),
+        "voted with another large result": (relisted(voted, "zeros.bin", sha256="0" * 64), "other outputs"),
+        "voted with a result moved beside": (relisted(voted, "small.txt", beside=True), "other outputs"),
+        "voted with an input moved beside": (relisted(files_of("voted"), "visits.csv", beside=True), "other inputs"),
+        "voted with a longer large input": (relisted(voted, "tables/b.csv", size_bytes=5), "other inputs"),
+        "voted with another key": (with_set(key="0" * 64), "other inputs"),
+        "voted with other chunks": (with_set(chunks=["0" * 64] * 2), "other inputs"),
+        "voted with fewer chunks": (with_set(chunks=[]), "other inputs"),
+        "voted with another order": (with_set(paths=list(LARGE_FILES)[::-1]), "other inputs"),
+        "voted with a hidden data set": (with_edited(voted, RECEIPTS, lambda it: it.pop("data_sets")), "other inputs"),
+    }
+    return {
+        "absent large file": Specimen(packed(moved), "valid", "NOT CHECKED: 1 absent", (STRANGER,)),
+        "voted with large files": Specimen(packed(voted), "valid", "NOT CHECKED: 3 absent", network=LARGE_NETWORK),
+        **{name: Specimen(packed(files), "invalid", said) for name, (files, said) in bad.items()},
+    }
+
+
 def newer_specimens():
     signed, unknown = files_of("signed"), hashlib.sha256(b"unknown").hexdigest()
     cases = {
@@ -379,4 +423,4 @@ def specimens():
     """All specimens by their names."""
     bad = changed_file_specimens() | damaged_zip_specimens() | forged_specimens() | forged_vote_specimens()
     invalid = {name: Specimen(data, "invalid", said) for name, (data, said) in bad.items()}
-    return good_specimens() | repacked_specimens() | invalid | newer_specimens()
+    return good_specimens() | repacked_specimens() | invalid | large_specimens() | newer_specimens()

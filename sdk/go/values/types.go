@@ -2245,6 +2245,20 @@ type KeysReplaced struct {
 
 func (KeysReplaced) ValueNoun() string { return "keys_replaced" }
 
+// A file of a result that is stored and transferred apart from it.
+type LargeFile struct {
+	Path      string `json:"path"`
+	SizeBytes int64  `json:"size_bytes"`
+	Sha256    Digest `json:"sha256"`
+}
+
+// The large files of one result.
+type LargeFiles struct {
+	Files []LargeFile `json:"files"`
+}
+
+func (LargeFiles) ValueNoun() string { return "large_files" }
+
 // An owner's wraps for the three places of a job. Without wraps, it withdraws.
 type LastWord struct {
 	Proposal Digest   `json:"proposal"`
@@ -2661,13 +2675,13 @@ func (Obligations) ValueNoun() string { return "obligations" }
 
 // `capabilities` has the profiles and tiers that passed the self-test, such as `wasm:command` and `tier:full`.
 // `isolation` has the active jail layers. `simulated` names parts that every job would rely on, and is empty on real
-// machines. Only jobs that ask for it use the `enclave`. In the self-test, a guest filled `memory_bytes_max`. Cores,
-// storage, the speed of one guest (`fuel_per_s`) and the bandwidth were measured at the start, and the operator may
-// have lowered them. The bandwidth is that of the machine, not of its line to a peer. With a `device_profile`, the
-// machine holds itself to the memory and speed of a small board; it is not that board. Only `functions` can have a
-// GPU, so `gpu_units` is 0. The offer does not name the operator, because the ledger does. The provider promises to
-// post an offer in `uptime_per_mille` of all hours; 0 promises nothing. `answers` is the digest of an `Ask`, and empty
-// in a standing offer. An offer that answers one serves only that ask, and at most `slots` of its jobs. Each of the
+// machines. Only jobs that ask for it use the `enclave`. One guest may have `memory_bytes_max`. Cores, storage, the
+// speed of one guest (`fuel_per_s`) and the bandwidth were measured at the start, and the operator may have lowered
+// them. The bandwidth is that of the machine, not of its line to a peer. With a `device_profile`, the machine holds
+// itself to the memory and speed of a small board; it is not that board. Only `functions` can have a GPU, so
+// `gpu_units` is 0. The offer does not name the operator, because the ledger does. The provider promises to post an
+// offer in `uptime_per_mille` of all hours; 0 promises nothing. `answers` is the digest of an `Ask`, and empty in a
+// standing offer. An offer that answers one serves only that ask, and at most `slots` of its jobs. Each of the
 // `functions` is also a capability, such as `function:search`. `region` is the provider's own word. `credentials` are
 // the digests of blobs with presentations that prove claims. `build` is the provider's own word too: the SHA-256 of
 // the list of its installed files, or empty without a list. `protocol` is the newest one that the provider speaks.
@@ -5215,12 +5229,15 @@ type LivePart struct {
 	Data   []byte `json:"data"`
 }
 
-// What the members of a job tell while they work. Nobody has voted on it.
+// What the members of a job tell while they work. Nobody has voted on it. The members that are fetching need
+// `fetching_bytes` of data sets together, and the node has sent them about `fetched_bytes` of these.
 type LiveView struct {
-	Agreement string        `json:"agreement"`
-	Ended     bool          `json:"ended"`
-	Members   []MemberPulse `json:"members"`
-	Parts     []LivePart    `json:"parts"`
+	Agreement     string        `json:"agreement"`
+	Ended         bool          `json:"ended"`
+	Members       []MemberPulse `json:"members"`
+	Parts         []LivePart    `json:"parts"`
+	FetchedBytes  int64         `json:"fetched_bytes"`
+	FetchingBytes int64         `json:"fetching_bytes"`
 }
 
 // What the check of the whole log has found. It lists at most 100 of the `faults`. `deleted` files have an entry that
@@ -5425,6 +5442,7 @@ type OfferLine struct {
 	MemoryBytesMax   int64    `json:"memory_bytes_max"`
 	FuelMax          int64    `json:"fuel_max"`
 	Simulated        []string `json:"simulated"`
+	StorageBytes     int64    `json:"storage_bytes"`
 }
 
 // An auction of public jobs, as the buyer's `node` states it. A run may cost at most `price_micro`.
@@ -6223,6 +6241,7 @@ var Nouns = map[string]func() Value{
 	"key_replacement":     func() Value { return new(KeyReplacement) },
 	"keys_proof":          func() Value { return new(KeysProof) },
 	"keys_replaced":       func() Value { return new(KeysReplaced) },
+	"large_files":         func() Value { return new(LargeFiles) },
 	"last_word":           func() Value { return new(LastWord) },
 	"last_word_file":      func() Value { return new(LastWordFile) },
 	"leader_doubted":      func() Value { return new(LeaderDoubted) },

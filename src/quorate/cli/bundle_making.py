@@ -177,8 +177,8 @@ def _describe_difference(difference: Difference, memory_bytes: int, first_memory
     said = f"no bundle was written, because in a second run {difference.summary}{quoted}"
     fix = "make the order of threads and processes irrelevant to the output, or use one core"
     if memory_bytes != first_memory_bytes:
-        size_mb = memory_bytes // MIB
-        fix = f"the second run saw less memory, so add --memory-mb {size_mb} to give both the same; otherwise {fix}"
+        size_mib = memory_bytes // MIB
+        fix = f"the second run saw less memory, so add --memory-mib {size_mib} to give both the same; otherwise {fix}"
     return errors.RerunDiffers(said, field="bundle", fix=fix)
 
 

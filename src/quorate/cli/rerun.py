@@ -19,6 +19,7 @@ from quorate.bundle.signatures import did_of_key, sign_outcome
 from quorate.bundle.verify import BundleCheck, check_bundle
 from quorate.bundle.writer import add_evidence, require_room
 from quorate.cli import foreground, render
+from quorate.cli.bundle_making import note_disclosed_key
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import ENDED, PAID, WORLD, epilogue
 from quorate.cli.job_draft import budget_of
@@ -32,7 +33,7 @@ from quorate.client.bundles import packages
 from quorate.client.bundles.checkouts import check_network_attempts, check_new_files
 from quorate.client.bundles.large_copies import read_published_files
 from quorate.client.bundles.making import describe_outcome, encode_receipt_file
-from quorate.client.bundles.needed_limits import require_memory, require_space_for_results
+from quorate.client.bundles.needed_limits import check_memory, require_space_for_results
 from quorate.client.bundles.recipe_runs import RecipeRun, draft_run, require_bundle_terms, require_known_edition
 from quorate.client.bundles.signing_key import load_signing_key, prepare_signing
 from quorate.client.client import Client
@@ -202,8 +203,10 @@ def _read_bundle(path: Path, options: RerunOptions) -> _Published:
         report = check_bundle(bundle)
         require_known_edition(bundle.recipe)
         if not options.network:
-            if "less-memory" not in options.allow:
-                require_memory(bundle.recipe)
+            # A job on a network had all the memory of its providers, which says nothing about its need.
+            is_exported = any(signer.action == "exported" for signer in report.signers)
+            if warning := check_memory(bundle.recipe, may_try=is_exported or "less-memory" in options.allow):
+                render.note_field("note", warning)
             require_space_for_results(bundle.outcome, options.out)
         bundle.require_size_of_job()
         if (wheels := bundle.recipe.carried_wheels) and "carried-wheels" not in options.allow:
@@ -285,6 +288,8 @@ def _add_evidence(published: _Published, again: _Rerun, options: RerunOptions, *
             fault.message = f"the providers got the same bytes, but their receipt was not added: {fault.message}"
             fault.fix = f"{fault.fix}; quorate receipt {again.job[:12]} --bundle FILE saves the paid run".lstrip("; ")
             raise
+        if published.run.recipe.large_inputs:
+            note_disclosed_key()
         return "receipt"
     if not options.sign:
         return ""

@@ -1,10 +1,20 @@
 /** The body of the report: what ran, what came out, and the code, data and packages that it needed. */
 import { type Facts, searchPattern } from "../bundle/facts.js";
-import { INPUTS, OUTPUTS, STDIN, STDOUT, WHEELS, carriedWheels } from "../bundle/format.js";
+import {
+  INPUTS,
+  type ListedFile,
+  OUTPUTS,
+  STDIN,
+  STDOUT,
+  WHEELS,
+  carriedWheels,
+  largeFiles,
+  zippedFiles,
+} from "../bundle/format.js";
 import { type Package, findRuntime, listPackages } from "../bundle/job-values.js";
 import { PACKAGES, type Step } from "../bundle/startup-code.js";
 import type { ConsistentBundle } from "../bundle/verify.js";
-import { card, countOf, disclosure, element, nameElement, pagedList, scrollBox } from "./elements.js";
+import { card, countOf, disclosure, element, formatSize, nameElement, pagedList, scrollBox } from "./elements.js";
 import { quoteForShell } from "./evidence-view.js";
 import { FIGURE, TABLE, fileView } from "./file-views.js";
 
@@ -23,6 +33,7 @@ export function contentCards(bundle: ConsistentBundle, facts: Facts): HTMLElemen
     resultsCard(bundle),
     codeCard(bundle),
     dataCard(bundle, facts),
+    ...largeFilesCards(bundle),
     packagesCard(bundle, facts),
   ];
 }
@@ -55,7 +66,7 @@ function runCard({ recipe, start, id }: ConsistentBundle, facts: Facts): HTMLEle
 }
 
 function resultsCard({ outcome, files }: ConsistentBundle): HTMLElement {
-  const paths = outcome.files.map(({ path }) => path);
+  const paths = zippedFiles(outcome.files).map(({ path }) => path);
   const group = (title: string, chosen: string[], openCount: number) => {
     const view = (path: string, index: number) =>
       fileView(nameOf(path), files.get(OUTPUTS + path)!, { isOpen: index < openCount });
@@ -79,16 +90,15 @@ function codeCard({ code, start, files, recipe }: ConsistentBundle): HTMLElement
   const usesMake = start.steps.some(({ kind }) => kind === "make");
   const isStep = (path: string) =>
     start.steps.some((step) => step.path === path) || (usesMake && /^(GNUm|m|M)akefile$/.test(path));
-  const own = [...code]
-    .filter((path) => !path.startsWith(PACKAGES))
-    .sort((one, other) => +isStep(other) - +isStep(one));
-  const carried = [...code].filter((path) => path.startsWith(PACKAGES));
+  const zipped = [...code].filter((path) => files.has(INPUTS + path));
+  const own = zipped.filter((path) => !path.startsWith(PACKAGES)).sort((one, other) => +isStep(other) - +isStep(one));
+  const carried = zipped.filter((path) => path.startsWith(PACKAGES));
   const wheels = carriedWheels(recipe).map(({ file_name }) => file_name);
   const view = (path: string, index: number) =>
     fileView(nameOf(path), files.get(INPUTS + path)!, { isCode: true, isOpen: isStep(path) && index < OPEN_SCRIPTS });
   return card(
     "Code",
-    countOf(code.size + wheels.length, "file"),
+    countOf(zipped.length + wheels.length, "file"),
     own.length > 0 && pagedList(own, view, 100),
     carried.length > 0 && [element("h3", "Packages that the author sent as files"), pagedList(carried, view)],
     wheels.length > 0 && [
@@ -102,7 +112,7 @@ function codeCard({ code, start, files, recipe }: ConsistentBundle): HTMLElement
 function dataCard({ recipe, code, files }: ConsistentBundle, facts: Facts): HTMLElement {
   const isSerialized = (path: string) => searchPattern(facts.serialized_path, path, "i");
   const isNotable = (path: string) => !files.has(INPUTS + path) || isSerialized(path);
-  const paths = recipe.inputs.map(({ path }) => path).filter((path) => !code.has(path));
+  const paths = recipe.inputs.filter(({ path, beside }) => !beside && !code.has(path)).map(({ path }) => path);
   paths.sort((one, other) => +isNotable(other) - +isNotable(one));
   const view = (path: string) => {
     const file = files.get(INPUTS + path);
@@ -118,9 +128,33 @@ function dataCard({ recipe, code, files }: ConsistentBundle, facts: Facts): HTML
     paths.length > 0 && pagedList(paths, view),
     element(
       "p.note",
-      paths.length || stdin ? "A script can also run a data file as code." : "The run had no data files.",
+      paths.length || stdin || largeFiles(recipe.inputs).length
+        ? "A script can also run a data file as code."
+        : "The run had no data files.",
     ),
   );
+}
+
+function largeFilesCards({ recipe, outcome, code, votes }: ConsistentBundle): HTMLElement[] {
+  const [inputs, results] = [largeFiles(recipe.inputs), largeFiles<ListedFile>(outcome.files)];
+  if (!inputs.length && !results.length) return [];
+  const view = ({ path, size_bytes }: ListedFile) =>
+    element(
+      "div.file",
+      element(
+        "div.row",
+        nameElement(nameOf(path), "code.name"),
+        code.has(path) && element("span.tag.plain", "Code"),
+        element("span.tag.warn", "Not checked"),
+        element("span.note.size", formatSize(size_bytes!)),
+      ),
+    );
+  const group = (title: string, files: ListedFile[]) =>
+    files.length ? [element("h3", title), pagedList(files, view)] : [];
+  const untied = votes.length && inputs.length ? " Nor has it checked that the providers read these inputs." : "";
+  const note = `They are stored beside the bundle, and this page does not read them.${untied} Use quorate verify for that.`;
+  const count = countOf(inputs.length + results.length, "file");
+  return [card("Large files", count, element("p.note", note), group("Inputs", inputs), group("Results", results))];
 }
 
 function packageTable(rows: readonly string[][]): HTMLElement {

@@ -62,6 +62,8 @@ function rerunCard(name: string, { recipe }: ConsistentBundle): HTMLElement {
     element("p.soft", `A rerun needs no trust in any signer. Install Quorate on ${machine}, read the code, and run:`),
     element("pre.command", `quorate rerun ${argument}${options}`),
     element("p.soft", "It runs the code in a sandbox, and compares every byte of the result."),
+    recipe.inputs.some(({ beside }) => beside) &&
+      element("p.soft", "Keep the folder with the large files beside the bundle."),
     withholds && element("p.soft", "Ask the author for the withheld files and their opening."),
   );
 }

@@ -1,4 +1,5 @@
 /** The top of the report: the verdict, and what was and was not checked. */
+import { countLargeFiles } from "../bundle/format.js";
 import type { ConsistentBundle, Verdict } from "../bundle/verify.js";
 import { QuorateError } from "../error.js";
 import { BadBundle, OtherVersion } from "../generated/errors.js";
@@ -60,6 +61,8 @@ function listChecks(bundle: ConsistentBundle, outcome: Verdict["outcome"]): [Loo
   const passed = outcome === "valid" ? "good" : "plain";
   const withheld = bundle.recipe.inputs.filter(({ size_bytes }) => size_bytes === null).length;
   const unseen = withheld ? ` The author withheld ${countOf(withheld, "input")}.` : "";
+  const large = countLargeFiles(bundle);
+  const beside = large ? ` Not checked: ${countOf(large, "large file")} beside the bundle.` : "";
   const links = bundle.isFolder ? " A browser cannot see links in a folder." : "";
   const evidence = [
     bundle.signers.length && countOf(bundle.signers.length, "signature"),
@@ -77,11 +80,11 @@ function listChecks(bundle: ConsistentBundle, outcome: Verdict["outcome"]): [Loo
   return [
     [
       [passed, "check", `${countOf(bundle.files.size, "file")} checked`],
-      `Each matches its digest, and none is missing or added.${unseen}${links}`,
+      `Each matches its digest, and none is missing or added.${unseen}${beside}${links}`,
     ],
     [
       [passed, "check", `${evidence.join(" and ")} checked`],
-      "Each is intact, and refers to exactly this code and this data.",
+      `Each is intact, and refers to exactly this code and this data${large ? ", apart from the large files" : ""}.`,
     ],
     trust[outcome],
     [

@@ -23,7 +23,7 @@ export interface Bundle {
   readonly outcome: Outcome;
   readonly recipeSha256: string;
   readonly outcomeSha256: string;
-  /** The files that the recipe and the outcome list, by their names in the bundle. */
+  /** The files that the recipe and the outcome list, by their names in the bundle, without the large ones. */
   readonly files: ReadonlyMap<string, CheckedFile>;
   readonly signatures: readonly StoredFile[];
   readonly receipts: readonly StoredFile[];
@@ -95,10 +95,10 @@ async function readDocument(name: string, file: StoredFile | undefined): Promise
 function listExpectedFiles(recipe: Recipe, outcome: Outcome): Map<string, Content> {
   const listed = new Map<string, Content>([[layout.STDOUT, outcome.stdout]]);
   if (recipe.stdin.size_bytes || recipe.stdin.sha256 !== sha256Of(NONE)) listed.set(layout.STDIN, recipe.stdin);
-  for (const { path, sha256, size_bytes } of recipe.inputs)
-    if (size_bytes !== null) listed.set(layout.INPUTS + path, { sha256, size_bytes });
+  for (const { path, sha256, size_bytes } of layout.zippedFiles(recipe.inputs))
+    listed.set(layout.INPUTS + path, { sha256, size_bytes: size_bytes! });
   for (const wheel of layout.carriedWheels(recipe)) listed.set(layout.WHEELS + wheel.file_name, wheel);
-  for (const file of outcome.files) listed.set(layout.OUTPUTS + file.path, file);
+  for (const file of layout.zippedFiles(outcome.files)) listed.set(layout.OUTPUTS + file.path, file);
   return listed;
 }
 

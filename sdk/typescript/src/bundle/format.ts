@@ -14,6 +14,7 @@ import {
   matching,
   object,
   oneOf,
+  orDefault,
   orNull,
   text,
 } from "./schema.js";
@@ -26,6 +27,7 @@ export const [GIT_ATTRIBUTES, GIT_ATTRIBUTES_TEXT] = [".gitattributes", "* -text
 export const DOCUMENT_BYTES_MAX = 16 * MIB;
 export const [SIGNATURES_MAX, RECEIPTS_MAX] = [64, 8];
 const FILES_MAX = 20_000;
+const [DATA_SETS_MAX, CHUNKS_MAX, LARGE_BYTES_MAX] = [8, 16_384, 64n << 30n];
 const CLOCK_MS_MAX = 2n ** 62n / 10n ** 6n;
 
 export const digest = matching(/^[0-9a-f]{64}$/, "a SHA-256 digest");
@@ -35,6 +37,7 @@ const path = text(1024);
 const paths = list(path, FILES_MAX);
 const texts = list(text(32_768), 1024);
 const content = { sha256: digest, size_bytes: amount };
+const beside = orDefault(boolean, false);
 
 const step = object({
   kind: oneOf("python", "module", "notebook", "function", "r", "r_markdown", "r_notebook", "shell", "make"),
@@ -87,23 +90,42 @@ const recipe = object({
     fuel: positive,
   }),
   stdin: object(content),
-  inputs: list(object({ path, sha256: digest, size_bytes: orNull(amount) }), FILES_MAX),
+  inputs: list(object({ path, sha256: digest, size_bytes: orNull(amount), beside }), FILES_MAX),
 });
 
 const outcome = object({
   status: text(64),
   exit_code: integer(-(2n ** 63n)),
   stdout: object(content),
-  files: list(object({ path, ...content }), FILES_MAX),
+  files: list(object({ path, ...content, beside }), FILES_MAX),
 });
 
-export const receiptFile = object({ receipt: base64, salt: base64, out_key: base64, run_record: base64 });
+const dataSet = object({ key: digest, paths, chunks: list(digest, CHUNKS_MAX) });
+
+export const receiptFile = object({
+  receipt: base64,
+  salt: base64,
+  out_key: base64,
+  run_record: base64,
+  data_sets: orDefault(list(dataSet, DATA_SETS_MAX), []),
+});
 
 export type NativeRuntime = TypeOf<typeof nativeRuntime>;
 export type WasmRuntime = TypeOf<typeof wasmRuntime>;
 export type Recipe = TypeOf<typeof recipe>;
 export type Outcome = TypeOf<typeof outcome>;
+export type ListedFile = Recipe["inputs"][number];
 export type ReceiptFile = TypeOf<typeof receiptFile>;
+
+/** The files that the bundle itself contains: they are neither withheld nor large. */
+export const zippedFiles = <F extends ListedFile>(files: readonly F[]): F[] =>
+  files.filter(({ size_bytes, beside }) => size_bytes !== null && !beside);
+
+/** The files that are stored beside the bundle. This checker never reads them. */
+export const largeFiles = <F extends ListedFile>(files: readonly F[]): F[] => files.filter(({ beside }) => beside);
+
+export const countLargeFiles = ({ recipe, outcome }: { recipe: Recipe; outcome: Outcome }): number =>
+  largeFiles([...recipe.inputs, ...outcome.files]).length;
 
 export const sha256Of = (data: Bytes): string => hex(sha256(data));
 
@@ -118,15 +140,26 @@ export function decodeRecipe(data: Bytes): Recipe {
     throw new OtherVersion(`the bundle has the format "${named}"`, { field: RECIPE, limit: FORMAT });
   const decoded = recipe(value, RECIPE);
   requirePortablePaths(decoded.inputs, RECIPE);
+  requireLargeSizes(decoded.inputs, RECIPE);
   return decoded;
 }
 
 export function decodeOutcome(data: Bytes): Outcome {
   const decoded = decodeDocument(data, outcome, OUTCOME);
   requirePortablePaths(decoded.files, OUTCOME);
+  requireLargeSizes(decoded.files, OUTCOME);
   if (decoded.status !== "success" || decoded.exit_code)
     throw new BadBundle("the run did not succeed", { field: OUTCOME });
   return decoded;
+}
+
+function requireLargeSizes(files: readonly ListedFile[], field: string): void {
+  const odd = largeFiles(files).find(({ size_bytes }) => size_bytes === null || size_bytes > LARGE_BYTES_MAX);
+  if (odd)
+    throw new BadBundle(`the large file "${odd.path.slice(0, 80)}" is withheld or too large`, {
+      field,
+      limit: "64 GiB",
+    });
 }
 
 /** A job must be able to have these files, and no tool that unpacks them may read a name differently. */

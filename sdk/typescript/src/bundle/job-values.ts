@@ -1,7 +1,7 @@
 /** Rebuilds the values of a job from a recipe, byte for byte. It follows `bundle/job_values.py`. */
 import { hexToBytes } from "@noble/hashes/utils.js";
 import { BadBundle, InvalidField, OtherVersion, TooLarge } from "../generated/errors.js";
-import type { RunFile } from "../generated/values.js";
+import type { DataSet, RunFile } from "../generated/values.js";
 import { sum } from "../model/amounts.js";
 import { type Bytes, NONE, compare, isSortedSet } from "../model/bytes.js";
 import { encode } from "../model/codec.js";
@@ -57,14 +57,21 @@ function encodeSettings({ settings }: NativeRuntime, clockMs: bigint): Bytes {
   });
 }
 
-/** Return the input of a job that has these `files`, and whose own clock starts at `startedMs`. */
-export function encodeInput(recipe: Recipe, files: RunFile[], stdin: Bytes, startedMs: bigint, facts: Facts): Bytes {
+/** Return the input of a job that has these `files` and `data` sets, and whose own clock starts at `startedMs`. */
+export function encodeInput(
+  recipe: Recipe,
+  files: RunFile[],
+  stdin: Bytes,
+  startedMs: bigint,
+  facts: Facts,
+  data: readonly DataSet[] = [],
+): Bytes {
   const { runtime, clock_ms: clockMs } = recipe;
   const first =
     runtime.kind === "native"
       ? { path: ".packages/settings", content: encodeSettings(runtime, startedMs === clockMs ? 0n : clockMs) }
       : { path: ".packages/start.py", content: buildStarter(runtime, facts) };
-  const workspace = { name: first.path, environment: recipe.variables, files: sortFiles([...files, first]), data: [] };
+  const workspace = { name: first.path, environment: recipe.variables, files: sortFiles([...files, first]), data };
   return encode({ type: "run_input", workspace, arguments: recipe.arguments, inputs: [stdin] });
 }
 

@@ -1,17 +1,30 @@
 /** Ties a receipt to the files that the members of its job ran and voted on. It follows `bundle/receipts.py`. */
+import { hexToBytes } from "@noble/hashes/utils.js";
 import { bodyOf } from "../crypto/batch.js";
 import { blobDigest, digest, keyed, valueDigest } from "../crypto/digests.js";
 import { BadBundle, InvalidField, MalformedBytes, TooLarge } from "../generated/errors.js";
-import type { Job, JobCore, Receipt, RunFile } from "../generated/values.js";
+import type { DataSet, Job, JobCore, Receipt, RunFile } from "../generated/values.js";
 import { sum } from "../model/amounts.js";
-import { type Bytes, NONE, among, hex, same } from "../model/bytes.js";
+import { type Bytes, MIB, NONE, among, hex, same } from "../model/bytes.js";
 import { decode, decodeUntyped, encode, sizeMax } from "../model/codec.js";
 import { refuseOtherRelease } from "../receipt/newer.js";
 import type { ReceiptCheck } from "../receipt/report.js";
 import { verify } from "../receipt/verify.js";
 import type { Bundle } from "./contents.js";
 import type { Facts } from "./facts.js";
-import { INPUTS, OUTPUTS, type ReceiptFile, STDIN, STDOUT, WHEELS, carriedWheels, receiptFile } from "./format.js";
+import {
+  INPUTS,
+  OUTPUTS,
+  type ReceiptFile,
+  type Recipe,
+  STDIN,
+  STDOUT,
+  WHEELS,
+  carriedWheels,
+  largeFiles,
+  receiptFile,
+  zippedFiles,
+} from "./format.js";
 import { encodeInput, encodeLock, findRuntime, sortFiles } from "./job-values.js";
 import { decodeDocument } from "./schema.js";
 
@@ -25,6 +38,8 @@ export interface TiedReceipt {
 
 const RUN_INPUT = "application/vnd.quorate.run-input+cbor";
 const RUN_RECORD = ".packages/record";
+const LARGE_RESULTS = ".packages/large-results";
+const CHUNK_BYTES = 4 * MIB;
 const GIVEN = ["clock", "environment", "files", "random"];
 
 /** Throws BadBundle, or OtherVersion for a receipt of a newer release. */
@@ -66,7 +81,7 @@ function decodeOfThisRelease(data: Bytes): Receipt {
 async function compareTerms(bundle: Bundle, core: JobCore, facts: Facts): Promise<string> {
   const { runtime, limits, inputs, clock_ms } = bundle.recipe;
   const { program, resources } = core;
-  const isPlain = core.elements === 1 && !core.data.length && !core.arguments.length && core.input_media === RUN_INPUT;
+  const isPlain = core.elements === 1 && !core.arguments.length && core.input_media === RUN_INPUT;
   if (!isPlain || !same<readonly string[]>(program.given, GIVEN) || inputs.some((file) => file.size_bytes === null))
     return "other inputs";
   const seen = [core.limits.memory_bytes, BigInt(resources.cpu_cores), resources.storage_bytes];
@@ -112,21 +127,51 @@ async function readFiles({ files }: Bundle, folder: string, listed: readonly { p
   return found;
 }
 
+/** Return null unless the disclosed sets hold each large input exactly once. Their chunks stay unchecked, because that
+ * needs the content of the files. */
+function buildDataSets(recipe: Recipe, job: Job, { data_sets }: ReceiptFile): DataSet[] | null {
+  const sizes = new Map(largeFiles(recipe.inputs).map(({ path, size_bytes }) => [path, Number(size_bytes)]));
+  if (!same(data_sets.flatMap(({ paths }) => paths).sort(), [...sizes.keys()].sort())) return null;
+  const totals = data_sets.map(({ paths }) => paths.reduce((total, path) => total + sizes.get(path)!, 0));
+  if (
+    !same(
+      totals,
+      job.core.data.map(({ size_bytes }) => size_bytes),
+    )
+  )
+    return null;
+  if (data_sets.some(({ chunks }, at) => chunks.length !== Math.ceil(totals[at] / CHUNK_BYTES))) return null;
+  return data_sets.map(({ key, paths, chunks }) => ({
+    key: hexToBytes(key),
+    files: paths.map((path) => ({ path, size_bytes: sizes.get(path)! })),
+    chunks: chunks.map(hexToBytes),
+  }));
+}
+
 async function isInputOf(bundle: Bundle, job: Job, file: ReceiptFile, facts: Facts): Promise<boolean> {
   const { recipe } = bundle;
-  if (sum([recipe.stdin, ...recipe.inputs].map(({ size_bytes }) => size_bytes ?? 0n)) > sizeMax("run_input"))
+  const [zipped, data] = [zippedFiles(recipe.inputs), buildDataSets(recipe, job, file)];
+  if (!data || sum([recipe.stdin, ...zipped].map(({ size_bytes }) => size_bytes ?? 0n)) > sizeMax("run_input"))
     return false;
   const stdin = (await bundle.files.get(STDIN)?.read()) ?? NONE;
-  const plain = encodeInput(recipe, await readFiles(bundle, INPUTS, recipe.inputs), stdin, job.core.started_ms, facts);
+  const plain = encodeInput(recipe, await readFiles(bundle, INPUTS, zipped), stdin, job.core.started_ms, facts, data);
   if (job.core.privacy_level !== "public") return same(digest("salted input", file.salt, plain), job.salted);
   return !file.salt.length && !file.out_key.length && same(blobDigest(plain), job.input_digest);
 }
 
 async function isOutputOf(bundle: Bundle, receipt: Receipt, job: Job, file: ReceiptFile): Promise<boolean> {
   const { outcome } = bundle;
-  const sizeBytes = sum([outcome.stdout, ...outcome.files].map(({ size_bytes }) => size_bytes));
-  if (sizeBytes > sizeMax("output") || bundle.files.has(OUTPUTS + RUN_RECORD)) return false;
-  const files = await readFiles(bundle, OUTPUTS, outcome.files);
+  const zipped = zippedFiles(outcome.files);
+  const sizeBytes = sum([outcome.stdout, ...zipped].map(({ size_bytes }) => size_bytes));
+  if (sizeBytes > sizeMax("output") || outcome.files.some(({ path }) => [RUN_RECORD, LARGE_RESULTS].includes(path)))
+    return false;
+  const files = await readFiles(bundle, OUTPUTS, zipped);
+  const large = largeFiles(outcome.files).map(({ path, size_bytes, sha256 }) => ({
+    path,
+    size_bytes: Number(size_bytes),
+    sha256: hexToBytes(sha256),
+  }));
+  if (large.length) files.push({ path: LARGE_RESULTS, content: encode({ type: "large_files", files: large }) });
   if (file.run_record.length) files.push({ path: RUN_RECORD, content: file.run_record });
   const stdout = await bundle.files.get(STDOUT)!.read();
   const plain = encode({ type: "output", status: outcome.status, exit_code: 0, stdout, files: sortFiles(files) });

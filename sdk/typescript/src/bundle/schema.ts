@@ -51,6 +51,12 @@ export const orNull =
   (value, place) =>
     value === null ? null : schema(value, place);
 
+/** A field that may be left out. */
+export const orDefault =
+  <T>(schema: Schema<T>, otherwise: T): Schema<T> =>
+  (value, place) =>
+    value === undefined ? otherwise : schema(value, place);
+
 export const list =
   <T>(item: Schema<T>, lengthMax = Infinity, lengthMin = 0): Schema<T[]> =>
   (value, place) => {
@@ -59,7 +65,7 @@ export const list =
     return value.map((each, index) => item(each, `${place}[${index}]`));
   };
 
-/** All fields are required, and no others are allowed. */
+/** All fields without a default are required, and no others are allowed. */
 export const object =
   <F extends Record<string, Schema<unknown>>>(fields: F): Schema<{ readonly [K in keyof F]: TypeOf<F[K]> }> =>
   (value, place) => {

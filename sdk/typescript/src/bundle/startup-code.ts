@@ -1,7 +1,7 @@
 /** Refuses a recipe through which its author could run code before a step. It follows `bundle/startup_code.py`. */
 import { BadBundle } from "../generated/errors.js";
 import { type Facts, type Rule, searchPattern } from "./facts.js";
-import { type NativeRuntime, RECIPE, type Recipe, carriedWheels } from "./format.js";
+import { type NativeRuntime, RECIPE, type Recipe, carriedWheels, zippedFiles } from "./format.js";
 import { readSettings } from "./wasm-starter.js";
 
 export type Step = NativeRuntime["settings"]["steps"][number];
@@ -60,7 +60,7 @@ export function requireNoStartupCode(recipe: Recipe, start: Start, { startup_rul
   for (const [name] of recipe.variables.map((entry) => entry.split("=", 1)))
     apply(rules.variables, name, `the variable ${quote(name)}`, kinds);
   const paths = new Set(recipe.inputs.map(({ path }) => path));
-  const present = new Set(recipe.inputs.filter(({ size_bytes }) => size_bytes !== null).map(({ path }) => path));
+  const present = new Set(zippedFiles(recipe.inputs).map(({ path }) => path));
   requireOrdinaryFolders(start, recipe.runtime.kind === "native", rules.places);
   requireOrdinaryPlaces(start, paths, rules.places);
   requirePlainImports(start, paths);
@@ -139,6 +139,6 @@ function requirePlainMake(words: string[], paths: Set<string>, present: Set<stri
   for (const path of [...paths].filter((path) => !present.has(path))) {
     const name = path.slice(path.lastIndexOf("/") + 1);
     if (MAKEFILES.includes(name) || (hasOptions && words.some((word) => word.endsWith(name))))
-      refuse(`the Makefile ${quote(path)} is withheld`, "do not withhold code");
+      refuse(`the Makefile ${quote(path)} is withheld or large`, "do not withhold code");
   }
 }

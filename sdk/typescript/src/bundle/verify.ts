@@ -3,7 +3,7 @@ import { BadBundle } from "../generated/errors.js";
 import { type Bytes, NONE, compare, hex } from "../model/bytes.js";
 import { type Bundle, type OnProgress, openBundle, readStored } from "./contents.js";
 import { type Facts, searchPattern } from "./facts.js";
-import { INPUTS, RECIPE, WHEELS, carriedWheels } from "./format.js";
+import { INPUTS, RECIPE, WHEELS, carriedWheels, countLargeFiles } from "./format.js";
 import { findRuntime, requireValidJob } from "./job-values.js";
 import type { BundleSource } from "./listing.js";
 import { type TiedReceipt, checkReceipt } from "./receipts.js";
@@ -42,6 +42,8 @@ export async function checkBundle(
   const bundle = await openBundle(source, onProgress);
   const { recipe } = bundle;
   if (recipe.runtime.kind === "webassembly") findRuntime(recipe.runtime, facts);
+  if (recipe.runtime.kind === "webassembly" && countLargeFiles(bundle))
+    throw new BadBundle("a run in WebAssembly cannot have large files", { field: RECIPE });
   const start = readStart(recipe, facts);
   requireValidJob(recipe, facts);
   const code = new Set<string>();
@@ -86,7 +88,16 @@ function isCode(path: string, head: Bytes, facts: Facts): boolean {
   return isProgram || path.startsWith(PACKAGES) || searchPattern(facts.code_path, path, "i");
 }
 
-export function judgeBundle({ signers, votes }: ConsistentBundle, trust: ReaderTrust): Verdict {
+/** Large files leave the verdict as it is, like withheld ones, but its reason says that they were not checked. */
+export function judgeBundle(bundle: ConsistentBundle, trust: ReaderTrust): Verdict {
+  const { outcome, reason } = judgeEvidence(bundle, trust);
+  const count = countLargeFiles(bundle);
+  if (!count || outcome === "invalid") return { outcome, reason };
+  const unchecked = `NOT CHECKED: ${count} large ${count > 1 ? "files" : "file"} beside it.`;
+  return { outcome, reason: `${reason.replace("The files", "The files in the bundle")} ${unchecked}` };
+}
+
+function judgeEvidence({ signers, votes }: ConsistentBundle, trust: ReaderTrust): Verdict {
   for (const did of trust.signers) {
     const own = signers.filter((signer) => signer.did === did);
     if (!own.length) return { outcome: "invalid", reason: `The signer ${did} has not signed this bundle.` };

@@ -2496,6 +2496,23 @@ export interface KeysReplaced {
 }
 
 /**
+ * A file of a result that is stored and transferred apart from it.
+ */
+export interface LargeFile {
+  readonly path: string;
+  readonly size_bytes: number;
+  readonly sha256: Uint8Array;
+}
+
+/**
+ * The large files of one result.
+ */
+export interface LargeFiles {
+  readonly type: "large_files";
+  readonly files: ReadonlyArray<LargeFile>;
+}
+
+/**
  * An owner's wraps for the three places of a job. Without wraps, it withdraws.
  */
 export interface LastWord {
@@ -2966,13 +2983,13 @@ export interface Obligations {
 /**
  * `capabilities` has the profiles and tiers that passed the self-test, such as `wasm:command` and `tier:full`.
  * `isolation` has the active jail layers. `simulated` names parts that every job would rely on, and is empty on real
- * machines. Only jobs that ask for it use the `enclave`. In the self-test, a guest filled `memory_bytes_max`. Cores,
- * storage, the speed of one guest (`fuel_per_s`) and the bandwidth were measured at the start, and the operator may
- * have lowered them. The bandwidth is that of the machine, not of its line to a peer. With a `device_profile`, the
- * machine holds itself to the memory and speed of a small board; it is not that board. Only `functions` can have a
- * GPU, so `gpu_units` is 0. The offer does not name the operator, because the ledger does. The provider promises to
- * post an offer in `uptime_per_mille` of all hours; 0 promises nothing. `answers` is the digest of an `Ask`, and empty
- * in a standing offer. An offer that answers one serves only that ask, and at most `slots` of its jobs. Each of the
+ * machines. Only jobs that ask for it use the `enclave`. One guest may have `memory_bytes_max`. Cores, storage, the
+ * speed of one guest (`fuel_per_s`) and the bandwidth were measured at the start, and the operator may have lowered
+ * them. The bandwidth is that of the machine, not of its line to a peer. With a `device_profile`, the machine holds
+ * itself to the memory and speed of a small board; it is not that board. Only `functions` can have a GPU, so
+ * `gpu_units` is 0. The offer does not name the operator, because the ledger does. The provider promises to post an
+ * offer in `uptime_per_mille` of all hours; 0 promises nothing. `answers` is the digest of an `Ask`, and empty in a
+ * standing offer. An offer that answers one serves only that ask, and at most `slots` of its jobs. Each of the
  * `functions` is also a capability, such as `function:search`. `region` is the provider's own word. `credentials` are
  * the digests of blobs with presentations that prove claims. `build` is the provider's own word too: the SHA-256 of
  * the list of its installed files, or empty without a list. `protocol` is the newest one that the provider speaks.
@@ -5852,13 +5869,16 @@ export interface LivePart {
 }
 
 /**
- * What the members of a job tell while they work. Nobody has voted on it.
+ * What the members of a job tell while they work. Nobody has voted on it. The members that are fetching need
+ * `fetching_bytes` of data sets together, and the node has sent them about `fetched_bytes` of these.
  */
 export interface LiveView {
   readonly agreement: string;
   readonly ended: boolean;
   readonly members: ReadonlyArray<MemberPulse>;
   readonly parts: ReadonlyArray<LivePart>;
+  readonly fetched_bytes: bigint;
+  readonly fetching_bytes: bigint;
 }
 
 /**
@@ -6095,6 +6115,7 @@ export interface OfferLine {
   readonly memory_bytes_max: bigint;
   readonly fuel_max: bigint;
   readonly simulated: ReadonlyArray<string>;
+  readonly storage_bytes: bigint;
 }
 
 /**
@@ -7017,6 +7038,7 @@ export interface Nouns {
   key_replacement: KeyReplacement;
   keys_proof: KeysProof;
   keys_replaced: KeysReplaced;
+  large_files: LargeFiles;
   last_word: LastWord;
   last_word_file: LastWordFile;
   leader_doubted: LeaderDoubted;
@@ -7531,6 +7553,10 @@ export interface Verbs {
    * How the job ended, and the sealed copies of its result by digest.
    */
   result: { takes: { job: string }; gives: Outcome };
+  /**
+   * One sealed chunk of the large files of a result. While the node is still fetching it, ask again.
+   */
+  result_chunk: { takes: { job: string; number: bigint }; gives: Uint8Array };
   /**
    * The sealed keys of a job. The node cannot open them.
    */

@@ -32,6 +32,7 @@ from quorate.bundle.verify import BundleCheck, check_bundle, require_publishable
 from quorate.bundle.writer import write_bundle
 from quorate.client.array_elements import Element
 from quorate.client.bundles.large_copies import LargeFolderDraft, fetch_data_set, require_space_beside
+from quorate.client.bundles.needed_limits import lower_output_limit
 from quorate.client.bundles.packages import carry_own_wheels
 from quorate.client.bundles.recipe_runs import JobParts, RecipeRun, read_run, require_bundle_terms
 from quorate.client.bundles.withholding import (
@@ -175,6 +176,7 @@ async def read_voted_run(client: Client, job: str, draft: LargeFolderDraft) -> V
     sent_from = Path(os.fsdecode(origin.folder)) if origin else Path.cwd()
     large = [file for data in sets for file in await fetch_data_set(client.api, data, draft, sent_from)]
     run = replace(read_run(parts, large), large={file.path: draft.stamp(file) for file in large})
+    run = run.with_limits(lower_output_limit(run.recipe.limits, result))
     require_publishable_run(run)
     run = await carry_own_wheels(run, original.modules[1:])
     return VotedRun(run, result, encode_receipt_file(encode(receipt), original, result))

@@ -12,6 +12,7 @@ from pathlib import Path
 import msgspec
 
 from quorate.bundle.format import Recipe, RecipeLimits, RunOutcome
+from quorate.client.array_elements import Element
 from quorate.client.large_results import list_contents, measure_content
 from quorate.client.local_result_folder import find_nearest_folder
 from quorate.client.local_run import RanHere
@@ -19,6 +20,7 @@ from quorate.client.machine_limits import machine_memory_bytes
 from quorate.errors import DiskFull, UnsupportedMachine
 from quorate.files.file_formatting import file_size
 from quorate.model.job import JobLimits
+from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX
 from quorate.model.units import MIB
 
 SPACE_MARGIN = 1.25
@@ -29,11 +31,9 @@ TIME_MARGIN = 4
 def choose_limits(usual: RecipeLimits, offered: JobLimits, ran: RanHere, elapsed_ms: int) -> RecipeLimits:
     """Return the limits for a run that had the `offered` ones. They stay `usual` where that was enough. A limit that
     the user has named is the same in both, and so does not change."""
-    (result,) = ran.elements
-    files_bytes = sum(len(path.encode()) + measure_content(one) for path, one in list_contents(result.files).items())
     needed = {
         "memory_bytes": ran.memory_peak_bytes * SPACE_MARGIN,
-        "output_bytes": (len(result.written) + len(result.record) + files_bytes) * SPACE_MARGIN,
+        "output_bytes": _measure_result(ran.elements[0]) * SPACE_MARGIN,
         "run_ms": elapsed_ms * TIME_MARGIN,
         "fuel": ran.fuel_used * TIME_MARGIN,
     }
@@ -45,19 +45,37 @@ def choose_limits(usual: RecipeLimits, offered: JobLimits, ran: RanHere, elapsed
     return msgspec.structs.replace(usual, **raised)
 
 
+def lower_output_limit(limits: RecipeLimits, result: Element) -> RecipeLimits:
+    """A job on a network may return all that its providers can store. Its script cannot see that limit, so the recipe
+    needs less. Its memory must stay, because the receipt names it."""
+    needed_bytes = round_up(max(INLINE_TOTAL_BYTES_MAX, int(_measure_result(result) * SPACE_MARGIN)))
+    return msgspec.structs.replace(limits, output_bytes=min(limits.output_bytes, needed_bytes))
+
+
+def _measure_result(result: Element) -> int:
+    files_bytes = sum(len(path.encode()) + measure_content(one) for path, one in list_contents(result.files).items())
+    return len(result.written) + len(result.record) + files_bytes
+
+
 def round_up(amount: int) -> int:
     """Return the next amount of the series 2, 3, 4, 6, 8, 12 and so on."""
     power = 1 << (amount - 1).bit_length()
     return power * 3 // 4 if amount <= power * 3 // 4 else power
 
 
-def require_memory(recipe: Recipe) -> None:
-    """Raises UnsupportedMachine if this machine cannot give a run the memory of the recipe."""
+def check_memory(recipe: Recipe, *, may_try: bool) -> str:
+    """If this machine has less memory than the recipe, return a warning if the run `may_try` it, and otherwise raise
+    UnsupportedMachine."""
     needed_bytes, own_bytes = recipe.limits.memory_bytes, machine_memory_bytes()
-    if needed_bytes > own_bytes:
-        said = f"nothing was run, because the recipe asks for {needed_bytes // MIB:,} MiB of memory"
-        fix = "use a larger machine or --network; --allow less-memory tries it here, since the amount has a margin"
-        raise UnsupportedMachine(said, field="memory", limit=f"{own_bytes // MIB:,} MiB on this machine", fix=fix)
+    if needed_bytes <= own_bytes:
+        return ""
+    said = (
+        f"the recipe asks for {needed_bytes // MIB:,} MiB of memory, and this machine offers {own_bytes // MIB:,} MiB"
+    )
+    if may_try:
+        return f"{said}; the run fails if it really needs more than that"
+    fix = "use a larger machine or --network; the amount has a margin, and --allow less-memory tries it here"
+    raise UnsupportedMachine(f"nothing was run, because {said}", field="memory", fix=fix)
 
 
 def require_space_for_results(outcome: RunOutcome, destination: Path | None) -> None:
