@@ -113,7 +113,8 @@ class JobOptions(TableOptions):
     dir: Annotated[tuple[str, ...], Parameter(group=WHAT)] = ()
     """A folder with all its files, like --file."""
     data: Annotated[tuple[str, ...], Parameter(group=WHAT)] = ()
-    """The name of a data set from `quorate data add`. Its files are in the working folder, read-only. Repeat it."""
+    """The name of a data set from `quorate data add`, or the path of a large file or folder. Its files are in the
+    working folder. Repeat it."""
     env: Annotated[tuple[str, ...], Parameter(group=WHAT)] = ()
     """A variable of the program's environment: NAME=value, or NAME for the value that it has here. Repeat it."""
     name: Annotated[str, Parameter(group=WHAT)] = ""

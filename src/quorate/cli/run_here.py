@@ -132,8 +132,7 @@ def error_of(draft: Draft, parts: tuple[Element, ...], log: bytes, out: Path | N
     caps = LIMITS_MAX if all(part.ok for part in parts) else find_machine_caps(draft, out)
     error = bad_end(terms, caps, parts, log, draft.origin)
     if error and error.fix == AT_THE_CAP:
-        is_held_back = draft.origin and draft.origin.script and not draft.lanes
-        error.fix = "use the runtime native, which has the limits of this machine" if is_held_back else NO_MORE_HERE
+        error.fix = NO_MORE_HERE
     return error
 
 

@@ -142,7 +142,7 @@ def with_workspace(given: Given, workspace: Workspace, arguments: tuple[str, ...
             f"files and input have {size:,} bytes",
             field="files",
             limit=f"{INPUT_BYTES_MAX:,} bytes with headers",
-            fix="send large files once with `quorate data add FILE`, then use --data",
+            fix="name large files with --data PATH",
         ) from None
 
 

@@ -149,10 +149,9 @@ def test_a_public_job_gets_a_file_of_keys_only_by_its_name_or_a_yes(given):
 
 
 @pytest.mark.slow
-def test_too_much_is_refused_with_the_way_to_a_data_set():
+def test_large_files_are_taken_and_too_many_are_refused():
     os.truncate("sales/jan.csv", 50 * 10**9)
-    with pytest.raises(TooLarge, match=r"50 GB.*quorate data add sales`"):
-        taken("glob.glob('sales/*.csv')")
+    assert taken("glob.glob('sales/*.csv')") == MONTHS
     for number in range(FILES_MAX + 1):
         os.link("a.csv" if number % 2 else "b.csv", f"sales/old/{number}.txt")
     with pytest.raises(TooLarge, match=r"more than 20,000 files.*quorate data add"):
