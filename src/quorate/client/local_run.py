@@ -208,8 +208,7 @@ async def _hold_wheels(engine: NativeScripts, draft: Draft, stack: AsyncExitStac
     line = ProgressNote(f"preparing its {'packages' if lock.conda else 'wheels'} ({size_mb:,.0f} MB), once")
     slow = asyncio.get_running_loop().call_later(SLOW_WHEELS_S, note, line)
     try:
-        await engine.repair()
-        await stack.enter_async_context(engine.store.environment(lock, engine.supervisors))
+        await stack.enter_async_context(engine.prepare(lock))
     finally:
         slow.cancel()
 

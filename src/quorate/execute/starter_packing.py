@@ -72,10 +72,15 @@ def packed_sources(is_native: bool) -> StarterSources:
 
 def join_starter(core: str, settings: Mapping[str, object]) -> RunFile:
     """Return the file that runs `core`, and then calls its function `start` with the settings."""
+    return join_loader(f"compile({core!a}, {starter.OWN_FILE!a}, 'exec')", settings)
+
+
+def join_loader(code: str, settings: Mapping[str, object]) -> RunFile:
+    """Like `join_starter`, but `code` is an expression that gives what `exec` runs to fill the first module."""
     # The script will run in this namespace, so nothing may be left in it.
     module = f"__import__('sys').modules.setdefault({_NAME!a}, type(__import__('sys'))({_NAME!a}))"
     lines = (
-        f"exec(compile({core!a}, {starter.OWN_FILE!a}, 'exec'), vars({module}))",
+        f"exec({code}, vars({module}))",
         f"{module}.__path__ = []",
         f"{module}.start({settings!a})",
     )

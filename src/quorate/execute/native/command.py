@@ -7,7 +7,7 @@ import msgspec
 
 from quorate.crypto.digests import digest
 from quorate.execute.engine import OUTPUT_BYTES_MAX, Task
-from quorate.execute.native.edition_starter import edition_starter, settings_of
+from quorate.execute.native.edition_starter import IMAGE, edition_starter, settings_of
 from quorate.execute.native.program import edition_of
 from quorate.execute.pins.pinning import pinned
 from quorate.execute.sandbox.command import JailCommand, JailMount
@@ -45,8 +45,9 @@ def large_input_paths(task: Task) -> list[str]:
     return [*of_sets, *(file.path for file in task.local_files)]
 
 
-def script_command(task: Task, mounts: tuple[JailMount, ...]) -> JailCommand:
-    """`mounts` bring interpreter, packages and data sets. Raises a UserError if the settings of the job are invalid."""
+def script_command(task: Task, mounts: tuple[JailMount, ...], starter_image: bytes = b"") -> JailCommand:
+    """`mounts` bring interpreter, packages and data sets. Only edition 2 needs `starter_image`. Raises a UserError if
+    the settings of the job are invalid."""
     workspace = task.workspace
     data = {f"{FOLDER}/{path}": f"{DATA}/{path}" for path in large_input_paths(task)}
     command = JailCommand(
@@ -62,7 +63,9 @@ def script_command(task: Task, mounts: tuple[JailMount, ...]) -> JailCommand:
         system_files=ACCOUNTS,
         inputs_target=DATA,
     )
-    return _first_edition(command, task) if edition_of(task.entry) == 1 else _second_edition(command, task)
+    if edition_of(task.entry) == 1:
+        return _first_edition(command, task)
+    return _second_edition(command, task, starter_image)
 
 
 def _first_edition(command: JailCommand, task: Task) -> JailCommand:
@@ -77,7 +80,7 @@ def _disk_folder(task: Task, started_ms: int) -> str:
     return task.result_folder if is_wanted and started_ms < DISK_CLOCK_MS_MAX else ""
 
 
-def _second_edition(command: JailCommand, task: Task) -> JailCommand:
+def _second_edition(command: JailCommand, task: Task, starter_image: bytes) -> JailCommand:
     workspace = task.workspace
     settings = settings_of(workspace)
     starter = edition_starter(settings, {entry.partition("=")[0] for entry in workspace.environment})
@@ -92,7 +95,7 @@ def _second_edition(command: JailCommand, task: Task) -> JailCommand:
         environment=(*ENVIRONMENT, LOCAL_PATH, *workspace.environment),
         files=(*own_files, starter),
         started_ms=started_ms,
-        system_files=command.system_files | for_inputs,
+        system_files=command.system_files | for_inputs | {IMAGE: starter_image},
         disk_folder=_disk_folder(task, started_ms),
         # A project usually contains its earlier results, and a reader must see which of them the run has computed.
         returns_rewritten=True,

@@ -1,4 +1,8 @@
-"""The starter of the second edition. A provider makes it from its own sources and the settings of the job."""
+"""The starter of the second edition. A provider makes it from its own sources and the settings of the job.
+
+It has two files. A short one has the settings, and loads the image. The image is the same for all jobs, and has the
+sources and the bytecode of the modules. `starter_image.py` makes and keeps it.
+"""
 
 from __future__ import annotations
 
@@ -10,13 +14,45 @@ import msgspec
 
 from quorate.crypto.digests import digest
 from quorate.errors import InvalidField
-from quorate.execute.starter_packing import StarterSources, join_starter, plain_sources
+from quorate.execute.starter_packing import StarterSources, join_loader, plain_sources
+from quorate.guest.starter import OWN_FILE
 from quorate.model.codec import decode
 from quorate.model.run_settings import SETTINGS_FILE, RunSettings, Step
 from quorate.model.workspace import RunFile, Workspace
 
 FROZEN_SOURCES = Path(__file__).with_name("starter-2.json")
 """`scripts/freeze_starters.py` writes it when the edition is released."""
+IMAGE = "/dev/job/starter"
+COMPILED_MODULES = (
+    *("working_folder", "lookups", "native", "interpreter", "journal", "missed_packages", "static_findings"),
+    *("native_zone", "project", "data_links", "commands", "chunk", "chunk_template", "saved_files"),
+    *("unseeded_random", "secret_libraries", "for_random", "for_numpy_random", "for_locale", "for_socket"),
+)
+"""Many runs need these. Every run copies the image several times, so the others have no bytecode."""
+IMAGE_WRITER = f"""
+import marshal, sys
+from _frozen_importlib_external import MAGIC_NUMBER
+core, *words = sys.stdin.buffer.read().decode().split("\\0")
+texts = dict(zip(words[::2], words[1::2]))
+codes = {{"_starter": marshal.dumps(compile(core, {OWN_FILE!a}, "exec"))}}
+for name in filter(texts.get, {COMPILED_MODULES!a}):
+    codes["_starter." + name] = marshal.dumps(compile(texts[name], "{OWN_FILE}/_starter." + name, "exec"))
+sys.stdout.buffer.write(marshal.dumps((MAGIC_NUMBER, codes, core, texts), 2))
+"""
+"""The root's Python runs it. Every Python reads version 2 of the format."""
+_IMAGE_LOADER = f"""
+def load():
+    import marshal
+    from _frozen_importlib_external import MAGIC_NUMBER
+    with open({IMAGE!a}, "rb", 0) as file:
+        magic, codes, core, texts = marshal.loads(file.read())
+    codes = codes if magic == MAGIC_NUMBER else {{}}
+    exec(marshal.loads(codes[__name__]) if codes else compile(core, {OWN_FILE!a}, "exec"), globals())
+    sources.update(texts)
+    compiled.update(codes)
+load()
+"""
+"""It runs in the namespace of the starter's first module. A Python of another version compiles the sources."""
 _MAIN_MODULES = {"module": "_starter.project", "notebook": "_starter.ipython_notebook", "function": "quorate.calling"}
 
 
@@ -31,7 +67,7 @@ def edition_sources() -> StarterSources:
 @cache
 def starter_digest() -> bytes:
     """Providers with different starters would not agree, so this digest is part of the edition's name."""
-    return digest("native starter", msgspec.msgpack.encode(edition_sources()))
+    return digest("native starter", msgspec.msgpack.encode((edition_sources(), IMAGE_WRITER, _IMAGE_LOADER)))
 
 
 def settings_of(workspace: Workspace) -> RunSettings:
@@ -43,13 +79,11 @@ def settings_of(workspace: Workspace) -> RunSettings:
 
 
 def edition_starter(settings: RunSettings, variables: Collection[str]) -> RunFile:
-    """`variables` has the names of the environment variables that the user has set.
-
-    The sources are not compressed: another zlib may write other bytes, and those would move the script's heap."""
-    core, modules, adapted = edition_sources()
+    """`variables` has the names of the environment variables that the user has set."""
+    adapted = edition_sources().adapted
     defaults = {"HOME": settings.home, "MPLCONFIGDIR": "/tmp/.matplotlib"}  # a cache must not come back
-    return join_starter(
-        core,
+    return join_loader(
+        ascii(_IMAGE_LOADER),
         {
             "folder": settings.folder,
             "home": settings.home,
@@ -60,7 +94,7 @@ def edition_starter(settings: RunSettings, variables: Collection[str]) -> RunFil
             "parts": _parts(settings),
             "adapted": adapted,
             "mentioned": adapted,
-            "sources": modules,
+            "sources": {},
             "patterns": list(settings.patterns),
             "seed": settings.seed.hex(),  # the calls of a chunk draw from a digest of the starter
             "skips_missing": settings.skips_missing,

@@ -4,33 +4,41 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from contextlib import AsyncExitStack
+import math
+import time
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from pathlib import Path
 
 import msgspec
 
 from quorate.errors import QuorateError, WorldError
+from quorate.execute.allowance import Allowance
 from quorate.execute.cpu_share import WHOLE_CORE
 from quorate.execute.engine import Batch, Execution, RunEnd, Task
 from quorate.execute.native import host_requirements
 from quorate.execute.native.command import DATA, checked_lock, script_command
 from quorate.execute.native.data_sets import OpenedData
 from quorate.execute.native.install import repair_runtime
-from quorate.execute.native.program import EDITIONS, entry
+from quorate.execute.native.program import EDITIONS, edition_of, entry
 from quorate.execute.native.result_folder import lend_folder
 from quorate.execute.native.selftest import self_test
-from quorate.execute.native.store import NativeStore
+from quorate.execute.native.starter_image import StarterImage
+from quorate.execute.native.store import NativeStore, mount_entry
 from quorate.execute.packages.file_store import PackageSource
 from quorate.execute.sandbox.bubblewrap_program import PINNED_ENTRY, fault_of_system_bubblewrap
 from quorate.execute.sandbox.command import NO_HANDLES, JailCommand, JailHandles, JailMount
 from quorate.execute.sandbox.engine import SandboxEngine
+from quorate.model.environment_lock import EnvironmentLock
 from quorate.model.program import NATIVE
 from quorate.model.trap import FAILURES, RunStatus
+from quorate.model.wheel_lock import WheelLock
 
 log = logging.getLogger("quorate.node")
 
 POLL_S = 0.5
 RETRY_S = 60.0
+FRESH_S = 1.0
 
 
 class NativeScripts(SandboxEngine):
@@ -42,6 +50,8 @@ class NativeScripts(SandboxEngine):
         super().__init__(slots, cpu_per_mille)
         self.store = store
         self._data = OpenedData(store.folder / "data")
+        self._starter = StarterImage(store, self.supervisors)
+        self._prepared_at: dict[str, float] = {}
 
     def takes(self, task: Task) -> bool:
         return task.profile == NATIVE
@@ -58,6 +68,30 @@ class NativeScripts(SandboxEngine):
         """Make the runtime again if it has lost files. Raises a WorldError."""
         await repair_runtime(self.store, elsewhere)
 
+    @asynccontextmanager
+    async def prepare(
+        self, lock: EnvironmentLock, elsewhere: PackageSource | None = None, allowance: Allowance | None = None
+    ) -> AsyncIterator[None]:
+        """Repair the runtime and hold the environment before a run's clock starts. Raises as `store.environment`."""
+        await self.repair(elsewhere)
+        async with self.store.environment(lock, self.supervisors, elsewhere, allowance):
+            name = self.store.name_entry(lock)
+            self._prepared_at[name] = time.monotonic()
+            try:
+                yield
+            finally:
+                self._prepared_at.pop(name, None)
+
+    async def _hold_environment(self, lock: WheelLock | EnvironmentLock, held: AsyncExitStack) -> tuple[JailMount, ...]:
+        """A check takes a stat(2) for each folder, so that of `prepare` is not repeated while it is fresh. If files are
+        lost in between, the guard of the run notices it."""
+        name = self.store.name_entry(lock)
+        is_fresh = time.monotonic() - self._prepared_at.get(name, -math.inf) < FRESH_S
+        if is_fresh and self.store.cache.hold_unchecked(name, held.enter_context(ExitStack())):
+            return mount_entry(name)
+        await self.repair()
+        return await held.enter_async_context(self.store.environment(lock, self.supervisors))
+
     async def _run(self, task: Task) -> Execution:
         """Of a batch it runs the first input: a turn is shorter than the start of most scripts."""
         if not isinstance(task, Batch):
@@ -72,16 +106,16 @@ class NativeScripts(SandboxEngine):
 
     async def _run_script(self, task: Task) -> Execution:
         lock = checked_lock(task)
-        await self.repair()
         async with AsyncExitStack() as held:
-            mounts = await held.enter_async_context(self.store.environment(lock, self.supervisors))
+            mounts = await self._hold_environment(lock, held)
             environment = Path(mounts[0].source).parts[0]
             inputs = None
             if task.workspace.data or task.local_files:
                 opened = await held.enter_async_context(self._data.folder_of(task))
                 inputs = await held.enter_async_context(self._data.local_tree_of(task))
                 mounts += (JailMount(str(opened.relative_to(self.store.folder)), DATA),)
-            command, handles = script_command(task, mounts), NO_HANDLES
+            starter_image = await self._starter.load() if edition_of(task.entry) == 2 else b""
+            command, handles = script_command(task, mounts, starter_image), NO_HANDLES
             if task.result_folder:
                 handles = await held.enter_async_context(lend_folder(task.result_folder, command))
             async with self._slots:

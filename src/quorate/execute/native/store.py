@@ -87,6 +87,12 @@ class NativeStore:
     def is_turned_on(self) -> bool:
         return os.path.exists(self.switch)
 
+    def name_entry(self, lock: WheelLock | EnvironmentLock) -> str:
+        """Return the name of the entry that has the /usr of a job with this lock."""
+        if isinstance(lock, EnvironmentLock) and lock.conda:
+            return name_environment(lock)
+        return _entry_name("env", *lock.wheels) if lock.wheels else self.root.name
+
     @contextlib.asynccontextmanager
     async def environment(
         self,
@@ -99,10 +105,7 @@ class NativeStore:
         provider would take, and a WorldError if this one cannot get it."""
         if isinstance(lock, WheelLock):
             lock = EnvironmentLock(conda=(), wheels=lock.wheels)
-        if lock.conda:
-            name = name_environment(lock)
-        else:
-            name = _entry_name("env", *lock.wheels) if lock.wheels else self.root.name
+        name = self.name_entry(lock)
         with contextlib.ExitStack() as held:
             with self.cache.typed_faults():
                 if not self.cache.hold_unchecked(self.root.name, held):
@@ -113,7 +116,7 @@ class NativeStore:
                     with contextlib.ExitStack() as parts:
                         link = await self._hold_parts(lock, parts, supervisors, elsewhere, allowance)
                         await self._make(name, held, link, allowance)
-            yield (JailMount(f"{name}/{TREE}", "/usr"),)
+            yield mount_entry(name)
 
     async def _hold_parts(
         self,
@@ -192,6 +195,10 @@ class NativeStore:
         await self.cache.reserve(draft, record, "the environment")
         await in_thread(lambda: link_trees(trees, draft / TREE))
         return record
+
+
+def mount_entry(name: str) -> tuple[JailMount, ...]:
+    return (JailMount(f"{name}/{TREE}", "/usr"),)
 
 
 def _entry_name(kind: str, *wheels: Wheel) -> str:

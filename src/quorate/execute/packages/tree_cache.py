@@ -103,7 +103,8 @@ class TreeCache(FolderCache):
 
     @contextlib.contextmanager
     def guard(self, name: str) -> Iterator[None]:
-        """Raise a WorldError after the block if the entry, which the caller holds, has lost files before its end."""
+        """Raise a WorldError after the block if the entry, which the caller holds, has lost files before its end.
+        Lost files never come back into an entry, so one check at the end is enough."""
         entry = locked(self.folder / name, fcntl.LOCK_SH)
         if entry is None:
             raise deleted_meanwhile()
@@ -111,7 +112,7 @@ class TreeCache(FolderCache):
             # Another process may put a repaired entry under this name, so the check follows the descriptor.
             pinned = Path(f"/proc/self/fd/{entry}")
             listed = _read_inventory(pinned)
-            if listed is None or not _has_all_entries(pinned, listed):
+            if listed is None:
                 raise deleted_meanwhile()
             yield
             if not _has_all_entries(pinned, listed):

@@ -2,14 +2,15 @@
 
 The client sends this folder with each script, as one file, and the runtime runs that file in the script's place. So it
 works in every runtime, and on providers of every release. A provider of the second native edition has its own copy.
-What runs in the job's own Python must work from Python 3.6 on. Each run compiles this module, and pays for it; the
-others are compiled when they are needed:
+What runs in the job's own Python must work from Python 3.6 on. Unless the provider has bytecode, each run compiles this
+module, and pays for it; the others are compiled when they are needed:
 
     NAME.py        a part. `begin(value)` runs before the script, if the client gives it a value.
     for_NAME.py    an adapter. `adapt(module)` runs when the module NAME is imported. In NAME, `_` stands for a dot,
                    and `__` for an underscore.
 """
 
+import marshal
 import os
 import sys
 
@@ -25,6 +26,8 @@ FOLDER = "/"
 OWN_FILE = "<starter>"
 sources: "dict[str, str]" = {}
 """The text of each other module of this folder. Those that few runs need lie packed under the empty name."""
+compiled: "dict[str, bytes]" = {}
+"""The bytecode of those modules that the provider has compiled for this Python."""
 record: "dict[str, Any]" = {}
 """What the run tells the client: True, or texts, under each name."""
 RECORD = ".packages/record"
@@ -244,6 +247,8 @@ class Loader:
             adapt(spec.name)
         elif spec.name in self._adapted:
             adapt(spec.name)
+        elif spec.name in compiled:
+            exec(marshal.loads(compiled[spec.name]), vars(module))
         else:
             source = source_of(spec.name.partition(".")[2])
             exec(compile(source, f"{OWN_FILE}/{spec.name}", "exec", dont_inherit=True), vars(module))

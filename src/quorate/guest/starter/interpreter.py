@@ -23,6 +23,9 @@ def prepare() -> None:
             stream.reconfigure(line_buffering=True)
         else:
             part("older_pythons").write_each_line(stream)
+    # The shim knows the layout of a built-in function only for objects with the usual head of 16 bytes.
+    if hasattr(sys, "audit") and object.__basicsize__ == 16 and type(id) is type(len):
+        sys.audit("job.id", id)
     if os.path.isdir(DATA):
         part("data_links").begin()
     if f"{__package__}.system_files" not in sys.modules and os.path.exists(SYSTEM_FILES):

@@ -12,12 +12,6 @@
 #define BIT(signal) (1UL << ((signal) - 1))
 #define METH_VARARGS 1
 
-struct method {
-    const char *name;
-    object *(*function)(object *, object *);
-    int flags;
-    const char *text;
-};
 WEAK int PyArg_ParseTuple(object *, const char *, ...);
 WEAK object *Py_BuildValue(const char *, ...);
 WEAK int PyModule_AddFunctions(object *, struct method *);

@@ -7,6 +7,8 @@
 #define REGION_BYTES (1L << 37)
 #define REGION_COUNT 256
 #define SKIP_BYTES (16L << 20)
+#define ARENA_BYTES (HUGE_PAGE / 2)
+#define SMALL_ARENA_COUNT 2
 
 PER_THREAD long region = MAPPINGS;
 static PER_THREAD long used_bytes;
@@ -53,8 +55,29 @@ static long map(long address, size_t size, int rights, int flags, int file, off_
     return map_in_region(size, rights, flags, file, offset);
 }
 
+/* Python keeps its small objects in arenas. Two of them fill a huge page, which takes one fault instead of 512. Only
+   the first thread of the script's own process gets such pairs, and only once it has outgrown Python's start, so a job
+   holds at most one huge page that it does not use. The addresses are the same if the kernel gives no huge pages. */
+static long map_arena(void) {
+    static long spare, count;
+    long arena = spare;
+    spare = 0;
+    if (arena)
+        return arena;
+    if (count++ < SMALL_ARENA_COUNT)
+        return map_in_region(ARENA_BYTES, WRITABLE, ANONYMOUS, -1, 0);
+    if ((arena = map_in_region(HUGE_PAGE, WRITABLE, ANONYMOUS, -1, 0)) >= 0) {
+        KERNEL(madvise, arena, HUGE_PAGE, MADV_HUGEPAGE);
+        spare = arena + ARENA_BYTES;
+    }
+    return arena;
+}
+
 /* The jail refuses shared memory without a file, because nobody could count it. */
 static long pinned_mmap(long address, size_t size, int rights, int flags, int file, off_t offset) {
+    bool is_arena = !address && size == ARENA_BYTES && rights == WRITABLE && flags == ANONYMOUS;
+    if (is_arena && is_interpreter(CALLER) && is_main_process && !is_side_thread)
+        return with_errno(map_arena());
     if (!(flags & MAP_SHARED && flags & MAP_ANONYMOUS))
         return with_errno(map(address, size, rights, flags, file, offset));
     if ((file = nameless_file(O_CLOEXEC)) < 0)

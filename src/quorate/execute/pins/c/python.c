@@ -15,6 +15,8 @@ WEAK int PySys_AddAuditHook(int (*)(const char *, object *, void *), void *);
 WEAK object *PySys_GetObject(const char *);
 WEAK object *PyObject_CallFunction(object *, const char *, ...);
 WEAK void Py_DecRef(object *);
+WEAK object *PyLong_FromVoidPtr(void *);
+WEAK object *PyTuple_GetItem(object *, ssize_t);
 
 #define THREAD_STATE (PyThreadState_GetUnchecked ?: _PyThreadState_UncheckedGet)
 
@@ -99,8 +101,42 @@ bool is_own_module(const char *module) {
     return path ? !starts_with_any(path, LIBRARY_FOLDERS) : !strcmp(module, "__main__");
 }
 
-/* Hands events about files to the starter. An audit hook in Python would slow down each id(). */
+/* The beginning of PyCFunctionObject. */
+struct builtin {
+    void *head[2];
+    struct method *method;
+};
+
+static struct method *id_method;
+static object *(*audited_id)(object *, object *);
+static bool has_other_hooks;
+
+static object *silent_id(object *module, object *value) {
+    return PyLong_FromVoidPtr(value);
+}
+
+/* While any audit hook exists, id() builds an event, and `copy` calls it for each object. So it raises
+   none until the script adds a hook of its own. */
+static void silence_id(struct builtin *id) {
+    if (id && !id_method && !has_other_hooks && !strcmp(id->method->name, "id")) {
+        id_method = id->method;
+        audited_id = id_method->function;
+        id_method->function = silent_id;
+    }
+}
+
+static void restore_id(void) {
+    has_other_hooks = true;
+    if (id_method)
+        id_method->function = audited_id;
+}
+
+/* Hands events about files to the starter. An audit hook in Python would slow down every other event too. */
 static int audit(const char *event, object *arguments, void *unused) {
+    if (*event == 'j' && !strcmp(event, "job.id"))
+        silence_id((struct builtin *)PyTuple_GetItem(arguments, 0));
+    if (*event == 's' && !strcmp(event, "sys.addaudithook"))
+        restore_id();
     if (*event == 'j' && !strcmp(event, "job.script")) /* the starter has forked, and only waits */
         is_main_process = true;
     if (*event == 'j' && !strcmp(event, "job.calls"))

@@ -128,6 +128,13 @@ long futex(long word, int operation, long value, const struct timespec *timeout,
 /* python.c and calls.c */
 #define WEAK EXPORT __attribute__((weak))
 typedef struct object object;
+/* PyMethodDef */
+struct method {
+    const char *name;
+    object *(*function)(object *, object *);
+    int flags;
+    const char *text;
+};
 int add_call_functions(object *arguments);
 bool is_python(void);
 bool is_interpreter(void *caller);

@@ -87,9 +87,7 @@ class MemberWheels:
                 for sent in filter(is_wheel, (module.code for module in modules[1:])):
                     await self._keep(sent, lock)
                 allowance = self._node.part(OrganisationCaps).allowance(PREPARING, source)
-                await self._native.repair(partial(self._from_mesh, source))
-                ready = store.environment(lock, self._native.supervisors, partial(self._from_mesh, source), allowance)
-                await held.enter_async_context(ready)
+                await held.enter_async_context(self._native.prepare(lock, partial(self._from_mesh, source), allowance))
         except QuorateError as fault:
             log.info("no wheels for %s: %s", key.hex()[:8], fault)
             raise WheelsUnavailable(_refusal(fault, lock, store.folder)) from None
