@@ -10,6 +10,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from tests.support.large_inputs import with_data_set, with_local_files
 from tests.support.native_steps import files_of, run_task, steps_task
 
 from quorate.errors import InvalidField
@@ -17,8 +18,7 @@ from quorate.execute.engine import Limits, Task
 from quorate.execute.native import data_sets, local_files
 from quorate.execute.sandbox.run import TOO_MUCH_PRINTED, UNCHANGEABLE_INPUT
 from quorate.model.codec import decode
-from quorate.model.dataset import DataFile, DataSet
-from quorate.model.large_files import LARGE_RESULTS_FILE, LargeFiles, LocalFile
+from quorate.model.large_files import LARGE_RESULTS_FILE, LargeFiles
 from quorate.model.units import MIB
 
 pytestmark = pytest.mark.slow
@@ -37,17 +37,6 @@ def task_of(script: str, results: Path | None = None, **limits: int) -> Task:
     wanted = {"memory_bytes": 8 << 30, "fuel": 10**13, "run_ms": 600_000, "output_bytes": 200 * MIB, **limits}
     task = steps_task(["main.py"], {"main.py": script})
     return msgspec.structs.replace(task, limits=Limits(allows_large=True, **wanted), result_folder=str(results or ""))
-
-
-def with_local_files(task: Task, folder: Path, contents: dict[str, bytes]) -> Task:
-    files = []
-    for path, content in sorted(contents.items()):
-        source = folder / path
-        source.parent.mkdir(parents=True, exist_ok=True)
-        source.write_bytes(content)
-        source.chmod(0o600)
-        files.append(LocalFile(path, str(source), len(content), source.stat().st_mtime_ns))
-    return msgspec.structs.replace(task, local_files=tuple(files))
 
 
 def test_a_failed_run_stores_its_large_files_and_cannot_forge_their_list(tmp_path):
@@ -127,15 +116,6 @@ for number in range(300):  # a disk gives each the inode of the one before
 for path in (".", "/", "data", "moved", *glob.glob("data/*")):
     print(path, os.lstat(path), os.lstat(path).st_mtime_ns, os.statvfs(path))
 """
-
-
-def with_data_set(task: Task, contents: dict[str, bytes]) -> Task:
-    async def read_block(place: int, number: int) -> bytes:
-        return b"".join(contents.values())
-
-    files = tuple(DataFile(path, len(content)) for path, content in contents.items())
-    workspace = msgspec.structs.replace(task.workspace, data=(DataSet(bytes(32), files, (bytes(32),)),))
-    return msgspec.structs.replace(task, workspace=workspace, blocks=read_block)
 
 
 def on_disk(task: Task) -> Task:

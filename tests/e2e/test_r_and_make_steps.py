@@ -8,7 +8,8 @@ from functools import cache
 
 import pytest
 from tests.support.emulated import emulated
-from tests.support.native_steps import files_of, record_of, run_steps
+from tests.support.large_inputs import with_data_set
+from tests.support.native_steps import files_of, record_of, run_steps, run_task, steps_task
 
 from quorate.client.drafting.conda.locking import CondaNeeds, lock_conda
 from quorate.client.drafting.conda.project import CondaProject
@@ -152,6 +153,18 @@ def test_a_cluster_is_refused_with_its_alternative() -> None:
 def test_make_keeps_a_target_only_if_it_is_known_to_be_fresh(times_ns: dict[str, int], remade: list[str]) -> None:
     done = run_steps(["make"], STALE, lock(), file_times=tuple(FileTime(*pair) for pair in times_ns.items()))
     assert (done.exit_code, done.log, files_of(done)) == (0, b"", dict.fromkeys(remade, b"new"))
+
+
+def test_make_and_r_take_large_inputs_for_plain_files() -> None:
+    script = """
+    cat(list.files(pattern = "^(first|last)$"), Sys.readlink("first") == "", basename(dirname(normalizePath("first"))))
+    cat("+", file = "first", append = TRUE)
+    """
+    times = (FileTime("middle", 1), FileTime("last", 2), FileTime("first", 3))
+    task = steps_task(["make -s", "a.R"], {"Makefile": STALE["Makefile"], "a.R": script}, lock(), file_times=times)
+    done = run_task(with_data_set(task, {"first": b"new", "last": b"old", "middle": b"old"}))
+    assert (done.log, done.output) == (b"", b"first last TRUE study")
+    assert files_of(done) == {"first": b"new+", "last": b"new", "middle": b"new"}
 
 
 def test_make_sees_what_an_earlier_step_wrote() -> None:

@@ -1,0 +1,43 @@
+"""Which runs may be large, and what the supervisor says when their results do not fit on the disk."""
+
+import errno
+import os
+
+import pytest
+
+from quorate.errors import InvalidField, WorldError
+from quorate.execute.engine import Limits
+from quorate.execute.kinds import kind_of
+from quorate.execute.native.program import NO_PACKAGES, NO_WHEELS, native_program
+from quorate.execute.native.result_folder import remove_tree
+from quorate.execute.sandbox import disk_tree, large_results
+
+
+@pytest.mark.parametrize(("name", "old_bound"), [("memory_bytes", 4 << 30), ("output_bytes", 64 << 20)])
+def test_only_the_second_edition_passes_the_old_bounds(name, old_bound):
+    first, second = (native_program(lock)[0] for lock in (NO_WHEELS, NO_PACKAGES))
+    limits = Limits(allows_large=kind_of(second).allows_large(second), **{name: old_bound + 1})
+    assert getattr(limits, name) == old_bound + 1
+    with pytest.raises(InvalidField, match=f"is out of range.* to {old_bound}"):
+        Limits(allows_large=kind_of(first).allows_large(first), **{name: old_bound + 1})
+
+
+def test_a_full_disk_is_a_failure_of_the_machine(tmp_path, monkeypatch):
+    def refuse(*arguments, **options):
+        raise OSError(errno.ENOSPC, "full")
+
+    monkeypatch.setattr(os, "mkdir", refuse)
+    with pytest.raises(WorldError, match="the disk has no room"):
+        large_results.store_large_files({"out/large": tmp_path / "large"}, -1)
+
+
+def test_a_tree_is_removed_without_following_its_links(tmp_path):
+    locked = tmp_path / disk_tree.NAME / "a/locked"
+    locked.mkdir(parents=True)
+    (tmp_path / "result").write_text("kept")
+    (locked / "link").symlink_to(tmp_path)
+    locked.chmod(0)
+    folder = os.open(tmp_path, os.O_RDONLY)
+    remove_tree(folder)
+    os.close(folder)
+    assert os.listdir(tmp_path) == ["result"]
