@@ -31,6 +31,7 @@ from quorate.model.codec import decode
 from quorate.model.dataset import CHUNK_BYTES, DataFile, DataSet, chunk_count
 from quorate.model.job import JobCore
 from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX, LARGE_RESULTS_FILE, LargeFiles
+from quorate.model.units import Digest
 from quorate.node.data_set_store import DataStore, KeepTerms
 from quorate.node.roles.provider.data_sets import DataUnavailable
 from quorate.privacy.claims import bucket
@@ -54,10 +55,10 @@ class _PlainFiles:
         self._starts = list(accumulate((file.size_bytes for file in listed.files), initial=0))
         self._cipher = DataCipher(key, self._starts[-1])
 
-    def digest_chunk(self, number: int) -> bytes:
+    def digest_chunk(self, number: int) -> Digest:
         return blob_digest(self._seal_chunk(number))
 
-    def take_last_chunk(self, number: int, digest: bytes) -> bytes:
+    def take_last_chunk(self, number: int, digest: Digest) -> bytes:
         """Return the sealed chunk, and remove its plaintext from the disk."""
         chunk = self._seal_chunk(number)
         if blob_digest(chunk) != digest:  # The key must not seal a second content.
