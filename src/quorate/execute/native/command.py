@@ -21,7 +21,8 @@ FOLDER = "/.job"
 DATA = "/dev/job/data"
 """Where the files of data sets are mounted. The working folder has links to them, because the starter moves it."""
 OUTPUT_LIMIT = "/dev/job/output-limit"
-"""This file tells the shim that the job has large inputs (`pins/c/inputs.c`)."""
+"""This file tells the shim that the job has large inputs, and how large one may be to be updated in place
+(`pins/c/inputs.c`)."""
 DISK_CLOCK_MS_MAX = 2**32 * 1000
 """The times of a later job would not fit on a disk (`sandbox/disk_tree.py`)."""
 LINKS = {"/bin": "usr/bin", "/lib": "usr/lib", "/lib64": "usr/lib64"}
@@ -80,6 +81,14 @@ def _disk_folder(task: Task, started_ms: int) -> str:
     return task.result_folder if is_wanted and started_ms < DISK_CLOCK_MS_MAX else ""
 
 
+def _files_for_inputs(task: Task, *, is_on_disk: bool) -> dict[str, bytes]:
+    """An update needs a copy. SQLite asks for one only to read, and that copy must not use up the job's memory."""
+    limits = task.limits
+    room_bytes = min(limits.disk_bytes or limits.memory_bytes, limits.memory_bytes) // 4
+    size_bytes = limits.output_bytes if is_on_disk else min(limits.output_bytes, room_bytes)
+    return {OUTPUT_LIMIT: size_bytes.to_bytes(8, "little")} if large_input_paths(task) else {}
+
+
 def _second_edition(command: JailCommand, task: Task, starter_image: bytes) -> JailCommand:
     workspace = task.workspace
     settings = settings_of(workspace)
@@ -87,7 +96,7 @@ def _second_edition(command: JailCommand, task: Task, starter_image: bytes) -> J
     reserved = (f"{SETTINGS_FILE}/", f"{starter.path}/")  # a folder of that name would be in the way too
     own_files = (file for file in workspace.files if not f"{file.path}/".startswith(reserved))
     started_ms = settings.clock_ms or task.started_ms
-    for_inputs = {OUTPUT_LIMIT: task.limits.output_bytes.to_bytes(8, "little")} if large_input_paths(task) else {}
+    disk_folder = _disk_folder(task, started_ms)
     command = msgspec.structs.replace(
         command,
         limits=msgspec.structs.replace(task.limits, allows_large=True),
@@ -95,8 +104,10 @@ def _second_edition(command: JailCommand, task: Task, starter_image: bytes) -> J
         environment=(*ENVIRONMENT, LOCAL_PATH, *workspace.environment),
         files=(*own_files, starter),
         started_ms=started_ms,
-        system_files=command.system_files | for_inputs | {IMAGE: starter_image},
-        disk_folder=_disk_folder(task, started_ms),
+        system_files=command.system_files
+        | _files_for_inputs(task, is_on_disk=bool(disk_folder))
+        | {IMAGE: starter_image},
+        disk_folder=disk_folder,
         # A project usually contains its earlier results, and a reader must see which of them the run has computed.
         returns_rewritten=True,
     )

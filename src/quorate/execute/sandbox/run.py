@@ -45,8 +45,8 @@ TOO_MANY_FILES = b"quorate: the program made more than %d files and folders; rem
 TOO_MUCH_PRINTED = b"quorate: the program printed more than 64 MiB; write large results to a file\n"
 READ_ONLY = re.compile(rb"(?i)read-only file system|readonly database")
 UNCHANGEABLE_INPUT = (
-    b"quorate: a large input cannot be changed in place if it exceeds the output limit, or by a static program; "
-    b"raise the limit, open the file for reading only, or write a new file\n"
+    b"quorate: a large input cannot be changed in place by a static program, or if it exceeds the output limit or a "
+    b"quarter of the memory; raise those limits, open the file for reading only, or write a new file\n"
 )
 DEFIANCE_MS = 1_000
 """A program can wake itself with a timer. It is ended once it has computed this long during one rest."""

@@ -6,7 +6,7 @@
 #include <sys/file.h>
 
 #define DATA "/dev/job/data/"
-/* It exists if the job has large inputs, and holds the job's output limit (`native/command.py`). */
+/* It exists if the job has large inputs, and holds the largest size for an update (`native/command.py`). */
 #define OUTPUT_LIMIT "/dev/job/output-limit"
 /* The starter looks for this path in a process that has to save and restore the links themselves. */
 #define SHOW_LINKS "/dev/job/show-links"
