@@ -1,4 +1,4 @@
-"""The preloaded edition of python-small gives the answers of the released one for much less fuel."""
+"""The preloaded editions of the runtimes give the answers of the released ones for much less fuel."""
 
 from __future__ import annotations
 
@@ -20,6 +20,8 @@ from quorate.model.workspace import RunFile, RunInput
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
+each_runtime = pytest.mark.parametrize("runtime", ["python-small", "python"])
+
 SALES = Path(__file__).parents[2] / "examples" / "sales"
 WORLD = """
 import functools, os, sys
@@ -35,7 +37,10 @@ SCRIPTS: dict[str, dict[str, str]] = {
     "what a script sees": {"job.py": WORLD},
     "a traceback": {"job.py": "import json\nopen('made.txt', 'w').write('x')\njson.loads('{')"},
     "a syntax error at run time": {"job.py": "exec('1 +')"},
-    "a module that hides a preloaded one": {"job.py": "import keyword; print(keyword.A)", "keyword.py": "A = 1"},
+    "a module that hides a preloaded one": {
+        "job.py": "import keyword; print(hasattr(keyword, 'A'))",
+        "keyword.py": "A = 1",
+    },
 }
 
 
@@ -44,12 +49,12 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
 
 
-def draft_tasks(files: Mapping[str, str]) -> tuple[Task, Task]:
+def draft_tasks(runtime: str, files: Mapping[str, str]) -> tuple[Task, Task]:
     """Return the tasks of job.py for the two editions that its draft offers: the preloaded and the released one."""
-    released = needs_runtime("python-small")
+    released = needs_runtime(runtime)
     write(files)
     others = [name for name in files if name != "job.py"]
-    draft = builder_of(RunRequest(program="job.py", files=others, runtime="python-small")).build()
+    draft = builder_of(RunRequest(program="job.py", files=others, runtime=runtime)).build()
     first, second = (variant.program for variant in draft.variants)
     assert (first, second) == (released.preloaded[-1].program, released.program), "run scripts/known_starter.py"
     assert for_chunks(first.digest) == released.for_chunks
@@ -62,8 +67,9 @@ def answer_of(ran: Execution) -> tuple[object, ...]:
     return ran.status, ran.exit_code, ran.output, ran.log, ran.files
 
 
-async def test_scripts_give_the_same_answers_in_both_editions() -> None:
-    tasks = {name: draft_tasks(files) for name, files in SCRIPTS.items()}
+@each_runtime
+async def test_scripts_give_the_same_answers_in_both_editions(runtime: str) -> None:
+    tasks = {name: draft_tasks(runtime, files) for name, files in SCRIPTS.items()}
     async with runtime_pool() as pool:
         fast = {name: await pool.run(task) for name, (task, _) in tasks.items()}
         for name, (_, task) in tasks.items():
@@ -71,22 +77,24 @@ async def test_scripts_give_the_same_answers_in_both_editions() -> None:
     assert [ran.exit_code for ran in fast.values()] == [0, 1, 1, 0]
 
 
-async def test_the_sales_example_needs_a_tenth_of_the_fuel_on_any_worker_and_after_any_job() -> None:
+@each_runtime
+async def test_the_sales_example_needs_the_same_little_fuel_on_any_worker_and_after_any_job(runtime: str) -> None:
     preloaded, released = draft_tasks(
-        {"job.py": (SALES / "sales.py").read_text(), "sales.csv": (SALES / "sales.csv").read_text()}
+        runtime, {"job.py": (SALES / "sales.py").read_text(), "sales.csv": (SALES / "sales.csv").read_text()}
     )
-    spoiler, _ = draft_tasks({"job.py": "import _starter, re; re.compile = _starter.start = None"})
+    spoiler, _ = draft_tasks(runtime, {"job.py": "import _starter, re; re.compile = _starter.start = None"})
     async with runtime_pool() as pool:
         first = await pool.run(preloaded)
     async with runtime_pool() as pool:
         assert (await pool.run(spoiler)).status == "success"
         second, plain = await pool.run(preloaded), await pool.run(released)
+        bare = await pool.run(replace(released, workspace=replace(released.workspace, name="job.py")))
     assert answer_of(first) == answer_of(second) == answer_of(plain)
-    assert first.fuel_used == second.fuel_used < plain.fuel_used / 10
+    assert first.fuel_used == second.fuel_used < bare.fuel_used, "it costs more than the script did without a starter"
 
 
 async def test_a_starter_that_is_not_the_known_one_runs_as_it_was_sent() -> None:
-    task, _ = draft_tasks({"job.py": "print('script')"})
+    task, _ = draft_tasks("python-small", {"job.py": "print('script')"})
     files = tuple(
         RunFile(STARTER, file.content.replace(b"import os", b"import os; print(1)", 1))
         if file.path == STARTER

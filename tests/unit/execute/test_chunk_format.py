@@ -43,8 +43,8 @@ def test_the_host_writes_ends_as_a_guest_does(code: int) -> None:
     assert chunk_format.ENDS == chunks.ENDS
 
 
-def test_no_service_runs_in_a_runtime_for_chunks() -> None:
+def test_no_service_runs_in_a_runtime_for_chunks_or_in_a_preloaded_one() -> None:
     """Members of earlier releases do not know it, and all must give one verdict."""
     for known in runtime_named("python").variants:
         release, _ = wasi_release(kind="python", entry="app:app", runtime=known.program.digest)
-        assert bool(release_fault(release)) == known.runs_chunks
+        assert bool(release_fault(release)) == bool(known.runs_chunks or known.preloading)

@@ -2,7 +2,7 @@
 
 A runtime with a prelude exports `turn`, which runs source code and returns. Between two turns all of its state is in
 its memory. So a copy of the memory, the image, can be mapped into a new store. A runtime without a prelude is a plain
-command, and starts from nothing each time, except in its preloaded editions.
+command, and starts from nothing each time. `preloaded.py` shortens the start of both kinds.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from quorate.errors import InvalidField
 from quorate.execute.engine import COMMAND, WASM_PAGE_BYTES, RunEnd, Task
 from quorate.execute.runtimes.chunk_format import chunk_in
 from quorate.execute.runtimes.chunk_run import ChunkRun
-from quorate.execute.runtimes.preloaded import PreloadedPython, resuming_source
+from quorate.execute.runtimes.preloaded import PreloadedPython
 from quorate.execute.runtimes.published import FONTS, IMAGE, LIBRARY, PRELUDE_ENTRY, SCRIPT_ENTRY, PublishedRuntime
 from quorate.execute.wasm.machine_code import MAC_BYTES
 from quorate.execute.wasm.memory_reset import MemorySnapshot
@@ -57,7 +57,7 @@ class MappedRuntime:
     def preload(self, program: CompiledProgram) -> None:
         """Call it once, when the jail stands. Raises HostFault."""
         if self._preloaded:
-            self._preloaded.preload(program)
+            self._preloaded.preload(program, GuestWorld((lambda meter: self._contents,)), self._from_image)
 
     def run(self, program: CompiledProgram, task: Task, dependencies: Libraries, world: GuestWorld) -> RunEnd:
         """Runs the script that the workspace names. While the runtime is being installed it has no image yet: it then
@@ -74,16 +74,18 @@ class MappedRuntime:
         world = world._replace(mounts=(lambda meter: self._contents, *world.mounts))
         call = f"start({[task.workspace.name, *task.args]!a}, {task.workspace.environment!a})"
         source = f"exec({self._runtime.starter + call!a}, {{}})"
+        if self._preloaded:
+            source = self._preloaded.describe_resumption(task)
+            world = world._replace(attach=self._preloaded.cover, has_image=True)
         workspace = replace(task.workspace, name="python", environment=self._runtime.environment)
         if task.entry == PRELUDE_ENTRY:
             # Random numbers follow from the digest, and the runtime's own digest follows from the image.
             task = replace(task, workspace=workspace, digest=self._runtime.module)
             world = world._replace(enter=self._make_image)
         elif self._runtime.prelude:
-            world = world._replace(enter=partial(self._from_image, source), has_image=True)
+            enter = self._next_turn if self._preloaded else self._from_image
+            world = world._replace(enter=partial(enter, source), has_image=True)
         else:
-            if self._preloaded:
-                source, world = resuming_source(task), self._preloaded.resume(world)
             task = replace(task, workspace=workspace, entry="_start", args=("-c", source))
         return self._judged(task, self._engine.run_admitted(program, task, world))
 
@@ -109,8 +111,11 @@ class MappedRuntime:
         exports["memory"].grow(store, lacking_bytes // WASM_PAGE_BYTES)
         if not memory.cover(self._image):
             raise HostFault("the image cannot be mapped")
+        return self._next_turn(source, store, instance, session)
+
+    def _next_turn(self, source: str, store: wasmtime.Store, instance: wasmtime.Instance, session: WasiSession) -> int:
         self._offer_fonts(session)
-        return self._turn(store, exports, source)
+        return self._turn(store, instance.exports(store), source)
 
     def _make_image(self, store: wasmtime.Store, instance: wasmtime.Instance, session: WasiSession) -> int:
         exports: Any = instance.exports(store)

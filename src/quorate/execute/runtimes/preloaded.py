@@ -1,8 +1,8 @@
 """Lets each script of a preloaded edition begin in a Python that has already started and has compiled the starter.
 
-The module of such a runtime is a plain command, which exports only `_start`. A worker runs it once with the function
-`preload` of `preloaded_starter.py.txt`, and keeps its memory. For each script it maps that memory into a new instance
-and calls `_start` again. CPython finds itself initialised, takes the new arguments, and goes on.
+A worker runs the function `preload` of `preloaded_starter.py.txt` once, and keeps the memory. It maps that memory into
+a new instance for each script. A runtime with an image then goes on with its next `turn`. A plain command exports only
+`_start`, so that is called again: CPython finds itself initialised, takes the new arguments, and goes on.
 
 No job has a part in that memory, so every worker computes the same one. All of this decides votes: a change needs a
 new edition.
@@ -11,6 +11,7 @@ new edition.
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Callable
 from functools import partial
 
 import wasmtime
@@ -28,9 +29,12 @@ from quorate.model.units import MIB
 from quorate.model.workspace import RunFile, Workspace
 
 MODULES = ("types", "operator", "keyword", "reprlib", "collections", "functools", "enum", "copyreg", "re")
-"""`re` and the files that it imports. Most scripts need them, if only for `csv`, `json` or `pathlib`."""
-_LIMITS = Limits(memory_bytes=64 * MIB, fuel=10**10)
-_PRELOAD, _HEAD, _SOURCES = "preload.py", "head", "sources"
+"""A runtime without an image also imports `re` and what that needs. Most scripts do, if only for `csv` or `json`."""
+_LIMITS = Limits(memory_bytes=256 * MIB, fuel=10**10)
+_HEAD, _PRELOAD, _SOURCES = "head", "preload.py", "sources"
+
+RunInImage = Callable[[str, wasmtime.Store, wasmtime.Instance, WasiSession], int]
+"""Runs source code in the image of the runtime, and returns the exit code."""
 
 
 class PreloadedPython:
@@ -42,53 +46,54 @@ class PreloadedPython:
         self._preloading = preloading
         self._snapshot = MemorySnapshot(engine.memory)
 
-    def preload(self, program: CompiledProgram) -> None:
+    def preload(self, program: CompiledProgram, world: GuestWorld, run_in_image: RunInImage) -> None:
         """Compute the memory from which scripts start. Raises HostFault."""
         runtime, starter = self._runtime, self._preloading.starter
-        source = f"{runtime.starter}preload({MODULES!a}, {_HEAD!a}, {_SOURCES!a})"
-        texts = {_HEAD: starter.head, _PRELOAD: f"exec({source!a}, {{}})", _SOURCES: starter.sources}
+        calls = f"preload({_HEAD!a}, {_SOURCES!a})" + ("" if runtime.image else f"; preload_command({MODULES!a})")
+        source = f"exec({runtime.starter + calls!a}, {{}})"
+        texts = {_HEAD: starter.head, _PRELOAD: source, _SOURCES: starter.sources}
         files = tuple(RunFile(path, text.encode()) for path, text in texts.items())
         task = Task(
             id=b"preload",
             module=b"",
             digest=runtime.module,
             profile=COMMAND,
-            entry="_start",
             args=(f"/{_PRELOAD}",),
             limits=_LIMITS,
             given=GIVEN,
             workspace=Workspace(name="python", environment=runtime.environment, files=files, data=()),
         )
-        ended = self._engine.run_admitted(program, task, GuestWorld(enter=self._start_and_keep))
+
+        def run_and_keep(store: wasmtime.Store, instance: wasmtime.Instance, session: WasiSession) -> int:
+            run = partial(run_in_image, source) if runtime.image else self._run_command
+            return run(store, instance, session) or int(not self._snapshot.take())
+
+        ended = self._engine.run_admitted(program, task, world._replace(enter=run_and_keep, has_image=True))
         if ended.status is not RunStatus.SUCCESS:
             raise HostFault(f"preloading {runtime.name} ended as {ended.status}: {ended.log[-200:]!r}")
 
-    def resume(self, world: GuestWorld) -> GuestWorld:
-        """Return the world of a run that starts from the preloaded memory."""
-        return world._replace(attach=partial(_cover, self._snapshot), has_image=True)
+    def describe_resumption(self, task: Task) -> str:
+        """Return the source code that starts the script of the task in the preloaded memory."""
+        workspace = task.workspace
+        dropped = MODULES if not self._runtime.image and _may_replace_module(workspace) else ()
+        arguments = ([workspace.name, *task.args], workspace.environment, dropped)
+        return f"vars(__import__('sys')).pop('_resume'){arguments!a}"
 
-    def _start_and_keep(self, store: wasmtime.Store, instance: wasmtime.Instance, session: WasiSession) -> int:
+    def cover(self, store: wasmtime.Store, instance: wasmtime.Instance, session: WasiSession) -> None:
+        """Give the preloaded memory to a new instance. Raises GuestStopped and HostFault."""
+        memory = instance.exports(store)["memory"]
+        assert isinstance(memory, wasmtime.Memory)
+        if not self._snapshot.cover_new(store, memory):
+            raise GuestStopped(RunStatus.MEMORY_LIMIT, "the runtime alone takes more memory")
+
+    def _run_command(self, store: wasmtime.Store, instance: wasmtime.Instance, session: WasiSession) -> int:
         with contextlib.suppress(wasmtime.Trap):  # this is how the engine leaves a guest that exits
             call_export(store, instance, "_start", (), 0)
         self._engine.memory.write(self._preloading.started_flag_address, bytes(4))
-        return 0 if session.ending and self._snapshot.take() else 1
-
-
-def resuming_source(task: Task) -> str:
-    """Return the command of `python -c` that starts the script of the task in the preloaded memory."""
-    workspace = task.workspace
-    arguments = ([workspace.name, *task.args], workspace.environment, not _may_replace_module(workspace))
-    return f"__import__('sys').stdout.resume{arguments!a}"
+        return int(session.ending is None)
 
 
 def _may_replace_module(workspace: Workspace) -> bool:
     """A job's own `enum.py` hides the standard one. Such a job must import all of `MODULES` itself."""
-    paths = (file.path for holder in (workspace, *workspace.data) for file in holder.files)
+    paths = [*(file.path for file in workspace.files), *(file.path for data in workspace.data for file in data.files)]
     return any(name.removesuffix(".py").removesuffix(".pyc") in MODULES for path in paths for name in path.split("/"))
-
-
-def _cover(snapshot: MemorySnapshot, store: wasmtime.Store, instance: wasmtime.Instance, _: WasiSession) -> None:
-    memory = instance.exports(store)["memory"]
-    assert isinstance(memory, wasmtime.Memory)
-    if not snapshot.cover_new(store, memory):
-        raise GuestStopped(RunStatus.MEMORY_LIMIT, "the runtime alone takes more memory")

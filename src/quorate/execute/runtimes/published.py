@@ -40,7 +40,7 @@ class PinnedWheel(NamedTuple):
 
 
 class Preloading(NamedTuple):
-    """What `preloaded.py` needs to know of a preloaded edition."""
+    """What `preloaded.py` needs to know of a preloaded edition. Only a runtime without an image has the flag."""
 
     starter: KnownStarter
     started_flag_address: int
@@ -142,9 +142,9 @@ def _read_edition(name: str, row: dict[str, Any]) -> PublishedRuntime:
     starter = _read_text(row["starter"])
     for_chunks = _describe(name, row, starter + _read_text(row["chunk_starter"]))._replace(runs_chunks=True)
     preloaded = []
-    for known in load_starters().values() if "preloaded" in row else ():
-        text = f"{starter}{_read_text(row['preloaded']['starter'])}# The known starter is {known.id}.\n"
-        preloading = Preloading(known, row["preloaded"]["started_flag_address"])
+    for known in load_starters().values():
+        text = f"{starter}{_read_text(row['preloaded_starter'])}# The known starter is {known.id}.\n"
+        preloading = Preloading(known, row.get("started_flag_address", 0))
         preloaded.append(_describe(name, row, text)._replace(for_chunks=for_chunks, preloading=preloading))
     return _describe(name, row, starter)._replace(for_chunks=for_chunks, preloaded=tuple(preloaded))
 

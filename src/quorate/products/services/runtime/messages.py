@@ -106,7 +106,7 @@ def release_fault(release: Release) -> str:
         return (
             "a WASI program has no runtime, and no NUL in its name" if release.runtime or "\0" in release.entry else ""
         )
-    if known is None or known.runs_chunks or not known.runtime.prelude:
+    if known is None or known.runs_chunks or known.preloading or not known.runtime.prelude:
         return "it names no runtime that can keep an image of an app"
     form = _ENTRY if release.edition == 1 else _ENTRY_WITH_ARGUMENTS
     return "" if form.fullmatch(release.entry) else "its entry must be module:name or module:name()"
