@@ -40,9 +40,10 @@ with open("result.bin", "wb") as file:
         file.write(megabyte)
 """
 METHOD = (
-    "One script reads a file and another writes one, each with `quorate run` on a new local network of four providers "
-    "and without a size option. The time is that of both commands. `scp` copies the same file to four folders at once "
-    "and one back, over loopback, without syncing. One run each. Memory is the peak resident size of one process."
+    "One script reads a file and another writes one, each with `quorate run --runtime native` on a new local network "
+    "of four providers, without a size option. The time is that of both commands. `scp` makes four copies of the "
+    "same file at once and one back, over loopback, without syncing. One run each. "
+    "Memory is the peak resident size of one process."
 )
 
 
@@ -78,8 +79,9 @@ def run_job(*words: str) -> tuple[bytes, Measured]:
         variables = {"QUORATE_HOME": str(net.home), "QUORATE_WARM_SECONDS": "0"}
         run(QUORATE, "run", "--runtime", "native", "small.py", **variables)
         cpu_before = {name: net.cpu_s(name) for name in net.pids}
+        command = [str(QUORATE), "run", "--runtime", "native", *words]
         began = time.perf_counter()
-        with subprocess.Popen([QUORATE, "run", *words], env=os.environ | variables, stdout=subprocess.PIPE) as client:
+        with subprocess.Popen(command, env=os.environ | variables, stdout=subprocess.PIPE) as client:
             assert client.stdout is not None
             output = client.stdout.read()
             _, status, usage = os.wait4(client.pid, 0)
@@ -98,7 +100,7 @@ def measure_jobs(megabytes: int) -> Measured:
     output, reading = run_job("read.py", "--file", "input.bin")
     require_equal(int(output), megabytes * len(MEGABYTE))
     Path("input.bin").unlink()
-    _, writing = run_job("write.py", "--runtime", "native", "--out", "results", "--", str(megabytes))
+    _, writing = run_job("write.py", "--out", "results", "--", str(megabytes))
     require_equal(hash_file(Path("results/result.bin")), expected)
     shutil.rmtree("results")
     return Measured(reading.seconds + writing.seconds, *map(max, reading[1:], writing[1:]))
@@ -119,7 +121,7 @@ def ssh_server(folder: Path) -> Iterator[list[str]]:
     settings = (
         f"ListenAddress 127.0.0.1:{port}\nHostKey {folder}/host\nAuthorizedKeysFile {folder}/user.pub\nPidFile none\n"
         "AuthenticationMethods publickey\nStrictModes no\nSubsystem sftp internal-sftp\nForceCommand internal-sftp\n"
-        "DisableForwarding yes\nLogLevel ERROR\n"
+        "DisableForwarding yes\nLogLevel FATAL\n"
     )
     (folder / "sshd_config").write_text(settings)
     (folder / "known_hosts").write_text(f"[127.0.0.1]:{port} {(folder / 'host.pub').read_text()}")
@@ -147,6 +149,7 @@ def measure_scp(folder: Path, megabytes: int) -> float:
         require_equal([process.wait() for process in sending], [0] * HOSTS)
         run(*scp, copies[0], "back.bin")
         seconds = time.perf_counter() - began
+    print(f"scp: {seconds:.1f} s", file=sys.stderr)
     require_equal(hash_file(Path("back.bin")), expected)
     for path in folder.glob("*.bin"):
         path.unlink()
