@@ -20,6 +20,7 @@ from tests.support.runtimes import needs_runtime, runtimes_visible
 
 import quorate
 from quorate.api.error_codes import INVALID
+from quorate.client.functions import map_parts
 from quorate.client.run_record_check import NOTES
 
 pytestmark = pytest.mark.slow
@@ -106,6 +107,21 @@ def test_only_the_calls_that_failed_run_again(client) -> None:
     Path("a").write_text("second")
     assert calls.retry(files=["a", "b=a"]).results() == ["first", "second"]
     assert [client.status(job).elements for job in calls.jobs] == [2, 1]
+
+
+@pytest.mark.parametrize(("cores", "proof", "chunks"), [(4, "quorum", 1), (2, "trust", 2)])
+def test_a_cohort_on_this_machine_runs_no_more_chunks_than_it_has_cores(
+    client, monkeypatch, cores, proof, chunks
+) -> None:
+    @quorate.job(proof=proof, runtime="python-small", parts=1)
+    def double(number):
+        return 2 * number
+
+    monkeypatch.setattr(map_parts.os, "cpu_count", lambda: cores)
+    numbers = range(map_parts.FEW_CALLS + 1)
+    calls = double.submit_map(numbers)
+    assert calls.results() == list(map(double.__wrapped__, numbers))
+    assert calls.status().elements == chunks
 
 
 def test_a_result_that_is_no_value_does_nothing_here() -> None:

@@ -24,6 +24,7 @@ from quorate.client.drafting.request_to_job import builder_of, python_runnable
 from quorate.client.functions.argument_classes import OwnClasses, require_returnable
 from quorate.client.functions.call_batch import FunctionCalls
 from quorate.client.functions.call_drafts import PackedCalls
+from quorate.client.functions.map_parts import FEW_CALLS
 from quorate.client.functions.options import FunctionOptions
 from quorate.client.functions.source_excerpt import excerpt_of, origin_of
 from quorate.errors import InvalidField, TooLarge, WrongArguments
@@ -35,7 +36,6 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 CALLS_MAX, ARGUMENT_BYTES_MAX = 1_000_000, 1 << 30
-FEW_CALLS = 50
 _MISSING = object()
 _MARKS = {library: pack("type") + pack((library, ""))[: -len(pack(""))] for library in ("numpy", "pandas")}
 """How a packed value of each library begins. Only some runtimes can unpack it."""

@@ -1,7 +1,8 @@
 """Runs the calls of a function in parts. A part is one job with a cohort of its own, and its elements may be chunks.
 
 Nobody knows beforehand what a call costs. So a part has a chunk for each slot of a provider, which is the fewest that
-keep it busy, and each cohort gets two parts: one runs while the other is sent or voted on.
+keep it busy, and each cohort gets two parts: one runs while the other is sent or voted on. The providers of a local
+network share their cores, so fewer chunks may keep them busy.
 """
 
 from __future__ import annotations
@@ -38,9 +39,11 @@ from quorate.execute.pool.worker_count import slots_default
 from quorate.files.private import replace_file, world_error
 from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
 from quorate.node.config import home_folder
+from quorate.node.deployment.processes import recorded
 
 PART_CALLS = 2_048
 CHUNKS_MIN, CHUNKS_MAX = 2, 256
+FEW_CALLS = 50
 SPLIT_INTO = 8
 """So many chunks replace one that has died whole."""
 PARTS_PER_COHORT, RUNNING_MAX = 2, 32
@@ -100,6 +103,8 @@ class MapParts:
         self._reruns = RunAllowance(options.budget, options.files, options.dirs)
         self._progress = MapProgress(calls.name, len(places), has_parts=self.has_parts)
         self._slots: list[int] = []
+        self._shared_cores = 0
+        """The cores of this machine if all providers run on it, and otherwise 0."""
         self._running_max = 1
         self._resumable: dict[str, tuple[JournalEntry, str]] = {}
         self._has_resumed = False
@@ -122,7 +127,7 @@ class MapParts:
         with connect(self.options.home) as compute:
             if self._calls.is_map:
                 with contextlib.suppress(errors.UserError):  # a token may lack the scope
-                    self._slots = [one.slots for one in compute.providers().providers if one.state == "ready"]
+                    self._observe_providers(compute)
             is_noted = self.has_parts or self._calls.is_awaited
             if self._calls.is_map and os.name == "posix":  # client keys need its locks
                 sources = self._drafts.sources()
@@ -130,6 +135,13 @@ class MapParts:
                 is_noted = is_noted or not fits_one_job(sources, self._calls.inputs)
             with self._journaled() if is_noted else contextlib.nullcontext():
                 self._start_some(compute)
+
+    def _observe_providers(self, compute: Quorate) -> None:
+        ready = [one for one in compute.providers().providers if one.state == "ready"]
+        self._slots = [one.slots for one in ready]
+        local_names = {process.name for process in recorded(home_folder(self.options.home or ""))}
+        if ready and all(one.name in local_names for one in ready):
+            self._shared_cores = os.cpu_count() or 0
 
     def _open_journal(self, compute: Quorate, sources: bytes) -> None:
         """Only a job that can still give a result is taken up, and binds the map to its lane."""
@@ -205,6 +217,7 @@ class MapParts:
             chunks = min(len(calls), max(slots, part.chunks_min)) if self._calls.may_use_chunks(self.options) else 0
             empty = self._drafts.empty(compute, len(calls), chunks, self._budget_share())
             self._drafts.is_native = empty.is_native
+            empty = self._fit_shared_cores(compute, part, empty)
             if len(self._places) > 1 and not empty.has_room([largest := self._calls.inputs[self._largest]]):
                 said = f"its arguments have {len(largest):,} bytes, and code and files {len(empty.draft.input):,}"
                 field, limit = f"{self._calls.name}, call {self._largest}", f"{INPUT_BYTES_MAX:,} bytes"
@@ -214,6 +227,24 @@ class MapParts:
             first, self._waiting[0] = parts_of(part.places, 2)
             self._waiting.appendleft(first)
             self.has_parts = True
+
+    def _fit_shared_cores(self, compute: Quorate | None, part: Part, empty: EmptyDraft) -> EmptyDraft:
+        """Return a draft with fewer chunks if its cohort would run more of them than it has cores. Each would pay for
+        a start, which takes as long as over 100 small calls."""
+        if not self._shared_cores or empty.quote is None or empty.quote.error:
+            return empty
+        # In these cases a program could notice the change: in the limits of a call, or in the state that calls share.
+        if len(part.places) <= FEW_CALLS or empty.is_native or self.options.shared_interpreter:
+            return empty
+        chunks = -(-self._shared_cores // max(1, empty.quote.replicas))
+        if chunks >= empty.chunks or part.chunks_min > CHUNKS_MIN:
+            return empty
+        with contextlib.suppress(errors.UserError):  # a network's caps hold for each chunk, so a larger one may not fit
+            fewer = self._drafts.empty(compute, len(part.places), chunks, self._budget_share())
+            keeps_fuel = fewer.draft.limits.fuel >= empty.draft.limits.fuel * empty.chunks // chunks
+            if fewer.chunks and (self.options.limits.fuel or keeps_fuel):
+                return fewer
+        return empty
 
     def _budget_share(self) -> int | None:
         """What is paid and what is held never exceed the user's budget."""
