@@ -157,7 +157,7 @@ def of_job(scope: str) -> Row:
 
 
 def of_data(scope: str) -> Row:
-    return Row(scope, lambda scene: scene.asked["check_chunk"], "UnknownData")
+    return Row(scope, lambda scene: {"digest": scene.asked["put_chunk"].digest, "number": 0}, "UnknownData")
 
 
 def above_tenants(ask: Callable[[Scene], Any]) -> Row:

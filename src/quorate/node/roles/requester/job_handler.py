@@ -316,7 +316,7 @@ class JobHandler:
             return self._requester.here.live(state, after)
         view = self._requester.live.view(state, after, self._node.heard, self._node.now())
         fetching = [bytes.fromhex(member.node) for member in view.members if member.stage == "fetching"]
-        uses, sent_until = state.job.core.data, self._node.data.sent_until
+        uses, sent_until = state.value.core.data, self._node.data.sent_until
         sent = [min(use.size_bytes, sent_until.get((peer, use.digest), 0)) for peer in fetching for use in uses]
         return replace(
             view, fetched_bytes=sum(sent), fetching_bytes=len(fetching) * sum(use.size_bytes for use in uses)
