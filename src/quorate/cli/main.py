@@ -75,6 +75,12 @@ def _run(given: list[str]) -> int:
 def _dispatch(words: list[str], given: list[str]) -> int:
     from quorate.cli.command_tree import app
 
+    if words[0] == "run":
+        from quorate.cli.named_options import bind_named_options
+        from quorate.cli.run import run
+
+        if call := bind_named_options(run, words[1:]):
+            return call()
     # `app.meta` only takes --home and --as out, and doubles the time of reading the command line.
     reader = app.meta if any(word.partition("=")[0] in _GLOBAL_OPTIONS for word in _own(given)) else app
     answer = reader(_global_options_first(words), exit_on_error=False, print_error=False, result_action="return_value")

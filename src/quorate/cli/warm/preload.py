@@ -20,6 +20,7 @@ LATE_IMPORTS = (
     "cryptography.hazmat.backends.openssl.backend",
     "cryptography.hazmat.primitives.kdf.hkdf",
     "quorate.cli.job_draft",
+    "quorate.cli.named_options",
     "quorate.cli.rerun",
     "quorate.cli.script_arguments",
     "quorate.client.channels",
