@@ -106,7 +106,7 @@ def test_the_list_has_age_name_and_reason_and_only_the_client_has_the_name(run: 
     ("words", "said"),
     [
         (("--region", "Mars"), "region: no provider is in region Mars; there are: local (rule region removed 4); fix"),
-        (("--memory-mib", "100000", "--runtime", "python"), "memory-mib: "),
+        (("--memory-mib", "100000"), "memory-mib: 100000 MiB; limit: "),
         (("--budget", "1"), "budget: the job may cost up to "),
         (("--out", "sales.csv"), "out: sales.csv is no folder"),
     ],
