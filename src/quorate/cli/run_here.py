@@ -31,7 +31,7 @@ from quorate.client.client import Client
 from quorate.client.draft import Draft
 from quorate.client.formatting.run_endings import AT_THE_CAP
 from quorate.client.local_run import Kept, RanHere, arun_here, move_to_native
-from quorate.client.machine_limits import find_machine_caps, with_machine_limits
+from quorate.client.machine_limits import find_engine_caps, find_machine_caps, with_machine_limits
 from quorate.client.result_files import SavedFile, save_files
 from quorate.client.run_record_check import RunRecord
 from quorate.errors import ContradictoryOptions, DiskFull, JobFailed, UnsentFiles, UserError, WorldError
@@ -45,6 +45,7 @@ from quorate.node.config import home_folder, load_config
 from quorate.verify.methods import OWN
 
 NO_MORE_HERE = "do the work in parts: this machine allows no more"
+MORE_DISK = "the disk has no more room: free some space, or name a folder on another disk with --out"
 
 kept: Kept | None = None
 """The workers of the warm process, in a fork of it."""
@@ -132,7 +133,10 @@ def error_of(draft: Draft, parts: tuple[Element, ...], log: bytes, out: Path | N
     caps = LIMITS_MAX if all(part.ok for part in parts) else find_machine_caps(draft, out)
     error = bad_end(terms, caps, parts, log, draft.origin)
     if error and error.fix == AT_THE_CAP:
-        error.fix = NO_MORE_HERE
+        from quorate.execute.sandbox.run import TOO_MUCH_PRINTED  # a run that succeeds should not wait for this
+
+        is_bound_by_disk = caps.output_bytes < find_engine_caps(draft).output_bytes and TOO_MUCH_PRINTED not in log
+        error.fix = MORE_DISK if is_bound_by_disk and parts[0].status == RunStatus.OUTPUT_LIMIT else NO_MORE_HERE
     return error
 
 

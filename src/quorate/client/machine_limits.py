@@ -20,8 +20,6 @@ from quorate.model.units import MIB
 from quorate.model.workspace import RUN_INPUT
 from quorate.node.roles.provider.available_memory import memory_for_a_guest
 
-DISK_STEP_BYTES = 64 * MIB
-
 
 def machine_memory_bytes(runs: int = 1) -> int:
     """Return the memory for each of so many concurrent runs: a share of the machine's, or of its control group's."""
@@ -42,7 +40,7 @@ def find_machine_caps(draft: Draft, destination: Path | None = None) -> JobLimit
     output_bytes = caps.output_bytes
     if output_bytes > LIMITS_MAX.output_bytes:
         free_bytes = shutil.disk_usage(find_nearest_folder(destination)).free
-        output_bytes = min(output_bytes, max(LIMITS_MAX.output_bytes, free_bytes - free_bytes % DISK_STEP_BYTES))
+        output_bytes = min(output_bytes, max(LIMITS_MAX.output_bytes, free_bytes - free_bytes % MIB))
     return msgspec.structs.replace(caps, memory_bytes=memory_bytes, output_bytes=output_bytes)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Literal
@@ -72,7 +73,8 @@ class Trial:
         if step.kind == "call":
             self._arguments(step)
             return "not run", "a call of a contract needs its ledger"
-        (ran,), (log,), _ = run_here(self._draft(step))
+        # A limit that stayed open would become that of this machine, which the real case does not get.
+        (ran,), (log,), _ = run_here(dataclasses.replace(self._draft(step), left_open=frozenset()))
         if not ran.ok:
             last = log.decode(errors="replace").strip().splitlines()[-1:]
             return "failed", ": ".join((f"the program ended with {ran.status.replace('_', ' ')}", *last))[:500]
