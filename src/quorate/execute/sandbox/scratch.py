@@ -73,7 +73,7 @@ def _mount_overlays(command: JailCommand, unshared: set[str]) -> None:
 
 
 def is_on_disk() -> bool:
-    return os.path.ismount(TREE)
+    return os.stat(TREE).st_dev != os.stat(TOP).st_dev
 
 
 def has_all_entries() -> bool:

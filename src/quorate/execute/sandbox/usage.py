@@ -10,32 +10,33 @@ import contextlib
 import os
 import re
 import resource
-from pathlib import Path
 
 from quorate.execute.sandbox import scratch
 from quorate.model.units import KIB
 
-PROC = Path("/proc")
+PROC = "/proc"
+"""Paths are texts here, because pathlib would take most of the time of a poll."""
+BLOCK_BYTES = 8 * KIB
 TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 SOCKET_BYTES = 512 * KIB
 """What may wait in the buffer of one socket."""
 BUBBLEWRAP_PID = 2
 """The supervisor is 1. This process stays outside the jail's network."""
-_HELD = re.compile(rb"^(?:RssAnon|VmSwap):\s+(\d+)", re.MULTILINE)
-_SHARE = re.compile(rb"^(?:Pss_Anon|SwapPss):\s+(\d+)", re.MULTILINE)
-_TABLES = re.compile(rb"^VmPTE:\s+(\d+)", re.MULTILINE)
+_HELD = re.compile(rb"\n(?:RssAnon|VmSwap):\s+(\d+)")
+_SHARE = re.compile(rb"\n(?:Pss_Anon|SwapPss):\s+(\d+)")
+_TABLES = re.compile(rb"\nVmPTE:\s+(\d+)")
 _SOCKETS = re.compile(rb"^sockets: used (\d+)")
 
 
 def processes() -> list[int]:
     """All but the supervisor, oldest first."""
-    assert os.readlink(PROC / "self") == "1", "only a supervisor has a /proc with nothing but its jail"
-    return sorted(int(name) for name in os.listdir(PROC) if name.isdigit())[1:]
+    assert os.readlink(f"{PROC}/self") == "1", "only a supervisor has a /proc with nothing but its jail"
+    return sorted(map(int, filter(str.isdigit, os.listdir(PROC))))[1:]
 
 
 def threads_started() -> int:
     """All that the supervisor's namespace has ever had: the last field is the newest process number."""
-    return int((PROC / "loadavg").read_text().split()[-1])
+    return int(_read(f"{PROC}/loadavg").split()[-1])
 
 
 class JailUsage:
@@ -52,11 +53,13 @@ class JailUsage:
 
     def poll(self) -> None:
         found = processes()
-        self.disk_bytes = max(self.disk_bytes, scratch.used_bytes())
-        stats = {pid: _read(PROC / f"{pid}/stat").rpartition(b")")[2].split() for pid in found}
+        files_bytes = scratch.used_bytes()
+        self.disk_bytes = max(self.disk_bytes, files_bytes)
+        stats = {pid: _read(f"{PROC}/{pid}/stat").rpartition(b")")[2].split() for pid in found}
         self.threads = max(self.threads, sum(int(fields[17]) for fields in stats.values() if fields))
         self.cpu_ms = max(self.cpu_ms, self._time_ms(stats))
-        self.memory_bytes = max(self.memory_bytes, self._memory([pid for pid in found if pid != BUBBLEWRAP_PID]))
+        inside = [pid for pid in found if pid != BUBBLEWRAP_PID]
+        self.memory_bytes = max(self.memory_bytes, self._memory(inside, files_bytes))
 
     def _time_ms(self, stats: dict[int, list[bytes]]) -> int:
         """The kernel adds the time of an ended process to its parent's, unless the parent declines. So this also sums
@@ -72,24 +75,27 @@ class JailUsage:
         counted_s = ended.ru_utime + ended.ru_stime + with_children / TICKS_PER_S
         return int(1000 * max(counted_s, self._ticks_seen / TICKS_PER_S))
 
-    def _memory(self, pids: list[int]) -> int:
+    def _memory(self, pids: list[int], files_bytes: int) -> int:
         threads = dict(filter(None, map(_living_thread, pids)))
-        sockets = next((_sum(_SOCKETS, _read(thread / "net/sockstat")) for thread in threads), 0)
+        sockets = next((_sum(_SOCKETS, _read(f"{thread}/net/sockstat")) for thread in threads), 0)
         statuses = b"".join(threads.values())
-        beside = scratch.used_bytes() + sockets * SOCKET_BYTES + KIB * _sum(_TABLES, statuses)
+        beside = files_bytes + sockets * SOCKET_BYTES + KIB * _sum(_TABLES, statuses)
         roughly = beside + KIB * _sum(_HELD, statuses)
         if roughly <= self._memory_bytes_max:
             return roughly
         # Forked processes share pages. To count each page once is slow, so it is done only when it matters.
-        return beside + KIB * sum(_sum(_SHARE, _read(thread / "smaps_rollup")) for thread in threads)
+        return beside + KIB * sum(_sum(_SHARE, _read(f"{thread}/smaps_rollup")) for thread in threads)
 
 
-def _living_thread(pid: int) -> tuple[Path, bytes] | None:
+def _living_thread(pid: int) -> tuple[str, bytes] | None:
     """A thread and its status. A process whose first thread has ended shows its memory only through another."""
+    process = f"{PROC}/{pid}"
+    if _HELD.search(status := _read(f"{process}/status")):
+        return process, status
     with contextlib.suppress(OSError):
-        for thread in (PROC / f"{pid}/task").iterdir():
-            if _HELD.search(status := _read(thread / "status")):
-                return thread, status
+        for name in os.listdir(f"{process}/task"):
+            if _HELD.search(status := _read(f"{process}/task/{name}/status")):
+                return f"{process}/task/{name}", status
     return None
 
 
@@ -97,9 +103,16 @@ def _sum(pattern: re.Pattern[bytes], text: bytes) -> int:
     return sum(map(int, pattern.findall(text)))
 
 
-def _read(path: Path) -> bytes:
-    """Nothing, if the process has just ended."""
+def _read(path: str) -> bytes:
+    """Nothing, if the process has just ended. These files are one record each, so a short read is the last."""
     try:
-        return path.read_bytes()
+        file = os.open(path, os.O_RDONLY)
+        try:
+            content = block = os.read(file, BLOCK_BYTES)
+            while len(block) == BLOCK_BYTES:
+                content += (block := os.read(file, BLOCK_BYTES))
+            return content
+        finally:
+            os.close(file)
     except OSError:
         return b""
