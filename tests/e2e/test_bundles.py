@@ -1,6 +1,7 @@
 """A bundle from an author to a reader: real runs in the jail, and votes on a local network."""
 
 import json
+import re
 import shutil
 import zipfile
 from pathlib import Path
@@ -351,8 +352,8 @@ def test_voted_jobs_become_bundles_and_providers_confirm_one(author, reader, cap
         succeed(user("receipt", "--bundle", "large.zip"))
         checked = json.loads(succeed(reader("verify", "large.zip", *pinned, "--json")).out)["large_files"]
         assert [(file["is_checked"], file["is_untied"]) for file in checked] == [(True, False)] * 2
-        (automatic,) = json.loads(succeed(user("data", "list", "--json")).out)
-        succeed(user("data", "remove", automatic["name"]))
+        (automatic,) = re.findall(r"auto-\w+", succeed(user("data", "list")).out)
+        succeed(user("data", "remove", automatic))
         write({"tables/a.csv": "1,2.0\n"})
         refuse(user("receipt", "--bundle", "large.zip"), 93, "a folder that has tables/a.csv")
         write({"tables/a.csv": "1,2.5\n"})

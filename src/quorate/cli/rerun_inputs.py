@@ -112,11 +112,11 @@ def _read_named_files(run: RecipeRun, names: tuple[str, ...]) -> tuple[dict[str,
         renamed = [f"{path}={source}"]
         found = listed((), renamed) if source.is_dir() else listed(renamed, ())
         large |= {file.path: stamp_file(file.source) for file in found if file.path in large_paths}
-        files |= {
-            file.path: content_of(file.source, "file", INPUT_BYTES_MAX)
-            for file in found
-            if file.path not in large_paths
-        }
+        small = [file for file in found if file.path not in large_paths]
+        if (size_bytes := sum(file.size_bytes for file in small)) > INPUT_BYTES_MAX:
+            said = printable(f"{source} has {size_bytes:,} bytes in files that are not large in the bundle")
+            raise errors.TooLarge(said, field="file", limit=f"{INPUT_BYTES_MAX:,} bytes", fix="make a new bundle")
+        files |= {file.path: content_of(file.source, "file", INPUT_BYTES_MAX) for file in small}
         if lacking := sorted(one for one in known - files.keys() - large.keys() if one.startswith(f"{path}/")):
             said = printable(f"{source} has no file for {name_of(lacking[0])}")
             raise errors.UnreadableFile(said, field="file", fix="add it, or name single files")
