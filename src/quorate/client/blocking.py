@@ -77,6 +77,7 @@ class Quorate(BlockingNamespaces[Client]):
 
     quote = blocking(Client.quote)
     fit = blocking(Client.fit)
+    report_uploads = blocking(Client.report_uploads)
     submit = blocking(Client.submit)
     submit_many = blocking(Client.submit_many)
     run = blocking(Client.run)

@@ -146,6 +146,12 @@ def within_offers(draft: Draft, offers: Sequence[OfferLine], removed: Sequence[s
     return _lowered(draft, fuel=_fuel_bought(draft, offers))
 
 
+def select_usable_offers(draft: Draft, offers: Sequence[OfferLine]) -> list[OfferLine]:
+    """Return the offers that cover the limits of the draft, and that the node will not leave out as too dear."""
+    covering = _covering(draft, offers)
+    return _fairly_priced(draft, covering) if covering else []
+
+
 def within_balance(fitted: Fitted, free_micro: int) -> Draft:
     """The draft with less fuel, so that free credits cover its hold. The budget stays: it is part of the fingerprint,
     and the balance may be another when the user asks again under the same key."""

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from quorate.client.draft import Draft
-from quorate.client.drafting.defaults import enough_operators
+from quorate.client.drafting.defaults import enough_operators, select_usable_offers
 from quorate.execute.kinds import kind_of
 from quorate.jobs.large_files import supports_large_results
 from quorate.model.job import JobLimits
@@ -20,9 +20,9 @@ from quorate.verify.methods import method_of
 def raise_to_offers(draft: Draft, offers: Sequence[OfferLine], caps: JobLimits) -> Draft:
     """Return the draft with the memory and storage that enough operators offer. Those are a majority, and one more than
     the job needs if there are so many, so that a member that fails can still be replaced."""
-    operators = len({offer.operator for offer in offers})
-    if not operators:
+    if not kind_of(draft.program).allows_large(draft.program) or not (offers := select_usable_offers(draft, offers)):
         return draft
+    operators = len({offer.operator for offer in offers})
     count = min(operators, enough_operators(method_of(draft.proof).places + 1, operators))
     by_memory = sorted(offers, key=lambda offer: offer.memory_bytes_max)
     memory_bytes = _offered_by(count, {offer.operator: offer.memory_bytes_max for offer in by_memory})
