@@ -38,11 +38,11 @@ def mount_files(folder: Path, files: Sequence[LocalFile]) -> tuple[int, list[Loc
     The folder has a file under each path. Raises a WorldError."""
     by_size = sorted(files, key=lambda file: -file.size_bytes)
     wanted = by_size[:MOUNTS_MAX]
-    words = (folder, *(word for file in wanted for word in (file.source, file.path)))
+    words = (str(folder), *(word for file in wanted for word in (file.source, file.path)))
     command = (*PYTHON, "-S", local_mounts.__file__, str(os.geteuid() or NOBODY))
     ours, theirs = socket.socketpair()
     with theirs:
-        process = subprocess.Popen(command, stdin=theirs, stderr=subprocess.PIPE, env={})
+        process = subprocess.Popen(command, stdin=theirs.fileno(), stderr=subprocess.PIPE, env={})
     with process, ours:
         ours.sendall(b"".join(os.fsencode(word) + b"\0" for word in words))
         ours.shutdown(socket.SHUT_WR)
