@@ -113,7 +113,7 @@ async def _in_lane(draft: Draft) -> Draft:
 
     if not (lanes := open_lanes(draft)):
         return draft
-    choice = LaneChoice(draft, lanes, LanePlace(operators, partial(prepare_machine, lanes.note)))
+    choice = LaneChoice(draft, lanes, LanePlace(operators, partial(prepare_machine, lanes.note), is_this_machine=True))
     return choice.chosen(await choice.packing())
 
 

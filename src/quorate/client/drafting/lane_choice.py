@@ -56,6 +56,7 @@ class LanePlace(NamedTuple):
     operators: Callable[[Draft], Awaitable[set[str]]]
     prepare: Callable[[], Awaitable[str]]
     places: int = 1
+    is_this_machine: bool = False
 
 
 class LaneChoice:
@@ -133,7 +134,7 @@ class LaneChoice:
                 raise ContradictoryOptions(said, field="array", fix=fix)
             self._lanes.note(f"{said}; fix: {fix}")
         for line, holds in ((DATA_ON_DISK, draft.data or draft.local_files), (NO_JURY, not draft.private)):
-            if holds and not draft.is_here:
+            if holds and not (draft.is_here or self._place.is_this_machine):
                 self._lanes.note(line)
 
     async def _forced(self) -> Packing:

@@ -23,9 +23,6 @@ from quorate.model.units import MIB
 from quorate.model.workspace import PACKAGES, RunFile, require_paths
 from quorate.node.config import home_folder
 
-SMALL_MEMORY_BYTES_MAX = 4096 * MIB
-"""The most memory of any program but a native script of the second edition."""
-
 
 class GivenData(NamedTuple):
     """The files that a job can only read: those of data `sets`, and `local_files` of this machine."""
@@ -87,18 +84,6 @@ def require_native(request: RunRequest, large: Sequence[LocalFile], *, has_lanes
         way = "leave out --runtime" if request.runtime else "use the runtime native"
         limit = f"{INLINE_TOTAL_BYTES_MAX // MIB} MiB for all files"
         raise TooLarge(said, field="file", limit=limit, fix=f"{way}, or name large files with --data PATH")
-
-
-def find_large_demand(request: RunRequest) -> str:
-    """Return what the request asks for that only the second native edition can give, or an empty text."""
-    for demand, is_given in (
-        ("large files", request.local_files),
-        ("more than 4 GiB of memory", (request.limits.memory_bytes or 0) > SMALL_MEMORY_BYTES_MAX),
-        ("more than 64 MiB of output", (request.limits.output_bytes or 0) > INLINE_TOTAL_BYTES_MAX),
-    ):
-        if is_given:
-            return demand
-    return ""
 
 
 def require_usable(request: RunRequest, data: GivenData, inline_paths: Sequence[str]) -> None:

@@ -12,6 +12,7 @@ from quorate.client.drafting.files import Named
 from quorate.client.drafting.version_options import VersionOptions
 from quorate.model.dataset import DataSet
 from quorate.model.large_files import LocalFile
+from quorate.model.network import LIMITS_MAX
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -75,3 +76,15 @@ class RunRequest:
     lock_packages: Callable[[Any, Callable[[str], None]], Any] | None = None
     """Of a copy of a native job: it takes the place of `lock_packages`, whose types this module may not import."""
     note: Callable[[str], None] = lambda line: None
+
+
+def find_large_demand(request: RunRequest) -> str:
+    """Return what the request asks for that only the second native edition can give, or an empty text."""
+    for demand, is_given in (
+        ("large files", request.local_files),
+        ("more than 4 GiB of memory", (request.limits.memory_bytes or 0) > LIMITS_MAX.memory_bytes),
+        ("more than 64 MiB of output", (request.limits.output_bytes or 0) > LIMITS_MAX.output_bytes),
+    ):
+        if is_given:
+            return demand
+    return ""

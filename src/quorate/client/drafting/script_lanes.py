@@ -9,14 +9,14 @@ from dataclasses import replace
 from functools import cache, partial
 from itertools import chain
 
-from quorate.client.drafting.large_inputs import find_large_demand, read_pickle_heads
+from quorate.client.drafting.large_inputs import read_pickle_heads
 from quorate.client.drafting.python.host_settings import JobSurroundings, works_against_time
 from quorate.client.drafting.python.packages.choice import may_be_found
 from quorate.client.drafting.python.packages.known import PACKAGE_OF
 from quorate.client.drafting.python.packages.python_requests import PythonRequest
 from quorate.client.drafting.python.script import ReadScript, packed_for
 from quorate.client.drafting.python.starter import describe_current_starter, starter_file
-from quorate.client.drafting.request import RunRequest
+from quorate.client.drafting.request import RunRequest, find_large_demand
 from quorate.client.drafting.steps.job_step import LANGUAGES, JobStep
 from quorate.client.lanes import Choices, Packing, ScriptLane, ScriptLanes
 from quorate.client.notes import ProgressNote

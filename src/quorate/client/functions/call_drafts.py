@@ -18,6 +18,7 @@ from quorate.client.drafting.lane_choice import open_lanes, packed_draft
 from quorate.client.drafting.python.file_needs import searched_calls
 from quorate.client.functions.options import FunctionOptions
 from quorate.client.local_run import in_lane_here
+from quorate.client.machine_limits import with_machine_limits
 from quorate.errors import AboveCap, UnsentFiles, UserError
 from quorate.execute.runtimes.published import for_chunks
 from quorate.execute.starter_packing import STARTER
@@ -127,7 +128,9 @@ class CallDrafts:
             if self.is_native is not None and (lanes := open_lanes(draft)):
                 lane = lanes.native if self.is_native else lanes.webassembly
                 draft = packed_draft(draft, lane.pack(), is_chosen=True)
-            return EmptyDraft(*compute.fit(draft), 0) if compute else EmptyDraft(in_lane_here(draft), None, 0)
+            if compute:
+                return EmptyDraft(*compute.fit(draft), 0)
+            return EmptyDraft(with_machine_limits(in_lane_here(draft)), None, 0)
 
     def filled(self, empty: EmptyDraft, calls: Sequence[bytes]) -> Draft:
         """Calls are dealt to the chunks in turn, because neighbours often take about equally long."""

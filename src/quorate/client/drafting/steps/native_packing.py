@@ -13,7 +13,6 @@ import msgspec
 from quorate.client.drafting.conda.r_notebook import read_code
 from quorate.client.drafting.conda.system_packages import COMPILER_PROGRAMS, PACKAGE_OF_PROGRAM, PROGRAMS_OF_SHELL_TOOLS
 from quorate.client.drafting.files import listed
-from quorate.client.drafting.large_inputs import find_large_demand
 from quorate.client.drafting.python.entry_points import script_of
 from quorate.client.drafting.python.host_settings import JobSurroundings, own_code, subtracts_times
 from quorate.client.drafting.python.native.job_packages import JobNeeds, LockedPackages
@@ -21,7 +20,7 @@ from quorate.client.drafting.python.native.packing import lock_packages
 from quorate.client.drafting.python.native.private_packages import require_consent
 from quorate.client.drafting.python.script import ReadScript, read_script
 from quorate.client.drafting.python.starter import file_patterns, starter_file
-from quorate.client.drafting.request import RunRequest
+from quorate.client.drafting.request import RunRequest, find_large_demand
 from quorate.client.drafting.seeds import choose_seed
 from quorate.client.drafting.steps.entered_environments import describe_environment
 from quorate.client.drafting.steps.job_step import LANGUAGES, R_KINDS, JobStep, kind_of_file
