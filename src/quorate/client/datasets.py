@@ -12,7 +12,6 @@ import os
 import re
 from collections import deque
 from collections.abc import Callable, Coroutine, Iterator
-from functools import partial
 from pathlib import Path
 from typing import Any, TypeAlias, TypeVar
 
@@ -128,7 +127,7 @@ class DataSets:
         def hash_sealed(number: int) -> Digest:
             return blob_digest(cipher.seal_chunk(number, source.note(number)))
 
-        chunks = await _for_each_chunk(source, partial(asyncio.to_thread, hash_sealed), "sealing", progress)
+        chunks = await _for_each_chunk(source, lambda at: asyncio.to_thread(hash_sealed, at), "sealing", progress)
         fingerprint = await asyncio.to_thread(source.fingerprint)
         return DataKeys(DataSet(key=key, files=source.files, chunks=tuple(chunks)), fingerprint, origin)
 
