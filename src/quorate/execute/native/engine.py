@@ -6,9 +6,10 @@ import asyncio
 import logging
 import math
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from pathlib import Path
+from typing import TypeVar
 
 import msgspec
 
@@ -39,12 +40,14 @@ log = logging.getLogger("quorate.node")
 POLL_S = 0.5
 RETRY_S = 60.0
 FRESH_S = 1.0
+_Done = TypeVar("_Done")
 
 
 class NativeScripts(SandboxEngine):
     """Runs the user's own scripts."""
 
     field = "runtime"
+    logs_failures = False
 
     def __init__(self, store: NativeStore, slots: int, cpu_per_mille: int = WHOLE_CORE) -> None:
         super().__init__(slots, cpu_per_mille)
@@ -92,6 +95,9 @@ class NativeScripts(SandboxEngine):
         await self.repair()
         return await held.enter_async_context(self.store.environment(lock, self.supervisors))
 
+    async def _load_starter(self) -> bytes:
+        return await self._starter.load()
+
     async def _run(self, task: Task) -> Execution:
         """Of a batch it runs the first input: a turn is shorter than the start of most scripts."""
         if not isinstance(task, Batch):
@@ -114,7 +120,7 @@ class NativeScripts(SandboxEngine):
                 opened = await held.enter_async_context(self._data.folder_of(task))
                 inputs = await held.enter_async_context(self._data.local_tree_of(task))
                 mounts += (JailMount(str(opened.relative_to(self.store.folder)), DATA),)
-            starter_image = await self._starter.load() if edition_of(task.entry) == 2 else b""
+            starter_image = await self._load_starter() if edition_of(task.entry) == 2 else b""
             command, handles = script_command(task, mounts, starter_image), NO_HANDLES
             if task.result_folder:
                 handles = await held.enter_async_context(lend_folder(task.result_folder, command))
@@ -127,6 +133,8 @@ class NativeScripts(SandboxEngine):
 class OfferedScripts(NativeScripts):
     """Runs the scripts of others, while the operator has the lane turned on and its self-test has passed. On a network
     that `is_local`, the others are the operator, and an installed root is enough."""
+
+    logs_failures = True
 
     def __init__(self, store: NativeStore, slots: int, cpu_per_mille: int, *, is_local: bool) -> None:
         super().__init__(store, slots, cpu_per_mille)
@@ -149,8 +157,14 @@ class OfferedScripts(NativeScripts):
     async def _run_command(
         self, task: Task, base: Path, command: JailCommand, handles: JailHandles = NO_HANDLES
     ) -> Execution:
+        return await self._watch_jail(super()._run_command(task, base, command, handles))
+
+    async def _load_starter(self) -> bytes:
+        return await self._watch_jail(super()._load_starter())
+
+    async def _watch_jail(self, work: Awaitable[_Done]) -> _Done:
         try:
-            return await super()._run_command(task, base, command, handles)
+            return await work
         except (WorldError, OSError):
             self._has_jail_failed = True  # the next poll repeats the self-test, which decides whether the offer stays
             raise

@@ -26,6 +26,8 @@ class SandboxEngine(ABC):
 
     field: str
     """The option by which users ask for it."""
+    logs_failures = True
+    """If not, the caller shows `Execution.failure` to the user."""
 
     def __init__(self, slots: int, cpu_per_mille: int) -> None:
         self.lack = "the self-test has not run"
@@ -57,7 +59,8 @@ class SandboxEngine(ABC):
         except TimeoutError:
             return Execution(status=RunStatus.COMPILE_CLOCK)
         except (WorldError, OSError) as fault:
-            log.error("the jail of %s failed: %s", task.id.hex()[:8], fault)
+            if self.logs_failures:
+                log.error("the jail of %s failed: %s", task.id.hex()[:8], fault)
             return Execution(status=RunStatus.WORKER_DEATH, failure=str(fault))
         finally:
             await _stop(self._runs.pop(task.id))
