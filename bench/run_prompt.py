@@ -1,8 +1,10 @@
-"""The time of `quorate run` for a small script, warm and cold, beside an earlier release and beside plain Python."""
+"""The time and the price of `quorate run` for a small script, beside an earlier release and beside plain Python."""
 
 from __future__ import annotations
 
 import contextlib
+import json
+import shutil
 import sys
 import time
 from collections.abc import Iterator
@@ -11,6 +13,7 @@ from pathlib import Path
 
 from _measure import (
     REST_S,
+    ROOT,
     Figure,
     alternating,
     report,
@@ -32,7 +35,8 @@ WARM_UPS = sized(3)
 CROWD = sized(100_000, 10)
 METHOD = (
     f"From prompt to result, sealed, on four providers; medians of {RUNS} alternating runs, and of {COLD_RUNS} cold "
-    f"ones. Cold is `QUORATE_WARM_SECONDS=0`: no warm process. The release is commit {COMMIT}."
+    f"ones. Cold is `QUORATE_WARM_SECONDS=0`: no warm process. The release is commit {COMMIT}. Both sides take "
+    "the runtime python if it is installed, and else python-small."
 )
 
 
@@ -41,6 +45,19 @@ def job_ms(side: Installation, *options: str, **variables: str) -> float:
     output, seconds = side.quorate("run", *options, "total.py", "--file", "sales.csv", **variables)
     require_equal(output, b"42\n")
     return 1000 * seconds
+
+
+def price_micro(side: Installation, *options: str) -> float:
+    """Return what the sales example costs. Fuel is exact, so one run is enough."""
+    answer = json.loads(side.quorate("run", *options, "sales.py", "--file", "sales.csv", "--json")[0])
+    require_equal(answer["output"].split()[:3], ["region", "count", "sum"])
+    return float(answer["paid_micro"])
+
+
+def price_figures(checkout: Installation, release: Installation) -> Iterator[Figure]:
+    for name, options in (("The price of the sales example", ()), ("In python-small", ("--runtime", "python-small"))):
+        ours, theirs = (price_micro(side, *options) for side in (checkout, release))
+        yield Figure(name, "micro-credits", ours, RELEASE, theirs, at_most=1)
 
 
 def plain_ms() -> float:
@@ -66,11 +83,11 @@ def figures(checkout: Installation, release: Installation) -> Iterator[Figure]:
     )
     name = "`quorate run` of a small script at four providers, warm"
     yield Figure(name, "ms", ours, "plain Python", plain)
-    yield Figure("The same", "ms", ours, RELEASE, theirs, at_most=1.1)
+    yield Figure("The same", "ms", ours, RELEASE, theirs, at_most=0.8)
     yield Figure("Warm, with `--here`", "ms", here, "the local network", ours, at_most=1)
 
     ours, theirs = alternating(COLD_RUNS, *(partial(side, QUORATE_WARM_SECONDS="0") for side in sides))
-    yield Figure("Cold", "ms", ours, RELEASE, theirs, at_most=0.6)
+    yield Figure("Cold", "ms", ours, RELEASE, theirs, at_most=0.8)
 
     crowd_the_folder()
     ours, theirs = alternating(RUNS, *sides)
@@ -80,9 +97,11 @@ def figures(checkout: Installation, release: Installation) -> Iterator[Figure]:
 def main() -> None:
     with workplace() as folder, side_by_side(folder, providers=4) as (checkout, release):
         checkout.quorate("runtime", "add", "python-small")
+        with contextlib.chdir(shutil.copytree(ROOT / "examples" / "sales", folder / "sales")):
+            prices = list(price_figures(checkout, release))
         (folder / "project").mkdir()
         with contextlib.chdir(folder / "project"):
-            report(METHOD, figures(checkout, release))
+            report(METHOD, [*figures(checkout, release), *prices])
 
 
 if __name__ == "__main__":

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -13,7 +14,7 @@ from tests.support.scripts import write
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.execute.engine import Execution, Task
 from quorate.execute.runtimes.install import script_task
-from quorate.execute.runtimes.published import for_chunks
+from quorate.execute.runtimes.published import for_chunks, published
 from quorate.execute.starter_packing import STARTER
 from quorate.model.codec import decode
 from quorate.model.workspace import RunFile, RunInput
@@ -91,6 +92,14 @@ async def test_the_sales_example_needs_the_same_little_fuel_on_any_worker_and_af
         bare = await pool.run(replace(released, workspace=replace(released.workspace, name="job.py")))
     assert answer_of(first) == answer_of(second) == answer_of(plain)
     assert first.fuel_used == second.fuel_used < bare.fuel_used, "it costs more than the script did without a starter"
+
+
+def test_a_key_from_before_the_preloaded_editions_still_names_its_job() -> None:
+    write({"job.py": "print(1)"})
+    draft = builder_of(RunRequest(program="job.py")).build()
+    released = tuple((known.program, known.description) for known in reversed(published()))
+    assert len(draft.choices) == 2 * len(released)
+    assert draft.fingerprint == dataclasses.replace(draft, choices=released).variants[0].fingerprint
 
 
 async def test_a_starter_that_is_not_the_known_one_runs_as_it_was_sent() -> None:

@@ -44,7 +44,7 @@ def test_a_runtime_is_added_used_and_removed_while_providers_run(
         assert (client.wait(job).decrypt(), client.status(job).agreed) == (b"[3.]\n", 3)
         receipt = client.receipt(job)
         assert check(receipt, network=receipt.verdict.network).outcome == "valid"
-        assert f"runtime 'python 3.15' ({known.program.digest.hex()[:16]}) computes" in " ".join(receipt.trust)
+        assert f"runtime 'python 3.15' ({draft.program.digest.hex()[:16]}) computes" in " ".join(receipt.trust)
 
         for wrong, error, why in (
             ({"without": ["random"]}, ContradictoryOptions, "needs random"),

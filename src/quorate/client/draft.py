@@ -15,6 +15,7 @@ from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.execute.kinds import kind_of
 from quorate.execute.models.split.worker_messages import TailNeeds
+from quorate.execute.runtimes.published import is_preloaded
 from quorate.model import job as model
 from quorate.model.buying import Buy
 from quorate.model.codec import decode, encode
@@ -231,7 +232,9 @@ class Draft:
             del rest["local_files"]
         if rest.pop("is_placed") and self.usual_proof and "proof" in rest:
             rest["proof"] = self.usual_proof
-        rest["program"] = self.variants[0].program
+        # A preloaded edition changes with the starter, and a key must name its job also after an upgrade.
+        rest["choices"] = tuple(choice for choice in self.choices if not is_preloaded(choice[0]))
+        rest["program"] = replace(self, choices=rest["choices"]).variants[0].program
         limits = msgspec.structs.asdict(self.limits)
         rest["limits"] = {name: amount for name, amount in limits.items() if name not in self.left_open}
         given = rest.pop("split").fingerprint if self.split else blob_digest(self._own_input())

@@ -76,7 +76,7 @@ class PreloadedPython:
         """Return the source code that starts the script of the task in the preloaded memory."""
         workspace = task.workspace
         dropped = MODULES if not self._runtime.image and _may_replace_module(workspace) else ()
-        arguments = ([workspace.name, *task.args], workspace.environment, dropped)
+        arguments = ([workspace.name, *task.args], workspace.environment, self._find_settings(workspace), dropped)
         return f"vars(__import__('sys')).pop('_resume'){arguments!a}"
 
     def cover(self, store: wasmtime.Store, instance: wasmtime.Instance, session: WasiSession) -> None:
@@ -85,6 +85,13 @@ class PreloadedPython:
         assert isinstance(memory, wasmtime.Memory)
         if not self._snapshot.cover_new(store, memory):
             raise GuestStopped(RunStatus.MEMORY_LIMIT, "the runtime alone takes more memory")
+
+    def _find_settings(self, workspace: Workspace) -> tuple[int, int] | None:
+        """Return where the settings before the sources lie in the job's starter. None for any other first file."""
+        starter = self._preloading.starter
+        head, end = starter.head.encode(), f"'sources': {starter.sources}, 'patterns': []}})".encode()
+        first = next((file.content for file in workspace.files if file.path == workspace.name), b"")
+        return (len(head), -len(end)) if first.startswith(head) and first.endswith(end) else None
 
     def _run_command(self, store: wasmtime.Store, instance: wasmtime.Instance, session: WasiSession) -> int:
         with contextlib.suppress(wasmtime.Trap):  # this is how the engine leaves a guest that exits

@@ -131,6 +131,11 @@ def runtime_of(digest: bytes) -> PublishedRuntime | None:
     return next((one for known in published() for one in known.variants if one.program.digest == digest), None)
 
 
+def is_preloaded(program: Program) -> bool:
+    known = runtime_of(program.digest) if program.kind == RUNTIME else None
+    return known is not None and known.preloading is not None
+
+
 def for_chunks(digest: bytes) -> PublishedRuntime | None:
     """The program that runs chunks in the runtime with this digest. Providers of earlier releases do not offer it."""
     known = runtime_of(digest)
