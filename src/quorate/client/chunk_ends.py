@@ -36,7 +36,7 @@ def runs_of_chunk(chunk: Element, log: bytes, calls: int) -> list[CallRun]:
     runs = [_run_of(place, *end) for place, end in enumerate(ends)]
     # Calls that share an interpreter also share their files and their record.
     last, logged = next((run for run in reversed(runs) if run.element.ok), runs[-1])
-    files = {path: content for path, content in chunk.files.items() if path != ENDS} | last.files
+    files = {path: content for path, content in chunk.files.items() if path != ENDS} | dict(last.files)
     last = replace(last, written=last.written + chunk.written, files=files, record=last.record + chunk.record)
     runs[last.place] = CallRun(last, logged + log)
     return runs

@@ -129,5 +129,5 @@ def _as_run_input(draft: Draft) -> RunInput:
 
 
 def _overlaid(files: tuple[RunFile, ...], part: Element) -> tuple[RunFile, ...]:
-    contents = {file.path: file.content for file in files} | part.files
+    contents = {file.path: file.content for file in files} | dict(part.files)
     return tuple(RunFile(path, contents[path]) for path in sorted(contents))

@@ -218,7 +218,7 @@ def _read_given_files(
         found, large = split_large(request, found, runnable.files)
         require_native(request, large, has_lanes=runnable.has_lanes)
         data = data.with_files(large)
-    require_usable(request, data, list({file.path for file in (*found, *runnable.files)}))
+    require_usable(request, data, list({file.path for file in found} | {file.path for file in runnable.files}))
     return read_files(found), data
 
 
@@ -294,7 +294,8 @@ def _note_unsent(request: RunRequest, workspace: Workspace) -> None:
     """After `--file *.csv`, all names but the first are arguments, and a sum over the files would be too small."""
     if request.container or request.data or request.is_uploaded:  # the path may be one of the image or of a data set
         return
-    sent, job = {file.path for file in (*workspace.files, *request.local_files)}, usual_folders(request)
+    sent = {file.path for file in workspace.files} | {file.path for file in request.local_files}
+    job = usual_folders(request)
     if unsent := [word for word in request.arguments if os.path.isfile(word) and job.path_of(word) not in sent]:
         request.note(f"the argument {unsent[0]} is no file in the job; each file needs its own --file, or use --dir")
 

@@ -75,7 +75,7 @@ def send_unsent(
     request: RunRequest, workspace: Workspace, script: str, unsent: Sequence[Unsent], *, is_function: bool = False
 ) -> None:
     """Returns if the result may stand. Raises RunAgain, or UnsentFiles if nobody can be asked."""
-    sent = {file.path for file in (*workspace.files, *request.local_files)}
+    sent = {file.path for file in workspace.files} | {file.path for file in request.local_files}
     texts = [
         own_code(script, workspace.files),
         *_command_texts(workspace),
