@@ -17,6 +17,7 @@ from quorate.ledger.large_results import is_awaited, owed, with_part
 from quorate.ledger.rate_limits import RESULT_PARTS
 from quorate.ledger.state import Upload, with_account
 from quorate.ledger.status_codes import Refusal
+from quorate.model.network import NEW_NETWORK_LIMITS
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import PostResultPart
 from quorate.model.units import HOUR_MS
@@ -139,7 +140,13 @@ def test_an_upload_is_bounded_and_lent_only_to_its_buyer(monkeypatch: pytest.Mon
         busy = with_account(state, member, upload=Upload(part.agreement, (), last_ms))
         assert [is_awaited(busy, escrow, last_ms + more) for more in (0, 1)] == [True, False]
         spent = replace(state, used=state.used.put((member, RESULT_PARTS.key), RESULT_PARTS.most))
-        for known, size, status in ((state, 1 << 30, "above_cap"), (spent, part.result_bytes, "quota_used")):
+        caps = replace(state.genesis.caps, limits=NEW_NETWORK_LIMITS)
+        new = replace(state, genesis=replace(state.genesis, caps=caps))
+        for known, size, status in (
+            (state, 1 << 30, "above_cap"),
+            (new, 1 << 30, "above_cap"),
+            (spent, part.result_bytes, "quota_used"),
+        ):
             claimed = replace(opening, body=replace(opening.body, result_bytes=size))
             with pytest.raises(Refusal) as refusal:
                 with_part(known, replace(part, result_bytes=size), claimed)
