@@ -24,12 +24,13 @@ from uv import find_uv_bin
 
 from quorate.execute.native.rootfs import root_packages
 
-PAIRS = 3
-MEDIAN_GOAL, WORST_GOAL, SMALL_GOAL, PROMPT_GOAL, FIRST_USE_GOAL = 1.15, 1.3, 1.2, 1.2, 2
+PAIRS, SMALL_PAIRS = 3, 9
+MEDIAN_GOAL, WORST_GOAL, SMALL_GOAL, PROMPT_GOAL, FIRST_USE_GOAL = 1.15, 1.2, 1.1, 1.2, 2
 PROMPT_ALLOWANCE_S = 0.3
 PACKAGES = ("pandas", "scikit-learn", "duckdb", "polars", "xgboost-cpu", "opencv-python-headless", "matplotlib")
 SCRIPTS = sorted(Path(__file__).with_name("native_scripts").glob("*.py"))
 SMALL = 'import pandas as pd\nprint(pd.DataFrame({"shop": list("aba"), "amount": [1, 2, 3]}).groupby("shop").sum())\n'
+SHORT_SCRIPTS = {"small.py": SMALL, "empty.py": ""}
 PEER = ROOT / "build" / "bench-native"
 PYTHON = PEER / "venv" / "bin" / "python"
 RUN = (QUORATE, "run", "--runtime", "native")
@@ -95,16 +96,22 @@ def medians(pairs: list[tuple[float, float]]) -> tuple[float, ...]:
     return tuple(round(statistics.median(side), 3) for side in zip(*pairs, strict=True))
 
 
+def least(pairs: list[tuple[float, float]]) -> tuple[float, ...]:
+    """For long runs, since a warm-up for each would take a minute in all."""
+    return tuple(round(min(side), 3) for side in zip(*pairs, strict=True))
+
+
 def figures(
     cpu: dict[str, tuple[float, ...]], prompt: tuple[float, ...], first_use: tuple[float, ...]
 ) -> Iterator[Figure]:
     """Each pair has the peer's seconds, and then ours."""
-    ratios = {name: ours / plain for name, (plain, ours) in cpu.items() if name != "small.py"}
+    ratios = {name: ours / plain for name, (plain, ours) in cpu.items() if name not in SHORT_SCRIPTS}
     median, worst = statistics.median(ratios.values()), max(ratios, key=ratios.__getitem__)
     yield Figure("CPU time of ten native scripts, median", "%", 100 * median, "plain Python", 100, at_most=MEDIAN_GOAL)
     for name, what, goal in (
         (worst, f"the worst, `{worst}`", WORST_GOAL),
         ("small.py", "a two-line pandas script", SMALL_GOAL),
+        ("empty.py", "an empty script", None),
     ):
         plain, ours = cpu[name]
         yield Figure(f"CPU time of {what}", "s", ours, "plain Python", plain, at_most=goal)
@@ -120,17 +127,20 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as folder:
         os.chdir(folder)
         names = [Path(shutil.copy(script, folder)).name for script in SCRIPTS]
-        Path("small.py").write_text(SMALL)
         with network(1) as net:
-            cpu = {name: medians([cpu_pair(net, name) for _ in range(1 + PAIRS)][1:]) for name in (*names, "small.py")}
+            cpu = {name: least([cpu_pair(net, name) for _ in range(PAIRS)]) for name in names}
+            for name, source in SHORT_SCRIPTS.items():
+                Path(name).write_text(source)
+                cpu[name] = medians([cpu_pair(net, name) for _ in range(1 + SMALL_PAIRS)][1:])
         with network(4) as net:
-            prompt = medians([prompt_pair(net, "groups.py") for _ in range(1 + PAIRS)][1:])
-        first_use = medians([first_use_pair() for _ in range(3)])
+            prompt = least([prompt_pair(net, "groups.py") for _ in range(PAIRS)])
+        first_use = first_use_pair()
         os.chdir(ROOT)
     listed = json.loads(typed(find_uv_bin(), "pip", "list", "--format", "json")[0])
     wheels = ", ".join(f"{one['name']} {one['version']}" for one in listed if one["name"] in PACKAGES)
     method = (
-        f"The scripts of `native_scripts/` under `quorate run --runtime native`, medians of {PAIRS} alternating runs. "
+        f"The scripts of `native_scripts/` under `quorate run --runtime native`, the least of {PAIRS} alternating "
+        f"runs. The two short scripts have medians of {SMALL_PAIRS}, and the first use is measured once. "
         f"CPU time is that of a lone provider with its jails. Both sides have the same Python, and {wheels}."
     )
     report(method, figures(cpu, prompt, first_use))
