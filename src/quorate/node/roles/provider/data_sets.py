@@ -16,6 +16,7 @@ from quorate.crypto.data_sealing import DataCipher, chunk_list, use_of
 from quorate.crypto.digests import blob_digest, value_digest
 from quorate.errors import BadSeal, DiskFull, QuorateError, QuotaReached, WorldError
 from quorate.execute.engine import BlockSource
+from quorate.execute.kinds import kind_of
 from quorate.model.dataset import (
     CHUNK_BLOCKS,
     SEALED_BLOCK_BYTES,
@@ -25,7 +26,7 @@ from quorate.model.dataset import (
     block_count,
     sealed_chunk_bytes,
 )
-from quorate.model.program import NATIVE, Program
+from quorate.model.program import Program
 from quorate.model.units import Digest, NodeId
 from quorate.node.bandwidth import Bandwidth, pay
 from quorate.node.node import Node
@@ -96,7 +97,7 @@ class MemberData:
 
     def source_for(self, sets: tuple[WantedSet, ...], program: Program) -> BlockSource:
         """A native script gets all of its data before it starts, so whole chunks save changes of thread."""
-        return partial(self.block, sets, count=CHUNK_BLOCKS if program.kind == NATIVE else 1)
+        return partial(self.block, sets, count=CHUNK_BLOCKS if kind_of(program).has_wheels else 1)
 
     async def block(self, sets: tuple[WantedSet, ...], place: int, block: int, count: int = 1) -> bytes:
         """The plaintext of `count` blocks of the set at `place`, or of fewer where their chunk ends. Fetches the chunk
