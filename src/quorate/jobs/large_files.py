@@ -6,9 +6,10 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from quorate.errors import ContradictoryOptions
+from quorate.execute.kinds import kind_of
 from quorate.model.job import JobCore
 from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX
-from quorate.model.program import NATIVE, Program
+from quorate.model.program import Program
 from quorate.model.units import KIB, MIB
 
 SEALED_BYTES_PER_MS = 16 * KIB
@@ -18,11 +19,7 @@ SEALED_BYTES_PER_MS = 16 * KIB
 def supports_large_results(program: Program, elements: int, privacy: Collection[str]) -> bool:
     """Return whether a job of this shape can have a result above 64 MiB. The arguments are the fields of its core.
     The proof method and the way of payment make no difference, and neither does running on the requester's own node."""
-    if program.kind != NATIVE or elements > 1 or privacy:
-        return False
-    from quorate.execute.native.program import edition_of  # most commands need no edition
-
-    return edition_of(program.entry) > 1
+    return elements == 1 and not privacy and kind_of(program).allows_large(program)
 
 
 def allows_large_results(core: JobCore) -> bool:
