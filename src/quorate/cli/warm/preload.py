@@ -57,9 +57,13 @@ def preload_shares() -> list[Callable[[], object]]:
 def preload() -> list[Callable[[], object]]:
     """Loads the code. Returns small chores that save each fork some work; the first command need not wait for them."""
     from quorate.api.http_forms import form_of
+    from quorate.client.drafting.python.host_settings import world_parts
+    from quorate.client.drafting.python.starter import Start, starter_file
+    from quorate.client.drafting.request import RunRequest
     from quorate.client.drafting.wasm_programs import outline_of
     from quorate.crypto import ristretto
     from quorate.execute.native.program import EDITIONS, entry
+    from quorate.execute.runtimes.published import published
     from quorate.execute.starter_packing import packed_sources
     from quorate.model.codec import Value, prepare
     from quorate.model.views import JobList, JobView, LiveView, NetworkView, Quote
@@ -74,7 +78,10 @@ def preload() -> list[Callable[[], object]]:
     views = [partial(form_of, kind) for kind in (JobList, JobView, LiveView, NetworkView, Quote)]
     return [
         *options,
-        partial(packed_sources, False),
+        published,
+        # For an empty, public script these two read nothing of the user, but they compile their patterns.
+        partial(starter_file, Start("", ()), {}, {}, ()),
+        partial(world_parts, RunRequest(program="", public=True), b"", ()),
         partial(packed_sources, True),
         *(partial(entry, "", edition) for edition in EDITIONS),
         *views,

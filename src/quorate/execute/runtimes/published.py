@@ -132,7 +132,7 @@ def runtime_of(digest: bytes) -> PublishedRuntime | None:
 
 
 def is_preloaded(program: Program) -> bool:
-    known = runtime_of(program.digest) if program.kind == RUNTIME else None
+    known = runtime_of(program.digest)
     return known is not None and known.preloading is not None
 
 
