@@ -3,29 +3,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
-
 from quorate.errors import ContradictoryOptions
 from quorate.execute.kinds import kind_of
 from quorate.model.job import JobCore
 from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX
 from quorate.model.program import Program
 from quorate.model.units import KIB, MIB
+from quorate.privacy.tier import Tier
+from quorate.privacy.tiers import tier_of
 
 SEALED_BYTES_PER_MS = 16 * KIB
 """The speed at which even a member with a slow disk seals large files."""
 
 
-def supports_large_results(program: Program, elements: int, privacy: Collection[str]) -> bool:
-    """Return whether a job of this shape can have a result above 64 MiB. The arguments are the fields of its core.
-    The proof method and the way of payment make no difference, and neither does running on the requester's own node."""
-    return elements == 1 and not privacy and kind_of(program).allows_large(program)
+def supports_large_results(program: Program, elements: int, tier: Tier) -> bool:
+    """Return whether a job of this shape can have a result above 64 MiB. The proof method and the way of payment make
+    no difference, and neither does running on the requester's own node."""
+    return elements == 1 and tier.returns_large_files and kind_of(program).allows_large(program)
 
 
 def allows_large_results(core: JobCore) -> bool:
     """Return whether this job's limit and shape allow a result with large files."""
     is_above = core.limits.output_bytes > INLINE_TOTAL_BYTES_MAX
-    return is_above and supports_large_results(core.program, core.elements, core.privacy)
+    return is_above and supports_large_results(core.program, core.elements, tier_of(core))
 
 
 def require_returnable_output(core: JobCore) -> None:

@@ -286,6 +286,12 @@ class Tier(NamedTuple):
         return (self.enclave,) if self.enclave.startswith(SIMULATED) else ()
 
     @property
+    def returns_large_files(self) -> bool:
+        """Whether a result can have large files. Their size is visible, and the member's node seals them, so no tier
+        that promises more than sealing allows them."""
+        return not self.privacy
+
+    @property
     def is_joint(self) -> bool:
         """Whether the members compute together, each on its own part of the input. They are then of different
         neighbourhoods. There is one round and no reserve, because no part may go to a second member."""

@@ -44,6 +44,7 @@ from quorate.verify.methods import method_of
 
 ADD_IT = "fix: on each provider, with your release: quorate runtime add native"
 DATA_ON_DISK = "while it runs, its data sets lie unsealed on the providers' disks; --runtime python keeps them sealed"
+FILES_ON_DISK = "while it runs, its large files lie unsealed on the providers' disks"
 NO_JURY = "no jury can judge a native job, even a public one"
 IMPORTS_MS, SLOW_IMPORTS_MS = 1_000, 5_000
 """What a native run may need to import its libraries. In WebAssembly they are imported already."""
@@ -133,7 +134,8 @@ class LaneChoice:
             if draft.hold != "named" and not draft.is_here:
                 raise ContradictoryOptions(said, field="array", fix=fix)
             self._lanes.note(f"{said}; fix: {fix}")
-        for line, holds in ((DATA_ON_DISK, draft.data or draft.local_files), (NO_JURY, not draft.private)):
+        on_disk = FILES_ON_DISK if draft.local_files else DATA_ON_DISK
+        for line, holds in ((on_disk, draft.data or draft.local_files), (NO_JURY, not draft.private)):
             if holds and not (draft.is_here or self._place.is_this_machine):
                 self._lanes.note(line)
 

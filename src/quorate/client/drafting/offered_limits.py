@@ -40,7 +40,7 @@ def raise_limits(draft: Draft, caps: JobLimits, memory_bytes: int, storage_bytes
         return draft
     offered = {"memory_bytes": min(memory_bytes, caps.memory_bytes)}
     # A job that names its storage must fit its whole output limit into it.
-    if supports_large_results(draft.program, draft.elements, draft.tier.privacy) and not draft.resources.storage_bytes:
+    if supports_large_results(draft.program, draft.elements, draft.tier) and not draft.resources.storage_bytes:
         offered["output_bytes"] = min(storage_bytes, caps.output_bytes)
     raised = {name: max(offered[name], getattr(draft.limits, name)) for name in offered.keys() & draft.left_open}
     return dataclasses.replace(draft, limits=msgspec.structs.replace(draft.limits, **raised))

@@ -50,7 +50,8 @@ def remove_tree(folder: int) -> None:
     nested too deeply for recursion, so this opens one at a time."""
     with os.scandir(folder) as entries:
         waiting = [[one.name for one in entries if one.name == disk_tree.NAME and one.is_dir(follow_symlinks=False)]]
-    current, entered = os.dup(folder), []
+    entered: list[str] = []
+    current = os.dup(folder)
     try:
         while waiting[-1] or entered:
             if waiting[-1]:
