@@ -32,6 +32,7 @@ from quorate.model.environment_lock import CondaPackage
 from quorate.model.identity import KeyBundle, Suite
 from quorate.model.job import ARRAY_FUEL_MAX, ARRAY_OUTPUT_BYTES_MAX, ELEMENTS_MAX, InputPart, Job, JobCore
 from quorate.model.job_labels import Cause
+from quorate.model.large_files import LargeFiles
 from quorate.model.model_split import SplitTerms
 from quorate.model.mpc_owners import Consent, DataOwner, OwnersProposal
 from quorate.model.network import Genesis
@@ -366,6 +367,9 @@ BOUND: dict[type, Any] = {
     Wheel: lambda made, place, full: {"file_name": f"p{place.count('1')}-1.0-py3-none-any.whl", "size_bytes": 1000},
     Workspace: _of_workspace,
     CondaPackage: lambda made, place, full: {"file_name": f"p{place.count('1')}-1.0-0.conda", "size_bytes": 1000},
+    LargeFiles: lambda made, place, full: {
+        "files": tuple(msgspec.structs.replace(one, path=f"out/{n}é") for n, one in enumerate(made["files"]))
+    },
     RunSettings: lambda made, place, full: {"folder": "/_/é", "home": "/_home", "clock_ms": 10**12 * full},
 }
 
