@@ -5,9 +5,11 @@ An error names its field for programs, and `--json` keeps it. A person needs it 
 
 from __future__ import annotations
 
+import os
 import re
 import shlex
 from collections.abc import Sequence
+from itertools import pairwise
 
 from quorate.cli.job_options import FOR_NETWORKS
 from quorate.errors import JobError, NoNetwork, QuorateError
@@ -61,7 +63,9 @@ def _options_in(words: Sequence[str]) -> list[str]:
 def _here_or(fix: str, before: Sequence[str], name: str, after: Sequence[str]) -> str:
     """Puts the user's own command with `--here` before the ways to get a network."""
     typed = _options_in(after)
-    if "--data" in typed or (name == "run" and "--here" in typed):  # data sets are kept by a node
+    data = (value for option, value in pairwise(after) if option == "--data")
+    names_data_set = "--data" in typed and not all(map(os.path.exists, [*data] or [""]))  # those are kept by a node
+    if names_data_set or (name == "run" and "--here" in typed):
         return fix
     refused = {f"--{name.rstrip('_').replace('_', '-')}" for name in FOR_NETWORKS}
     refused |= {"--key", "--privacy", "--colluders", "--details"}

@@ -209,18 +209,21 @@ class JobOptions(TableOptions):
     """Inputs like yours for the inversion test, as for quorate model test (default: our own)."""
 
     hours: Annotated[float | None, Parameter(group=LIMITS)] = None
-    """The longest that the program may run, in hours (default 1; a model: 30 s). Fuel and budget grow with it."""
+    """The longest that the program may run, in hours (default 1; with --here 24; a model: 30 s). Fuel and budget
+    grow with it."""
     run_seconds: Annotated[float | None, Parameter(group=LIMITS)] = None
     """The same in seconds. A module without imports has smaller defaults: 30 s, 64 MiB, 1e10 fuel, 1 MiB of output."""
     memory_mib: Annotated[int | None, Parameter(group=LIMITS)] = None
-    """The most memory of the program and its files, in MiB (default 1024, or what the providers offer)."""
+    """The most memory of the program and its files, in MiB (default: what the providers offer or, with --here, this
+    machine has; at most 1024 in WebAssembly on a network)."""
     fuel: Annotated[int | None, Parameter(group=LIMITS)] = None
     """The most instructions of the program, such as 1e11 (default: what the budget buys, at most 1e13)."""
     array_seconds: Annotated[float | None, Parameter(group=LIMITS)] = None
     """The longest that all runs of an array may take together, in seconds (default: the limit of one run, or the
     sum of their limits up to 600 if that is more)."""
     output_kib: Annotated[int | None, Parameter(group=LIMITS)] = None
-    """The most that the program's output and new files may hold, in KiB (default: what the network allows)."""
+    """The most that the program's output and new files may hold, in KiB (default: what the network allows or,
+    with --here, the disk has)."""
 
     cpu_cores: Annotated[int | None, Parameter(group=NEEDS)] = None
     """Cores that the machine must have, and the most that a container or a native script uses (default 1)."""

@@ -33,7 +33,7 @@ from quorate.client.bundles import packages
 from quorate.client.bundles.checkouts import check_network_attempts, check_new_files
 from quorate.client.bundles.large_copies import read_published_files
 from quorate.client.bundles.making import describe_outcome, encode_receipt_file
-from quorate.client.bundles.needed_limits import check_memory, require_space_for_results
+from quorate.client.bundles.needed_limits import check_memory, require_room_on_providers, require_space_for_results
 from quorate.client.bundles.recipe_runs import RecipeRun, draft_run, require_bundle_terms, require_known_edition
 from quorate.client.bundles.signing_key import load_signing_key, prepare_signing
 from quorate.client.client import Client
@@ -155,6 +155,8 @@ def rerun(
         said = f"nothing was compared, because the run ended with {again.result.status.replace('_', ' ')}"
         is_other = given.changed or inputs.seed is not None
         fix = "the bundle's limits hold, so make a new bundle" if is_other else "try it on a machine with more room"
+        if options.network:
+            fix = "rerun it without --network; providers count the files that a script writes as memory"
         raise errors.JobFailed(said, field="rerun", fix=fix)
     if given.checkout and again.result.ok:
         results = [given.checkout.folder / name_of(path) for path in published.result.files]
@@ -202,10 +204,13 @@ def _read_bundle(path: Path, options: RerunOptions) -> _Published:
     with open_bundle(path) as bundle:
         report = check_bundle(bundle)
         require_known_edition(bundle.recipe)
-        if not options.network:
+        if options.network:
+            require_room_on_providers(bundle.recipe, bundle.outcome)
+        else:
             # A job on a network had all the memory of its providers, which says nothing about its need.
             is_exported = any(signer.action == "exported" for signer in report.signers)
-            if warning := check_memory(bundle.recipe, may_try=is_exported or "less-memory" in options.allow):
+            may_try = is_exported or "less-memory" in options.allow
+            if warning := check_memory(bundle.recipe, bundle.outcome, may_try=may_try):
                 render.note_field("note", warning)
             require_space_for_results(bundle.outcome, options.out)
         bundle.require_size_of_job()

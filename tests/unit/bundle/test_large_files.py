@@ -18,14 +18,16 @@ from tests.support.terminal import cli_for
 from quorate.bundle import command
 from quorate.bundle.format import InputFile, OutputFile, RecipeLimits, sha256_of
 from quorate.bundle.large_folder import locate_large_folder, name_large_file, stamp_file
+from quorate.bundle.reader import open_bundle
 from quorate.bundle.verify import ReaderTrust, verify_bundle
 from quorate.client.array_elements import Element
+from quorate.client.bundles import needed_limits
 from quorate.client.bundles.large_copies import draft_large_folder, require_space_beside
 from quorate.client.bundles.needed_limits import choose_limits
 from quorate.client.large_results import COPY_BYTES, FolderSource, LargeContent, ResultFiles
 from quorate.client.local_run import RanHere
 from quorate.client.rerun_differences import find_differences
-from quorate.errors import DiskFull, UnreadableFile
+from quorate.errors import ContradictoryOptions, DiskFull, UnreadableFile
 from quorate.model.job import JobLimits
 from quorate.model.large_files import LargeFile
 from quorate.model.units import HOUR_MS, MIB
@@ -151,3 +153,23 @@ def test_the_recipe_records_a_rounded_need_and_not_the_machine(peak_bytes, recor
     ran = RanHere((Element(0, "success", 0, b"1"),), (b"",), 10**9)
     ran.memory_peak_bytes = peak_bytes
     assert choose_limits(usual, offered, ran, elapsed_ms=1000) == replace(usual, memory_bytes=recorded_bytes)
+
+
+def test_the_recorded_memory_lets_providers_hold_the_written_files():
+    usual = RecipeLimits(GIB, 1, 0, 64 * MIB, HOUR_MS, 10**13)
+    offered = JobLimits(memory_bytes=20 * GIB, fuel=10**15, run_ms=24 * HOUR_MS, output_bytes=50 * GIB)
+    ran = RanHere((Element(0, "success", 0, b"1"),), (b"",), 10**9)
+    ran.memory_peak_bytes, ran.disk_peak_bytes = 50 * MIB, 2 * GIB
+    assert choose_limits(usual, offered, ran, elapsed_ms=1000).memory_bytes == 3 * GIB
+
+
+def test_large_results_count_as_memory_on_providers_but_not_on_this_machine(monkeypatch):
+    monkeypatch.setattr(needed_limits, "machine_memory_bytes", lambda: 2 * GIB)
+    with open_bundle(FROZEN / "voted-large.zip") as bundle:
+        recipe, outcome = bundle.recipe, bundle.outcome
+    outcome = replace(outcome, files=tuple(replace(one, size_bytes=4 * GIB) for one in outcome.files if one.beside))
+    roomy, tight = (replace(recipe, limits=replace(recipe.limits, memory_bytes=size * GIB)) for size in (6, 4))
+    assert needed_limits.check_memory(roomy, outcome, may_try=False) == ""
+    needed_limits.require_room_on_providers(roomy, outcome)
+    with pytest.raises(ContradictoryOptions, match="without --network"):
+        needed_limits.require_room_on_providers(tight, outcome)

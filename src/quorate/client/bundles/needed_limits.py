@@ -17,7 +17,7 @@ from quorate.client.large_results import list_contents, measure_content
 from quorate.client.local_result_folder import find_nearest_folder
 from quorate.client.local_run import RanHere
 from quorate.client.machine_limits import machine_memory_bytes
-from quorate.errors import DiskFull, UnsupportedMachine
+from quorate.errors import ContradictoryOptions, DiskFull, UnsupportedMachine
 from quorate.files.file_formatting import file_size
 from quorate.model.job import JobLimits
 from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX
@@ -32,7 +32,8 @@ def choose_limits(usual: RecipeLimits, offered: JobLimits, ran: RanHere, elapsed
     """Return the limits for a run that had the `offered` ones. They stay `usual` where that was enough. A limit that
     the user has named is the same in both, and so does not change."""
     needed = {
-        "memory_bytes": ran.memory_peak_bytes * SPACE_MARGIN,
+        # Providers keep the files that a script writes in memory, and they must be able to repeat the run too.
+        "memory_bytes": (ran.memory_peak_bytes + ran.disk_peak_bytes) * SPACE_MARGIN,
         "output_bytes": _measure_result(ran.elements[0]) * SPACE_MARGIN,
         "run_ms": elapsed_ms * TIME_MARGIN,
         "fuel": ran.fuel_used * TIME_MARGIN,
@@ -63,11 +64,11 @@ def round_up(amount: int) -> int:
     return power * 3 // 4 if amount <= power * 3 // 4 else power
 
 
-def check_memory(recipe: Recipe, *, may_try: bool) -> str:
+def check_memory(recipe: Recipe, outcome: RunOutcome, *, may_try: bool) -> str:
     """If this machine has less memory than the recipe, return a warning if the run `may_try` it, and otherwise raise
-    UnsupportedMachine."""
+    UnsupportedMachine. Large results do not count, because this machine writes them to its disk."""
     needed_bytes, own_bytes = recipe.limits.memory_bytes, machine_memory_bytes()
-    if needed_bytes <= own_bytes:
+    if needed_bytes - _measure_large_results(outcome) * SPACE_MARGIN <= own_bytes:
         return ""
     said = (
         f"the recipe asks for {needed_bytes // MIB:,} MiB of memory, and this machine offers {own_bytes // MIB:,} MiB"
@@ -78,9 +79,21 @@ def check_memory(recipe: Recipe, *, may_try: bool) -> str:
     raise UnsupportedMachine(f"nothing was run, because {said}", field="memory", fix=fix)
 
 
+def require_room_on_providers(recipe: Recipe, outcome: RunOutcome) -> None:
+    """Raise ContradictoryOptions if the large results exceed the recipe's memory, where providers keep them."""
+    if (size_bytes := _measure_large_results(outcome)) >= recipe.limits.memory_bytes:
+        said = f"nothing was run, because providers would count {file_size(size_bytes)} of results as memory"
+        limit = f"{recipe.limits.memory_bytes // MIB:,} MiB in this bundle"
+        raise ContradictoryOptions(said, field="network", limit=limit, fix="rerun it without --network")
+
+
+def _measure_large_results(outcome: RunOutcome) -> int:
+    return sum(file.size_bytes for file in outcome.files if file.beside)
+
+
 def require_space_for_results(outcome: RunOutcome, destination: Path | None) -> None:
     """Raises DiskFull. A run writes its large results to the disk, even if they are only compared."""
-    needed_bytes = sum(file.size_bytes for file in outcome.files if file.beside)
+    needed_bytes = _measure_large_results(outcome)
     folder = find_nearest_folder(destination)
     if needed_bytes and needed_bytes > (free_bytes := shutil.disk_usage(folder).free):
         said = f"nothing was run, because the results need {file_size(needed_bytes)}"

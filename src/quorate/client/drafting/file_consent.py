@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from quorate.client.drafting.excluded_files import is_secret, some
-from quorate.client.drafting.files import AS_ARCHIVE, LocalFile, named_as
+from quorate.client.drafting.files import AS_ARCHIVE, FoundFile, named_as
 from quorate.errors import TooLarge, UnsentFiles
 from quorate.files.file_formatting import file_size, plural
 from quorate.model.workspace import FILES_MAX
@@ -30,7 +30,7 @@ class Need(NamedTuple):
     It `is_stated` if the script's own text has the name of each file."""
 
     shown: str
-    files: list[LocalFile]
+    files: list[FoundFile]
     options: list[tuple[str, str]]
     is_stated: bool = False
     is_hearsay: bool = False
@@ -69,7 +69,7 @@ def _doubt(need: Need) -> str:
     return "keys or credentials" if is_kept else "named only by the providers" if need.is_hearsay else ""
 
 
-def _files_of(needs: Iterable[Need]) -> list[LocalFile]:
+def _files_of(needs: Iterable[Need]) -> list[FoundFile]:
     return list({file.path: file for need in needs for file in need.files}.values())
 
 
@@ -91,7 +91,7 @@ def _require_room(script_name: str, needs: Sequence[Need]) -> None:
         raise too_many(script_name, max(needs, key=lambda need: len(need.files)).shown)
 
 
-def common_name(files: Sequence[LocalFile]) -> str:
+def common_name(files: Sequence[FoundFile]) -> str:
     """The value of an option for the one file, or for the innermost folder that has them all."""
     path = posixpath.commonpath([file.path for file in files])
     source = files[0].source

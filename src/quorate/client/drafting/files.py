@@ -25,7 +25,7 @@ Named: TypeAlias = str | os.PathLike[str]
 AS_ARCHIVE = "pack them into one archive, send that once with `quorate data add PATH`, then use --data NAME"
 
 
-class LocalFile(NamedTuple):
+class FoundFile(NamedTuple):
     """A file of this machine, the path that the program sees, and the option that named it."""
 
     path: str
@@ -39,7 +39,7 @@ def gathered(files: Iterable[Named], folders: Iterable[Named] = (), sieve: Sieve
     return read_files(listed(files, folders, sieve))
 
 
-def read_files(found: Sequence[LocalFile]) -> tuple[RunFile, ...]:
+def read_files(found: Sequence[FoundFile]) -> tuple[RunFile, ...]:
     """Read the files of a job's input. Raises TooLarge before it reads any, or UnreadableFile."""
     size = sum(file.size_bytes for file in found)
     if size > INPUT_BYTES_MAX:
@@ -53,9 +53,9 @@ def read_files(found: Sequence[LocalFile]) -> tuple[RunFile, ...]:
     return tuple(RunFile(file.path, _content(file)) for file in found)
 
 
-def listed(files: Iterable[Named], folders: Iterable[Named] = (), sieve: Sieve | None = None) -> list[LocalFile]:
+def listed(files: Iterable[Named], folders: Iterable[Named] = (), sieve: Sieve | None = None) -> list[FoundFile]:
     """Like `gathered`, but nothing is read yet. A file that is named twice counts once."""
-    by_name: dict[str, LocalFile] = {}
+    by_name: dict[str, FoundFile] = {}
     for file in _each(files, folders, sieve or Sieve()):
         first = by_name.setdefault(unicodedata.normalize("NFC", file.path).casefold(), file)
         if first.path != file.path:
@@ -81,7 +81,7 @@ def placed(named: Named) -> tuple[str, Path]:
     return "/".join(whole.relative_to(here).parts) if below else whole.name, Path(text)
 
 
-def _each(files: Iterable[Named], folders: Iterable[Named], sieve: Sieve) -> Iterator[LocalFile]:
+def _each(files: Iterable[Named], folders: Iterable[Named], sieve: Sieve) -> Iterator[FoundFile]:
     single, whole = [placed(named) for named in files], [placed(named) for named in folders]
     for path, source in single:
         yield _file(path, source, "file")
@@ -97,7 +97,7 @@ class _Walk(NamedTuple):
     named: set[str]
     sieve: Sieve
 
-    def below(self, path: str, folder: Path, above: tuple[Path, ...]) -> Iterator[LocalFile]:
+    def below(self, path: str, folder: Path, above: tuple[Path, ...]) -> Iterator[FoundFile]:
         """The files in `folder`. `above` has the real paths of the folders that lead to it, from `top` on."""
         try:
             names = sorted(os.listdir(folder))
@@ -138,7 +138,7 @@ def named_as(path: str, source: Path) -> str:
     return text if placed(text)[0] == path else f"{path or '.'}={source}"
 
 
-def _file(path: str, source: Path, option: str) -> LocalFile:
+def _file(path: str, source: Path, option: str) -> FoundFile:
     try:
         facts = source.stat()
     except OSError as fault:
@@ -148,7 +148,7 @@ def _file(path: str, source: Path, option: str) -> LocalFile:
     if not stat.S_ISREG(facts.st_mode):
         raise InvalidField(f"{source} is a pipe, a socket or a device", field=option, fix="send an ordinary file")
     _require_name(path, option)
-    return LocalFile(path, source, facts.st_size, option)
+    return FoundFile(path, source, facts.st_size, option)
 
 
 def _require_name(path: str, option: str) -> None:
@@ -156,7 +156,7 @@ def _require_name(path: str, option: str) -> None:
         raise InvalidField(f"the name {path[:80]!r} {fault}", field=option, fix=f"rename it, or --{option} NAME=PATH")
 
 
-def _content(file: LocalFile) -> bytes:
+def _content(file: FoundFile) -> bytes:
     try:
         with file.source.open("rb") as stream:
             written_ns = os.fstat(stream.fileno()).st_mtime_ns

@@ -62,8 +62,8 @@ def find_data(request: RunRequest) -> GivenData:
 
 
 def split_large(
-    request: RunRequest, found: Sequence[files.LocalFile], own: Sequence[RunFile]
-) -> tuple[list[files.LocalFile], list[LocalFile]]:
+    request: RunRequest, found: Sequence[files.FoundFile], own: Sequence[RunFile]
+) -> tuple[list[files.FoundFile], list[LocalFile]]:
     """Return the files of a script that go into its input, and the large ones. The input also has the program's `own`
     files. Code is never large, because drafting and the readers of a bundle must see it."""
     own_paths = {file.path for file in own}
@@ -106,11 +106,11 @@ def read_pickle_heads(local_files: Sequence[LocalFile]) -> Iterator[RunFile]:
                 yield RunFile(file.path, stream.read(MIB))
 
 
-def _is_code(file: files.LocalFile) -> bool:
+def _is_code(file: files.FoundFile) -> bool:
     return file.path.startswith(PACKAGES) or is_code(file.source) or is_code(Path(name_of(file.path)))
 
 
-def _describe(file: files.LocalFile) -> LocalFile:
+def _describe(file: files.FoundFile) -> LocalFile:
     try:
         with file.source.open("rb") as stream:  # an unreadable file is reported now, and not by the script
             facts = os.fstat(stream.fileno())

@@ -17,7 +17,7 @@ from typing import Any
 
 from quorate.client.drafting.excluded_files import Sieve, is_secret, some
 from quorate.client.drafting.file_consent import OPTIONS_MAX, Need, common_name, too_many
-from quorate.client.drafting.files import LocalFile, Named, listed, named_as, placed
+from quorate.client.drafting.files import FoundFile, Named, listed, named_as, placed
 from quorate.client.drafting.python.abstract_interpreter import Scene, file_uses
 from quorate.client.drafting.python.abstract_values import ITEMS_MAX
 from quorate.client.drafting.python.file_calls import ANY, SCRIPT_FOLDER, UNKNOWN, PathUse
@@ -137,8 +137,8 @@ class ScriptNeeds:
         chosen = (path for path in self._has if path not in self._code and not path.startswith(PACKAGES))
         return not (place.is_guess and any(covers(place, path) for path in chosen))
 
-    def _unsent(self, use: PathUse, place: Target, makers: list[tuple[PathUse, Target]]) -> list[LocalFile]:
-        files: list[LocalFile] = []
+    def _unsent(self, use: PathUse, place: Target, makers: list[tuple[PathUse, Target]]) -> list[FoundFile]:
+        files: list[FoundFile] = []
         sees_hidden = use.sees_hidden and not place.is_guess
         wants_secrets = not place.pattern or is_secret(
             Path(posixpath.basename(place.pattern).replace("*", "x")), Path()
@@ -152,12 +152,12 @@ class ScriptNeeds:
             if (kind := kind_of(source)) == "dir" and use.kind == "list":
                 self.listed_folders.add(path)
             elif kind == "file" and (wants_secrets or self.sieve.passes(source, place.source, is_folder=False)):
-                files.append(LocalFile(path, source, source.stat().st_size, "file"))
+                files.append(FoundFile(path, source, source.stat().st_size, "file"))
             if len(files) > FILES_MAX:
                 raise too_many(self._name, place.shown)
         return sorted(files)
 
-    def _with_named(self, files: list[LocalFile], *, is_stated: bool) -> list[LocalFile]:
+    def _with_named(self, files: list[FoundFile], *, is_stated: bool) -> list[FoundFile]:
         """Adds those that the user has named already, if under another path or only with their folder. Returns the
         others."""
         rest = []
@@ -238,7 +238,7 @@ def _makes(use: PathUse, place: Target, path: str) -> bool:
     )
 
 
-def _need(place: Target, files: list[LocalFile]) -> Need:
+def _need(place: Target, files: list[FoundFile]) -> Need:
     options = [("file", named_as(file.path, file.source)) for file in files]
     typed = [("file", named_as(placed(file.source)[0], file.source)) for file in files if file.path.startswith(OUTSIDE)]
     is_clear = len({placed(named)[0].casefold() for _, named in typed}) == len(files)

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from quorate.client.drafting.conda.r_notebook import NOTEBOOK_SUFFIX, read_code
 from quorate.client.drafting.excluded_files import Sieve
 from quorate.client.drafting.file_consent import Need, with_needs
-from quorate.client.drafting.files import LocalFile, listed, named_as, placed
+from quorate.client.drafting.files import FoundFile, listed, named_as, placed
 from quorate.client.drafting.python.file_needs import ScriptNeeds
 from quorate.client.drafting.python.working_folder import usual_folders
 from quorate.client.drafting.request import RunRequest
@@ -143,7 +143,7 @@ class _TextSearch:
             path = self._path_of(source)
             if path not in self._has and not path_fault(path):
                 self._has.add(path)
-                file = LocalFile(path, source, source.stat().st_size, "file")
+                file = FoundFile(path, source, source.stat().st_size, "file")
                 yield Need(str(source), [file], [("file", named_as(path, source))], is_stated=is_stated)
 
     def _path_of(self, source: Path) -> str:
