@@ -74,6 +74,16 @@ def status_of(pid: int | str) -> str:
     return ""
 
 
+def forks_of(warm: int) -> list[int]:
+    return [int(pid) for pid in os.listdir("/proc") if f"PPid:\t{warm}\n" in status_of(pid)]
+
+
+def input_of(pid: int) -> str:
+    with contextlib.suppress(OSError):
+        return os.readlink(f"/proc/{pid}/fd/0")
+    return ""
+
+
 @pytest.fixture(scope="module")
 def warm(network: Network) -> int:
     """Its first front ignores Ctrl-C, like a background job, and has a secret in its environment."""
@@ -103,8 +113,7 @@ def waiting(network: Network, warm: int, *words: str) -> Iterator[tuple[subproce
     """A front and its fork, which waits for standard input."""
     with started(network.home, *QUORATE, *words, process_group=0) as front:
         until(lambda: int(status_of(front.pid).split("SigCgt:")[1].split()[0], 16) >> signal.SIGTSTP - 1 & 1, WAIT_S)
-        forks = [int(pid) for pid in os.listdir("/proc") if f"PPid:\t{warm}\n" in status_of(pid)]
-        (fork,) = (pid for pid in forks if os.path.exists(f"/proc/{pid}/fd/0"))
+        (fork,) = (pid for pid in forks_of(warm) if input_of(pid) == input_of(front.pid))
         yield front, fork
         front.kill()
 
@@ -206,7 +215,8 @@ def test_forks_draw_their_own_secrets_and_the_warm_process_has_none(network: Net
     keys = [network.keys(job) for job in jobs]
     drawn = {secret for one in keys for secret in (one.secret.content_key, one.result_seed, one.secret.salt)}
     assert len(drawn) == 6
-    assert (sorted(os.listdir(f"/proc/{warm}/fd")), len(os.listdir(f"/proc/{warm}/task"))) == (["0", "1", "2"], 1)
+    until(lambda: len(os.listdir(f"/proc/{warm}/fd")) == 4, WAIT_S)  # its three streams, and the way to the spare fork
+    assert len(os.listdir(f"/proc/{warm}/task")) == 1
     try:
         memory = memory_of(warm)
     except PermissionError:
@@ -294,6 +304,23 @@ def test_a_killed_one_is_replaced_and_an_idle_one_ends(home: Path) -> None:
     until(lambda: not warm_processes(home), WAIT_S)
     assert any(not is_cold(home, env={"QUORATE_WARM_SECONDS": "2"}) for _ in range(5))
     until(lambda: not warm_processes(home), WAIT_S)
+
+
+def spare_of(warm: int) -> int:
+    """Call it while no command runs. The warm process has a fourth descriptor once it has made its spare fork."""
+    until(lambda: len(os.listdir(f"/proc/{warm}/fd")) == 4 and len(forks_of(warm)) == 1, WAIT_S)
+    return forks_of(warm)[0]
+
+
+def test_a_killed_spare_fork_is_replaced_and_none_outlives_the_warm_process(home: Path) -> None:
+    warm = warmed(home)
+    os.kill(spare_of(warm), signal.SIGKILL)
+    until(lambda: not forks_of(warm), WAIT_S)
+    assert is_cold(home)
+    assert warmed(home) == warm
+    spare = spare_of(warm)
+    os.kill(warm, signal.SIGKILL)
+    until(lambda: not start_time(spare), WAIT_S)
 
 
 def test_other_code_has_its_own_which_ends_when_the_code_changes_or_the_home_goes(home: Path, tmp_path: Path) -> None:

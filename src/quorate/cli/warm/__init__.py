@@ -6,6 +6,7 @@
     launch       starts a warm process if there is none
     process      the warm process: it loads, listens, forks, and ends by itself
     preload      what it loads
+    spare        makes the next fork before its command arrives
     fork         the fork that runs one command
     workers      keeps the workers of `run --here` between commands
 

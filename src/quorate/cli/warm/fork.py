@@ -20,11 +20,10 @@ from quorate.cli.warm.messages import BEGUN, COMMAND_BYTES_MAX, DESCRIPTORS_MAX,
 PATIENCE_S = 10.0
 
 
-def attend(connection: socket.socket, listener: socket.socket, server: socket.socket | None) -> NoReturn:
+def attend(connection: socket.socket, server: socket.socket | None) -> NoReturn:
     """Runs the command of the front at `connection`. Every refusal just ends the connection; the front then runs the
     command itself."""
     try:
-        listener.close()
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
         signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
         command, received = _receive(connection)

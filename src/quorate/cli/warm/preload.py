@@ -57,6 +57,7 @@ def preload_shares() -> list[Callable[[], object]]:
 def preload() -> list[Callable[[], object]]:
     """Loads the code. Returns small chores that save each fork some work; the first command need not wait for them."""
     from quorate.api.http_forms import form_of
+    from quorate.client.drafting.python.file_calls import uses_of
     from quorate.client.drafting.python.host_settings import world_parts
     from quorate.client.drafting.python.starter import Start, starter_file
     from quorate.client.drafting.request import RunRequest
@@ -66,7 +67,8 @@ def preload() -> list[Callable[[], object]]:
     from quorate.execute.runtimes.published import published
     from quorate.execute.starter_packing import packed_sources
     from quorate.model.codec import Value, prepare
-    from quorate.model.views import JobList, JobView, LiveView, NetworkView, Quote
+    from quorate.model.money import AccountView
+    from quorate.model.views import Ids, JobList, JobView, LiveView, NetworkView, Quote
 
     for name in LATE_IMPORTS:
         import_module(name)
@@ -75,13 +77,14 @@ def preload() -> list[Callable[[], object]]:
     outline_of(EMPTY_MODULE, "program")  # makes the engine that validates programs
     commands = (app[name] for name in ("run", "submit", "quote"))
     options = [partial(command.prepare, OPTIONS) for command in commands if isinstance(command, PreparedApp)]
-    views = [partial(form_of, kind) for kind in (JobList, JobView, LiveView, NetworkView, Quote)]
+    views = [partial(form_of, kind) for kind in (AccountView, Ids, JobList, JobView, LiveView, NetworkView, Quote)]
     return [
         *options,
         published,
-        # For an empty, public script these two read nothing of the user, but they compile their patterns.
+        # For an empty, public script these three read nothing of the user, but they compile their patterns.
         partial(starter_file, Start("", ()), {}, {}, ()),
         partial(world_parts, RunRequest(program="", public=True), b"", ()),
+        partial(uses_of, "csv.reader", [""], {}),
         partial(packed_sources, True),
         *(partial(entry, "", edition) for edition in EDITIONS),
         *views,

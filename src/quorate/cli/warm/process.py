@@ -17,9 +17,9 @@ import sys
 import time
 from pathlib import Path
 
-from quorate.cli.warm import fork
 from quorate.cli.warm.fingerprint import PLAIN, WITH_NUMPY, WITH_WORKERS, socket_name
 from quorate.cli.warm.preload import preload, preload_shares
+from quorate.cli.warm.spare import SpareFork
 from quorate.node.home import has_listener
 
 POLL_S = 1.0
@@ -54,12 +54,17 @@ def serve(listener: socket.socket, path: Path, bound_ns: int, idle_s: int) -> No
     files = LoadedFiles(bound_ns)
     used = time.monotonic()
     home = str(path.parent.parent)
+    spare: SpareFork | None = None
+    previous_pid = 0
     while _changed_ns(path) == bound_ns and (server or has_listener(home)) and time.monotonic() - used < idle_s:
+        if not (spare or chores):
+            spare = SpareFork(listener, server, previous_pid)
         if select.select([listener], [], [], 0 if chores else POLL_S)[0]:
             if files.have_changed() or (server and select.select([server], [], [], 0)[0]):  # readable once it is gone
                 return
-            _fork_for_next(listener, server)
-            used = time.monotonic()
+            spare = spare or SpareFork(listener, server, previous_pid)
+            spare.hand_over(listener)
+            spare, previous_pid, used = None, spare.pid, time.monotonic()
         elif chores:
             chores.pop(0)()
 
@@ -77,13 +82,6 @@ def _fork_pool_server(listener: socket.socket) -> socket.socket:
             os.dup2(sys.stderr.fileno(), listener.fileno())  # no front may queue at a socket that only it holds
             keep(theirs)
     return ours
-
-
-def _fork_for_next(listener: socket.socket, server: socket.socket | None) -> None:
-    with listener.accept()[0] as connection:
-        if os.fork() == 0:
-            gc.freeze()  # a search for garbage among the inherited objects would copy every page
-            fork.attend(connection, listener, server)
 
 
 def _reset_signals() -> None:
