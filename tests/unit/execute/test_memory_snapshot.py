@@ -55,3 +55,20 @@ def test_restores_pages_of_the_image_of_the_imports_and_of_grown_memory(
             assert is_clean, written_pages
         snapshot.forget()
         memory.release(handle)
+
+
+def test_pages_that_were_set_aside_hold_nothing_of_a_guest_and_reach_no_plain_memory(image: int) -> None:
+    memory, size = LinearMemories(), 4 * PAGE_BYTES
+    for will_be_covered in (True, True, False, True):
+        memory.begin(size, size)
+        memory.will_be_covered = will_be_covered
+        handle = memory.create(size, 0, 0)
+        content = memory.read(0, size) or b""
+        assert content.strip(b"\0") in ((b"", b"module") if will_be_covered else (b"",))
+        if will_be_covered:
+            write_pages(memory, [1], b"module")
+            memory.set_pages_aside()
+            assert memory.cover(image)
+            assert memory.read(0, size) == os.pread(image, size, 0)
+        write_pages(memory, range(4), b"a secret")
+        memory.release(handle)

@@ -68,7 +68,8 @@ class PreloadedPython:
             run = partial(run_in_image, source) if runtime.image else self._run_command
             return run(store, instance, session) or int(not self._snapshot.take())
 
-        ended = self._engine.run_admitted(program, task, world._replace(enter=run_and_keep, has_image=True))
+        world = world._replace(enter=run_and_keep, has_image=bool(runtime.image))
+        ended = self._engine.run_admitted(program, task, world)
         if ended.status is not RunStatus.SUCCESS:
             raise HostFault(f"preloading {runtime.name} ended as {ended.status}: {ended.log[-200:]!r}")
 

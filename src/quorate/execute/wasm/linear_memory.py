@@ -24,7 +24,7 @@ from functools import lru_cache
 PAGE_BYTES = mmap.PAGESIZE
 _PROT_NONE, _PROT_READ_WRITE = 0, 3
 _MAP_PRIVATE, _MAP_FIXED, _MAP_ANONYMOUS, _MAP_NORESERVE = 0x2, 0x10, 0x20, 0x4000
-_MADV_HUGEPAGE = 14
+_MREMAP_MAYMOVE, _MREMAP_FIXED, _MREMAP_DONTUNMAP = 1, 2, 4
 _MAP_FAILED = ctypes.c_void_p(-1).value
 
 _libc = ctypes.CDLL(None)
@@ -35,8 +35,17 @@ _munmap = _libc.munmap
 _munmap.argtypes = [ctypes.c_void_p, ctypes.c_size_t]
 _mprotect = _libc.mprotect
 _mprotect.argtypes = [ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int]
-_madvise = _libc.madvise
-_madvise.argtypes = [ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int]
+
+
+def _mremap(address: int, size: int, flags: int, target: int = 0) -> int | None:
+    """Move pages, and return their new address, or None. Only Linux can do that."""
+    call = getattr(_libc, "mremap", None)
+    if call is None:
+        return None
+    call.restype = ctypes.c_void_p
+    call.argtypes = [ctypes.c_void_p, ctypes.c_size_t, ctypes.c_size_t, ctypes.c_int, ctypes.c_void_p]
+    moved: int = call(address, size, size, _MREMAP_MAYMOVE | flags, target)
+    return None if moved == _MAP_FAILED else moved
 
 
 class MemoryRefused(Exception):
@@ -66,6 +75,7 @@ class LinearMemories:
     def __init__(self) -> None:
         self._regions: dict[int, Region] = {}
         self._serial = 0
+        self._spare_address = self._spare_bytes = 0
         self.begin(0, 0)
 
     def begin(self, limit_bytes: int, minimum_bytes: int) -> None:
@@ -92,11 +102,24 @@ class LinearMemories:
         region = self._regions[self._serial] = Region(base, total, guard)
         self.own = region
         self._commit(region, minimum)
-        if self.will_be_covered:
-            # The engine first copies the module's data here, which takes 4,000 page faults for Python. Huge pages
-            # avoid those, and `cover` frees what they waste. A kernel without them refuses, which does no harm.
-            _madvise(region.address, minimum, _MADV_HUGEPAGE)
+        if self.will_be_covered and 0 < minimum == self._spare_bytes:
+            self._spare_bytes = 0
+            if _mremap(self._spare_address, minimum, _MREMAP_FIXED, region.address) != region.address:
+                self.host_failed = True
+                raise MemoryRefused("the host cannot move its spare pages")
         return self._serial
+
+    def set_pages_aside(self) -> None:
+        """Keep the pages of a new instance for the next memory that will be covered. Call it before the guest runs.
+
+        The engine copies the module's data into each new memory, even if an image replaces them at once. For Python
+        that takes 4,000 page faults in new pages, and none in these. No guest ever reads or writes them. Linux before
+        5.7 refuses the move, which only costs that time."""
+        assert self.own is not None
+        if self._spare_bytes:
+            _munmap(self._spare_address, self._spare_bytes)
+        self._spare_address = _mremap(self.own.address, self.own.size, _MREMAP_DONTUNMAP) or 0
+        self._spare_bytes = self.own.size if self._spare_address else 0
 
     def grow(self, handle: int, size: int) -> None:
         """Makes the memory `size` bytes long, or raises and leaves it as it is."""

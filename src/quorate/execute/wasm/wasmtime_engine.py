@@ -129,7 +129,8 @@ Attach: TypeAlias = Callable[[wasmtime.Store, wasmtime.Instance, WasiSession], N
 
 class GuestWorld(NamedTuple):
     """What a command gets beside its task. `enter` takes the place of the call of its entry, and returns the exit
-    code. If the command `has_image`, `enter` covers its memory with that. `attach` runs before either."""
+    code. `attach` runs before either. If the command `has_image`, one of the two must cover all of its memory with
+    that before the guest runs."""
 
     mounts: Sequence[Mount] = ()
     listener: GuestListener | None = None
@@ -370,6 +371,8 @@ class WasmtimeEngine:
         self._memory.will_be_covered = world.has_image
         try:
             instance, code = self._instantiate(store, program), 0
+            if world.has_image:
+                self._memory.set_pages_aside()
             if world.attach is not None:
                 world.attach(store, instance, session)
             if world.enter is None:
