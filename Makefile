@@ -13,7 +13,7 @@ help:
 	@echo 'make mutations  break promises on purpose, and see that tests notice; ARGS="--draw 10" takes ten'
 	@echo 'make check    style, types and import directions'
 	@echo 'make sim      whole networks on virtual time, with faults'
-	@echo 'make bench    measure, and write bench/RESULTS.md'
+	@echo 'make bench    measure, and write the results into bench/'
 	@echo 'make vectors  write all vectors, transcripts and generated tables anew, after a value has changed'
 	@echo 'make page     rebuild verify.html, after the TypeScript SDK or a value has changed (needs Node)'
 	@echo 'make docs     write the generated pages, run every command of the documentation'

@@ -1,4 +1,4 @@
-"""Runs the benchmarks in `bench/`, and writes `bench/RESULTS.md` and the table of figures in the README.
+"""Runs the benchmarks in `bench/`, and writes the pages of results and the table of figures in the README.
 
 A benchmark is a program `bench/<name>.py` whose last line of output comes from `report` in `bench/_measure.py`. Each
 runs alone, on two cores, and its section is written as soon as it ends. If one fails, the others still run.
@@ -30,10 +30,12 @@ CLEAN_UP_SECONDS_MAX = 30
 COLUMNS = ("figure", "Quorate", "peer", "peer's", "ratio", "goal")
 HEADLINES = ("run_prompt", "native", "whole_path", "durable_jobs", "shares")
 """The README shows the first row of each."""
+PRODUCT_PREFIXES = ("contract_", "models", "service_", "shares", "static_sites", "table_")
+"""These benchmarks are written to PRODUCTS.md, and all others to RESULTS.md."""
 README_TABLE = re.compile(r"(?<=<!-- figures: written by make bench -->\n).*?(?=<!-- end of figures -->)", re.DOTALL)
 INTRODUCTION = """# Results
 
-[How to read them](README.md)
+[How to read them](README.md); [jobs and networks](RESULTS.md); [products](PRODUCTS.md)
 """
 
 
@@ -71,24 +73,43 @@ def table(columns: tuple[str, ...], rows: Iterable[Iterable[str]]) -> str:
 
 
 def split_page(page: str) -> tuple[str, dict[str, str]]:
-    """The head of RESULTS.md, and the text of each section by its name."""
+    """The head of a page of results, and the text of each section by its name."""
     head, *rest = re.split(r"\n## (\w+)\n\n", page)
     return head, dict(zip(rest[::2], rest[1::2], strict=True))
 
 
-def with_headlines(readme: str, page: str) -> str:
-    """The README with the figures of this RESULTS.md, without their goals."""
-    _, sections = split_page(page)
+def name_page(benchmark: str) -> str:
+    return "PRODUCTS.md" if benchmark.startswith(PRODUCT_PREFIXES) else "RESULTS.md"
+
+
+def read_pages() -> tuple[str, dict[str, str]]:
+    """Return the head that the pages share, and the sections of all of them."""
+    paths = (ROOT / "bench" / name for name in ("RESULTS.md", "PRODUCTS.md"))
+    pages = [split_page(path.read_text()) for path in paths if path.exists()]
+    if not pages:
+        return describe_run(), {}
+    return pages[0][0], {name: text for _, sections in pages for name, text in sections.items()}
+
+
+def describe_run() -> str:
+    return f"{INTRODUCTION}\n{machine()}\n"
+
+
+def with_headlines(readme: str, sections: dict[str, str]) -> str:
+    """The README with the figures of these sections, without their goals."""
     first_rows = (re.search(r"\|-\|\n\| (.*) \|\n", sections.get(name, "")) for name in HEADLINES)
     headlines = table(COLUMNS[:-1], (row[1].split(" | ")[:-1] for row in first_rows if row))
     return README_TABLE.sub(lambda _: f"\n{headlines}\n", readme)
 
 
 def write_pages(head: str, sections: dict[str, str]) -> None:
-    page = head + "".join(f"\n## {name}\n\n{sections[name]}" for name in scripts() if name in sections)
-    (ROOT / "bench" / "RESULTS.md").write_text(page)
+    pages: dict[str, str] = {}
+    for name in filter(sections.__contains__, scripts()):
+        pages[name_page(name)] = pages.get(name_page(name), head) + f"\n## {name}\n\n{sections[name]}"
+    for file_name, page in pages.items():
+        (ROOT / "bench" / file_name).write_text(page)
     readme = ROOT / "README.md"
-    readme.write_text(with_headlines(readme.read_text(), page))
+    readme.write_text(with_headlines(readme.read_text(), sections))
 
 
 def machine() -> str:
@@ -161,9 +182,7 @@ def main(arguments: list[str]) -> int:
     chosen = chosen_scripts(options.names)
     compileall.compile_dir(ROOT / "src", quiet=2)  # as an installer does; workers write no bytecode
 
-    results = ROOT / "bench" / "RESULTS.md"
-    is_partial = options.names and results.exists()
-    head, sections = split_page(results.read_text() if is_partial else f"{INTRODUCTION}\n{machine()}\n")
+    head, sections = read_pages() if options.names else (describe_run(), {})
     other_machine = "" if machine() in head else f" {machine()}"
     failed = []
     for script in chosen:

@@ -45,10 +45,10 @@ def test_sides_alternate_and_warm_ups_do_not_count(load) -> None:
 
 def test_each_native_figure_has_its_own_goal(load) -> None:
     pytest.importorskip("rattler")
-    cpu = {"a.py": (1, 1), "b.py": (2, 2.2), "c.py": (1, 2), "small.py": (1, 9)}
+    cpu = {"a.py": (1, 1), "b.py": (2, 2.2), "c.py": (1, 2), "small.py": (1, 9), "empty.py": (1, 7)}
     figures = load("native").figures(cpu, (2, 3.3), (4, 2))
     found = [(round(figure.ours / figure.theirs, 2), figure.at_most) for figure in figures]
-    assert found == [(1.1, 1.15), (2, 1.3), (9, 1.2), (1.5, 1.2), (0.5, 2)]
+    assert found == [(1.1, 1.15), (2, 1.2), (9, 1.1), (7, None), (1.5, 1.2), (0.5, 2)]
 
 
 def test_peers_that_cannot_be_installed_are_said_so(load, tmp_path: Path) -> None:

@@ -54,6 +54,8 @@ def test_results_are_written(bench: ModuleType, tmp_path: Path) -> None:
     assert "| Jobs | 17.0 jobs/s | Ray | 2,000 jobs/s | 0.00850 | at least 1: **missed** |" in page
     assert page.count("missed") == page.count("Machine:") == 1
     assert "_shared" not in page
+    assert "## shares" not in page
+    assert "## shares" in (tmp_path / "bench" / "PRODUCTS.md").read_text()
     readme = (tmp_path / "README.md").read_text()
     assert readme.startswith("above\n")
     assert readme.endswith(
@@ -130,18 +132,19 @@ def test_a_tiny_run_writes_nothing(bench: ModuleType, tmp_path: Path) -> None:
     assert "Jobs" not in (tmp_path / "README.md").read_text()
 
 
-def test_the_readme_has_the_figures_of_the_results(bench: ModuleType) -> None:
+def test_the_readme_has_the_figures_of_the_results(bench: ModuleType, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(bench, "ROOT", ROOT)
     readme = (ROOT / "README.md").read_text()
-    assert bench.with_headlines(readme, (ROOT / "bench" / "RESULTS.md").read_text()) == readme, "run `make bench`"
+    assert bench.with_headlines(readme, bench.read_pages()[1]) == readme, "run `make bench`"
     (headlines,) = bench.README_TABLE.findall(readme)
     assert len(headlines.strip().splitlines()[2:]) == len(bench.HEADLINES), "run `make bench`"
 
 
-def test_the_results_are_complete_and_short(bench: ModuleType) -> None:
-    page = (ROOT / "bench" / "RESULTS.md").read_text()
-    measured = {name for name, text in bench.split_page(page)[1].items() if "\nFailed: " not in text}
+def test_the_results_are_complete_and_short(bench: ModuleType, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(bench, "ROOT", ROOT)
+    measured = {name for name, text in bench.read_pages()[1].items() if "\nFailed: " not in text}
     assert measured == {path.stem for path in (ROOT / "bench").glob("[!_]*.py")}, "run `make bench`"
-    assert len(page.encode()) <= 15_000
+    assert all((ROOT / "bench" / page).stat().st_size <= 15_000 for page in map(bench.name_page, measured))
 
 
 def test_an_empty_folder_is_an_error(bench: ModuleType) -> None:
