@@ -36,6 +36,7 @@ print(sys.argv, sys.path, sys.flags, os.environ, os.getcwd(), os.listdir(), os.p
 """
 SCRIPTS: dict[str, dict[str, str]] = {
     "what a script sees": {"job.py": WORLD},
+    "random numbers": {"job.py": "import os, random, uuid\nprint(random.random(), os.urandom(4), uuid.uuid4())"},
     "a traceback": {"job.py": "import json\nopen('made.txt', 'w').write('x')\njson.loads('{')"},
     "a syntax error at run time": {"job.py": "exec('1 +')"},
     "a module that hides a preloaded one": {
@@ -75,7 +76,7 @@ async def test_scripts_give_the_same_answers_in_both_editions(runtime: str) -> N
         fast = {name: await pool.run(task) for name, (task, _) in tasks.items()}
         for name, (_, task) in tasks.items():
             assert answer_of(fast[name]) == answer_of(await pool.run(task)), name
-    assert [ran.exit_code for ran in fast.values()] == [0, 1, 1, 0]
+    assert [ran.exit_code for ran in fast.values()] == [0, 0, 1, 1, 0]
 
 
 @each_runtime

@@ -106,7 +106,8 @@ def test_the_list_has_age_name_and_reason_and_only_the_client_has_the_name(run: 
     ("words", "said"),
     [
         (("--region", "Mars"), "region: no provider is in region Mars; there are: local (rule region removed 4); fix"),
-        (("--memory-mib", "100000"), "memory-mib: 100000 MiB; limit: "),
+        (("--memory-mib", "100000000"), "memory-mib: 100000000 MiB; limit: "),
+        (("--memory-mib", "10000000"), "memory-mib: 4 replicas need 4 independent operators, 0 offer this"),
         (("--budget", "1"), "budget: the job may cost up to "),
         (("--out", "sales.csv"), "out: sales.csv is no folder"),
     ],

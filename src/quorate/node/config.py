@@ -23,7 +23,7 @@ import msgspec
 from quorate.errors import ContradictoryOptions, InvalidField, NoNetwork, PathTooLong, UnreadableFile
 from quorate.files.saved_text import read_text
 from quorate.model.addresses import LinkKind
-from quorate.model.network import NEW_NETWORK_LIMITS, Genesis, read_genesis
+from quorate.model.network import Genesis, read_genesis
 from quorate.model.offer import DeviceClass
 from quorate.model.units import MIB, Count
 from quorate.node.home import home_path, spans_machines
@@ -60,8 +60,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     `providers_here` is how many providers share the memory and the disk of this machine. One guest may have the whole
     share of its provider, and at most `guest_memory_bytes_max`. If less than `free_bytes_min` bytes are free on its
     disk, the node takes no new work, because running work needs the rest. The node keeps everything for at least
-    `keep_days`, also what it would remove earlier. All data sets together take at most `data_bytes_max`. By default,
-    only the machine limits memory and data sets."""
+    `keep_days`, also what it would remove earlier. All data sets together take at most `data_bytes_max`. A new home
+    sets both caps so high that only the machine limits memory and data sets."""
 
     roles: tuple[str, ...]
     """Names from `ROLES` in `node/wiring.py`."""
@@ -88,7 +88,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     slots: int = 2
     warm_workers: Annotated[int, msgspec.Meta(ge=1)] = 1
     providers_here: int = 1
-    guest_memory_bytes_max: Count = NEW_NETWORK_LIMITS.memory_bytes
+    guest_memory_bytes_max: Count = 4096 * MIB
     contract_engine: Literal["machine", "translation"] = "machine"
     stated_cpu_cores: Count = 0
     stated_storage_bytes: Count = 0
@@ -105,7 +105,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     uptime_per_mille: Annotated[int, msgspec.Meta(ge=0, le=1000)] = 0
     """In how many thousandths of all hours a provider promises to be there. Further missed hours cost it."""
     free_bytes_min: Count = 64 * MIB
-    data_bytes_max: Count = 1 << 50
+    data_bytes_max: Count = 128 * 1024 * MIB
     keep_days: Count = 0
     containers: bool = False
     """Whether a provider runs containers. Only its kernel stands between them and the machine."""

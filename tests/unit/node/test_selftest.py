@@ -74,7 +74,7 @@ async def test_memory_and_tiers_are_what_a_guest_was_seen_to_use(
     assert (await offer_of(tmp_path, guest_memory_bytes_max=300 * MIB)).memory_bytes_max == 256 * MIB
     for memory, tiers in ((6144 * MIB, {"tier:light", "tier:full"}), (64 * MIB, {"tier:light"}), (8 * MIB, set())):
         monkeypatch.setattr(selftest, "memory_for_a_guest", lambda slots, providers, most=memory: most)
-        offer = await offer_of(tmp_path)
+        offer = await offer_of(tmp_path, guest_memory_bytes_max=1 << 44)
         assert offer.memory_bytes_max == memory
         assert {word for word in offer.capabilities if word.startswith("tier:")} == tiers
 

@@ -72,22 +72,31 @@ class MappedRuntime:
 
     def _run(self, program: CompiledProgram, task: Task, world: GuestWorld) -> RunEnd:
         world = world._replace(mounts=(lambda meter: self._contents, *world.mounts))
-        call = f"start({[task.workspace.name, *task.args]!a}, {task.workspace.environment!a})"
-        source = f"exec({self._runtime.starter + call!a}, {{}})"
+        source = _describe_start(self._runtime, task)
         if self._preloaded:
+            # A seed must give the same numbers whichever of the two editions the providers offer.
+            plain = self._preloaded.plain
+            seed_task = replace(task, digest=plain.program.digest)
+            if not self._runtime.prelude:
+                seed_task = self._as_command(seed_task, _describe_start(plain.runtime, task))
             source = self._preloaded.describe_resumption(task)
-            world = world._replace(attach=self._preloaded.cover, has_image=True)
-        workspace = replace(task.workspace, name="python", environment=self._runtime.environment)
+            world = world._replace(attach=partial(self._preloaded.cover, seed_task), has_image=True)
         if task.entry == PRELUDE_ENTRY:
             # Random numbers follow from the digest, and the runtime's own digest follows from the image.
+            workspace = replace(task.workspace, name="python", environment=self._runtime.environment)
             task = replace(task, workspace=workspace, digest=self._runtime.module)
             world = world._replace(enter=self._make_image)
         elif self._runtime.prelude:
             enter = self._next_turn if self._preloaded else self._from_image
             world = world._replace(enter=partial(enter, source), has_image=True)
         else:
-            task = replace(task, workspace=workspace, entry="_start", args=("-c", source))
+            task = self._as_command(task, source)
         return self._judged(task, self._engine.run_admitted(program, task, world))
+
+    def _as_command(self, task: Task, source: str) -> Task:
+        """Return the task with which a runtime without an image runs this source code."""
+        workspace = replace(task.workspace, name="python", environment=self._runtime.environment)
+        return replace(task, workspace=workspace, entry="_start", args=("-c", source))
 
     def _judged(self, task: Task, ended: RunEnd) -> RunEnd:
         if self._engine.memory.refused and ended.exit_code == 1 and b"MemoryError" in ended.log[-1024:]:
@@ -154,6 +163,12 @@ def fonts_path(runtime: Runtime) -> str:
 
 def _library_path(runtime: Runtime) -> str:
     return f"/usr/local/lib/python{runtime.version.replace('.', '')}.zip"
+
+
+def _describe_start(runtime: Runtime, task: Task) -> str:
+    """Return the source code that starts the script of the task."""
+    call = f"start({[task.workspace.name, *task.args]!a}, {task.workspace.environment!a})"
+    return f"exec({runtime.starter + call!a}, {{}})"
 
 
 def _mapped(descriptor: int) -> memoryview:

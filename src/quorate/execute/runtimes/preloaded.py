@@ -44,6 +44,7 @@ class PreloadedPython:
         self._engine = engine
         self._runtime = runtime
         self._preloading = preloading
+        self.plain = preloading.plain
         self._snapshot = MemorySnapshot(engine.memory)
 
     def preload(self, program: CompiledProgram, world: GuestWorld, run_in_image: RunInImage) -> None:
@@ -80,8 +81,10 @@ class PreloadedPython:
         arguments = ([workspace.name, *task.args], workspace.environment, self._find_settings(workspace), dropped)
         return f"vars(__import__('sys')).pop('_resume'){arguments!a}"
 
-    def cover(self, store: wasmtime.Store, instance: wasmtime.Instance, session: WasiSession) -> None:
-        """Give the preloaded memory to a new instance. Raises GuestStopped and HostFault."""
+    def cover(self, seed_task: Task, store: wasmtime.Store, instance: wasmtime.Instance, session: WasiSession) -> None:
+        """Give a new instance the preloaded memory, and the random numbers of `seed_task`. Raises GuestStopped and
+        HostFault."""
+        session.seed_task = seed_task
         memory = instance.exports(store)["memory"]
         assert isinstance(memory, wasmtime.Memory)
         if not self._snapshot.cover_new(store, memory):

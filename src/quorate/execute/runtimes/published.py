@@ -40,10 +40,12 @@ class PinnedWheel(NamedTuple):
 
 
 class Preloading(NamedTuple):
-    """What `preloaded.py` needs to know of a preloaded edition. Only a runtime without an image has the flag."""
+    """What `preloaded.py` needs to know of a preloaded edition. Only a runtime without an image has the flag.
+    `plain` is the edition without preloading, whose random numbers this one draws."""
 
     starter: KnownStarter
     started_flag_address: int
+    plain: PublishedRuntime
 
 
 class PublishedRuntime(NamedTuple):
@@ -146,12 +148,13 @@ def _read_edition(name: str, row: dict[str, Any]) -> PublishedRuntime:
     """Return the runtime of a row with the programs that share its files."""
     starter = _read_text(row["starter"])
     for_chunks = _describe(name, row, starter + _read_text(row["chunk_starter"]))._replace(runs_chunks=True)
+    plain = _describe(name, row, starter)._replace(for_chunks=for_chunks)
     preloaded = []
     for known in load_starters().values():
         text = f"{starter}{_read_text(row['preloaded_starter'])}# The known starter is {known.id}.\n"
-        preloading = Preloading(known, row.get("started_flag_address", 0))
+        preloading = Preloading(known, row.get("started_flag_address", 0), plain)
         preloaded.append(_describe(name, row, text)._replace(for_chunks=for_chunks, preloading=preloading))
-    return _describe(name, row, starter)._replace(for_chunks=for_chunks, preloaded=tuple(preloaded))
+    return plain._replace(preloaded=tuple(preloaded))
 
 
 def _read_text(file_name: str) -> str:

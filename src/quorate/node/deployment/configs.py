@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from quorate.errors import InvalidField, NetworkRunning
 from quorate.files.private import replace_file
+from quorate.model.network import NEW_NETWORK_LIMITS
 from quorate.model.offer import DeviceClass
 from quorate.node.config import NodeConfig, TcpListener, load_config
 from quorate.node.deployment.external_services import check_listener, prepare_workers, require_owner, require_provider
@@ -20,6 +21,7 @@ from quorate.node.listen_addresses import LOOPBACK, host_towards, kept_or_free, 
 from quorate.node.roles.provider.available_memory import slots_for_each
 
 KEEP_DAYS_MAX = 36_500
+UNCAPPED_DATA_BYTES = 1 << 50
 LEDGER_FOLDERS = ("sequencer", "validator")
 FOUNDERS_ROLES = ("requester", "authority")
 LATER_SETTINGS = ("hardware_enclave",)
@@ -139,7 +141,16 @@ def save_config(config: NodeConfig) -> None:
 def first_config(home: Path, name: str, providers: int = 1) -> NodeConfig:
     """The configuration of a founder's process in the folder `name`, without addresses."""
     roles = FOUNDERS_ROLES if name == "node" else (name.partition("-")[0],)
-    return NodeConfig(roles=roles, name=name, home=str(home), listen="", connect=(), slots=slots_for_each(providers))
+    return NodeConfig(
+        roles=roles,
+        name=name,
+        home=str(home),
+        listen="",
+        connect=(),
+        slots=slots_for_each(providers),
+        guest_memory_bytes_max=NEW_NETWORK_LIMITS.memory_bytes,
+        data_bytes_max=UNCAPPED_DATA_BYTES,
+    )
 
 
 def linked(configs: Sequence[NodeConfig], desk: str, listens: Sequence[str], dials: Sequence[str]) -> list[NodeConfig]:

@@ -28,6 +28,8 @@ class WasiSession:
     """Gets each size that the guest gives to a file, and says whether that number was a signal to the host."""
     hint = ""
     seed = b""
+    seed_task: Task | None = None
+    """The task from which the random numbers follow, if that is not `task`."""
     drawn_bytes = 0
 
     def __init__(
