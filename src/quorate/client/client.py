@@ -42,7 +42,7 @@ from quorate.client.api_client import ApiClient
 from quorate.client.budget_fit import affordable, may_shrink
 from quorate.client.draft import Draft
 from quorate.client.draft_origin import Origin
-from quorate.client.drafting.defaults import Fitted, best_offered, least_demanding, within_caps, within_offers
+from quorate.client.drafting.defaults import Fitted, best_offered, quote_variants, within_caps, within_offers
 from quorate.client.drafting.lane_choice import in_webassembly
 from quorate.client.drafting.offered_limits import raise_to_offers
 from quorate.client.drafting.sold_functions import as_sold, depends_on_build, with_one_build
@@ -244,7 +244,7 @@ class Client(ProductNamespaces):
     async def _fit_to_offers(self, draft: Draft) -> Fitted:
         if not draft.is_here and (draft.left_open or draft.choices):
             draft = within_caps(await self._submitter.within_quota(draft), self.genesis.caps.limits)
-            quotes = [(each, await self.quote(least_demanding(each))) for each in draft.variants]
+            quotes = await quote_variants(draft, self.quote)
             best, offers = best_offered([(each, quote.offers) for each, quote in quotes])
             best = as_sold(best, offers, quotes[0][1].removed) if best.program.function else best
             draft = within_offers(best, offers, quotes[0][1].removed)

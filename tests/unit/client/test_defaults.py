@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
+import dataclasses
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 from msgspec.structs import replace
 
 from quorate.client.drafting.builder import Builder
-from quorate.client.drafting.defaults import AskedLimits, best_offered, within_caps, within_offers
+from quorate.client.drafting.defaults import AskedLimits, best_offered, quote_variants, within_caps, within_offers
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.errors import CohortTooLarge, ContradictoryOptions, InvalidField
 from quorate.model.codec import decode
@@ -60,6 +63,16 @@ def test_a_few_that_offer_more_do_not_get_every_place() -> None:
     quorum, trust = run().build(), run().proof("trust").build()
     assert {within_offers(draft, offered).limits.memory_bytes for draft in (quorum, trust)} == {256 * MIB}
     assert best_offered([(quorum, offered[:4]), (quorum, offered)])[1] == offered
+
+
+@pytest.mark.parametrize(("count", "removed", "asked"), [(4, (), 1), (4, ("rule runtime removed it",), 3), (0, (), 3)])
+def test_other_variants_are_quoted_unless_everybody_offers_the_first(count: int, removed: object, asked: int) -> None:
+    async def quote(_: object) -> Any:
+        return SimpleNamespace(offers=offers(*(256,) * count), removed=removed)
+
+    draft = run().build()
+    draft = dataclasses.replace(draft, choices=((draft.program, draft.module),) * 3)
+    assert len(asyncio.run(quote_variants(draft, quote))) == asked
 
 
 @pytest.mark.parametrize("odd", [{"fuel_max": 1}, {"base_micro": 0, "per_mega_fuel_micro": 1000}])

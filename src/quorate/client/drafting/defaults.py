@@ -7,7 +7,7 @@ those values to what the network allows, what its providers offer, and what the 
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple
 
 import msgspec
@@ -117,6 +117,16 @@ def least_demanding(draft: Draft) -> Draft:
     """A draft whose quote lists every provider that could run the job."""
     small = _lowered(draft, memory_bytes=1, fuel=1)
     return dataclasses.replace(small, proof=TRUST, budget_micro=MicroCredits(AMOUNT_MAX))
+
+
+async def quote_variants(draft: Draft, quote: Callable[[Draft], Awaitable[Quote]]) -> list[tuple[Draft, Quote]]:
+    """Ask who offers each variant. If every provider offers the first, `best_offered` takes it whatever follows."""
+    quotes: list[tuple[Draft, Quote]] = []
+    for variant in draft.variants:
+        quotes.append((variant, await quote(least_demanding(variant))))
+        if quotes[0][1].offers and not quotes[0][1].removed:
+            break
+    return quotes
 
 
 def best_offered(variants: Sequence[tuple[Draft, Sequence[OfferLine]]]) -> tuple[Draft, Sequence[OfferLine]]:
