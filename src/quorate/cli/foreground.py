@@ -5,10 +5,12 @@ One process runs one command, so there is one such message.
 
 from __future__ import annotations
 
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, TypeVar
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable, Callable, Iterator
+    from types import FrameType
 
     from quorate.api.endpoints import Endpoint
     from quorate.client.client import Client
@@ -38,13 +40,37 @@ def farewell() -> str:
     return _farewell
 
 
+@contextmanager
+def interrupt_on_termination() -> Iterator[None]:
+    """Treat SIGTERM and SIGHUP as Ctrl-C, so that the command cleans up. Only the first one counts, because `timeout`
+    and a closing terminal send two."""
+    import signal
+    import threading
+
+    def interrupt(number: int, frame: FrameType | None) -> None:
+        for ending in endings:
+            signal.signal(ending, lambda *_: None)
+        handler = signal.getsignal(signal.SIGINT)  # that of an event loop cancels its work in good order
+        (handler if callable(handler) else signal.default_int_handler)(signal.SIGINT, frame)
+
+    numbers = (signal.SIGTERM, signal.SIGHUP) if threading.current_thread() is threading.main_thread() else ()
+    # A signal that is ignored stays ignored: `nohup` relies on it.
+    endings = [number for number in numbers if signal.getsignal(number) is not signal.SIG_IGN]
+    before = {number: signal.signal(number, interrupt) for number in endings}
+    try:
+        yield
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
+
+
 def run(work: Callable[[], Awaitable[T]]) -> T:
     """Runs `work` like `asyncio.run`. An interruption waits until the event loop is there: in the middle of making it,
     it would leave a page of warnings."""
     import asyncio
     import signal
 
-    before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT, signal.SIGTERM})
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT, signal.SIGTERM, signal.SIGHUP})
 
     async def interruptible() -> T:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)

@@ -120,6 +120,7 @@ NO_INPUTS, NO_OPTIONS = InputOptions(), RerunOptions()
 
 
 @app.default
+@foreground.interrupt_on_termination()
 def rerun(
     bundle: Annotated[Path, Parameter(help="The zip of a bundle, or its unpacked folder.")],
     /,

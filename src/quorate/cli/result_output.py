@@ -119,7 +119,7 @@ async def write_result(
         facts |= _shown_proof(found.proved, output)
     plaintext = stdout_of(parts)
     # The files come first, because a reader such as `head` may end this command.
-    files = files_of(parts)
+    files, notes = files_of(parts), record.notes()  # later notes would take a saved file for one that the run lacked
     save = partial(save_files, files, where.folder, record.right_to_replace, record.is_expected)
     saved = await save_with_progress(files, save, json=output.json)
     if where.stdout is not None:
@@ -136,11 +136,11 @@ async def write_result(
         require_no_terminal(view.output_media if plaintext else "")
         render.say_bytes(
             live.rest("stdout", plaintext) if live else plaintext,
-            before_notes=ran or bool(saved or error or check_line or record.notes()),
+            before_notes=ran or bool(saved or error or check_line or notes),
         )
     if where.folder is not None and not saved and error is None:
         render.note_field("note", "the program made no file for --out; > FILE saves its standard output")
-    for line in record.notes():
+    for line in notes:
         render.note_field("note", line)
     _note_privacy(found)
     if ran and error is None:

@@ -7,6 +7,9 @@ import asyncio
 import contextlib
 import dataclasses
 import time
+from collections.abc import Callable
+from concurrent.futures import Future
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -140,6 +143,7 @@ def error_of(draft: Draft, parts: tuple[Element, ...], log: bytes, out: Path | N
     return error
 
 
+@foreground.interrupt_on_termination()
 def stand_in(draft: Draft, ready: Draft, where: Destination, output: OutputOptions, live: PassingOn) -> int:
     """Run `ready`, which is `draft` in its lane, and hand out the result. A script that reaches a limit of WebAssembly
     runs again natively, unless the user has chosen that limit or that runtime."""
@@ -193,6 +197,17 @@ def _save(parts: tuple[Element, ...], where: Destination, record: RunRecord) -> 
         raise
 
 
+def _publish_early(publish: Callable[[], dict[str, Any]]) -> Callable[[], dict[str, Any]]:
+    """Write the bundle now, and return a function that tells how that went. A failure or Ctrl-C is raised only there,
+    so that the results are handed out first."""
+    outcome: Future[dict[str, Any]] = Future()
+    try:
+        outcome.set_result(publish())
+    except (Exception, KeyboardInterrupt) as fault:
+        outcome.set_exception(fault)
+    return outcome.result
+
+
 def _hand_out(run: _Run, where: Destination, output: OutputOptions, live: PassingOn) -> int:
     draft, (parts, logs, fuel), elapsed_ms = run
     log = b"".join(logs)
@@ -208,23 +223,29 @@ def _hand_out(run: _Run, where: Destination, output: OutputOptions, live: Passin
     if draft.output_media == CALL_OUTCOME:
         parts, facts, trap = shown_call(parts[0], with_notes=not output.json)
         error = trap or error
+    notes = record.notes()  # before any file is written, which the run would seem to have lacked
+    maker = None if error else where.bundle
+    publish: Callable[[], dict[str, Any]] = (
+        partial(maker.publish, draft, run.ran, elapsed_ms, output) if maker else dict
+    )
+    if maker and where.folder is not None and draft.local_files:
+        # A result may replace a large input, and the bundle needs that as the run has read it.
+        publish = _publish_early(publish)
     saved = _save(parts, where, record)
     if where.stdout is not None:
         write_whole(where.stdout, stdout_of(parts), secret=True)
-    maker = None if error else where.bundle
     if output.json:
-        facts |= maker.publish(draft, run.ran, elapsed_ms, output) if maker else {}
+        facts |= publish()
         spent = {"elapsed_ms": elapsed_ms, "paid_micro": 0, "fuel": fuel, "log": text, "files": saved_as_data(saved)}
         render.say_json({"state": "failed" if error else "completed", **ends_as_data(parts, None), **facts, **spent})
         return ended(error, parts, where, output)
     live.finish(stdout_of(parts) if where.stdout is None else b"", log)
-    for line in record.notes():
+    for line in notes:
         render.note_field("note", line)
     if error is not None:
         if saved:
             render.note_field("saved", "; ".join(run_summary.files_parts(saved)))
         return ended(error, parts, where, output)
     render.note_field("done", "; ".join((run_summary.done_here(elapsed_ms), *run_summary.files_parts(saved))))
-    if maker:
-        maker.publish(draft, run.ran, elapsed_ms, output)
+    publish()
     return 0

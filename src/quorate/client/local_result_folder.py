@@ -11,6 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from quorate.client.drafting.excluded_files import RESULTS_FOLDER
+from quorate.client.result_files import find_nearest_folder
 from quorate.errors import DISK_FULL_CODES, DiskFull, InvalidField
 from quorate.execute.native.result_folder import remove_tree
 from quorate.execute.native.store import NativeStore
@@ -40,10 +41,9 @@ class LocalResultFolder:
         self.close = weakref.finalize(self, _remove, self.path, lock, os.getpid())
 
 
-def find_nearest_folder(destination: Path | None) -> Path:
-    """Return the destination, or the nearest folder above it that exists. None stands for the current folder."""
-    whole = Path(os.path.abspath(destination or "."))
-    return next(folder for folder in (whole, *whole.parents) if os.path.isdir(folder))
+def remove_leftovers(destination: Path | None) -> None:
+    """Remove what killed runs have left where the results for `destination` wait."""
+    _sweep(_choose_parent(destination))
 
 
 def _choose_parent(destination: Path | None) -> Path:

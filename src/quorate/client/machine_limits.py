@@ -10,7 +10,8 @@ import msgspec
 
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import FUEL, MEMORY_BYTES
-from quorate.client.local_result_folder import find_nearest_folder
+from quorate.client.local_result_folder import remove_leftovers
+from quorate.client.result_files import find_nearest_folder
 from quorate.execute.engine import LARGE_MEMORY_BYTES_MAX, LARGE_OUTPUT_BYTES_MAX
 from quorate.execute.kinds import kind_of
 from quorate.execute.pool.worker_count import slots_default
@@ -49,7 +50,10 @@ def with_machine_limits(draft: Draft, destination: Path | None = None) -> Draft:
     results, and the longest time. Models, functions for sale and modules without files keep their own defaults."""
     if draft.input_media != RUN_INPUT or draft.program.function or draft.model:
         return draft
-    machine, engine = find_machine_caps(draft, destination), find_engine_caps(draft)
+    engine = find_engine_caps(draft)
+    if engine.output_bytes > LIMITS_MAX.output_bytes:
+        remove_leftovers(destination)  # their space is free for this run
+    machine = find_machine_caps(draft, destination)
     raised = {name: min(getattr(machine, name), getattr(engine, name)) for name in JobLimits.__struct_fields__}
     if draft.elements > 1:
         del raised["output_bytes"]  # the default is already a share of what all elements may return

@@ -86,6 +86,12 @@ def save_files(
     return saved
 
 
+def find_nearest_folder(destination: Path | None) -> Path:
+    """Return the destination, or the nearest folder above it that exists. None stands for the current folder."""
+    whole = Path(os.path.abspath(destination or "."))
+    return next(folder for folder in (whole, *whole.parents) if os.path.isdir(folder))
+
+
 def _name(path: str, out: Path | None, is_expected: Callable[[str], bool]) -> str:
     """The program may be a stranger's, so nothing lands in a folder of the system."""
     if (name := name_of(path)).partition("/")[0] not in (".", ".."):
@@ -105,7 +111,7 @@ def _require_space(contents: list[FileContent], folder: Path, downloaded_bytes: 
     large = [content for content in contents if isinstance(content, LargeContent)]
     if not large:
         return
-    nearest = next(path for path in (folder, *folder.absolute().parents) if path.exists())
+    nearest = find_nearest_folder(folder)
     device = nearest.stat().st_dev
     moved = [one for one in large if isinstance(one.source, RunFolderSource) and one.source.can_move(one.file, device)]
     needed_bytes = sum(map(measure_content, contents)) - sum(map(measure_content, moved)) - downloaded_bytes

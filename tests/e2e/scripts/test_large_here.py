@@ -3,6 +3,9 @@
 import gc
 import json
 import os
+import signal
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -11,8 +14,13 @@ from tests.support.commands import quorate
 from tests.support.native import native_visible
 from tests.support.scripts import write
 
+from quorate.api.error_codes import exit_code
+from quorate.cli.bundle_making import BundleMaker
+from quorate.cli.main import main
+from quorate.client import local_result_folder
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
-from quorate.client.local_run import run_here
+from quorate.client.local_run import in_lane_here, run_here
+from quorate.client.machine_limits import with_machine_limits
 from quorate.errors import InvalidField
 from quorate.model.units import MIB
 
@@ -54,6 +62,75 @@ def test_a_script_that_outgrows_webassembly_runs_again_natively() -> None:
     done = run_command(f"print('begun')\nopen('out.bin', 'wb').write(bytes({LARGE_BYTES}))")
     assert "it runs again natively" in done.stderr
     assert (done.stdout, os.path.getsize("out.bin")) == ("begun\n", LARGE_BYTES)
+
+
+CHANGES_A_BYTE = "with open('big.bin', 'r+b') as file:\n    file.write(bytes([open('big.bin', 'rb').read(1)[0] + 1]))"
+
+
+def read_first_byte() -> int:
+    with open("big.bin", "rb") as file:
+        return file.read(1)[0]
+
+
+def test_a_result_that_replaces_a_large_input_gives_a_bundle_that_reruns() -> None:
+    done = run_command(CHANGES_A_BYTE, "--file", "big.bin", "--out", ".", "--bundle", "study.zip")
+    assert ("replaced big.bin" in done.stderr, read_first_byte()) == (True, 1)
+    again = quorate(Path("none"), "rerun", "study.zip", "--out", ".", timeout_s=300)
+    assert (again.returncode, read_first_byte()) == (0, 1), again.stderr
+    for path in Path("study.large").iterdir():
+        path.unlink()
+
+
+def test_the_results_are_saved_although_their_bundle_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*arguments: object) -> None:
+        raise InvalidField("no bundle was written", field="bundle")
+
+    monkeypatch.setattr(BundleMaker, "publish", refuse)
+    write({"job.py": CHANGES_A_BYTE})
+    code = main(["run", "job.py", "--file", "big.bin", "--out", ".", "--bundle", "study.zip"])
+    assert (code, read_first_byte()) == (exit_code(InvalidField("")), 1)
+
+
+def test_sigterm_removes_the_files_of_a_run() -> None:
+    write({"job.py": "open('out.bin', 'w').write('x')\nprint('begun', flush=True)\nwhile True: pass"})
+    source = (
+        "import pathlib, sys\nfrom quorate.cli.main import main\nfrom quorate.client import local_result_folder\n"
+        "local_result_folder._choose_parent = lambda destination: pathlib.Path('waiting').absolute()\n"
+        "sys.exit(main(['run', '--here', 'job.py', '--runtime', 'native']))"
+    )
+    with subprocess.Popen([sys.executable, "-c", source], stdout=subprocess.PIPE) as command:
+        seen = (command.stdout.readline(), Path("waiting").exists())
+        command.send_signal(signal.SIGTERM)
+    assert (seen, command.returncode, Path("waiting").exists()) == ((b"begun\n", True), 130, False)
+
+
+def test_what_a_killed_run_has_left_is_removed_before_the_disk_is_measured(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(local_result_folder, "_choose_parent", lambda destination: Path("waiting").absolute())
+    write({"job.py": COPIES, "waiting/killed/out.bin": "left"})
+    with_machine_limits(in_lane_here(builder_of(RunRequest(program="job.py", readers="")).build()))
+    assert not Path("waiting/killed").exists()
+
+
+def test_a_saved_result_is_not_reported_as_a_file_that_the_run_lacked() -> None:
+    write({"data/a.txt": "a"})
+    done = run_command("import os\nopen('data/a.txt', 'a').write('x')\nos.system('ls data')", "--dir", "data")
+    assert (Path("data/a.1.txt").read_text(), "lacked" in done.stderr) == ("ax", False)
+
+
+def test_a_function_is_told_what_lifts_its_output_limit() -> None:
+    source = f"""import quorate
+def fill():
+    open('out.bin', 'wb').write(bytes({LARGE_BYTES}))
+try:
+    quorate.job(here=True, runtime='native')(fill)()
+except Exception as fault:
+    print(fault.fix)
+quorate.job(here=True, memory_mib=8192, out='.')(fill)()
+"""
+    write({"calls.py": source})
+    done = subprocess.run([sys.executable, "calls.py"], capture_output=True, text=True, timeout=300)
+    assert "memory_mib=8192" in done.stdout, done.stderr
+    assert os.path.getsize("out.bin") == LARGE_BYTES
 
 
 def test_webassembly_reads_a_path_as_a_data_set() -> None:

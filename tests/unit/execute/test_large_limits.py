@@ -2,6 +2,7 @@
 
 import errno
 import os
+from types import SimpleNamespace
 
 import pytest
 
@@ -29,6 +30,19 @@ def test_a_full_disk_is_a_failure_of_the_machine(tmp_path, monkeypatch):
     monkeypatch.setattr(os, "mkdir", refuse)
     with pytest.raises(WorldError, match="the disk has no room"):
         large_results.store_large_files({"out/large": tmp_path / "large"}, -1)
+
+
+def test_the_tree_stays_in_memory_on_a_disk_that_has_little_more_than_the_reserve(tmp_path, monkeypatch):
+    attached = []
+    free = SimpleNamespace(f_bavail=136, f_frsize=1 << 20, f_favail=1, f_files=1, f_flag=0)
+    monkeypatch.setattr(os, "statvfs", lambda folder: free)
+    monkeypatch.setattr(disk_tree, "_is_local", lambda folder: True)
+    monkeypatch.setattr(disk_tree, "_behaves_like_memory", lambda tree: True)
+    monkeypatch.setattr(disk_tree.local_mounts, "clone_tree", lambda path: os.open(path, os.O_RDONLY))
+    monkeypatch.setattr(disk_tree.local_mounts, "attach_tree", lambda tree, place: attached.append(place))
+    disk_tree.mount_tree(-1, tmp_path, tmp_path / "tree")
+    assert attached == [bytes(tmp_path)]
+    assert "128 MiB must stay free" in large_results.disk_is_full(disk_tree.SPARE_BYTES).message
 
 
 def test_a_tree_is_removed_without_following_its_links(tmp_path):

@@ -11,11 +11,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from quorate import errors
-from quorate.cli import render
+from quorate.cli import foreground, render
 
 FOLDER_BYTES_MAX = 60
 """A socket's path has at most 107 bytes. This leaves room for the demo's own folder and the socket in it."""
-ENDINGS = (signal.SIGTERM, signal.SIGHUP)
 
 
 class Narrator:
@@ -38,20 +37,16 @@ def temporary_home() -> Iterator[Path]:
     """A new folder with a short path. At the end, also after Ctrl-C or SIGTERM, its processes are stopped and it is
     removed."""
     home = Path(tempfile.mkdtemp(prefix="quorate-", dir=_short_folder()))
-    # A signal that is ignored stays ignored: `nohup` relies on it.
-    endings = [number for number in ENDINGS if signal.getsignal(number) is not signal.SIG_IGN]
-    before = {number: signal.signal(number, _as_interruption) for number in endings}
-    try:
-        yield home
-    finally:
-        # Signals do not interrupt the clean-up, which takes a second or two.
-        ignored = signal.signal(signal.SIGINT, signal.SIG_IGN)
+    with foreground.interrupt_on_termination():
         try:
-            _remove(home)
+            yield home
         finally:
-            signal.signal(signal.SIGINT, ignored)
-            for number, handler in before.items():
-                signal.signal(number, handler)
+            # Signals do not interrupt the clean-up, which takes a second or two.
+            ignored = signal.signal(signal.SIGINT, signal.SIG_IGN)
+            try:
+                _remove(home)
+            finally:
+                signal.signal(signal.SIGINT, ignored)
 
 
 def _remove(home: Path) -> None:
@@ -66,7 +61,3 @@ def _short_folder() -> str:
     """The folder for temporary files, or /tmp if that folder's name is too long for the path of a socket."""
     usual = tempfile.gettempdir()
     return usual if len(os.fsencode(usual)) <= FOLDER_BYTES_MAX else "/tmp"
-
-
-def _as_interruption(number: int, frame: object) -> None:
-    raise KeyboardInterrupt

@@ -140,6 +140,8 @@ def _begins(connection: _socket.socket, given: list[str], numbers: list[int]) ->
     try:
         if begun := _is_taken(connection, given, numbers):
             _pass_signals_to(fork)
+            if _runs_here(_without_home(given)[1]):
+                _interrupt_on_termination(fork)
         return begun
     finally:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
@@ -186,6 +188,22 @@ def _pass_signals_to(fork: int) -> None:
     for number, handler in ((signal.SIGINT, send), (signal.SIGTSTP, suspend)):
         if signal.getsignal(number) != signal.SIG_IGN:
             signal.signal(number, handler)
+
+
+def _interrupt_on_termination(fork: int) -> None:
+    """A run on this machine has files to remove, so its fork gets the first SIGTERM or SIGHUP as Ctrl-C."""
+
+    def interrupt(*_: object) -> None:
+        for number in endings:
+            signal.signal(number, lambda *_: None)
+        try:
+            os.kill(fork, signal.SIGINT)
+        except ProcessLookupError:
+            return
+
+    endings = [number for number in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(number) != signal.SIG_IGN]
+    for number in endings:
+        signal.signal(number, interrupt)
 
 
 def _exit_code(connection: _socket.socket, group: str) -> int:

@@ -134,9 +134,7 @@ def stamp_local_files(files: Sequence[LocalFile]) -> dict[str, StampedFile]:
     """Return the large inputs of a draft by their paths. Raises UnreadableFile."""
     stamped = {file.path: stamp_file(Path(file.source)) for file in files}
     for file in files:
-        if (stamped[file.path].size_bytes, stamped[file.path].modified_ns) != (file.size_bytes, file.modified_ns):
-            fix = "wait until nothing writes to it, then try again"
-            raise UnreadableFile(f"{file.source} changed while it was in use", field="file", fix=fix)
+        stamped[file.path]._replace(size_bytes=file.size_bytes, modified_ns=file.modified_ns).require_unchanged()
     return stamped
 
 

@@ -14,9 +14,9 @@ import msgspec
 from quorate.bundle.format import Recipe, RecipeLimits, RunOutcome
 from quorate.client.array_elements import Element
 from quorate.client.large_results import list_contents, measure_content
-from quorate.client.local_result_folder import find_nearest_folder
 from quorate.client.local_run import RanHere
 from quorate.client.machine_limits import machine_memory_bytes
+from quorate.client.result_files import find_nearest_folder
 from quorate.errors import ContradictoryOptions, DiskFull, UnsupportedMachine
 from quorate.files.file_formatting import file_size
 from quorate.model.job import JobLimits

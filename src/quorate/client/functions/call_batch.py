@@ -15,10 +15,11 @@ from quorate.client.formatting.run_endings import blame_hold
 from quorate.client.functions.call_drafts import PackedCalls
 from quorate.client.functions.map_parts import MapParts
 from quorate.client.functions.options import FunctionOptions
-from quorate.client.functions.return_values import FunctionEnd, FunctionFailed, end_of_call
+from quorate.client.functions.return_values import MORE_OUTPUT_HERE, FunctionEnd, FunctionFailed, end_of_call
 from quorate.client.result_files import save_files
 from quorate.client.run_record_check import RunRecord
 from quorate.errors import InvalidField, JobError, QuorateError, WorldError
+from quorate.model.network import LIMITS_MAX
 from quorate.model.outcome import Receipt
 from quorate.model.views import JobView
 
@@ -185,6 +186,9 @@ class FunctionCalls(Generic[R]):
                 end.error.calls = self
                 if draft.hold == "shrunk" and element.status == "out_of_fuel":
                     blame_hold(end.error, "budget=")
+                is_capped = element.status == "output_limit" and draft.limits.output_bytes <= LIMITS_MAX.output_bytes
+                if is_capped and self._options.here:
+                    end.error.fix = MORE_OUTPUT_HERE
             sys.stdout.write(end.printed)
             sys.stderr.write(end.logged)
 

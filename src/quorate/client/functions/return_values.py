@@ -16,6 +16,10 @@ from quorate.guest.calling import RAISED, RETURNED
 from quorate.guest.values import UnknownClass, unpack
 
 _MORE_MEMORY = "a higher memory_mib=, or work in parts"
+MORE_OUTPUT_HERE = (
+    "write less, or make a single call with memory_mib=8192: above 4096, its files may fill the free disk space"
+)
+"""Only such a limit, or a large input, gives a function the edition of the native runtime that has large results."""
 _LIMITS = {
     "out_of_fuel": ("ran out of fuel", "a higher fuel= or hours="),
     "wall_clock": ("ran out of time", "a higher hours="),

@@ -17,6 +17,8 @@ NAME = "tmp"
 """The tree's name in the folder. No file of a result can have it."""
 SPARE_BYTES = 128 * MIB
 """A run is stopped before it takes the last of the disk, because a script might ignore a failed write."""
+AMPLE_BYTES = 1024 * MIB
+"""With less free space the tree stays in memory, where SPARE_BYTES cannot stop a run whose results would fit."""
 FILE_SYSTEMS = {"ext4": 0xEF53, "xfs": 0x58465342, "btrfs": 0x9123683E, "zfs": 0x2FC12FC1, "overlay": 0x794C7630}
 """By their numbers in statfs(2). Those of networks and of other systems treat locks and deleted files differently."""
 LATEST_TIME_NS = (2**33 + 2**32) * 10**9 + 1
@@ -38,7 +40,7 @@ def mount_tree(detached: int, folder: Path, tree: Path) -> None:
     local_mounts.attach_tree(detached, bytes(folder))
     try:
         (folder / NAME).mkdir()
-        if not (has_room(folder) and _is_local(folder) and _behaves_like_memory(folder / NAME)):
+        if not (has_room(folder, AMPLE_BYTES) and _is_local(folder) and _behaves_like_memory(folder / NAME)):
             return
     except OSError:
         return
@@ -47,9 +49,9 @@ def mount_tree(detached: int, folder: Path, tree: Path) -> None:
     os.close(inner)
 
 
-def has_room(folder: Path) -> bool:
+def has_room(folder: Path, size_bytes: int = SPARE_BYTES) -> bool:
     found = os.statvfs(folder)
-    return found.f_bavail * found.f_frsize >= SPARE_BYTES and (found.f_favail > 0 or not found.f_files)
+    return found.f_bavail * found.f_frsize >= size_bytes and (found.f_favail > 0 or not found.f_files)
 
 
 def measure_tree(tree: Path) -> int:

@@ -32,8 +32,10 @@ def store_large_files(sources: Mapping[str, Path], result_folder: int) -> RunFil
     return RunFile(LARGE_RESULTS_FILE, encode(LargeFiles(files=files)))
 
 
-def disk_is_full() -> WorldError:
-    return WorldError("the disk has no room for the files of the run", fix="free some space and run the job again")
+def disk_is_full(reserve_bytes: int = 0) -> WorldError:
+    reserve = f", because {reserve_bytes // MIB} MiB must stay free" if reserve_bytes else ""
+    said = f"the disk has no room for the files of the run{reserve}"
+    return WorldError(said, fix="free some space and run the job again")
 
 
 def _store_file(source: Path, path: str, result_folder: int) -> LargeFile:

@@ -122,7 +122,7 @@ def _when_full(limits: Limits) -> RunStatus:
 
 def _require_room() -> None:
     if scratch.is_on_disk() and not disk_tree.has_room(scratch.TREE):
-        raise disk_is_full()
+        raise disk_is_full(disk_tree.SPARE_BYTES)
 
 
 def _killed(remark: bytes) -> Execution:
