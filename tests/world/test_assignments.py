@@ -5,9 +5,13 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
+import pytest
 from msgspec.structs import replace
 from tests.world.world import World, play
 
+from quorate.errors import ContradictoryOptions
+from quorate.execute.native.program import NO_WHEELS, native_program
+from quorate.jobs import large_files
 from quorate.jobs.member.lease import LeaseState
 from quorate.model.codec import encode
 from quorate.node.roles.provider.assignment_checks import refusal_of
@@ -56,5 +60,24 @@ def test_a_member_refuses_a_brief_whose_parts_do_not_belong_together() -> None:
         assert refusal(roster=replace(brief.roster, network=bytes(32))) == "another roster"
         assert refusal(job=replace(other.job, body=brief.job.body)).startswith("Bad")
         assert refusal(escrow=replace(other.escrow, event=brief.escrow.event)).startswith("Bad")
+
+    play(story, providers=1)
+
+
+def test_a_member_refuses_an_output_limit_that_the_job_cannot_return(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def story(world: World) -> None:
+        lease, member = await new_lease(world), world.computers["p00"]
+        core, offer = lease.job.core, member.role.publisher.offer
+        monkeypatch.setattr(large_files, "INLINE_TOTAL_BYTES_MAX", core.limits.output_bytes - 1)
+        refusal = refusal_of(
+            lease, offer, member.node.validator_history, member.node.envelope_codec, member.clock.now_ms()
+        )
+        assert refusal == "ContradictoryOptions output_bytes"
+        for changes, advice in (
+            ({}, "use --runtime native"),
+            ({"program": native_program(NO_WHEELS)[0]}, "use providers with a newer Quorate"),
+        ):
+            with pytest.raises(ContradictoryOptions, match=advice):
+                large_files.require_returnable_output(replace(core, **changes))
 
     play(story, providers=1)

@@ -15,7 +15,7 @@ from quorate.client import automatic_data
 from quorate.client.draft import Draft
 from quorate.client.sealing import seal
 from quorate.crypto.digests import blob_digest
-from quorate.errors import DiskFull, InvalidField, UnreadableFile
+from quorate.errors import DiskFull, InvalidField, NoNetwork, UnreadableFile
 from quorate.model.dataset import CHUNK_BYTES, stored_bytes
 from quorate.model.large_files import LocalFile
 from quorate.model.units import Millis
@@ -89,5 +89,26 @@ def test_unused_sets_go_when_they_are_many_or_in_the_way(tmp_path: Path, monkeyp
         assert await run_with("f", b"small") == 1 + automatic_data.SETS_KEPT
         world.nodes[0].disk.chunks.disk_bytes = stored_bytes(1_000) + stored_bytes(len(b"stays"))
         assert await run_with("g", bytes(1_000)) == 2
+
+    play(story, providers=1)
+
+
+@pytest.mark.parametrize("fault", [UnreadableFile, NoNetwork])
+def test_an_upload_stops_if_a_sent_part_changes_or_the_node_dies(tmp_path: Path, fault: type[Exception]) -> None:
+    source = tmp_path / "trips.csv"
+
+    def disturb(step: str, done: int, total: int) -> None:
+        if step == "sending" and done == total:
+            if fault is NoNetwork:
+                raise NoNetwork("no node answers", fix="start it")
+            os.utime(source, ns=(1, 1))
+
+    async def story(world: World) -> None:
+        client = world.customers[0]
+        client.report_uploads(disturb)
+        said = "the same command then continues the upload" if fault is NoNetwork else "changed while it was read"
+        with pytest.raises(fault, match=said):
+            await client.submit(draft_with(source, b"small"))
+        assert await client.list() == ()
 
     play(story, providers=1)

@@ -36,6 +36,7 @@ if TYPE_CHECKING:
 
 SETTLING_S = 2.0
 """How long a result waits for its payment, so that the last line can name the price."""
+ROOM = "room for its results in WebAssembly"
 
 PROGRAM_HELP = (
     "A .py, .ipynb, .R, .Rmd, .sh, .wasm, .wat, .go, .rs or .onnx file, make, a Python package or -m MODULE, or a "
@@ -182,9 +183,8 @@ def _run_until_complete(
             except RunAgain as again:
                 request, lacked = again.request, again.lacked
             options = dataclasses.replace(options, budget=reruns.next_budget(request))
-            render.note_field(
-                "again", f"that run lacked {lacked}, so its result does not count; it runs again with them"
-            )
+            how = "natively" if lacked == ROOM else "with them"
+            render.note_field("again", f"that run lacked {lacked}, so its result does not count; it runs again {how}")
             if live:
                 live.again()
             draft = with_options(builder_of(request), options, request)
@@ -206,10 +206,12 @@ def _run_as_job(
 
     async def handed(client: Client, view: JobView, log: LiveLog | None = None) -> int:
         try:
+            if view.outcome == "output_limit" and where.on_unsent:
+                view = await _with_price(client, view)
+                await _move_to_native(client, draft, view, reruns)
             return await write_result(client, view, where, output, ran=True, live=log)
         except RunAgain:
-            with contextlib.suppress(errors.WorldError):
-                view = view if view.settled else await client.wait_settled(view.job, PRICE_WAIT_S)
+            view = await _with_price(client, view)
             raise
         finally:
             reruns.paid_micro.append(view.paid_micro if view.settled else None)
@@ -231,6 +233,22 @@ def _run_as_job(
             raise
 
     return _with_chosen_sender(work, draft, options, output, key)
+
+
+async def _move_to_native(client: Client, draft: Draft, view: JobView, reruns: RunAllowance) -> None:
+    """Raises RunAgain if the runtime native has room for the results, and the budget allows another run."""
+    from quorate.client.drafting.unsent_files import RunAgain
+    from quorate.client.native_reruns import find_native_request
+
+    is_allowed = reruns.allows_run_after(view.paid_micro if view.settled else None)
+    if is_allowed and (request := await find_native_request(client, draft, view)):
+        raise RunAgain(request, ROOM)
+
+
+async def _with_price(client: Client, view: JobView) -> JobView:
+    with contextlib.suppress(errors.WorldError):
+        return view if view.settled else await client.wait_settled(view.job, PRICE_WAIT_S)
+    return view
 
 
 def _with_chosen_sender(work: Work, draft: Draft, options: JobOptions, output: OutputOptions, key: str | None) -> int:

@@ -40,7 +40,7 @@ class DataSource:
         if self.size_bytes > DATA_BYTES_MAX:
             what = f"{origin} has {self.size_bytes:,} bytes"
             raise TooLarge(what, field="data", limit=f"{DATA_BYTES_MAX:,} bytes", fix="split it into several data sets")
-        self._require_unchanged()
+        self.require_unchanged()
 
     def note(self, number: int) -> bytes:
         """Read a chunk for the first time, and return its plaintext."""
@@ -50,7 +50,7 @@ class DataSource:
 
     def fingerprint(self) -> Digest:
         """Stands for the content, once all chunks are noted. It never leaves the client."""
-        self._require_unchanged()
+        self.require_unchanged()
         return digest("data content", *(self._digests[number] for number in range(self.chunks)))
 
     def sealed(self, cipher: DataCipher, number: int) -> bytes:
@@ -60,7 +60,8 @@ class DataSource:
             raise _changed(self.origin)
         return cipher.seal_chunk(number, plaintext)
 
-    def _require_unchanged(self) -> None:
+    def require_unchanged(self) -> None:
+        """Raises UnreadableFile if a file has another size or modification time than at first."""
         for file in self._found:
             if _size_and_time(file.source) != (file.size_bytes, file.modified_ns):
                 raise _changed(file.source)

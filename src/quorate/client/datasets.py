@@ -28,7 +28,7 @@ from quorate.client.keyring import DataKeys, Keyring, require_data_name
 from quorate.crypto.data_sealing import DataCipher, chunk_list, use_of
 from quorate.crypto.digests import KEY_BYTES, blob_digest, digest
 from quorate.crypto.signing import Identity, RandomBytes
-from quorate.errors import BadSeal, DiskFull, NameTaken, UnknownData, WorldError, WrongKey
+from quorate.errors import BadSeal, DiskFull, NameTaken, NoNetwork, UnknownData, WorldError, WrongKey
 from quorate.execute.engine import BlockSource
 from quorate.model.dataset import CHUNK_BYTES, DataOrder, DataSet
 from quorate.model.grant import did_of
@@ -105,7 +105,12 @@ class DataSets:
         if keys != before:
             self._keyring.save_data(name, keys)
         is_new = before is None or before.data.key != keys.data.key
-        sent = await self._send(source, keys.data, is_new, progress)
+        try:
+            sent = await self._send(source, keys.data, is_new, progress)
+        except NoNetwork as fault:
+            fault.fix += f"; the same command{' without --fresh' if fresh else ''} then continues the upload"
+            raise
+        await asyncio.to_thread(source.require_unchanged)  # a part that was sent already may have changed since
         self._keyring.touch_data(name)
         view = msgspec.structs.asdict(_view(name, keys, 0))
         return keys, AddedData(**view, sent_bytes=sent, replaced=is_new and bool(before), left_out=source.left_out)

@@ -43,10 +43,20 @@ class RunAllowance:
             raise UnsentFiles(f"each of {self.count} runs lacked further files", fix=self._fix(request))
         if not self.budget_micro:
             return None
-        left = self.budget_micro - sum(self.budget_micro if paid is None else paid for paid in self.paid_micro)
+        left = self._left_micro(self.paid_micro)
         if left <= 0:
             raise UnsentFiles("the run lacked files, and no budget is free for another", fix=self._fix(request))
         return left
+
+    def allows_run_after(self, paid_micro: int | None) -> bool:
+        """Whether `next_budget` will allow one more run on a network, after the present one has cost `paid_micro`."""
+        if self.count + 1 >= PAID_RUNS_MAX:
+            return False
+        return not self.budget_micro or self._left_micro([*self.paid_micro, paid_micro]) > 0
+
+    def _left_micro(self, prices: Sequence[int | None]) -> int:
+        budget = self.budget_micro or 0
+        return budget - sum(budget if paid is None else paid for paid in prices)
 
     def cost_line(self) -> str:
         """Empty unless several jobs ran."""

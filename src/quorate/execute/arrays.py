@@ -157,9 +157,11 @@ class _Array:
         name = self._task.id + self._number.to_bytes(4, "big")
         limits = msgspec.structs.replace(self._task.limits, run_ms=min(self._task.limits.run_ms, left_ms))
         inputs = tuple(self._task.inputs[place] for place in places)
+        wait_ms = self._task.memory_wait_ms if self._number == 1 else 0  # later batches may wait for earlier ones
+        batch = msgspec.structs.replace(self._task, id=name, inputs=inputs, limits=limits, memory_wait_ms=wait_ms)
         self._batches.add(name)
         try:
-            return await self._engine.run(msgspec.structs.replace(self._task, id=name, inputs=inputs, limits=limits))
+            return await self._engine.run(batch)
         finally:
             self._batches.discard(name)
 

@@ -141,6 +141,8 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     saves: Saves | None = None
     requester: bytes = b""
     compiling: Allowance | None = None
+    memory_wait_ms: int = 0
+    """How long the guest may wait for a provider's memory before it is refused. Zero means without end."""
     local_files: tuple[LocalFile, ...] = ()
     """Large inputs of the machine's own user. The job sees them exactly as it would see the files of a data set."""
     result_folder: str = ""

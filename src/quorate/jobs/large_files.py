@@ -35,8 +35,18 @@ def require_returnable_output(core: JobCore) -> None:
             "only a single native job that is sealed or public can return large files",
             field="output_bytes",
             limit=f"{INLINE_TOTAL_BYTES_MAX // MIB} MiB",
-            fix=f"lower --output-kib to {INLINE_TOTAL_BYTES_MAX // KIB}, or use --runtime native",
+            fix=f"lower --output-kib to {INLINE_TOTAL_BYTES_MAX // KIB}, or {_advise_shape(core)}",
         )
+
+
+def _advise_shape(core: JobCore) -> str:
+    if core.is_array:
+        return "submit single jobs"
+    if not tier_of(core).returns_large_files:
+        return "leave out --privacy and --metadata"
+    if kind_of(core.program).has_wheels:
+        return "use providers with a newer Quorate than 0.3.0"
+    return "use --runtime native"
 
 
 def estimate_sealing_ms(output_bytes: int) -> int:

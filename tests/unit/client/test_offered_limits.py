@@ -14,6 +14,7 @@ from quorate.client.drafting.defaults import QUORUM, AskedLimits
 from quorate.client.drafting.offered_limits import raise_to_offers
 from quorate.client.formatting.run_endings import limit_reached
 from quorate.client.large_jobs import add_sealing_time
+from quorate.execute.kinds import kind_of
 from quorate.execute.native.program import NO_PACKAGES, NO_WHEELS, native_program
 from quorate.jobs.large_files import estimate_sealing_ms
 from quorate.model.job import JobLimits
@@ -81,3 +82,11 @@ def test_a_limit_that_is_reached_names_the_way_out(caps: JobLimits, is_native: b
         job="ab", memory_bytes_max=memory_gib * GIB, output_bytes_max=MIB, fuel_max=1, run_ms_max=HOUR_MS
     )
     assert fix in limit_reached(view, caps, "memory_limit", is_native)[1]  # type: ignore[arg-type, index]
+
+
+def test_advice_for_large_results_names_the_release_that_the_providers_need() -> None:
+    view = SimpleNamespace(job="ab", memory_bytes_max=GIB, output_bytes_max=64 * MIB, fuel_max=1, run_ms_max=HOUR_MS)
+    _, fix = limit_reached(view, NEW_NETWORK_LIMITS, "output_limit", True)  # type: ignore[arg-type, misc]
+    assert fix.startswith("--output-kib 655360, for which the providers need a newer Quorate")
+    first, second = native_program(NO_WHEELS)[0], native_program(NO_PACKAGES)[0]
+    assert "need a newer Quorate than 0.3.0 for large files" in kind_of(second).how_to_offer(second, first.capabilities)

@@ -5,7 +5,9 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 
+from quorate.errors import QuotaReached
 from quorate.execute.engine import Execution, Glimpse, Limits, Task
 from quorate.model.program import NATIVE
 from quorate.model.trap import RunStatus
@@ -52,10 +54,10 @@ class Provider:
         self.gate = MemoryGate(self.engine, 4, 6 * GIB)  # type: ignore[arg-type]
         self.runs: dict[bytes, asyncio.Task[Execution]] = {}
 
-    def start(self, name: bytes, memory_gib: int, *, is_script: bool = False) -> None:
+    def start(self, name: bytes, memory_gib: int, *, is_script: bool = False, wait_ms: int = 0) -> None:
         limits = Limits(memory_bytes=memory_gib * GIB, allows_large=is_script)
         task = Task(id=name, module=b"", digest=Digest(b""), limits=limits, profile=NATIVE if is_script else "command")
-        self.runs[name] = asyncio.create_task(self.gate.run(task))
+        self.runs[name] = asyncio.create_task(self.gate.run(replace(task, memory_wait_ms=wait_ms)))
 
     async def list_running(self) -> list[bytes]:
         for _ in range(20):
@@ -70,19 +72,67 @@ class Provider:
 @pytest.fixture
 def provider(monkeypatch: pytest.MonkeyPatch) -> Provider:
     monkeypatch.setattr(memory_gate, "POLL_S", 0)
+    monkeypatch.setattr(memory_gate, "PASSING_S", float("inf"))
     return Provider()
 
 
-async def test_guests_wait_in_order_until_their_limits_fit(provider: Provider) -> None:
-    for name, memory_gib in ((b"a", 4), (b"b", 4), (b"c", 1), (b"d", 1)):
+@pytest.mark.parametrize("is_overdue", [False, True])
+async def test_a_guest_that_fits_passes_a_waiting_one_until_that_is_overdue(
+    provider: Provider, monkeypatch: pytest.MonkeyPatch, is_overdue: bool
+) -> None:
+    if is_overdue:
+        monkeypatch.setattr(memory_gate, "PASSING_S", 0)
+    for name, memory_gib in ((b"a", 4), (b"b", 4), (b"c", 4), (b"d", 2)):
         provider.start(name, memory_gib)
-    assert await provider.list_running() == [b"a"]
+    assert await provider.list_running() == ([b"a"] if is_overdue else [b"a", b"d"])
     assert await provider.gate.cancel(b"c")
     assert (await provider.runs[b"c"]).status is RunStatus.CANCELLED
     await provider.finish(b"a")
     assert await provider.list_running() == [b"b", b"d"]
     await provider.finish(b"b")
     await provider.finish(b"d")
+
+
+async def test_small_jobs_neither_wait_for_an_evicted_script_nor_keep_it_out(provider: Provider) -> None:
+    provider.start(b"old", 6, is_script=True)
+    provider.start(b"young", 6, is_script=True)
+    await provider.list_running()
+    provider.engine.used_bytes = {b"old": 4 * GIB, b"young": 3 * GIB}
+    assert await provider.list_running() == [b"old"]
+    small = [b"%04d" % number for number in range(1_000)]
+    for number, name in enumerate(small):
+        provider.start(name, 6 if number % 2 else 1, is_script=bool(number % 2), wait_ms=1)
+        provider.engine.used_bytes[name] = 30 * MIB
+    assert await provider.list_running() == [*small, b"old"]
+    await provider.finish(b"old")
+    assert await provider.list_running() == [*small, b"young"]
+    for name in (b"young", *small):
+        provider.engine.running[name].set_result(RunStatus.SUCCESS)
+    assert {run.status for run in await asyncio.gather(*provider.runs.values())} == {RunStatus.SUCCESS}
+
+
+async def test_an_overdue_guest_displaces_a_later_script(provider: Provider, monkeypatch: pytest.MonkeyPatch) -> None:
+    provider.start(b"first", 3)
+    provider.start(b"large", 4)
+    provider.start(b"later", 6, is_script=True)
+    await provider.list_running()
+    provider.engine.used_bytes[b"later"] = 3 * GIB
+    await provider.finish(b"first")
+    assert await provider.list_running() == [b"later"]
+    monkeypatch.setattr(memory_gate, "PASSING_S", 0)
+    assert await provider.list_running() == [b"large"]
+    await provider.finish(b"large")
+    assert await provider.list_running() == [b"later"]
+    await provider.finish(b"later")
+
+
+async def test_a_guest_that_gets_no_memory_in_time_is_refused(provider: Provider) -> None:
+    provider.start(b"a", 4)
+    provider.start(b"b", 4, wait_ms=1)
+    with pytest.raises(QuotaReached, match="other jobs hold the memory"):
+        await provider.runs[b"b"]
+    await provider.finish(b"a")
+    assert await provider.list_running() == []
 
 
 @pytest.mark.parametrize("is_cancelled", [False, True])

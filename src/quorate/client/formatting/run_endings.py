@@ -34,6 +34,7 @@ SIGNALS = {
 AT_THE_CAP = "do the work in parts: this network allows no more"
 AT_AN_OLD_CAP = f"{AT_THE_CAP}; a script can have more with --here, or on a newly founded network"
 AT_THE_END_OF_WEBASSEMBLY = "WebAssembly allows no more: run a script with --runtime native, or do the work in parts"
+NEEDS_THIS_RELEASE = ", for which the providers need a newer Quorate than 0.3.0; or run it with --here"
 BYTE_OPTIONS = {"memory_bytes": ("--memory-mib", MIB, MORE_MEMORY), "output_bytes": ("--output-kib", KIB, MORE)}
 
 
@@ -133,7 +134,8 @@ def _more_bytes(view: RunTerms, caps: JobLimits, limit: str, is_native: bool) ->
     before, cap, in_webassembly = getattr(view, f"{limit}_max"), getattr(caps, limit), getattr(LIMITS_MAX, limit)
     more = min(factor * before, cap if is_native or before > in_webassembly else min(cap, in_webassembly))
     if more > before:
-        return f"{option} {math.ceil(more / unit)}"
+        is_first_above = bool(view.job) and more > in_webassembly >= before
+        return f"{option} {math.ceil(more / unit)}" + (NEEDS_THIS_RELEASE if is_first_above else "")
     if not is_native and before == in_webassembly and (cap > before or not view.job):
         return AT_THE_END_OF_WEBASSEMBLY
     return AT_AN_OLD_CAP if view.job and cap <= in_webassembly else AT_THE_CAP

@@ -59,7 +59,10 @@ class NativeKind(ProgramKind):
 
         entries = [word.removeprefix(f"{NATIVE}:") for word in offered if word.startswith(f"{NATIVE}:")]
         if entries and edition_of(program.entry) > max(map(edition_of, entries)):
-            said = "the providers' runtime native runs only single Python scripts without conda packages"
+            said = (
+                "the providers need a newer Quorate than 0.3.0 for large files, more than 4 GiB of memory, "
+                "conda packages, or anything but a single Python script"
+            )
             return f"{said}; fix: upgrade Quorate on the providers, or run the job with --here"
         if entries:
             fix = "use the providers' release of Quorate, or leave out --same-processor"

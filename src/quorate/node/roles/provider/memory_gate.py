@@ -1,10 +1,10 @@
 """Lets a provider run only as many guests at once as fit into its memory.
 
-A guest normally counts with its limit. But by default a native script of the second edition may use all the memory of
-its provider, and few scripts do. Counting that limit would leave one script running at a time. So such a script counts
-with what it is seen to use, and at least with the memory of everyday work. If the guests then outgrow the provider, the
-youngest such script is stopped, and starts again once its whole limit is free. Its result does not change by that, and
-the stopped run is not billed.
+A guest with an everyday limit starts at once, and counts with what it is seen to use. The use of WebAssembly is not
+seen, so only the slots bound such guests. A native script of the second edition also starts at once, because by default
+it may use all the memory of its provider and seldom does. Any other guest waits until its limit fits. If the guests
+outgrow the provider, the youngest large script is stopped, and starts again once its whole limit is free. Its result
+does not change by that, and the stopped run is not billed.
 """
 
 from __future__ import annotations
@@ -12,30 +12,50 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import defaultdict
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from heapq import nlargest
 
-from quorate.errors import InvalidField
+from quorate.errors import InvalidField, QuotaReached
 from quorate.execute.containers.task import ContainerTask
 from quorate.execute.engine import Engine, Execution, Glimpse, Task
 from quorate.model.program import NATIVE
 from quorate.model.trap import RunStatus
+from quorate.model.units import MIB
 from quorate.node.roles.provider.available_memory import EVERYDAY_BYTES
 
 log = logging.getLogger("quorate.node")
 
 POLL_S = 0.1
+PASSING_S = 10.0
+"""After a guest has waited for so long, later ones that are not small can no longer keep it out."""
+SMALL_BYTES = 128 * MIB
+"""A guest that uses no more is never stopped and keeps nobody out. The system's share of the memory covers it."""
+NO_MEMORY = "other jobs hold the memory that it needs; fix: try again later, or give a lower --memory-mib"
 
 
 @dataclass
 class _Guest:
-    """A guest that `may_grow` counts with the memory that it uses. `admitted` becomes false if it is cancelled while it
-    waits."""
+    """`stopped_at_bytes` is what a script used when it was last evicted. `admitted` becomes false if the guest is
+    cancelled while it waits."""
 
     task: Task
-    may_grow: bool
+    arrived_s: float
+    stopped_at_bytes: int = 0
     is_evicted: bool = False
     admitted: asyncio.Future[bool] = field(default_factory=lambda: asyncio.get_running_loop().create_future())
+
+    @property
+    def may_grow(self) -> bool:
+        return self.task.limits.allows_large
+
+    @property
+    def counts_by_use(self) -> bool:
+        return self.may_grow or self.task.limits.memory_bytes <= EVERYDAY_BYTES
+
+
+_Load = list[tuple[_Guest, int]]
+"""Guests, each with the bytes that it counts with."""
 
 
 class MemoryGate:
@@ -45,7 +65,6 @@ class MemoryGate:
         self._engine = engine
         self._slots = slots
         self._memory_bytes = memory_bytes
-        self._least_bytes = min(EVERYDAY_BYTES, memory_bytes // slots)
         self._waiting: dict[bytes, _Guest] = {}
         self._admitted: dict[bytes, _Guest] = {}
         self._watching: asyncio.Task[None] | None = None
@@ -56,10 +75,12 @@ class MemoryGate:
     async def run(self, task: Task) -> Execution:
         if task.id in self._waiting or task.id in self._admitted:
             raise InvalidField("a task with this id is already running", field="id")
-        guest = _Guest(task, may_grow=task.limits.allows_large and task.limits.memory_bytes > self._least_bytes)
-        execution = await self._run_when_admitted(guest)
-        if guest.is_evicted and execution.status is RunStatus.CANCELLED:
-            return await self._run_when_admitted(_Guest(task, may_grow=False))
+        guest = _Guest(task, asyncio.get_running_loop().time())
+        execution = await self._run_when_admitted(guest, task.memory_wait_ms)
+        while guest.is_evicted and execution.status is RunStatus.CANCELLED:
+            guest = _Guest(task, guest.arrived_s, guest.stopped_at_bytes)
+            # The job has started, so its run clock applies now, and a part of that must be left for the run.
+            execution = await self._run_when_admitted(guest, task.memory_wait_ms and task.limits.run_ms // 2)
         return execution
 
     def is_running(self, task_id: bytes) -> bool:
@@ -88,13 +109,22 @@ class MemoryGate:
             self._watching.cancel()
         await self._engine.close()
 
-    async def _run_when_admitted(self, guest: _Guest) -> Execution:
+    async def _run_when_admitted(self, guest: _Guest, wait_ms: int) -> Execution:
+        """Raises QuotaReached if the guest is not admitted within `wait_ms`."""
         task_id = guest.task.id
-        self._waiting[task_id] = guest
         try:
-            self._admit()
+            if guest.counts_by_use and not guest.stopped_at_bytes:
+                self._admitted[task_id] = guest
+                self._start_watching()
+            else:
+                self._waiting[task_id] = guest
+                self._admit()
+                if not guest.admitted.done():
+                    await asyncio.wait([guest.admitted], timeout=wait_ms / 1000 or None)
+                if not guest.admitted.done():
+                    raise QuotaReached(NO_MEMORY)
             # A guest can also be cancelled between its admission and the moment at which it goes on here.
-            if not await guest.admitted or task_id not in self._admitted:
+            if task_id not in self._admitted:
                 return Execution(status=RunStatus.CANCELLED)
             return await self._engine.run(guest.task)
         finally:
@@ -103,39 +133,57 @@ class MemoryGate:
             self._admit()
 
     def _admit(self) -> None:
-        """Admit guests in the order of their arrival, so that small ones cannot keep a large one out for ever."""
-        while guest := next(iter(self._waiting.values()), None):
-            if self._admitted and not self._fits(guest):
-                break
-            self._admitted[guest.task.id] = self._waiting.pop(guest.task.id)
-            if not guest.admitted.done():
+        """Admit the waiting guests that fit. They may pass one that does not, until that one is overdue."""
+        load = self._measure_load() if self._waiting else []
+        overdue_s = asyncio.get_running_loop().time() - PASSING_S
+        for guest in sorted(self._waiting.values(), key=lambda guest: guest.arrived_s):
+            is_overdue, needed = guest.arrived_s <= overdue_s, (guest, guest.task.limits.memory_bytes)
+            # Later scripts do not keep an overdue guest out, because they are evicted if the memory runs short.
+            others = [
+                one for one in load if not (is_overdue and one[0].may_grow and one[0].arrived_s > guest.arrived_s)
+            ]
+            if not others or self._fits([*others, needed]):
+                self._admitted[guest.task.id] = self._waiting.pop(guest.task.id)
                 guest.admitted.set_result(True)
-        if self._may_overflow() and (self._watching is None or self._watching.done()):
+                load.append((guest, self._counted_bytes(guest)))
+            elif is_overdue:
+                break
+        self._start_watching()
+
+    def _start_watching(self) -> None:
+        if (self._watching is None or self._watching.done()) and self._needs_watching():
             self._watching = asyncio.create_task(self._watch())
 
-    def _may_overflow(self) -> bool:
-        return len(self._admitted) > 1 and any(guest.may_grow for guest in self._admitted.values())
+    def _needs_watching(self) -> bool:
+        may_overflow = len(self._admitted) > 1 and any(guest.may_grow for guest in self._admitted.values())
+        return may_overflow or bool(self._waiting)
 
     async def _watch(self) -> None:
-        while self._may_overflow():
+        while self._needs_watching():
             await asyncio.sleep(POLL_S)
-            growing = [guest for guest in self._admitted.values() if guest.may_grow and self.is_running(guest.task.id)]
-            if growing and len(self._admitted) > 1 and not self._fits():
-                youngest = growing[-1]
+            load = self._measure_load()
+            growing = [one for one in load if one[0].may_grow and self.is_running(one[0].task.id)]
+            if growing and len(load) > 1 and not self._fits(load):
+                youngest, used_bytes = max(reversed(growing), key=lambda one: one[0].arrived_s)
                 log.info("%s starts again when there is memory for it", youngest.task.id.hex()[:8])
-                youngest.is_evicted = True
+                youngest.is_evicted, youngest.stopped_at_bytes = True, used_bytes
                 await self._engine.cancel(youngest.task.id)
+            self._admit()
 
-    def _fits(self, *more: _Guest) -> bool:
+    def _measure_load(self) -> _Load:
+        """Return the admitted guests that are not small."""
+        counted = ((guest, self._counted_bytes(guest)) for guest in self._admitted.values())
+        return [(guest, size) for guest, size in counted if size > SMALL_BYTES]
+
+    def _fits(self, load: Iterable[tuple[_Guest, int]]) -> bool:
         """The engines have queues of their own, and each may run its largest guests at the same time."""
         sizes_by_engine = defaultdict(list)
-        for guest in (*self._admitted.values(), *more):
-            engine = (guest.task.profile == NATIVE, isinstance(guest.task, ContainerTask))
-            sizes_by_engine[engine].append(self._counted_bytes(guest))
+        for guest, size in load:
+            sizes_by_engine[guest.task.profile == NATIVE, isinstance(guest.task, ContainerTask)].append(size)
         return sum(sum(nlargest(self._slots, sizes)) for sizes in sizes_by_engine.values()) <= self._memory_bytes
 
     def _counted_bytes(self, guest: _Guest) -> int:
-        if not guest.may_grow:
+        if not guest.counts_by_use:
             return guest.task.limits.memory_bytes
         seen = self._engine.glimpse(guest.task.id)
-        return max(self._least_bytes, seen.memory_bytes if seen else 0)
+        return max(guest.stopped_at_bytes, seen.memory_bytes if seen else 0)

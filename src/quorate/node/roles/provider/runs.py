@@ -151,7 +151,8 @@ class Runs:
         self._start_notices[key] = loop.call_later(step_s + STARTED_AFTER_S, self._notify_started, state, began_s)
         try:
             task = replace(kind.task(key, job.core, guest), compiling=self._caps.allowance(COMPILING, state.node))
-            execution = await self.holds.run(replace(task, result_folder=folder.path), state)
+            task = replace(task, result_folder=folder.path, memory_wait_ms=self._memory_wait_ms(state))
+            execution = await self.holds.run(task, state)
             after = kind.left_behind(guest, execution)
         except (UserError, MalformedBytes) as fault:
             return Ended(lease.Unopenable(named(fault)))
@@ -169,6 +170,11 @@ class Runs:
         if step_s:
             await asyncio.sleep((began_s - loop.time()) % step_s or step_s)
         return self._hand_over(sealed, meter, after)
+
+    def _memory_wait_ms(self, state: LeaseState) -> int:
+        """A refusal must reach the requester before the transfer clock runs out, which would not name the reason."""
+        waited_ms = self._node.ports.clock.now_ms() - state.since_ms
+        return max(1, state.job.core.timeouts.transfer_ms * 4 // 5 - waited_ms)
 
     def _hand_over(self, sealed: Sealed, meter: UseMeter | None, left_behind: bytes) -> Ended:
         self._held.hold(sealed.body.result_digest, sealed.result)

@@ -1,0 +1,40 @@
+"""Decides whether a script that has reached the output limit of WebAssembly on a network runs again natively."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING
+
+from quorate.client.drafting.lane_choice import open_lanes
+from quorate.errors import PeerError, UserError, WorldError
+from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX
+from quorate.model.program import NATIVE
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+    from quorate.client.draft import Draft
+    from quorate.client.drafting.request import RunRequest
+    from quorate.model.views import JobView
+
+
+async def find_native_request(client: Client, draft: Draft, view: JobView) -> RunRequest | None:
+    """Return the request that runs `draft` natively, if the job of `view` lacked room for its results, the user has
+    named neither that limit nor the runtime, and enough providers offer more."""
+    lanes, on_unsent = open_lanes(draft), draft.on_unsent
+    if view.outcome != "output_limit" or view.kind == NATIVE or "output_bytes" not in draft.left_open:
+        return None
+    if lanes is None or lanes.native_loss or not isinstance(on_unsent, partial):
+        return None
+    # Natively these would lose anonymity, the jury or the sealing of their data, which only the user may give up.
+    if lanes.is_anonymous or not draft.private or draft.data or draft.local_files:
+        return None
+    forced = lanes._replace(forced_by="a limit of WebAssembly", note=lambda line: None)
+    try:
+        native, quoted = await client.fit(replace(draft, lanes=forced))
+    except (UserError, WorldError, PeerError):
+        return None
+    if quoted.error or native.limits.output_bytes <= INLINE_TOTAL_BYTES_MAX:
+        return None
+    request: RunRequest = on_unsent.args[0]  # it has the files that the user has agreed to send
+    return replace(request, runtime="native")
