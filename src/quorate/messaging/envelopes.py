@@ -18,6 +18,7 @@ from quorate.crypto.signing import Identity, node_id
 from quorate.errors import BadSignature
 from quorate.ledger.transactions import TRANSACTIONS
 from quorate.messaging.batch_signatures import BatchSignatures
+from quorate.messaging.blob_pieces import join_pieces, split_blobs
 from quorate.messaging.evidence_verifier import Directory, EvidenceVerifier
 from quorate.messaging.registry import PLAIN
 from quorate.model.assignment import Brief
@@ -158,7 +159,7 @@ class EnvelopeCodec(EvidenceVerifier):
                 plain=plain,
                 leaves=leaves,
                 stamps=self.stamps.known_of(evidence),
-                parcels=tuple(blobs),
+                parcels=tuple(split_blobs(blobs)),
             )
         )
 
@@ -180,7 +181,7 @@ class EnvelopeCodec(EvidenceVerifier):
             messages.extend(self._signed(sender, envelope.stamp, envelope.leaves))
         elif envelope.leaves:
             raise BadSignature("leaves without a stamp", field="stamp")
-        return OpenedEnvelope(messages, envelope.parcels)
+        return OpenedEnvelope(messages, tuple(join_pieces(envelope.parcels)))
 
     def _said(self, sender: NodeId, plain: Plain) -> Message:
         if plain.noun not in PLAIN:

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from cachetools import FIFOCache, LRUCache
 
+from quorate.crypto.digests import blob_digest
+from quorate.messaging.blob_pieces import PIECED_BLOB_BYTES_MAX
 from quorate.model.claim import INLINE_BYTES_MAX
 from quorate.model.units import Digest, NodeId
 from quorate.node.node import Node
 
 HELD_MAX = 1024
+"""A blob above INLINE_BYTES_MAX takes more than one of these places."""
 SEEN_MAX = 1024
 """Of how many larger blobs a provider remembers that they are on its disk."""
 
@@ -18,7 +21,7 @@ class BlobCache:
 
     def __init__(self, node: Node) -> None:
         self._node = node
-        self._held = LRUCache[bytes, bytes](HELD_MAX)
+        self._held = LRUCache[bytes, bytes](HELD_MAX, lambda data: max(1, len(data) / INLINE_BYTES_MAX))
         self._seen = FIFOCache[bytes, None](SEEN_MAX)
 
     def has(self, digest: Digest) -> bool:
@@ -30,6 +33,11 @@ class BlobCache:
         """Keeps a blob in memory if it is small."""
         if len(data) <= INLINE_BYTES_MAX and digest not in self._held:
             self._held[digest] = data
+
+    def hold_inline(self, data: bytes) -> None:
+        """Keep a blob that came with a brief."""
+        if len(data) <= PIECED_BLOB_BYTES_MAX:
+            self._held.setdefault(blob_digest(data), data)
 
     def in_memory(self, digest: Digest) -> bytes | None:
         return self._held.get(digest)

@@ -261,7 +261,7 @@ class Provider(Role):
         }
 
     def inline_blob(self, data: bytes) -> None:
-        self.held.hold(blob_digest(data), data)
+        self.held.hold_inline(data)
 
     def _remember(self, message: Message, turn: Turn) -> None:
         """Keeps a brief until its assignment arrives, usually in the same envelope."""

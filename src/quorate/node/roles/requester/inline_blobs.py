@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+
+from cachetools import FIFOCache
 
 from quorate.jobs.requester.receipt import drawn_members
 from quorate.jobs.requester.state import JobState
+from quorate.messaging.blob_pieces import PIECED_BLOB_BYTES_MAX
 from quorate.model.effects import Send
+from quorate.model.job import Job
 from quorate.model.signed_statements import INLINE_BLOB_BYTES_MAX
 from quorate.model.units import Digest, NodeId
+from quorate.model.workspace import RUN_INPUT
 from quorate.node.loop_turn import Turn
 from quorate.ports import Blobs
+from quorate.privacy.tiers import tier_of
 
 SENT_MAX = 4096
+SCRIPTS_MAX = 16
 
 
 class InlineBlobs:
@@ -21,6 +28,17 @@ class InlineBlobs:
     def __init__(self, blobs: Blobs) -> None:
         self._blobs = blobs
         self._programs_sent: set[tuple[NodeId, Digest]] = set()
+        self._scripts = FIFOCache[Digest, bytes](SCRIPTS_MAX)
+
+    def keep_script(self, job: Job, submitted: Mapping[Digest, bytes]) -> None:
+        """Let the input of a script go along although its starter makes it larger. That of a public job does not,
+        because the jury of a third party may need the copies on the members' disks."""
+        if job.core.resources.bandwidth_bytes_per_s:
+            return  # only a download keeps to that limit
+        data = submitted.get(job.input_digest, b"")
+        is_sealed_script = job.core.input_media == RUN_INPUT and tier_of(job.core).wraps_keys
+        if is_sealed_script and INLINE_BLOB_BYTES_MAX < len(data) <= PIECED_BLOB_BYTES_MAX:
+            self._scripts[job.input_digest] = data
 
     def send_along(self, state: JobState, briefs: Sequence[Send], turn: Turn) -> None:
         job = state.value
@@ -39,7 +57,7 @@ class InlineBlobs:
             self._send(program, first, turn)
 
     def _send(self, digest: Digest, briefs: Sequence[Send], turn: Turn) -> None:
-        data = self._blobs.small(digest)
-        if data is not None and len(data) <= INLINE_BLOB_BYTES_MAX:
+        data = self._scripts.get(digest) or self._blobs.small(digest)
+        if data is not None and (len(data) <= INLINE_BLOB_BYTES_MAX or digest in self._scripts):
             for brief in briefs:
                 turn.send_along(brief.to, data, after_save=brief.after_save)

@@ -102,7 +102,10 @@ class JobHandler:
         self.data.require_whole(use for job in jobs for use in job.core.data)
         if submission.blobs:
             await self.blobs.put_many(submission.blobs)
-        await self._require_blobs(jobs, {blob_digest(data) for data in submission.blobs})
+        submitted = {blob_digest(data): data for data in submission.blobs}
+        await self._require_blobs(jobs, set(submitted))
+        if len(jobs) == 1:  # the inputs of a batch would hold up the messages behind them
+            self._requester.inline_blobs.keep_script(jobs[0], submitted)
         begun = await in_steps(self._node.put, partial(self._begin_all, submission.orders))
         return Accepted(jobs=tuple(begun), draws=views.NO_DRAWS)
 

@@ -130,7 +130,7 @@ class Requester(Role):
         self.live = LiveJobs()
         self.is_of_tenant: Callable[[bytes], bool] = lambda job: False
         self._proving: set[tuple[JobId, NodeId]] = set()
-        self._inline_blobs = InlineBlobs(node.ports.blobs)
+        self.inline_blobs = InlineBlobs(node.ports.blobs)
         self.paying = PayerChannels(node, self.market, lambda: self.jobs, self.offers.follow)
         self.asks = Asks(node, self._match_again)  # before the jobs, so that it is restored before them
         self.large_results = LargeResults(node)
@@ -304,7 +304,7 @@ class Requester(Role):
         job_id, kept = JobId(key), {EMPTY_BLOB}
         briefs = [effect for effect in effects if isinstance(effect, Send) and isinstance(effect.value, Brief)]
         if briefs:
-            self._inline_blobs.send_along(self.jobs.live[key], briefs, turn)
+            self.inline_blobs.send_along(self.jobs.live[key], briefs, turn)
             if not self.node.presence.departed.isdisjoint(brief.to for brief in briefs):
                 self.node.put(partial(self.jobs.tick, key))  # it said goodbye after the roster was made
         for effect in effects:
