@@ -64,7 +64,8 @@ def serve(listener: socket.socket, path: Path, bound_ns: int, idle_s: int) -> No
                 return
             spare = spare or SpareFork(listener, server, previous_pid)
             spare.hand_over(listener)
-            spare, previous_pid, used = None, spare.pid, time.monotonic()
+            previous_pid, spare = spare.pid, None
+            used = time.monotonic()
         elif chores:
             chores.pop(0)()
 

@@ -63,7 +63,7 @@ def _attend_next(channel: socket.socket, server: socket.socket | None, previous_
 def _wait_for_end(pid: int, channel: socket.socket) -> None:
     """Leave the processor to the previous command, until it has ended or the next one is there."""
     with contextlib.suppress(OSError), open(pidfd_open(pid), "rb", buffering=0) as process:
-        select.select([process, channel], [], [])
+        select.select([process.fileno(), channel.fileno()], [], [])
 
 
 def _copy_pages(channel: socket.socket) -> None:
