@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
 NOTHING_DONE = "interrupted; nothing was changed"
 _farewell = NOTHING_DONE
+_termination_signal = 0
 Q = TypeVar("Q")
 T = TypeVar("T")
 
@@ -40,14 +41,21 @@ def farewell() -> str:
     return _farewell
 
 
+def get_termination_signal() -> int:
+    """Return the signal that the exit code must report in the place of Ctrl-C, or 0."""
+    return _termination_signal
+
+
 @contextmanager
-def interrupt_on_termination() -> Iterator[None]:
+def interrupt_on_termination(*, reports_signal: bool = True) -> Iterator[None]:
     """Treat SIGTERM and SIGHUP as Ctrl-C, so that the command cleans up. Only the first one counts, because `timeout`
-    and a closing terminal send two."""
+    and a closing terminal send two. With `reports_signal`, the exit code is the one that a shell gives that signal."""
     import signal
     import threading
 
     def interrupt(number: int, frame: FrameType | None) -> None:
+        global _termination_signal
+        _termination_signal = number if reports_signal else 0
         for ending in endings:
             signal.signal(ending, lambda *_: None)
         handler = signal.getsignal(signal.SIGINT)  # that of an event loop cancels its work in good order

@@ -14,7 +14,7 @@ import sys
 from collections.abc import Sequence
 
 from quorate.cli import broken_pipe, render
-from quorate.cli.foreground import farewell
+from quorate.cli.foreground import farewell, get_termination_signal
 from quorate.errors import DISK_FULL_CODES, DiskFull, QuorateError, UnsentFiles, WorldError
 
 USAGE = 2
@@ -41,7 +41,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def interrupted(given: list[str]) -> int:
     """Tells the user what Ctrl-C has left behind; the answer is the exit code."""
-    return _end(INTERRUPTED, "Interrupted", farewell(), given)
+    number = get_termination_signal()
+    return _end(128 + number if number else INTERRUPTED, "Interrupted", farewell(), given)
 
 
 def _run(given: list[str]) -> int:

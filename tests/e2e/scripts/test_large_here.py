@@ -101,7 +101,7 @@ def test_sigterm_removes_the_files_of_a_run() -> None:
     with subprocess.Popen([sys.executable, "-c", source], stdout=subprocess.PIPE) as command:
         seen = (command.stdout.readline(), Path("waiting").exists())
         command.send_signal(signal.SIGTERM)
-    assert (seen, command.returncode, Path("waiting").exists()) == ((b"begun\n", True), 130, False)
+    assert (seen, command.returncode, Path("waiting").exists()) == ((b"begun\n", True), 128 + signal.SIGTERM, False)
 
 
 def test_what_a_killed_run_has_left_is_removed_before_the_disk_is_measured(monkeypatch: pytest.MonkeyPatch) -> None:

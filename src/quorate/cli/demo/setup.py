@@ -37,7 +37,7 @@ def temporary_home() -> Iterator[Path]:
     """A new folder with a short path. At the end, also after Ctrl-C or SIGTERM, its processes are stopped and it is
     removed."""
     home = Path(tempfile.mkdtemp(prefix="quorate-", dir=_short_folder()))
-    with foreground.interrupt_on_termination():
+    with foreground.interrupt_on_termination(reports_signal=False):
         try:
             yield home
         finally:

@@ -35,6 +35,8 @@ OWN_CODE = ["contract", "test"]
 """It runs the user's Python, which may need the terminal, `sys.argv` or `atexit`."""
 PATIENCE_S = 5.0
 """How long a front waits for a fork. A new warm process needs a part of this time to load."""
+_terminations: list[int] = []
+"""The signals that were passed on as Ctrl-C. The exit code reports the first."""
 
 
 def hand_over(given: list[str]) -> int | None:
@@ -193,7 +195,8 @@ def _pass_signals_to(fork: int) -> None:
 def _interrupt_on_termination(fork: int) -> None:
     """A run on this machine has files to remove, so its fork gets the first SIGTERM or SIGHUP as Ctrl-C."""
 
-    def interrupt(*_: object) -> None:
+    def interrupt(received: int, _: object) -> None:
+        _terminations.append(received)
         for number in endings:
             signal.signal(number, lambda *_: None)
         try:
@@ -208,7 +211,7 @@ def _interrupt_on_termination(fork: int) -> None:
 
 def _exit_code(connection: _socket.socket, group: str) -> int:
     if code := _next_packet(connection):
-        return int(code)
+        return 128 + _terminations[0] if _terminations and int(code) else int(code)
     if group in (*JOB_COMMANDS, "compute", SHARES):
         fix = "quorate list shows whether a job was taken"
     else:
