@@ -147,7 +147,8 @@ def _files_near(folder: Path, subfolders: tuple[str, ...]) -> Iterator[Path]:
     for inner in ("", *subfolders):
         patterns = (_ENVIRONMENT_FILE, _FOR_CONDA, *([_ANY_LIST] if inner in _FOLDERS_OF_LISTS else []))
         with suppress(OSError):
-            names = [name for name in os.listdir(folder / inner) if any(one.fullmatch(name) for one in patterns)]
+            entries = os.listdir(folder / inner)
+            names = {name for pattern in patterns for name in filter(pattern.fullmatch, entries)}
             yield from (folder / inner / name for name in sorted(names))
 
 
