@@ -42,7 +42,7 @@ class Content(Document, frozen=True):
 
 class InputFile(Document, frozen=True, omit_defaults=True):
     """A withheld file has no size, and its digest is salted, because a small table could be guessed. A large file is
-    stored `beside` the bundle, and the run cannot change it."""
+    stored `beside` the bundle."""
 
     path: FilePath
     sha256: Sha256

@@ -58,7 +58,7 @@ def _sweep(parent: Path) -> None:
         raise InvalidField(f"{parent} is a link", field="out", fix="remove it")
     for left in parent.glob("*"):
         with suppress(OSError):
-            if (lock := locked(left, fcntl.LOCK_EX)) is not None:
+            if not left.is_symlink() and (lock := locked(left, fcntl.LOCK_EX)) is not None:
                 with suppress(OSError):
                     remove_tree(lock)
                 shutil.rmtree(left, ignore_errors=True)

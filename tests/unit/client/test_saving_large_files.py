@@ -92,3 +92,13 @@ def test_a_run_removes_what_a_killed_one_has_left_and_spares_running_ones(
     first.close()
     del second
     assert not parent.exists()
+
+
+def test_the_sweep_follows_no_link_that_a_project_brings_along(tmp_path, monkeypatch):
+    (tmp_path / "home" / "tmp").mkdir(parents=True)
+    (tmp_path / "home" / "tmp" / "notes.txt").write_text("mine")
+    (tmp_path / "waiting").mkdir()
+    (tmp_path / "waiting" / "link").symlink_to(tmp_path / "home")
+    monkeypatch.setattr(local_result_folder, "_choose_parent", lambda destination: tmp_path / "waiting")
+    local_result_folder.remove_leftovers(None)
+    assert (tmp_path / "home" / "tmp" / "notes.txt").read_text() == "mine"
