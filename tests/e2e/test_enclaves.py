@@ -149,7 +149,9 @@ def test_the_same_computation_in_the_jail_on_shares_and_in_the_enclave(network: 
         (True, False, True),
     ]
     about_the_tier = ("enclave", "evidence", "Sealed jobs", "drawn members could get", "ledger does not verify")
-    assert all(any(word in line for word in about_the_tier) for line in set(jail.trust) ^ set(enclave.trust))
+    assert not [
+        line for line in set(jail.trust) ^ set(enclave.trust) if not any(word in line for word in about_the_tier)
+    ]
     assert (
         len(
             {

@@ -140,20 +140,20 @@ def apply(policy: JailPolicy) -> tuple[str, ...]:
     if policy.niceness:
         os.nice(policy.niceness)
     held = []
-    # The order matters: a change of user resets the death signal, and the filter forbids the system calls that the
-    # other layers need.
+    # The order matters: a change of user resets the death signal, Landlock needs a new descriptor, which the limit on
+    # open files may forbid, and the filter forbids the system calls that the other layers need.
     for name, put_on in (
         ("unprivileged", drop_privileges),
         ("no_new_privs", _forbid_new_privileges),
         ("not_dumpable", forbid_dumps),
         ("parent_death", lambda: die_with(policy.parent)),
-        ("rlimits", lambda: _limit_resources(policy)),
         ("landlock", _restrict_files),
+        ("rlimits", lambda: _limit_resources(policy)),
         ("seccomp", _filter_calls),
     ):
         if put_on():
             held.append(name)
-    return tuple(held)
+    return tuple(name for name in LAYERS if name in held)
 
 
 def drop_privileges() -> bool:

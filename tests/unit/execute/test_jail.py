@@ -1,5 +1,7 @@
 """What can be asked of the jail without going in. Inside: tests/hostile/test_escape.py."""
 
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -72,3 +74,15 @@ def test_report_on_another_machine_says_absent(monkeypatch):
     report = machine_report()
     assert report["can_execute"] is False
     assert report["layers"]["seccomp"]["state"] == "absent"
+
+
+def test_a_process_with_many_open_files_gets_the_same_layers():
+    """A worker keeps several descriptors for each edition of each runtime."""
+    source = """import os, sys
+from quorate.execute import jail
+files = [os.open(os.devnull, os.O_RDONLY) for _ in range(int(sys.argv[1]))]
+os.write(1, " ".join(jail.apply(jail.JailPolicy(parent=os.getppid()))).encode())
+os._exit(0)"""
+    few, many = (subprocess.check_output([sys.executable, "-c", source, count]) for count in ("0", "40"))
+    assert few == many
+    assert b"rlimits" in many
