@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import os
 import stat
 from pathlib import Path
@@ -45,6 +44,8 @@ def download_file(source: NodeSource, file: LargeFile, place: Path, backup: Path
 
 def _claim(descriptor: int, partial: Path) -> None:
     """Make sure that no other download writes to the file, and that no other user or name can reach it."""
+    import fcntl  # not at the top: a client that gets no large files needs no lock, and its system may lack the module
+
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
