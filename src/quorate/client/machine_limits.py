@@ -12,12 +12,12 @@ from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import FUEL, MEMORY_BYTES
 from quorate.client.local_result_folder import remove_leftovers
 from quorate.client.result_files import find_nearest_folder
-from quorate.execute.engine import LARGE_MEMORY_BYTES_MAX, LARGE_OUTPUT_BYTES_MAX
+from quorate.execute.engine import LARGE_OUTPUT_BYTES_MAX
 from quorate.execute.kinds import kind_of
 from quorate.execute.pool.worker_count import slots_default
 from quorate.model.job import JobLimits
 from quorate.model.network import LIMITS_MAX
-from quorate.model.units import MIB
+from quorate.model.units import LARGE_MEMORY_BYTES_MAX, MIB
 from quorate.model.workspace import RUN_INPUT
 from quorate.node.roles.provider.available_memory import memory_for_a_guest
 

@@ -17,7 +17,7 @@ from quorate.model.dataset import DATA_BYTES_MAX
 from quorate.model.large_files import LocalFile
 from quorate.model.program import TIER_LIMITS
 from quorate.model.trap import RunStatus
-from quorate.model.units import LOG_BYTES_MAX, MIB, Digest
+from quorate.model.units import LARGE_MEMORY_BYTES_MAX, LOG_BYTES_MAX, MIB, Digest
 from quorate.model.workspace import NO_WORKSPACE, RunFiles, Workspace
 
 WASM_PAGE_BYTES = 65_536
@@ -25,9 +25,8 @@ FUEL_MAX = 2**62
 MEMORY_BYTES_MAX = 2**32
 RUN_MS_MAX = 24 * 3600 * 1000
 OUTPUT_BYTES_MAX = 64 * MIB
-LARGE_MEMORY_BYTES_MAX = 2**44
 LARGE_OUTPUT_BYTES_MAX = DATA_BYTES_MAX
-"""The bounds in the second native edition. Its large results travel as one data set."""
+"""The bound in the second native edition. Its large results travel as one data set."""
 TURN_MS = 50
 """How long a worker runs elements of a batch before it sends the results that it has."""
 TURN_BYTES = MIB

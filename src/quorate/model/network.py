@@ -16,6 +16,7 @@ from quorate.model.protocols import OLDEST, Since, require_spoken
 from quorate.model.units import (
     DAY_MS,
     KIB,
+    LARGE_MEMORY_BYTES_MAX,
     LEDGER_KEYS_MAX,
     MIB,
     Bytes32,
@@ -44,7 +45,9 @@ SCORE_AT_START = 500
 LIMITS_MAX = JobLimits(memory_bytes=4096 * MIB, fuel=Fuel(10**15), run_ms=Millis(DAY_MS), output_bytes=64 * MIB)
 """The most that a job may have unless it is a native job of the second edition: a day, and fuel for about as long (a
 second takes up to 10^10). These are also the caps of networks that were founded before release 0.4.0."""
-NEW_NETWORK_LIMITS = msgspec.structs.replace(LIMITS_MAX, memory_bytes=1 << 44, output_bytes=DATA_BYTES_MAX)
+NEW_NETWORK_LIMITS = msgspec.structs.replace(
+    LIMITS_MAX, memory_bytes=LARGE_MEMORY_BYTES_MAX, output_bytes=DATA_BYTES_MAX
+)
 """The caps of a new network. They can never be changed, so they leave memory and output to the providers' offers."""
 
 

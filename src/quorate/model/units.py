@@ -24,6 +24,8 @@ AMOUNT_MAX = 2**63 - 1
 DIGEST_BYTES = 32
 KIB = 1 << 10
 MIB = 1 << 20
+LARGE_MEMORY_BYTES_MAX = 1 << 44
+"""The most memory of a native job of the second edition: 16 TiB."""
 MINUTE_MS = 60_000
 HOUR_MS = 3_600_000
 DAY_MS = 24 * HOUR_MS
