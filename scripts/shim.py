@@ -1,6 +1,7 @@
 """Build the programs in C that run inside a jail. With --check, only compare them with the files in the tree.
 
-The locked ziglang writes the same bytes on every machine. Another shim or loader makes another native runtime.
+The locked ziglang writes the same bytes on every machine. The shim is that of the open edition. All editions
+share the loader and the launcher, so those must stay as they are.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ import tempfile
 from importlib.resources import files
 from pathlib import Path
 
+from quorate.execute.native.editions import OPEN_EDITION
 from quorate.execute.pins.pinning import FOLDER, GLIBC_MIN
 
 EXECUTE = FOLDER.parent
@@ -27,7 +29,7 @@ DT_FLAGS_1 = 0x6FFFFFFB
 DF_1_NOW = 0x01
 DF_1_INITFIRST = 0x20
 BUILDS = {
-    "pins/shim-2.bin": [*PRELOADED, *PINS, *SHIM_SOURCES],
+    f"pins/shim-{OPEN_EDITION.number}.bin": [*PRELOADED, *PINS, *SHIM_SOURCES],
     "pins/loader.bin": [
         *WITHOUT_LIBC,
         *PINS,

@@ -19,7 +19,7 @@ from tests.support.terminal import cli_for
 from quorate.bundle.format import sha256_of
 from quorate.cli import bundle_making
 from quorate.client import machine_limits
-from quorate.execute.native.program import entry
+from quorate.execute.native.editions import OPEN_EDITION
 
 pytestmark = pytest.mark.slow
 
@@ -148,14 +148,14 @@ def test_a_result_that_is_written_again_is_an_output(author):
 
 def current(files, changes=None, edit=lambda recipe: None):
     def update(recipe):
-        recipe["runtime"]["edition"] = entry(edition=2)
+        recipe["runtime"]["edition"] = OPEN_EDITION.entry()
         edit(recipe)
 
     return packed(forged(files, changes, update))
 
 
-def test_the_frozen_example_gives_its_bytes_in_this_release(author):
-    """Until its edition is released, the example is given the name of the present one."""
+def test_the_example_gives_its_bytes_in_the_open_edition_too(author):
+    """`tests/releases` reruns bundles under the name of their own edition."""
     write({"signed.zip": current(files_of("signed"))})
     succeed(author("rerun", "signed.zip"))
     succeed(author("rerun", "signed.zip", "--from", str(ROOT / "examples" / "study")))

@@ -17,8 +17,8 @@ from quorate.execute.allowance import Allowance, Cap
 from quorate.execute.engine import Limits
 from quorate.execute.native.command import LINKS
 from quorate.execute.native.integrity import tree_digest
+from quorate.execute.native.local_packages import RECIPE
 from quorate.execute.native.local_tools import ZSTD_WHEEL
-from quorate.execute.native.program import RECIPE
 from quorate.execute.native.store import NativeStore
 from quorate.execute.pins.pinning import pinned
 from quorate.execute.sandbox.command import JailCommand
@@ -192,7 +192,7 @@ async def test_unpacking_uses_up_the_allowance(provider):
 
 
 async def test_the_same_lock_gives_the_tree_of_this_recipe(provider):
-    """If this fails on purpose, raise `RECIPE`: providers with the old tree in their caches must not share a vote."""
+    """Released editions run in this tree, so it must stay as it is. Another layout is for the open edition alone."""
     prefix = {"_path": "etc/settings", "prefix_placeholder": "/the/build/prefix", "file_mode": "text"}
     package = provider.publish(
         "fixed-1-0",

@@ -31,8 +31,9 @@ from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.package_download import from_peers
 from quorate.client.tenant_join import join_tenant
 from quorate.errors import QuorateError
+from quorate.execute.native.editions import FIRST_EDITION
 from quorate.execute.native.local_tools import ZSTD_WHEEL
-from quorate.execute.native.program import NO_WHEELS, entry, native_program
+from quorate.execute.native.program import NO_WHEELS, native_program
 from quorate.execute.native.rootfs import root_packages
 from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.file_store import PackageFiles
@@ -258,7 +259,7 @@ def only_the_signed_program_passes(exam: ParsedReceipt, wheel: Wheel) -> None:
     for change in (
         {"program": native_program(NO_WHEELS)[0]},
         {"program": native_program(WheelLock((replace(wheel, sha256=bytes(32)),)))[0]},
-        {"program": replace(core.program, entry=entry("amd"))},
+        {"program": replace(core.program, entry=FIRST_EDITION.entry("amd"))},
         {"resources": replace(core.resources, cpu_cores=2)},
     ):
         with pytest.raises(StepFailed, match=r"used different wheels|cores or a processor"):

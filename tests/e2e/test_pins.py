@@ -15,7 +15,7 @@ from tests.support.emulated import IS_EMULATED, emulated
 from tests.support.native import STORE, native_visible, run_native
 
 from quorate.execute.native import command
-from quorate.execute.native.program import EDITIONS
+from quorate.execute.native.editions import OPEN_EDITION
 from quorate.execute.native.rootfs import tool_wheels
 from quorate.execute.native.selftest import self_test
 from quorate.execute.pins.pinning import FOLDER, GLIBC_MIN, pinned
@@ -158,7 +158,7 @@ for attempt in range(500):
 @pytest.fixture(autouse=True)
 def newest_shim(monkeypatch: pytest.MonkeyPatch) -> None:
     """The scripts run without a starter, as in the first edition. Its shim is frozen, so they test the newest one."""
-    monkeypatch.setattr(command, "pinned", partial(pinned, edition=EDITIONS[-1]))
+    monkeypatch.setattr(command, "pinned", partial(pinned, edition=OPEN_EDITION.number))
 
 
 def printed(source: str, **options) -> str:

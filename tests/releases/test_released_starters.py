@@ -1,53 +1,66 @@
-"""The starters of a release stay, whatever happens to `guest/starter/` afterwards."""
+"""The editions and starters of a release keep their bytes, whatever happens to `guest/starter/` or the shim later."""
 
 import json
-import runpy
+import os
 import shutil
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
+from tests.support.repository import ROOT
 
-from quorate.execute.native import edition_starter
-from quorate.execute.native.program import EDITIONS, entry
+from quorate import __version__
+from quorate.execute.native.edition_starter import load_starter
+from quorate.execute.native.editions import EDITIONS, OPEN_EDITION, Edition
 from quorate.execute.runtimes import known_starters
 from quorate.execute.starter_packing import plain_sources
 
-RELEASES = Path(__file__).parent
-SCRIPT = RELEASES.parents[1] / "scripts" / "freeze_starters.py"
+RECORDS = {path.parent.name: json.loads(path.read_text()) for path in Path(__file__).parent.glob("*/starters.json")}
+LIST_ENTRIES = "from quorate.execute.native.editions import EDITIONS; print(*(e.entry() for e in EDITIONS), sep='\\n')"
 
 
-def find_lost(releases: Path) -> list[str]:
-    offered = {*known_starters.load_starters(), *(entry(edition=edition) for edition in EDITIONS)}
-    records = [json.loads(path.read_text()) for path in releases.glob("*/starters.json")]
-    return [name for record in records for name in record.values() if name not in offered]
+def test_the_bytes_of_each_released_edition_are_unchanged():
+    """An entry is a digest of the root, the loader, the shim and the starter. Change only the open edition."""
+    entries = {edition.release: edition.entry() for edition in EDITIONS if edition.release}
+    released = {release: record["native"] for release, record in RECORDS.items()}
+    assert entries == {"0.3.0": "python 3.13 fd11059fb8c1753b"} | released
 
 
-def clear_caches() -> None:
-    for function in (known_starters.load_starters, edition_starter.edition_sources, edition_starter.starter_digest):
-        function.cache_clear()
-    entry.cache_clear()
+def test_each_released_starter_for_webassembly_is_kept():
+    assert {record["webassembly"] for record in RECORDS.values()} <= known_starters.load_starters().keys()
 
 
-def test_released_starters_are_kept_and_the_newest_edition_runs_the_live_sources():
-    assert find_lost(RELEASES) == [], "a released edition or starter has changed; restore it"
-    is_live = edition_starter.edition_sources() == plain_sources(True)
-    assert is_live, "edition 2 is frozen, so this change of guest/starter needs edition 3 (tests/releases/README.md)"
+def test_the_open_edition_runs_the_live_sources_and_is_not_signed_as_a_release():
+    assert load_starter(OPEN_EDITION).sources == plain_sources(True)
+    assert OPEN_EDITION.entry() not in {edition.entry() for edition in EDITIONS[:-1]}
+    assert __version__ not in RECORDS, "set __version__ to the next release"
 
 
-def test_a_frozen_edition_does_not_follow_an_edit(tmp_path, monkeypatch, request):
-    request.addfinalizer(clear_caches)
-    monkeypatch.setattr(known_starters, "FOLDER", shutil.copytree(known_starters.FOLDER, tmp_path / "starters"))
-    monkeypatch.setattr(edition_starter, "FROZEN_SOURCES", tmp_path / "starter-2.json")
-    freeze_starters = runpy.run_path(str(SCRIPT))["freeze_starters"]
-    freeze_starters("9.0.0", tmp_path)
-    with pytest.raises(SystemExit, match="frozen already"):
-        freeze_starters("9.0.0", tmp_path)
-    assert not (known_starters.FOLDER / "unreleased.json").exists()
+@pytest.mark.slow
+def test_an_edit_renames_only_the_open_edition_and_freezing_opens_the_next(tmp_path):
+    source = shutil.copytree(ROOT / "src" / "quorate", tmp_path / "src" / "quorate")
+    (tmp_path / "scripts").mkdir()
+    script = shutil.copy(ROOT / "scripts" / "freeze_edition.py", tmp_path / "scripts")
 
-    monkeypatch.setattr(edition_starter, "plain_sources", lambda _: plain_sources(True)._replace(core="# edited"))
-    clear_caches()
-    assert find_lost(tmp_path) == []
+    def python(*arguments):
+        variables = os.environ | {"PYTHONPATH": str(source.parent)}
+        return subprocess.run([sys.executable, *arguments], env=variables, capture_output=True, text=True)
 
-    edition_starter.FROZEN_SOURCES.unlink()
-    clear_caches()
-    assert [name.split()[0] for name in find_lost(tmp_path)] == ["environment"]
+    def entries_after_a_change_of(name):
+        with (source / name).open("ab") as file:
+            file.write(b"# A comment.\n")
+        return python("-c", LIST_ENTRIES).stdout.splitlines()
+
+    *released, edited = entries_after_a_change_of("guest/starter/r_startup.py")
+    assert released == [edition.entry() for edition in EDITIONS[:-1]]
+    assert edited != OPEN_EDITION.entry()
+
+    assert edited in python(script).stdout
+    assert "frozen already" in python(script).stderr
+    assert json.loads((tmp_path / "tests/releases" / __version__ / "starters.json").read_text())["native"] == edited
+    following = Edition(OPEN_EDITION.number + 1, "")
+    first = entries_after_a_change_of("guest/starter/r_startup.py")
+    second = entries_after_a_change_of(f"execute/pins/shim-{following.number}.bin")
+    assert first[:-1] == second[:-1] == [*released, edited]
+    assert first[-1] != second[-1]

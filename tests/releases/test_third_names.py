@@ -1,4 +1,4 @@
-"""A map and a client key of release 0.3.0 still name their jobs, so that nothing is paid twice after an upgrade."""
+"""A map and a client key of an earlier release still name their jobs, so that nothing is paid twice."""
 
 from __future__ import annotations
 
@@ -23,7 +23,8 @@ from quorate.client.keyring import Keyring
 from quorate.client.network_lanes import NetworkLanes
 from quorate.execute.kinds import kind_of
 from quorate.execute.native import host_requirements
-from quorate.execute.native.program import EDITIONS, NO_PACKAGES, edition_of, entry
+from quorate.execute.native.editions import EDITIONS, OPEN_EDITION, require_edition
+from quorate.execute.native.program import NO_PACKAGES, native_program
 from quorate.execute.starter_packing import StarterSources, packed_sources
 from quorate.model.network import LIMITS_MAX
 
@@ -42,6 +43,8 @@ RELEASED_MAPS = {
 """The names of the journal and of the part with the first two of four calls, as the code of 0.3.0 computed them."""
 RELEASED_FINGERPRINT = "48a95055885d1c88d29b9cd06144dd8bea5811409193af9a9183da493b32ff05"
 """That of `SCRIPT` as a public native job."""
+FINGERPRINT_OF_EDITION_2 = "5dd79ec2128f03f72431423096435ca9294bfa3b8103cbc5e71d09221dbfffab"
+"""That of the same job, as the code of 0.4.0 computed it."""
 
 
 @pytest.fixture(autouse=True)
@@ -93,11 +96,12 @@ def native_draft(**options: object) -> Draft:
     return builder_of(replace(request, lock_packages=lambda *_: LockedPackages(NO_PACKAGES))).build()
 
 
-async def test_a_client_key_names_the_job_of_the_first_edition() -> None:
+@pytest.mark.parametrize(("fingerprint", "edition"), [(RELEASED_FINGERPRINT, 1), (FINGERPRINT_OF_EDITION_2, 2)])
+async def test_a_client_key_names_the_job_of_a_released_edition(fingerprint: str, edition: int) -> None:
     keyring = Keyring(Path("client").absolute())
-    keyring.remember("night", bytes(32), bytes.fromhex(RELEASED_FINGERPRINT))
+    keyring.remember("night", bytes(32), bytes.fromhex(fingerprint))
     chosen = await NetworkLanes(None, keyring, LIMITS_MAX).chosen(native_draft(), "night")
-    assert (chosen.fingerprint.hex(), chosen.program.entry) == (RELEASED_FINGERPRINT, entry())
+    assert (chosen.fingerprint.hex(), require_edition(chosen.program.entry).number) == (fingerprint, edition)
 
 
 def test_a_client_key_covers_the_arguments_of_later_steps() -> None:
@@ -105,25 +109,44 @@ def test_a_client_key_covers_the_arguments_of_later_steps() -> None:
     assert first == again != other
 
 
-def offering(operators: dict[int, int]) -> Callable:
+def offering(newest: list[int]) -> Callable:
+    """Each operator offers the editions up to its number in `newest`."""
+
     async def operators_of(draft: Draft) -> set[str]:
-        return {str(number) for number in range(operators[edition_of(draft.program.entry)])}
+        needed = require_edition(draft.program.entry).number
+        return {str(operator) for operator, number in enumerate(newest) if number >= needed}
 
     return operators_of
 
 
-@pytest.mark.parametrize(("upgraded", "edition"), [(0, 1), (2, 1), (4, 2)])
-async def test_a_script_takes_the_first_edition_until_enough_providers_are_upgraded(
-    upgraded: int, edition: int
-) -> None:
+OPEN = OPEN_EDITION.number
+
+
+@pytest.mark.parametrize(
+    ("newest", "then", "edition"),
+    [
+        ([1, 1, 1, 1], [], 1),
+        ([1, 1, 2, OPEN], [], 1),
+        ([2, 2, 2, 2], [], 2),
+        ([2, 2, OPEN, OPEN], [], 2),
+        ([2, 2, OPEN, OPEN], ["one.py"], 2),
+        ([1, 1, 1, 1], ["one.py"], 2),
+        ([OPEN] * 4, [], OPEN),
+    ],
+)
+async def test_a_script_takes_an_earlier_edition_until_enough_providers_are_upgraded(newest, then, edition) -> None:
     async def prepare() -> str:
         return ""
 
-    draft, operators = native_draft(), dict(zip(EDITIONS, (4, upgraded), strict=True))
-    packing = await LaneChoice(draft, draft.lanes, LanePlace(offering(operators), prepare, places=3)).packing()
-    assert packed_draft(draft, packing).program.entry == entry(edition=edition)
+    draft = native_draft(then=then)
+    packing = await LaneChoice(draft, draft.lanes, LanePlace(offering(newest), prepare, places=3)).packing()
+    assert require_edition(packed_draft(draft, packing).program.entry).number == edition
 
 
-def test_a_job_that_needs_the_second_edition_asks_for_an_upgrade() -> None:
+def test_a_job_whose_edition_nobody_offers_names_the_release_that_the_providers_need() -> None:
+    first, second, *_, newest = (f"native:{edition.entry()}" for edition in EDITIONS)
     program = native_draft(then=["one.py"]).program
-    assert "upgrade Quorate on the providers" in kind_of(program).how_to_offer(program, [f"native:{entry()}"])
+    advise = kind_of(program).how_to_offer
+    assert "upgrade Quorate on the providers" in advise(program, [first])
+    assert "install your release of Quorate on the providers" in advise(program, [first, second])
+    assert "install Quorate 0.4.0 or later" in advise(native_program(NO_PACKAGES, edition=EDITIONS[1])[0], [newest])

@@ -43,6 +43,7 @@ def native_task(source, lock=NO_WHEELS, files=None, **limits) -> Task:
         module=description,
         digest=program.digest,
         profile=NATIVE,
+        entry=program.entry,
         limits=Limits(**{"fuel": 10**13, "memory_bytes": 1024 * MIB, "run_ms": 600_000, **limits}),
         workspace=msgspec.structs.replace(NO_WORKSPACE, name="main.py", files=sent),
         started_ms=1_790_000_000_000,

@@ -243,7 +243,7 @@ def _read_bundle(path: Path, options: RerunOptions) -> _Published:
     """Refuses whatever would stop the command after the run."""
     with open_bundle(path) as bundle:
         report = check_bundle(bundle)
-        require_known_edition(bundle.recipe)
+        require_known_edition(bundle.recipe, report.signers)
         if options.network:
             require_room_on_providers(bundle.recipe, bundle.outcome)
         else:

@@ -327,7 +327,7 @@ class Draft:
 
     def _own_input(self) -> bytes:
         """The input without a script's starter, which changes with each release and with the times of the files.
-        Of the settings of the second native edition, only the steps count, because nothing else names them."""
+        Of the `RunSettings` of a native job, only the steps count, because nothing else names them."""
         if not (self.origin and self.origin.script):
             return self.input
         given = decode(self.input, RunInput)

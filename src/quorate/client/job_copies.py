@@ -107,7 +107,7 @@ class OriginalJob:
 
     @cached_property
     def run_settings(self) -> RunSettings | None:
-        """Only a job of the second native edition has them."""
+        """A job of the first native edition, or in WebAssembly, has none."""
         try:
             return settings_of(self.run_input.workspace) if self.run_input else None
         except (InvalidField, MalformedBytes):
@@ -330,8 +330,9 @@ def _like_original(fresh: Draft, original: OriginalJob) -> Draft:
         fresh = replace(fresh, input=encode(_with_settings(given, settings)))
     else:
         assert fresh.lanes is not None
-        assert fresh.lanes.packing.first_edition is not None
-        fresh = packed_draft(fresh, fresh.lanes.packing.first_edition)
+        first_edition = fresh.lanes.packing.older[-1]
+        assert first_edition.name != SETTINGS_FILE
+        fresh = packed_draft(fresh, first_edition)
     return replace(fresh, program=msgspec.structs.replace(fresh.program, entry=program.entry))
 
 

@@ -18,7 +18,8 @@ class Packing(NamedTuple):
     """What a lane adds to the user's files. `name` is the name of the workspace. `notes` are told only if it is chosen.
 
     A native one has the version of each of its `packages`; the script has `named` some of them itself. `summary` has
-    the lines that say what was chosen. `first_edition` is the same job for providers that lack the second edition."""
+    the lines that say what was chosen. `older` has the same job in each earlier edition that can run it, the newest
+    first, for providers of earlier releases."""
 
     choices: Choices
     files: tuple[RunFile, ...] = ()
@@ -29,7 +30,7 @@ class Packing(NamedTuple):
     named: tuple[str, ...] = ()
     summary: tuple[tuple[str, str], ...] = ()
     name: str = STARTER
-    first_edition: Packing | None = None
+    older: tuple[Packing, ...] = ()
     private: tuple[str, ...] = ()
     """The packages from a private index."""
 

@@ -84,7 +84,7 @@ class NetworkLanes:
         order = (lanes.native, lanes.webassembly) if lanes.prefers_native else (lanes.webassembly, lanes.native)
         for lane in order[:1] if lanes.forced_by else order:
             with suppress(UserError, WorldError):
-                for packing in filter(None, (lane.pack(), lane.pack().first_edition)):
+                for packing in (lane.pack(), *lane.pack().older):
                     other = packed_draft(draft, packing, is_chosen=True)
                     with suppress(IdempotencyConflict):
                         if self._keyring.submitted(key, other.fingerprint):

@@ -114,7 +114,7 @@ def _fixes(cause: LikelyCause, core: JobCore) -> Iterator[str]:
     if cause in ("order", "digits", "binary", "unknown") and core.resources.cpu_cores > 1:
         yield "--cores 1"
     if cause in ("digits", "binary", "unknown") and kind_of(core.program).has_wheels:
-        from quorate.execute.native.program import MAKERS
+        from quorate.execute.native.editions import MAKERS
 
         if not core.program.entry.endswith(MAKERS):
             yield "--same-processor"

@@ -26,7 +26,7 @@ MEMORY_BYTES_MAX = 2**32
 RUN_MS_MAX = 24 * 3600 * 1000
 OUTPUT_BYTES_MAX = 64 * MIB
 LARGE_OUTPUT_BYTES_MAX = DATA_BYTES_MAX
-"""The bound in the second native edition. Its large results travel as one data set."""
+"""The bound from the second native edition on. Its large results travel as one data set."""
 TURN_MS = 50
 """How long a worker runs elements of a batch before it sends the results that it has."""
 TURN_BYTES = MIB

@@ -15,7 +15,7 @@ from quorate.client.drafting.unsent_files import RunAgain
 from quorate.client.machine_limits import with_machine_limits
 from quorate.errors import ContradictoryOptions, InvalidField, TooLarge, UnsentFiles
 from quorate.execute.native import host_requirements
-from quorate.execute.native.program import edition_of
+from quorate.execute.native.editions import takes_settings
 from quorate.model.codec import decode
 from quorate.model.run_settings import SETTINGS_FILE, RunSettings
 from quorate.model.units import DAY_MS, MIB
@@ -49,8 +49,8 @@ def test_a_large_file_of_a_folder_stays_on_the_disk_and_needs_the_second_edition
     ]
     assert set(read_inline(drafted)) == {SETTINGS_FILE, "job.py", "data/small.csv"}
     assert "data/big.bin" in drafted.origin.sent
-    assert edition_of(drafted.program.entry) == 2
-    assert drafted.lanes.packing.first_edition is None
+    assert takes_settings(drafted.program.entry)
+    assert all(takes_settings(older.choices[0][0].entry) for older in drafted.lanes.packing.older)
 
 
 def test_files_that_fit_stay_in_the_input() -> None:
@@ -112,4 +112,4 @@ def test_open_limits_become_those_of_the_machine_and_named_ones_hold(monkeypatch
     assert (limits.memory_bytes, limits.run_ms) == (machine_bytes, DAY_MS)
     named = with_machine_limits(draft(limits=AskedLimits(memory_bytes=named_bytes, output_bytes=MIB, run_ms=9_000)))
     assert (named.limits.memory_bytes, named.limits.output_bytes, named.limits.run_ms) == (named_bytes, MIB, 9_000)
-    assert edition_of(named.program.entry) == 2, "WebAssembly has no more than 4 GiB"
+    assert takes_settings(named.program.entry), "WebAssembly has no more than 4 GiB"

@@ -30,7 +30,7 @@ def locked(*releases: str, conda: tuple[CondaPackage, ...] = ()) -> LockedPackag
 def sent(program: str, packages: LockedPackages, edition: int = 2, **options) -> OriginalJob:
     request = RunRequest(program=program, runtime="native", lock_packages=lambda *_: packages, **options)
     draft = builder_of(request).build()
-    return as_sent(draft if edition == 2 else packed_draft(draft, draft.lanes.packing.first_edition))
+    return as_sent(draft if edition == 2 else packed_draft(draft, draft.lanes.packing.older[-1]))
 
 
 def with_code(original: OriginalJob, code: str, notes: list[str] | None = None) -> OriginalJob:

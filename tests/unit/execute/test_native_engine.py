@@ -20,8 +20,9 @@ from quorate.execute.engine import Module
 from quorate.execute.kind import Guest
 from quorate.execute.kinds import kind_of
 from quorate.execute.native.data_sets import OpenedData
+from quorate.execute.native.editions import EDITIONS
 from quorate.execute.native.engine import OfferedScripts
-from quorate.execute.native.program import NO_WHEELS, entry, native_program
+from quorate.execute.native.program import NO_WHEELS, native_program
 from quorate.execute.native.store import NativeStore
 from quorate.model.dataset import BLOCK_BYTES, DataFile, DataSet
 from quorate.model.workspace import NO_WORKSPACE
@@ -96,7 +97,7 @@ async def test_strangers_scripts_run_only_while_the_operator_has_the_lane_on(tmp
             with pytest.raises(UnsupportedMachine, match="runtime add native"):
                 await engine.run(native_task("print(1)"))
             WithOwnSwitch.switch.touch()
-            await until(lambda: f"native:{entry()}" in engine.capabilities)
+            await until(lambda: {f"native:{edition.entry()}" for edition in EDITIONS} <= set(engine.capabilities))
             assert (await engine.run(native_task("print(1)"))).output == b"1\n"
             WithOwnSwitch.switch.unlink()
             await until(lambda: not engine.capabilities)

@@ -63,7 +63,7 @@ def preload() -> list[Callable[[], object]]:
     from quorate.client.drafting.request import RunRequest
     from quorate.client.drafting.wasm_programs import outline_of
     from quorate.crypto import ristretto
-    from quorate.execute.native.program import EDITIONS, entry
+    from quorate.execute.native.editions import EDITIONS
     from quorate.execute.runtimes.published import published
     from quorate.execute.starter_packing import packed_sources
     from quorate.model.codec import Value, prepare
@@ -86,7 +86,7 @@ def preload() -> list[Callable[[], object]]:
         partial(world_parts, RunRequest(program="", public=True), b"", ()),
         partial(uses_of, "csv.reader", [""], {}),
         partial(packed_sources, True),
-        *(partial(entry, "", edition) for edition in EDITIONS),
+        *(edition.entry for edition in EDITIONS),
         *views,
         *(partial(prepare, kind) for kind in Value.__subclasses__()),
     ]

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 import msgspec
+from packaging.version import Version
 
+from quorate import __version__
 from quorate.bundle.format import (
     FORMAT,
     RECIPE,
@@ -21,6 +24,7 @@ from quorate.bundle.format import (
 )
 from quorate.bundle.job_values import build_input, build_lock, describe_native_runtime, find_runtime
 from quorate.bundle.large_folder import StampedFile
+from quorate.bundle.signatures import Signer
 from quorate.bundle.wasm_starter import split_starter, with_seed
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
@@ -30,7 +34,8 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField, OtherVersion
 from quorate.execute.kinds import kind_of
 from quorate.execute.native.edition_starter import settings_of
-from quorate.execute.native.program import edition_of, entry, lock_of, native_program
+from quorate.execute.native.editions import find_edition, require_edition, takes_settings
+from quorate.execute.native.program import lock_of, native_program
 from quorate.execute.runtimes.published import runtime_of
 from quorate.execute.starter_packing import STARTER
 from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
@@ -122,7 +127,7 @@ def read_run(job: JobParts, large_inputs: Sequence[InputFile] = ()) -> RecipeRun
         )
     if not is_native and given.workspace.name == STARTER:
         runtime = WasmRuntime(core.program.digest.hex(), *split_starter(first))
-    elif is_native and edition_of(core.program.entry) > 1:
+    elif is_native and takes_settings(core.program.entry):
         settings = settings_of(given.workspace)
         edition = " ".join(core.program.entry.split()[:2])
         runtime = describe_native_runtime(edition, lock_of(job.module), settings, frozenset())
@@ -156,12 +161,21 @@ def _describe_limits(core: JobCore) -> RecipeLimits:
     )
 
 
-def require_known_edition(recipe: Recipe) -> None:
-    """Raises OtherVersion."""
-    if isinstance(recipe.runtime, NativeRuntime) and recipe.runtime.edition != entry(edition=2):
-        said = f"nothing was run, because this release does not have the runtime edition {recipe.runtime.edition!r}"
-        fix = "upgrade Quorate; `quorate verify --json` shows the release of each signer"
-        raise OtherVersion(said, field=RECIPE, fix=fix)
+def require_known_edition(recipe: Recipe, signers: Sequence[Signer]) -> None:
+    """Raise OtherVersion if this release lacks the recipe's edition. Its fix names the release that made the run."""
+    if not isinstance(recipe.runtime, NativeRuntime) or find_edition(recipe.runtime.edition):
+        return
+    said = f"nothing was run, because this release does not have the runtime edition {recipe.runtime.edition!r}"
+    # Anybody can add a signature, so only a version number may become a part of our advice.
+    releases = (one.release for one in signers if one.agrees and re.fullmatch(r"[0-9]+(\.[0-9]+){2}", one.release))
+    release = next(releases, "")
+    if not release:
+        fix = "ask the author which release of Quorate made the bundle, and install that"
+    elif Version(release) > Version(__version__):
+        fix = f"install Quorate {release}, which signed the bundle; this is {__version__}"
+    else:
+        fix = f"ask the author to make the bundle again with a release; a development build of {release} signed it"
+    raise OtherVersion(said, field=RECIPE, fix=fix)
 
 
 def draft_run(run: RecipeRun, *, on_network: bool = False, budget_micro: int | None = None) -> Draft:
@@ -170,7 +184,6 @@ def draft_run(run: RecipeRun, *, on_network: bool = False, budget_micro: int | N
     It has at least the usual time, fuel and room for output. A script cannot see those, and another machine may be
     slower."""
     recipe, limits = run.recipe, run.recipe.limits
-    require_known_edition(recipe)
     given = build_input(recipe, run.files, run.stdin, started_ms=0)
     asked = AskedLimits(
         memory_bytes=limits.memory_bytes,
@@ -197,7 +210,7 @@ def draft_run(run: RecipeRun, *, on_network: bool = False, budget_micro: int | N
 
 def _find_program(recipe: Recipe) -> tuple[Program, bytes]:
     if isinstance(recipe.runtime, NativeRuntime):
-        return native_program(build_lock(recipe.runtime))
+        return native_program(build_lock(recipe.runtime), edition=require_edition(recipe.runtime.edition))
     known = find_runtime(recipe.runtime)
     return known.program, known.description
 

@@ -73,14 +73,16 @@ class LaneChoice:
         self.why_not = ""
 
     async def packing(self) -> Packing:
-        """Raises a UserError or a WorldError if no lane can run the script."""
-        packing = await self._in_best_lane()
-        if packing.first_edition is None:
-            return packing
-        second = await self._count(packing.choices)
-        first = await self._count(self._lanes.native.probes)
-        is_offered = second >= min(first, enough_operators(self._place.places, first))
-        return packing if is_offered else packing.first_edition
+        """Return the job in the newest edition that enough operators offer, or else in the oldest that can run it.
+
+        Raises a UserError or a WorldError if no lane can run the script."""
+        newest = await self._in_best_lane()
+        *newer, oldest = (newest, *newest.older)
+        for packing in newer:
+            native = await self._count(self._lanes.native.probes)
+            if await self._count(packing.choices) >= min(native, enough_operators(self._place.places, native)):
+                return packing
+        return oldest
 
     async def _in_best_lane(self) -> Packing:
         lanes = self._lanes

@@ -1,4 +1,4 @@
-"""Raises the open limits of a native job of the second edition to what the machines offer. Neither memory nor output
+"""Raises the open limits of a native job with large limits to what the machines offer. Neither memory nor output
 has a price, so this changes no payment and no escrow."""
 
 from __future__ import annotations

@@ -79,7 +79,7 @@ class RunRequest:
 
 
 def find_large_demand(request: RunRequest) -> str:
-    """Return what the request asks for that only the second native edition can give, or an empty text."""
+    """Return what the request asks for that the first native edition cannot give, or an empty text."""
     for demand, is_given in (
         ("large files", request.local_files),
         ("more than 4 GiB of memory", (request.limits.memory_bytes or 0) > LIMITS_MAX.memory_bytes),

@@ -22,7 +22,8 @@ from quorate.client.lanes import Choices, Packing, ScriptLane, ScriptLanes
 from quorate.client.notes import ProgressNote
 from quorate.errors import BadScript, ContradictoryOptions, InvalidField, UserError
 from quorate.execute.native import host_requirements
-from quorate.execute.native.program import MAKERS, NO_WHEELS, native_program
+from quorate.execute.native.editions import MAKERS
+from quorate.execute.native.program import NO_WHEELS, native_program
 from quorate.execute.runtimes.published import PublishedRuntime, published
 from quorate.model.program import NATIVE
 from quorate.model.units import MIB
@@ -139,8 +140,8 @@ def _pack_lane(
     if isinstance(around, UserError):
         raise around
     packing = pack(around, lambda line: tell(line) if isinstance(line, ProgressNote) else notes.append(line))
-    first_edition = packing.first_edition and packing.first_edition._replace(notes=tuple(notes))
-    return packing._replace(notes=tuple(notes), first_edition=first_edition)
+    older = tuple(one._replace(notes=tuple(notes)) for one in packing.older)
+    return packing._replace(notes=tuple(notes), older=older)
 
 
 def _native_loss(read: ReadScript) -> str:

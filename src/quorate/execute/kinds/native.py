@@ -46,9 +46,9 @@ class NativeKind(ProgramKind):
             )
 
     def allows_large(self, program: Program) -> bool:
-        from quorate.execute.native.program import edition_of  # most commands need no edition
+        from quorate.execute.native.editions import takes_settings  # most commands need no edition
 
-        return edition_of(program.entry) > 1
+        return takes_settings(program.entry)
 
     def require_options(self, core: JobCore) -> None:
         withheld = [word for word in GIVEN if word not in core.program.given]
@@ -62,17 +62,20 @@ class NativeKind(ProgramKind):
                 raise ContradictoryOptions(f"a native script {why}", field=field, fix="omit this option")
 
     def how_to_offer(self, program: Program, offered: Collection[str]) -> str:
-        from quorate.execute.native.program import edition_of  # most commands need no edition
+        from quorate.execute.native.editions import find_edition, takes_settings  # most commands need no edition
 
         entries = [word.removeprefix(f"{NATIVE}:") for word in offered if word.startswith(f"{NATIVE}:")]
-        if entries and edition_of(program.entry) > max(map(edition_of, entries)):
+        if entries and takes_settings(program.entry) and not any(map(takes_settings, entries)):
             said = (
                 "the providers need a newer Quorate than 0.3.0 for large files, more than 4 GiB of memory, "
                 "conda packages, or anything but a single Python script"
             )
             return f"{said}; fix: upgrade Quorate on the providers, or run the job with --here"
         if entries:
-            fix = "use the providers' release of Quorate, or omit --same-processor"
+            edition = find_edition(program.entry)
+            since = edition.release if edition else ""
+            release = f"Quorate {since} or later" if since else "your release of Quorate"
+            fix = f"install {release} on the providers, or omit --same-processor"
             return f"no provider has this edition of the runtime native; fix: {fix}"
         return "no provider has the runtime native; fix: quorate runtime add native"
 

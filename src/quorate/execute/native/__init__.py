@@ -1,6 +1,7 @@
 """Runs Python, R and shell scripts as ordinary processes, in `execute/sandbox/` and under `execute/pins/` (ADR 0170).
 
-program, command, edition_starter   the editions, and the command that a task becomes
+editions, released/                 the table of editions, and the frozen starters of the released ones
+program, command, edition_starter   the program of a job, and the command that a task becomes
 engine, selftest, data_sets         the provider's side
 rootfs, root_layout, install        the root at /usr, which all editions share
 integrity                           whether that root is still complete

@@ -20,6 +20,7 @@ import msgspec
 from quorate.errors import InvalidField, WorldError
 from quorate.execute.engine import OUTPUT_BYTES_MAX
 from quorate.execute.native.conda_unpack import BLOCK_BYTES
+from quorate.execute.native.editions import SECOND_EDITION
 from quorate.execute.native.environment_tree import place_of
 from quorate.execute.native.jailed import SOURCE_BYTES_MAX, bytecode_bytes_max
 from quorate.execute.native.jailed_local import ANY_SITE, PACKAGE_TIME_S, PREFIX
@@ -30,6 +31,8 @@ from quorate.execute.sandbox.command import JailCommand, JailMount
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.trap import RunStatus
 
+SHIM_EDITION = SECOND_EDITION.number
+"""All editions share the bytecode of a package, so it is always compiled under the same shim."""
 LENGTH_BYTES = 4
 COMPILED = re.compile(r"(?!.*/(tests?|lib2to3|ensurepip|pydoc_data|__pycache__)/)[ -~]*/[\w.-]{1,200}\.py", re.ASCII)
 """The modules that get bytecode. Tests are half of the sources of pandas and scipy, and jobs rarely import them."""
@@ -119,7 +122,7 @@ class Compiler(NamedTuple):
             mounts=tuple(JailMount(str(source.relative_to(base)), place) for place, source in folders.items()),
             links={"/lib64": "usr/lib64", "/lib": "usr/lib", "/bin": "usr/bin"},
         )
-        ended = await self.supervisors.run(base, pinned(command, b"", edition=2))
+        ended = await self.supervisors.run(base, pinned(command, b"", SHIM_EDITION))
         if ended.status in (RunStatus.WALL_CLOCK, RunStatus.CPU_SHARE):
             raise WorldError(
                 f"compiling a Python package to bytecode timed out ({ended.status})", field="runtime", fix="try again"

@@ -1,5 +1,5 @@
-"""Turns the task of a script into the command of its jail. Results depend on all of this, so a change after a release
-needs a new edition."""
+"""Turns the task of a script into the command of its jail. Results depend on all of this, so a change must apply only
+to the open edition. `tests/unit/execute/test_edition_recipe.py` pins the command of each edition."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import msgspec
 from quorate.crypto.digests import digest
 from quorate.execute.engine import OUTPUT_BYTES_MAX, Task
 from quorate.execute.native.edition_starter import IMAGE, edition_starter, settings_of
-from quorate.execute.native.program import edition_of
+from quorate.execute.native.editions import Edition, require_edition
 from quorate.execute.pins.pinning import pinned
 from quorate.execute.sandbox.command import JailCommand, JailMount
 from quorate.model.codec import decode
@@ -28,14 +28,14 @@ DISK_CLOCK_MS_MAX = 2**32 * 1000
 LINKS = {"/bin": "usr/bin", "/lib": "usr/lib", "/lib64": "usr/lib64"}
 ENVIRONMENT = ("HOME=/tmp", "LANG=C.UTF-8", "PATH=/usr/bin", "PYTHONDONTWRITEBYTECODE=1")
 LOCAL_PATH = "PATH=/usr/local/bin:/usr/bin"
-"""In edition 2, the programs of the job's conda packages come first."""
+"""From edition 2 on, the programs of the job's conda packages come first."""
 ACCOUNTS = {"/etc/passwd": b"job:x:1000:1000::/tmp:/bin/sh\n", "/etc/group": b"job:x:1000:\n"}
 
 
 def checked_lock(task: Task) -> WheelLock | EnvironmentLock:
     """Return the packages of the task, once its lock and settings are known to fit its edition, so that nothing is
     fetched for a job that cannot start. Raises a UserError or MalformedBytes."""
-    if edition_of(task.entry) == 1:
+    if not require_edition(task.entry).has_starter:
         return decode(task.module, WheelLock)
     settings_of(task.workspace)
     return decode(task.module, EnvironmentLock)
@@ -47,8 +47,8 @@ def large_input_paths(task: Task) -> list[str]:
 
 
 def script_command(task: Task, mounts: tuple[JailMount, ...], starter_image: bytes = b"") -> JailCommand:
-    """`mounts` bring interpreter, packages and data sets. Only edition 2 needs `starter_image`. Raises a UserError if
-    the settings of the job are invalid."""
+    """`mounts` bring interpreter, packages and data sets. `starter_image` is that of the task's edition. Raises a
+    UserError if the settings of the job are invalid."""
     workspace = task.workspace
     data = {f"{FOLDER}/{path}": f"{DATA}/{path}" for path in large_input_paths(task)}
     command = JailCommand(
@@ -64,12 +64,13 @@ def script_command(task: Task, mounts: tuple[JailMount, ...], starter_image: byt
         system_files=ACCOUNTS,
         inputs_target=DATA,
     )
-    if edition_of(task.entry) == 1:
-        return _first_edition(command, task)
-    return _second_edition(command, task, starter_image)
+    edition = require_edition(task.entry)
+    if edition.has_starter:
+        return _with_edition_starter(command, task, edition, starter_image)
+    return _with_carried_starter(command, task)
 
 
-def _first_edition(command: JailCommand, task: Task) -> JailCommand:
+def _with_carried_starter(command: JailCommand, task: Task) -> JailCommand:
     # The date is left out, so the same script with the same input draws the same numbers tomorrow.
     given = msgspec.msgpack.encode((command.argv, command.environment, command.stdin, command.files))
     return pinned(command, digest("native random", task.digest, given))
@@ -89,10 +90,10 @@ def _files_for_inputs(task: Task, *, is_on_disk: bool) -> dict[str, bytes]:
     return {OUTPUT_LIMIT: size_bytes.to_bytes(8, "little")} if large_input_paths(task) else {}
 
 
-def _second_edition(command: JailCommand, task: Task, starter_image: bytes) -> JailCommand:
+def _with_edition_starter(command: JailCommand, task: Task, edition: Edition, starter_image: bytes) -> JailCommand:
     workspace = task.workspace
     settings = settings_of(workspace)
-    starter = edition_starter(settings, {entry.partition("=")[0] for entry in workspace.environment})
+    starter = edition_starter(edition, settings, {entry.partition("=")[0] for entry in workspace.environment})
     reserved = (f"{SETTINGS_FILE}/", f"{starter.path}/")  # a folder of that name would be in the way too
     own_files = (file for file in workspace.files if not f"{file.path}/".startswith(reserved))
     started_ms = settings.clock_ms or task.started_ms
@@ -113,4 +114,4 @@ def _second_edition(command: JailCommand, task: Task, starter_image: bytes) -> J
     )
     # The elements of an array differ only in their input, and they must not draw the same numbers.
     given = msgspec.msgpack.encode((task.args, task.stdin))
-    return pinned(command, digest("native random", settings.seed, given), edition=2)
+    return pinned(command, digest("native random", settings.seed, given), edition.number)

@@ -1,4 +1,4 @@
-"""The starter of the second edition. A provider makes it from its own sources and the settings of the job.
+"""The starter that belongs to an edition. A provider makes it from the edition's sources and the settings of the job.
 
 It has two files. A short one has the settings, and loads the image. The image is the same for all jobs, and has the
 sources and the bytecode of the modules. `starter_image.py` makes and keeps it.
@@ -8,20 +8,18 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from functools import cache
-from pathlib import Path
 
 import msgspec
 
 from quorate.crypto.digests import digest
 from quorate.errors import InvalidField
+from quorate.execute.native.editions import Edition
 from quorate.execute.starter_packing import StarterSources, join_loader, plain_sources
 from quorate.guest.starter import OWN_FILE
 from quorate.model.codec import decode
 from quorate.model.run_settings import SETTINGS_FILE, RunSettings, Step
 from quorate.model.workspace import RunFile, Workspace
 
-FROZEN_SOURCES = Path(__file__).with_name("starter-2.json")
-"""`scripts/freeze_starters.py` writes it when the edition is released."""
 IMAGE = "/dev/job/starter"
 COMPILED_MODULES = (
     *("working_folder", "lookups", "native", "interpreter", "journal", "missed_packages", "static_findings"),
@@ -29,7 +27,7 @@ COMPILED_MODULES = (
     *("unseeded_random", "secret_libraries", "for_random", "for_numpy_random", "for_locale", "for_socket"),
 )
 """Many runs need these. Every run copies the image several times, so the others have no bytecode."""
-IMAGE_WRITER = f"""
+_IMAGE_WRITER = f"""
 import marshal, sys
 from _frozen_importlib_external import MAGIC_NUMBER
 core, *words = sys.stdin.buffer.read().decode().split("\\0")
@@ -56,18 +54,25 @@ load()
 _MAIN_MODULES = {"module": "_starter.project", "notebook": "_starter.ipython_notebook", "function": "quorate.calling"}
 
 
-@cache
-def edition_sources() -> StarterSources:
-    """Return the frozen sources, or those of `guest/starter/` while the edition is unreleased."""
-    if FROZEN_SOURCES.exists():
-        return msgspec.json.decode(FROZEN_SOURCES.read_bytes(), type=StarterSources)
-    return plain_sources(True)
+class Starter(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """All code of an edition that runs in a jail beside the shim. `make freeze` stores it as JSON."""
+
+    sources: StarterSources
+    image_writer: str
+    image_loader: str
 
 
 @cache
-def starter_digest() -> bytes:
-    """Providers with different starters would not agree, so this digest is part of the edition's name."""
-    return digest("native starter", msgspec.msgpack.encode((edition_sources(), IMAGE_WRITER, _IMAGE_LOADER)))
+def load_starter(edition: Edition) -> Starter:
+    """Return the frozen starter of a released edition, or that of `guest/starter/` for the open one."""
+    if edition.release:
+        return msgspec.json.decode(edition.frozen_starter.read_bytes(), type=Starter)
+    return Starter(plain_sources(True), _IMAGE_WRITER, _IMAGE_LOADER)
+
+
+def starter_digest(edition: Edition) -> bytes:
+    """Return the starter's part of the edition's name. Providers with different starters would not agree."""
+    return digest("native starter", msgspec.msgpack.encode(msgspec.structs.astuple(load_starter(edition))))
 
 
 def settings_of(workspace: Workspace) -> RunSettings:
@@ -82,12 +87,13 @@ def settings_of(workspace: Workspace) -> RunSettings:
     return decode(content, RunSettings)
 
 
-def edition_starter(settings: RunSettings, variables: Collection[str]) -> RunFile:
-    """`variables` has the names of the environment variables that the user has set."""
-    adapted = edition_sources().adapted
+def edition_starter(edition: Edition, settings: RunSettings, variables: Collection[str]) -> RunFile:
+    """Return the short file. `variables` has the names of the environment variables that the user has set."""
+    starter = load_starter(edition)
+    adapted = starter.sources.adapted
     defaults = {"HOME": settings.home, "MPLCONFIGDIR": "/tmp/.matplotlib"}  # a cache must not come back
     return join_loader(
-        ascii(_IMAGE_LOADER),
+        ascii(starter.image_loader),
         {
             "folder": settings.folder,
             "home": settings.home,

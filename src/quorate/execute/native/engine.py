@@ -20,11 +20,11 @@ from quorate.execute.engine import Batch, Execution, RunEnd, Task
 from quorate.execute.native import host_requirements
 from quorate.execute.native.command import DATA, checked_lock, script_command
 from quorate.execute.native.data_sets import OpenedData
+from quorate.execute.native.editions import EDITIONS, Edition, require_edition
 from quorate.execute.native.install import repair_runtime
-from quorate.execute.native.program import EDITIONS, edition_of, entry
 from quorate.execute.native.result_folder import lend_folder
 from quorate.execute.native.selftest import self_test
-from quorate.execute.native.starter_image import StarterImage
+from quorate.execute.native.starter_image import StarterImages
 from quorate.execute.native.store import NativeStore, mount_entry
 from quorate.execute.packages.file_store import PackageSource
 from quorate.execute.sandbox.bubblewrap_program import PINNED_ENTRY, diagnose_system_bubblewrap
@@ -53,7 +53,7 @@ class NativeScripts(SandboxEngine):
         super().__init__(slots, cpu_per_mille)
         self.store = store
         self._data = OpenedData(store.folder / "data")
-        self._starter = StarterImage(store, self.supervisors)
+        self._starters = StarterImages(store, self.supervisors)
         self._prepared_at: dict[str, float] = {}
 
     def takes(self, task: Task) -> bool:
@@ -99,8 +99,8 @@ class NativeScripts(SandboxEngine):
         await self.repair()
         return await held.enter_async_context(self.store.environment(lock, self.supervisors))
 
-    async def _load_starter(self) -> bytes:
-        return await self._starter.load()
+    async def _load_starter(self, edition: Edition) -> bytes:
+        return await self._starters.load(edition)
 
     async def _run(self, task: Task) -> Execution:
         """Of a batch it runs the first input: a turn is shorter than the start of most scripts."""
@@ -124,7 +124,8 @@ class NativeScripts(SandboxEngine):
                 opened = await held.enter_async_context(self._data.folder_of(task))
                 inputs = await held.enter_async_context(self._data.local_tree_of(task))
                 mounts += (JailMount(str(opened.relative_to(self.store.folder)), DATA),)
-            starter_image = await self._load_starter() if edition_of(task.entry) == 2 else b""
+            edition = require_edition(task.entry)
+            starter_image = await self._load_starter(edition) if edition.has_starter else b""
             command, handles = script_command(task, mounts, starter_image), NO_HANDLES
             if task.result_folder:
                 handles = await held.enter_async_context(lend_folder(task.result_folder, command))
@@ -165,8 +166,8 @@ class OfferedScripts(NativeScripts):
     ) -> Execution:
         return await self._watch_jail(super()._run_command(task, base, command, handles))
 
-    async def _load_starter(self) -> bytes:
-        return await self._watch_jail(super()._load_starter())
+    async def _load_starter(self, edition: Edition) -> bytes:
+        return await self._watch_jail(super()._load_starter(edition))
 
     async def _watch_jail(self, work: Awaitable[_Done]) -> _Done:
         try:
@@ -210,5 +211,5 @@ class OfferedScripts(NativeScripts):
                 self.capabilities = ()
                 return RETRY_S
             makers = sorted({"", host_requirements.maker()})
-            self.capabilities = tuple(f"{NATIVE}:{entry(maker, edition)}" for edition in EDITIONS for maker in makers)
+            self.capabilities = tuple(f"{NATIVE}:{edition.entry(maker)}" for edition in EDITIONS for maker in makers)
         return POLL_S

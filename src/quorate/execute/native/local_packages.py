@@ -18,7 +18,6 @@ from quorate.execute.allowance import Allowance, charged
 from quorate.execute.native import bytecode, local_tools
 from quorate.execute.native.conda_unpack import BLOCK_BYTES
 from quorate.execute.native.environment_tree import EnvironmentTree
-from quorate.execute.native.program import RECIPE
 from quorate.execute.native.rootfs import root_digest
 from quorate.execute.native.wheel_trees import TREE
 from quorate.execute.packages.cache import CacheRecord, for_each, in_thread
@@ -29,6 +28,9 @@ from quorate.model.codec import encode
 from quorate.model.environment_lock import CondaPackage, EnvironmentLock
 from quorate.model.units import MIB
 
+RECIPE = 1
+"""Part of the names of cached trees. Released editions run in these trees, so another layout needs another number
+beside this one. A test compares a tree with a fixed digest."""
 DOWNLOADS_AT_ONCE = 8
 OPEN_FILES = 16_384
 JAILS_AT_ONCE = min(4, 1 + (os.cpu_count() or 1))
@@ -36,7 +38,7 @@ JAILS_AT_ONCE = min(4, 1 + (os.cpu_count() or 1))
 
 def name_environment(lock: EnvironmentLock) -> str:
     """Return the name of the store's entry for a lock with conda packages. Its bytecode depends on the shim."""
-    return _name_entry("env", encode(lock), pins_digest(2) if lock.python else b"")
+    return _name_entry("env", encode(lock), pins_digest(bytecode.SHIM_EDITION) if lock.python else b"")
 
 
 class LocalPackages:
@@ -139,7 +141,8 @@ class LocalPackages:
         """The key covers all that the compiling jail sees, so no other package of a lock can influence the entry."""
         interpreter = next(one for one in self._lock.conda if one.package == "python")
         interpreter_name, package_name = self._name_tree(interpreter), self._name_tree(package)
-        name = _name_entry("bytecode", interpreter_name.encode(), package_name.encode(), pins_digest(2))
+        shim = pins_digest(bytecode.SHIM_EDITION)
+        name = _name_entry("bytecode", interpreter_name.encode(), package_name.encode(), shim)
         if not self._cache.hold(name, held):
             sources = await in_thread(lambda: bytecode.list_sources(self._folder(package_name), self._lock.python))
             if not sources:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from quorate.errors import QuorateError
 from quorate.execute.engine import Execution, Limits
 from quorate.execute.native.command import LINKS, PYTHON
-from quorate.execute.native.program import EDITIONS, NO_PACKAGES, entry
+from quorate.execute.native.editions import EDITIONS, Edition
+from quorate.execute.native.program import NO_PACKAGES
 from quorate.execute.native.store import NativeStore
 from quorate.execute.pins.pinning import pinned
 from quorate.execute.sandbox.bubblewrap_program import find_bubblewrap
@@ -48,8 +49,8 @@ CHECKS = {
     ),
 }
 """What the script prints, and the line that must come of it."""
-LINES_OF_EDITION = {2: {"clock": "1700000000158136677"}}
-"""The lines that differ from those of the first edition. In the second, the seed moves the wall clock."""
+LATER_LINES = {"clock": "1700000000158136677"}
+"""The lines that differ from those of the first edition. In later ones, the seed moves the wall clock."""
 
 
 async def self_test(store: NativeStore, supervisors: JailSupervisors) -> str:
@@ -66,7 +67,7 @@ async def self_test_once(store: NativeStore) -> str:
         return LOST_FILES
     note = pass_note("native")
     bubblewrap = store.folder / find_bubblewrap(store.folder)  # the system's path is absolute, and stays as it is
-    tested = circumstances((), [bubblewrap], store.root, *(entry(edition=edition) for edition in EDITIONS))
+    tested = circumstances((), [bubblewrap], store.root, *(edition.entry() for edition in EDITIONS))
     if has_passed(note, tested):
         return ""
     with JailSupervisors() as supervisors:
@@ -91,20 +92,20 @@ async def _fault_of(store: NativeStore, supervisors: JailSupervisors) -> str:
             links=LINKS,
         )
         for edition in EDITIONS:
-            done = await supervisors.run(store.folder, pinned(command, b"self-test", edition))
+            done = await supervisors.run(store.folder, pinned(command, b"self-test", edition.number))
             if fault := _fault_of_run(done, edition):
                 return fault
     return ""
 
 
-def _fault_of_run(done: Execution, edition: int) -> str:
+def _fault_of_run(done: Execution, edition: Edition) -> str:
     lines = done.output.decode(errors="replace").splitlines()
     if done.status != RunStatus.SUCCESS or len(lines) != len(CHECKS):
         said = done.log.decode(errors="replace").strip().rpartition("\n")[2][:200]
         why = said or f"{done.status.value}, exit code {done.exit_code}"
         return f"Python does not run in the jail ({why}); fix: quorate runtime add native"
     for (subject, (_, usual)), line in zip(CHECKS.items(), lines, strict=True):
-        expected = LINES_OF_EDITION.get(edition, {}).get(subject, usual)
+        expected = LATER_LINES.get(subject, usual) if edition.has_starter else usual
         if line != expected:
             return f"this machine would split votes: the test of {subject} gave {line[:80]}, not {expected}"
     return ""

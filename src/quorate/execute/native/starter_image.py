@@ -1,4 +1,4 @@
-"""Compiles the starter of the second edition once for each store.
+"""Compiles the starter of an edition once for each store.
 
 The root's Python compiles it in a pinned jail that sees nothing of any job, so every provider gets the same bytes. A
 job gets those bytes whether they were compiled for it or long before, so its addresses are the same in both cases.
@@ -16,8 +16,8 @@ import msgspec
 
 from quorate.errors import WorldError
 from quorate.execute.native.command import LINKS, PYTHON
-from quorate.execute.native.edition_starter import IMAGE_WRITER, edition_sources
-from quorate.execute.native.program import entry
+from quorate.execute.native.edition_starter import load_starter
+from quorate.execute.native.editions import Edition
 from quorate.execute.native.store import NativeStore
 from quorate.execute.native.wheel_trees import LIMITS, TREE
 from quorate.execute.pins.pinning import pinned
@@ -27,35 +27,36 @@ from quorate.model.trap import RunStatus
 from quorate.model.units import DIGEST_BYTES, MIB
 
 
-class StarterImage:
-    """The image is stored beside the tree of the root, after its SHA-256. A process reads it only once."""
+class StarterImages:
+    """Each image is stored beside the tree of the root, after its SHA-256. A process reads it only once."""
 
     def __init__(self, store: NativeStore, supervisors: JailSupervisors) -> None:
         self._store = store
         self._supervisors = supervisors
-        self._image = b""
+        self._images: dict[Edition, bytes] = {}
         self._loading = asyncio.Lock()
 
-    async def load(self) -> bytes:
+    async def load(self, edition: Edition) -> bytes:
         """Return the image. The caller holds the root. Raises a WorldError or OSError if this machine fails."""
         async with self._loading:
-            if not self._image:
-                path = self._store.root / f"starter-{entry(edition=2).split()[-1]}"
-                self._image = _read_checked(path) or await self._compile(path)
-        return self._image
+            if edition not in self._images:
+                path = self._store.root / f"starter-{edition.entry().split()[-1]}"
+                self._images[edition] = _read_checked(path) or await self._compile(edition, path)
+        return self._images[edition]
 
-    async def _compile(self, path: Path) -> bytes:
-        core, modules, _ = edition_sources()
+    async def _compile(self, edition: Edition, path: Path) -> bytes:
+        starter = load_starter(edition)
+        core, modules, _ = starter.sources
         root = self._store.root.name
         command = JailCommand(
-            argv=(PYTHON, "-sSB", "-c", IMAGE_WRITER),
+            argv=(PYTHON, "-sSB", "-c", starter.image_writer),
             limits=msgspec.structs.replace(LIMITS, output_bytes=4 * MIB),
             stdin="\0".join((core, *(word for pair in modules.items() for word in pair))).encode(),
             mounts=(JailMount(f"{root}/{TREE}", "/usr"),),
             links=LINKS,
         )
         with self._store.cache.guard(root):
-            ended = await self._supervisors.run(self._store.folder, pinned(command, b"", edition=2))
+            ended = await self._supervisors.run(self._store.folder, pinned(command, b"", edition.number))
         if ended.status is not RunStatus.SUCCESS:
             said = ended.log.decode(errors="replace").strip().rpartition("\n")[2][:200] or ended.status
             raise WorldError(

@@ -18,6 +18,7 @@ from tests.support.wheels import wheel
 
 from quorate.errors import WorldError
 from quorate.execute.native import program
+from quorate.execute.native.editions import SECOND_EDITION
 from quorate.execute.native.engine import NativeScripts, OfferedScripts
 from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.file_store import PackageFiles, PackageSource
@@ -108,7 +109,7 @@ def build_release(pieces: HeldPieces, journal: str = "delete", changes: dict[str
     environment = (f"JOURNAL={journal}",)
     return Release(
         "python", put_folder(pieces, files)[0], "app:app", None, environment, 128 * MIB, 10**7, 2 * MIB, 0, "",
-        EDITION, native_entry=program.entry(edition=2), run_ms=5_000,
+        EDITION, native_entry=SECOND_EDITION.entry(), run_ms=5_000,
     )  # fmt: skip
 
 

@@ -18,6 +18,7 @@ from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.drafting.version_options import UnmetPin, VersionOptions
 from quorate.client.notes import ImportantNote
 from quorate.execute.native import host_requirements
+from quorate.execute.starter_packing import STARTER
 
 pytestmark = pytest.mark.usefixtures("isolated_project")
 RENV = '{"R": {"Version": "4.1.3"}, "Packages": {}}'
@@ -94,14 +95,14 @@ def test_the_block_of_a_started_script_holds(name, text) -> None:
 
 def test_the_first_edition_is_told_of_durations_that_it_cannot_observe() -> None:
     write({"a.py": "from time import time\nbegan = time()\nprint(time() - began)\n", "b.py": "print(1)\n"})
-    starters = [native(name).first_edition.files[-1].content for name in ("a.py", "b.py")]
+    starters = [native(name).older[-1].files[-1].content for name in ("a.py", "b.py")]
     assert [b"'static_findings': ['clock']" in starter for starter in starters] == [True, False]
 
 
 def test_only_a_job_with_one_step_may_go_to_providers_of_the_first_edition() -> None:
     write({"a.py": "", "b.py": ""})
-    assert native("a.py").first_edition is not None
-    assert native("a.py", then=["b.py"]).first_edition is None
+    assert native("a.py").older[-1].name == STARTER
+    assert native("a.py", then=["b.py"]).older[-1].name != STARTER
 
 
 def test_webassembly_has_all_that_the_project_requires_or_stops() -> None:

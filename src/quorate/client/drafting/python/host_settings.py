@@ -73,7 +73,7 @@ class JobSurroundings(NamedTuple):
     seed_of_calls: int | None = None
     """The hidden seed of a function. It is no part, because the parts name an unfinished map."""
     large_file_times: tuple[tuple[str, int], ...] = ()
-    """They are no part either, because only the second native edition can set the time of a large input."""
+    """They are no part either, because the first native edition cannot set the time of a large input."""
 
     @property
     def place(self) -> dict[str, object]:

@@ -36,6 +36,7 @@ from quorate.client.lanes import Choices, Packing
 from quorate.client.notes import ImportantNote
 from quorate.crypto.digests import blob_digest
 from quorate.errors import UserError
+from quorate.execute.native.editions import EDITIONS, FIRST_EDITION, Edition
 from quorate.execute.native.program import native_program
 from quorate.files.job_paths import name_of
 from quorate.model.codec import encode
@@ -82,16 +83,18 @@ class NativeJob:
             summary=locked.summary,
             private=locked.private,
         )
-        first_edition = self._for_first_edition(packing, locked, surroundings, makers)
-        if first_edition and self._steps[0].kind == "function":  # an unfinished map of 0.3.0 must find its jobs again
-            return first_edition
         settings = RunFile(SETTINGS_FILE, encode(self._settings(surroundings, files)))
-        return packing._replace(
-            choices=_choices(locked.lock, locked.dependencies, makers),
-            files=(*files, settings),
-            name=SETTINGS_FILE,
-            first_edition=first_edition,
-        )
+        packing_with_settings = packing._replace(files=(*files, settings), name=SETTINGS_FILE)
+        packings = [
+            packing_with_settings._replace(choices=_choices(locked.lock, locked.dependencies, makers, edition))
+            for edition in reversed(EDITIONS)
+            if edition.has_starter
+        ]
+        if first_edition := self._for_first_edition(packing, locked, surroundings, makers):
+            packings.append(first_edition)
+        if self._steps[0].kind == "function":  # an unfinished map of an earlier release must find its jobs again
+            return packings[-1]
+        return packings[0]._replace(older=tuple(packings[1:]))
 
     def _for_first_edition(
         self, packing: Packing, locked: LockedPackages, surroundings: JobSurroundings, makers: Sequence[str]
@@ -109,7 +112,7 @@ class NativeJob:
             if subtracts_times(own_code(step.path, files)):  # the shim of that edition does not record the clock
                 parts["static_findings"] = [*parts["static_findings"], "clock"]
         starter = starter_file(start, place, parts, files, is_native=True)
-        choices = _choices(WheelLock(wheels=locked.lock.wheels), locked.dependencies, makers)
+        choices = _choices(WheelLock(wheels=locked.lock.wheels), locked.dependencies, makers, FIRST_EDITION)
         return packing._replace(choices=choices, files=(*packing.files, starter))
 
     def _needs(self) -> tuple[JobNeeds, str]:
@@ -221,7 +224,9 @@ def _later_folders(step: JobStep) -> Sequence[str]:
     return project[0] if isinstance(project, tuple) else ()
 
 
-def _choices(lock: WheelLock | EnvironmentLock, dependencies: Sequence[bytes], makers: Sequence[str]) -> Choices:
+def _choices(
+    lock: WheelLock | EnvironmentLock, dependencies: Sequence[bytes], makers: Sequence[str], edition: Edition
+) -> Choices:
     digests = tuple(map(blob_digest, dependencies))
-    programs = (native_program(lock, maker) for maker in makers)
+    programs = (native_program(lock, maker, edition) for maker in makers)
     return tuple((msgspec.structs.replace(program, dependencies=digests), text) for program, text in programs)

@@ -60,7 +60,7 @@ class RealResult(NamedTuple):
 
 async def prepare_request(request: OpenedRequest, note: Callable[[str], None]) -> None:
     """Install the runtime, and download the pinned packages from this machine's own index and from conda-forge."""
-    require_known_edition(request.bundle.recipe)
+    require_known_edition(request.bundle.recipe, request.report.signers)
     await prepare_runtime(request.bundle.recipe, None, note)
     await prepare_packages(request.read_run(), None, note)
 

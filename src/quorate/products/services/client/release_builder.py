@@ -356,12 +356,12 @@ def _assemble(found: _Found, options: PackOptions, public: Sequence[str], left_o
 
 def _make_native(release: Release, options: PackOptions) -> tuple[Release, tuple[str, ...]]:
     """Return the release with the runtime and the limits of edition 3, and what its members must offer."""
-    from quorate.execute.native.program import entry  # it reads the sources of the pins
+    from quorate.execute.native.editions import SECOND_EDITION  # it reads the sources of the pins
 
     native = replace(
         release,
         runtime=None,
-        native_entry=entry(edition=2),
+        native_entry=SECOND_EDITION.entry(),  # an app needs nothing of later editions, and more members offer this one
         memory_bytes=options.memory_bytes or NATIVE_MEMORY_BYTES,
         state_bytes=options.state_bytes or NATIVE_STATE_BYTES,
         fuel=Fuel(NATIVE_FUEL),

@@ -14,6 +14,7 @@ from quorate.errors import InvalidField, MalformedBytes, TooLarge
 from quorate.execute.allowance import Allowance
 from quorate.execute.engine import FUEL_MAX, Limits
 from quorate.execute.native import command
+from quorate.execute.native.editions import require_edition
 from quorate.execute.native.engine import NativeScripts
 from quorate.execute.native.store import NativeStore, mount_entry
 from quorate.execute.packages.cache import in_thread
@@ -125,4 +126,4 @@ def build_command(release: Release, lock: EnvironmentLock, store: NativeStore) -
         links=command.LINKS | {"/state": PROJECT.lstrip("/")},
         system_files=command.ACCOUNTS,
     )
-    return pinned(jailed, digest("native app", encode(release)), edition=2)
+    return pinned(jailed, digest("native app", encode(release)), require_edition(release.native_entry).number)

@@ -14,7 +14,8 @@ from msgspec.structs import replace
 from quorate.errors import MalformedBytes, QuotaReached, UnknownBlob, UserError, WorldError
 from quorate.execute import frames
 from quorate.execute.child_process import PYTHON, ChildProcess
-from quorate.execute.native import host_requirements, program
+from quorate.execute.native import host_requirements
+from quorate.execute.native.editions import EDITIONS
 from quorate.execute.native.engine import NativeScripts, OfferedScripts
 from quorate.execute.packages.tree_cache import deleted_meanwhile
 from quorate.execute.pool.placement import PoolSettings
@@ -81,7 +82,8 @@ class NativeMachine(NamedTuple):
             return lack
         elif not self.scripts.store.is_installed():
             return f"the runtime {NATIVE} is not installed here; run `quorate runtime add {NATIVE}`"
-        if release.native_entry not in (program.entry(maker, 2) for maker in ("", host_requirements.maker())):
+        makers = ("", host_requirements.maker())
+        if release.native_entry not in (one.entry(maker) for one in EDITIONS if one.has_starter for maker in makers):
             return "the app needs another edition of the native runtime; use the release of Quorate that deployed it"
         most = self.settings.memory_bytes_max
         for what, size_bytes in (("memory", release.memory_bytes), ("state in memory", release.state_bytes)):

@@ -1,0 +1,89 @@
+"""The table of native editions. An edition is everything that a result depends on beside the job and its packages.
+
+    edition 1       The program is a `WheelLock`. The job carries its starter, and its input seeds its random numbers.
+    from edition 2  The program is an `EnvironmentLock`. The edition has the starter, and the job carries `RunSettings`.
+
+A job, a bundle or a service names its edition by an *entry*, which ends in a digest of the edition's parts. A released
+edition never changes. The last edition of the table is open: it runs the sources in `guest/starter/` and `pins/c/`, so
+each change of them gives it another entry (docs/adr/0170-environments.md).
+"""
+
+from __future__ import annotations
+
+import tomllib
+from functools import cache
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.crypto.digests import digest
+from quorate.errors import OtherVersion
+from quorate.execute.native.rootfs import PYTHON_VERSION, root_digest
+from quorate.execute.pins.pinning import pins_digest
+
+RELEASED = Path(__file__).with_name("released")
+TABLE = RELEASED / "editions.toml"
+MAKERS = ("amd", "intel")
+_ENVIRONMENT = "environment"
+
+
+class Edition(NamedTuple):
+    """`release` is the first release that has the edition, or empty while it is open. Its shim is
+    `pins/shim-NUMBER.bin`."""
+
+    number: int
+    release: str
+
+    @property
+    def has_starter(self) -> bool:
+        return self.number > 1
+
+    @property
+    def frozen_starter(self) -> Path:
+        """The file that holds the starter once the edition is released."""
+        return RELEASED / f"starter-{self.number}.json"
+
+    def entry(self, maker: str = "") -> str:
+        """Return the edition's name. With `maker`, only providers with a processor of that vendor run the job."""
+        return f"{_compute_entry(self)} {maker}".rstrip()
+
+
+def _read_table() -> tuple[Edition, ...]:
+    released = [Edition(int(number), release) for number, release in tomllib.loads(TABLE.read_text()).items()]
+    return (*released, Edition(len(released) + 1, ""))
+
+
+EDITIONS = _read_table()
+FIRST_EDITION = EDITIONS[0]
+SECOND_EDITION = EDITIONS[1]
+OPEN_EDITION = EDITIONS[-1]
+
+
+@cache
+def _compute_entry(edition: Edition) -> str:
+    """The entry is computed and not stored, so a damaged installation cannot run a job under a released name."""
+    parts = (root_digest(), pins_digest(edition.number))
+    if not edition.has_starter:
+        return f"python {PYTHON_VERSION} {digest('native edition', *parts).hex()[:16]}"
+    from quorate.execute.native.edition_starter import starter_digest  # most commands need no starter
+
+    # The number stands for the command of the jail, which is built by code and so has no digest of its own.
+    number = bytes([edition.number - 1])
+    return f"{_ENVIRONMENT} {digest('native edition', number, *parts, starter_digest(edition)).hex()[:16]}"
+
+
+def find_edition(entry: str) -> Edition | None:
+    """Return the edition that this entry names, with or without a vendor, or None if this release lacks it."""
+    return next((one for one in EDITIONS if any(one.entry(maker) == entry for maker in ("", *MAKERS))), None)
+
+
+def require_edition(entry: str) -> Edition:
+    """Return the edition that this entry names. Raises OtherVersion if this release lacks it."""
+    if edition := find_edition(entry):
+        return edition
+    said = f"this release does not have the runtime edition {entry[:64]!a}"
+    raise OtherVersion(said, field="program", fix="use the release of Quorate that made the job")
+
+
+def takes_settings(entry: str) -> bool:
+    """Return whether the entry is of edition 2 or later. A node also forwards jobs of editions that it lacks."""
+    return entry.startswith(_ENVIRONMENT)
