@@ -40,7 +40,7 @@ test:
 
 test-slow:
 	@sh scripts/setup guests
-	@$(PYTHON_IN_VENV) scripts/run_tests.py --slow
+	@$(PYTHON_IN_VENV) scripts/run_tests.py --slow $(ARGS)
 
 mutations:
 	@sh scripts/setup guests

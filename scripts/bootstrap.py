@@ -45,9 +45,13 @@ VENV_BYTES_MIN = 32 << 20  # an empty environment with pip
 PIP_PYTHON_OPTION = (22, 3)  # the first pip that can install into another environment
 RARELY_IMPORTED = (
     r"site-packages/(.*/)?(tests|ray|moto|pandas|scipy|sklearn|pyarrow|playwright|schemathesis|huggingface_hub|openai"
-    r"|ziglang|mypy)/"
+    r"|ziglang|mypyc?|pip|setuptools|pkg_resources|pygments|hypothesis|_pytest|graphql|rich_rst|openvc|xlsxwriter|django"
+    r"|botocore|material)/"
 )
 """Large packages of which only a small part is imported, and never by a worker. Python compiles that part on demand."""
+UV_LOCK = "scripts/uv.lock"
+LOCKED = ("--require-hashes", "--only-binary", ":all:")
+THIS_CHECKOUT = ("--no-deps", "--no-build-isolation", "--editable", ".")
 APT_ADVICE = "on Debian or Ubuntu: apt-get install python3-venv"
 PIP_SETTINGS_IN_THE_WAY = {"PIP_USER", "PIP_TARGET", "PIP_PREFIX", "PIP_ROOT", "PIP_REQUIRE_VIRTUALENV"}
 CAUSES = {  # a pattern for what pip says, with the cause and the fix; the first match wins
@@ -254,6 +258,30 @@ def install(pip: list[str], what: str, *arguments: str) -> None:
         raise SetupError(f"{cause}; fix: {fix}, and run this again (pip's log is .venv/{LOG.name})")
 
 
+def install_with_uv(pip: list[str], locks: list[str]) -> bool:
+    """Install everything with uv, which takes a quarter of pip's time, and return whether that has worked.
+
+    uv reads none of pip's settings, so it is not tried where they name another source of packages."""
+    settings = subprocess.run([*pip, "config", "list"], capture_output=True, text=True, check=False)
+    if settings.returncode or re.search("index|proxy", settings.stdout):
+        return False
+    uv = [str(VENV / "bin" / "uv"), "pip", "install", "--no-cache", "--python", str(VENV / "bin" / "python")]
+    steps = {
+        "installing uv": [*pip, "install", "--retries", "0", "--no-compile", *LOCKED, "--requirement", UV_LOCK],
+        f"installing the packages of {', '.join(locks)}": [*uv, *LOCKED, *(f"--requirement={name}" for name in locks)],
+        "installing quorate": [*uv, "--reinstall-package", "quorate", *THIS_CHECKOUT],
+    }
+    with LOG.open("w") as log:
+        return all(run_quietly(command, log, what) == 0 for what, command in steps.items())
+
+
+def install_with_pip(pip: list[str], locks: list[str]) -> None:
+    for name in locks:
+        count = sum("==" in line for line in (ROOT / name).read_text().splitlines())
+        install(pip, f"installing {count} packages from {name}", "--no-compile", *LOCKED, "--requirement", name)
+    install(pip, "installing quorate", *THIS_CHECKOUT)
+
+
 def compile_bytecode() -> None:
     """Compile the packages and this checkout on all cores; pip would use one.
 
@@ -273,11 +301,8 @@ def set_up(level: str) -> None:
     started = time.monotonic()
     pip = make_environment()
     STAMP.unlink(missing_ok=True)
-    for name in LEVELS[level]:
-        count = sum("==" in line for line in (ROOT / name).read_text().splitlines())
-        what = f"installing {count} packages from {name}"
-        install(pip, what, "--no-compile", "--require-hashes", "--only-binary", ":all:", "--requirement", name)
-    install(pip, "installing quorate", "--no-deps", "--no-build-isolation", "--editable", ".")
+    if not install_with_uv(pip, LEVELS[level]):
+        install_with_pip(pip, LEVELS[level])  # it also explains a failure
     compile_bytecode()
     STAMP.write_text(json.dumps({"place": str(ROOT), level: digest_of_inputs(level)}))
     say(f"done in {time.monotonic() - started:.0f} s; the command is .venv/bin/quorate")

@@ -5,7 +5,7 @@
     requirements-shares.lock   the extra `shares`, which a checkout always installs
     requirements-site.lock     the generator of the manual's site
     requirements-guests.lock   large, so apart: compilers, libraries to compare with, schemas, Ray, an S3 server
-    .ci/uv.lock                the installer with which `.ci/run` saves time
+    scripts/uv.lock            the installer with which `scripts/bootstrap.py` saves time
 
 The lock files name no package index, so they work behind any mirror. They are universal: one file serves
 every operating system and Python version that `pyproject.toml` allows. Versions that are already locked stay;
@@ -50,7 +50,7 @@ def requirements_by_lock(project: dict[str, object]) -> dict[str, list[str]]:
         "requirements-shares.lock": list(extras["shares"]),
         "requirements-guests.lock": list(extras["guests"]),
         "requirements-site.lock": list(extras["site"]),
-        ".ci/uv.lock": ["uv"],
+        "scripts/uv.lock": ["uv"],
     }
 
 

@@ -2,6 +2,7 @@
 
     run_tests.py                  the quick tests: those that are not marked `slow`
     run_tests.py --slow           all others
+    run_tests.py --slow PATH ...  the slow tests below these paths, or with these ids
     run_tests.py PATH ...         all tests below these paths
     run_tests.py --second-chance  the tests that failed last, if tests/flaky.toml lists all of them
     run_tests.py ARGUMENT ...     one plain run of pytest, if any argument is no path
@@ -42,6 +43,7 @@ RUNS = {
     "alone": PYTEST,
 }
 CACHE = ROOT / ".pytest_cache"
+DURATIONS = ROOT / "tests" / "durations.json"
 FLAKY_TESTS = ROOT / "tests" / "flaky.toml"
 FLAKY_TESTS_MAX = 5
 UNFINISHED = 3
@@ -65,18 +67,32 @@ def files_below(path: Path) -> list[Path]:
     return [path] if path.is_file() else sorted({*path.rglob("test_*.py"), *path.rglob("*_test.py")})
 
 
+def list_targets(paths: list[str], selection: str) -> list[tuple[Path, str]]:
+    """Return each file that may have selected tests, with its argument for pytest. The longest come first, so that no
+    long file is left for the end."""
+    targets = []
+    for path, separator, test in (name.partition("::") for name in paths):
+        targets += [(file, f"{file}{separator}{test}") for file in files_below(Path(path))]
+    if selection == "not slow":
+        targets = [target for target in targets if "slow" not in markers_of(target[0])]
+    elif selection == "slow":
+        targets = [target for target in targets if "mark.slow" in target[0].read_text(encoding="utf-8")]
+    durations = json.loads(DURATIONS.read_text())
+    kind = "quick" if selection == "not slow" else "slow"
+    return sorted(targets, key=lambda target: -durations.get(target[0].as_posix(), {}).get(kind, 0))
+
+
 def planned(paths: list[str], selection: str) -> dict[str, list[str]]:
     """The command of each run that has files. `selection` is an expression of markers."""
-    files = [file for path in paths for file in files_below(Path(path))]
-    if selection == "not slow":
-        files = [file for file in files if "slow" not in markers_of(file)]
-    files.sort(key=lambda file: "releases" not in file.parts)  # no long file is left for the end
+    plugins = ["-p", "tests.support.totals"]
+    if "QUORATE_TEST_TIMES" in os.environ:
+        plugins += ["-p", "tests.support.cpu_time"]
     commands: dict[str, list[str]] = {}
-    for file in files:
+    for file, argument in list_targets(paths, selection):
         run = run_of(file)
         # Runs that shared a cache would overwrite each other's list of failed tests.
-        options = ("-p", "tests.support.totals", "-o", f"cache_dir={CACHE / run}", "-m", selection)
-        commands.setdefault(run, [*RUNS[run], *options]).append(str(file))
+        options = (*plugins, "-o", f"cache_dir={CACHE / run}", "-m", selection)
+        commands.setdefault(run, [*RUNS[run], *options]).append(argument)
     return commands
 
 
@@ -155,8 +171,10 @@ def main(arguments: list[str]) -> int:
     os.chdir(ROOT)
     if arguments == ["--second-chance"]:
         return second_chance()
-    if arguments in ([], ["--slow"]):
-        commands = planned(EVERYTHING, "slow" if arguments else "not slow")
+    if not arguments:
+        commands = planned(EVERYTHING, "not slow")
+    elif arguments[0] == "--slow":
+        commands = planned(arguments[1:] or EVERYTHING, "slow")
     else:
         commands = planned(arguments, "") if all(map(os.path.exists, arguments)) else {}
     if not commands:

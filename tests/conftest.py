@@ -1,7 +1,7 @@
 """What holds for every test: markers, the profiles of hypothesis, and no skips in continuous integration.
 
 On a user's machine a test whose system package is absent skips with the reason. Where the environment says
-`CI=true` all packages are there, so a skip is a failure.
+`CI=true` all packages are there, so a skip is a failure, unless the test needs `../shared/evidence`.
 """
 
 from __future__ import annotations
@@ -59,6 +59,7 @@ atexit.register(SOCKETS.cleanup)
 os.environ["QUORATE_GATEWAY_PORT"] = "0"
 """Tests run beside each other, and beside the user's own node. Only one of them could have the usual port."""
 ON_ONE_NETWORK = "tests/products/models/e2e/"
+NO_EVIDENCE = "genuine evidence is not in ../shared/evidence"
 MAKES_OWN = ("MAKEFLAGS", "MAKELEVEL", "MFLAGS", "MAKEOVERRIDES")
 
 
@@ -71,8 +72,11 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     for name in MAKES_OWN:  # a `make` inside a test is not a part of the `make test` around it
         os.environ.pop(name, None)
-    if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:  # as in the background; processes of tests would inherit it
-        signal.signal(signal.SIGINT, signal.default_int_handler)
+    # `nohup` and a shell's background ignore signals, and the processes of tests would inherit that. They do not
+    # inherit a handler, so they get the default while this process still survives the end of its terminal.
+    for number in (signal.SIGINT, signal.SIGHUP, signal.SIGQUIT, signal.SIGTERM):
+        if signal.getsignal(number) is signal.SIG_IGN:
+            signal.signal(number, signal.default_int_handler if number == signal.SIGINT else lambda *_: None)
     gc.set_threshold(50_000, 20, 20)  # as in a node's process
     # The nodes of a world share a process, and would each give libsodium the same signature. Only the bytes that it
     # has accepted are remembered: a refusal is an exception.
@@ -83,6 +87,9 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    for path in {item.path for item in items if item.get_closest_marker("slow")}:
+        if "mark.slow" not in path.read_text(encoding="utf-8"):  # no shard would have the file
+            raise pytest.UsageError(f"{path} has slow tests, so it must name `pytest.mark.slow` itself")
     if config.getoption("--reverse"):
         items.reverse()
 
@@ -142,6 +149,8 @@ def _fail_if_skipped(report: Any, what: str) -> None:
     if not IN_CI or report.outcome != "skipped" or hasattr(report, "wasxfail"):
         return
     reason = report.longrepr[2] if isinstance(report.longrepr, tuple) else report.longrepr
+    if reason.endswith(NO_EVIDENCE):  # a clone cannot get those files, so `.ci/run` names these tests instead
+        return
     report.outcome = "failed"
     report.longrepr = f"{what} was skipped, which CI=true forbids: {reason}"
 

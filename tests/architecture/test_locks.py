@@ -22,7 +22,7 @@ WANTED = {
     "requirements-shares.lock": EXTRAS["shares"],
     "requirements-site.lock": EXTRAS["site"],
     "requirements-guests.lock": EXTRAS["guests"],
-    ".ci/uv.lock": ["uv"],
+    "scripts/uv.lock": ["uv"],
 }
 DECIDE_PAYMENTS = ("cel-expr-python", "cronsim", "openvc-core", "rbcl", "wasmtime")
 HEAVY = {"ziglang", "numpy", "onnxruntime"}

@@ -23,9 +23,15 @@ SKIPS = {
 }
 STAY = {"stays": "import pytest\ndef test_it(): ...\n@pytest.mark.xfail(strict=True)\ndef test_known(): assert False\n"}
 HEARS = """import subprocess, sys
-ASK = "import signal; print(signal.getsignal(signal.SIGINT) is signal.default_int_handler)"
+ASK = "from signal import *; print(SIG_IGN in map(getsignal, (SIGINT, SIGHUP, SIGQUIT, SIGTERM)))"
 def test_it():
-    assert subprocess.run([sys.executable, "-c", ASK], capture_output=True, text=True).stdout == "True\\n"
+    assert subprocess.run([sys.executable, "-c", ASK], capture_output=True, text=True).stdout == "False\\n"
+"""
+NEEDS_EVIDENCE = f"""import pathlib, sys
+sys.path.append({str(ROOT)!r})
+from tests.support import genuine_evidence
+genuine_evidence.FOLDER = pathlib.Path("absent")
+def test_it(): genuine_evidence.genuine("report")
 """
 SHARED = """import pytest
 @pytest.fixture(scope="module")
@@ -43,7 +49,7 @@ def test_fresh(used): assert used == []
 def run_tests(folder: Path, texts: dict[str, str], ci: str, background: bool = False) -> list[str]:
     """Run test files under this repository's conftest. What pytest prints, and its status in the first line.
 
-    `background` starts it as a shell starts what it puts there: with SIGINT ignored."""
+    `background` starts it as `nohup` and a shell do: with signals ignored."""
     shutil.copy(ROOT / "tests" / "conftest.py", folder)
     for name, text in texts.items():
         (folder / f"test_{name}.py").write_text(text)
@@ -51,7 +57,7 @@ def run_tests(folder: Path, texts: dict[str, str], ci: str, background: bool = F
     command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "--continue-on-collection-errors"]
     environment = os.environ | {"CI": ci, "COLUMNS": "200"}
     if background:
-        command = ["sh", "-c", 'trap "" INT; exec "$@"', "sh", *command]
+        command = ["sh", "-c", 'trap "" INT HUP QUIT TERM; exec "$@"', "sh", *command]
     done = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, timeout=HUNG_S)
     return [str(done.returncode), *done.stdout.splitlines()]
 
@@ -94,8 +100,18 @@ def test_a_pass_and_an_expected_failure_stay_what_they_are(in_ci: list[str], els
     assert "1 xfailed" in in_ci[-1]
 
 
-def test_processes_of_a_run_in_the_background_hear_ctrl_c(tmp_path: Path) -> None:
-    """A shell starts background commands with SIGINT ignored, and every process that a test starts would inherit it."""
+def test_only_the_lack_of_genuine_evidence_may_skip_a_test_in_ci(tmp_path: Path) -> None:
+    done = run_tests(tmp_path, {"evidence": NEEDS_EVIDENCE}, ci="true")
+    assert (done[0], " 1 skipped " in done[-1]) == ("0", True), done
+
+
+def test_a_slow_test_that_no_shard_would_find_is_refused(tmp_path: Path) -> None:
+    done = run_tests(tmp_path, {"hidden": "from pytest import mark as m\n@m.slow\ndef test_it(): ...\n"}, ci="")
+    assert done[0] == str(int(pytest.ExitCode.USAGE_ERROR))
+
+
+def test_processes_of_a_run_in_the_background_get_signals(tmp_path: Path) -> None:
+    """A shell starts background commands with signals ignored, and every process of a test would inherit that."""
     done = run_tests(tmp_path, {"signal": HEARS}, ci="", background=True)
     assert done[0] == "0", "\n".join(done)
 

@@ -1,6 +1,6 @@
 """Break promises of the product on purpose, and check that a test notices each break.
 
-python -m tests.mutations [ROW ...] [--draw COUNT]
+python -m tests.mutations [ROW ...] [--draw COUNT] [--prefer FILE ...]
 
 Without arguments, every mutation of tests/mutations/table.toml is tried, which takes about 15 minutes. Everything
 happens in a copy of the checkout. The exit code is 1 if a mutation was not noticed, or if the test that noticed it also
@@ -22,7 +22,7 @@ import subprocess
 import sys
 import tempfile
 import tomllib
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -62,12 +62,14 @@ class Mutation(NamedTuple):
 MUTATIONS = [Mutation(**entry) for entry in tomllib.loads(TABLE.read_text(encoding="utf-8"))["mutations"]]
 
 
-def draw(mutations: Sequence[Mutation], count: int, seed: int) -> list[Mutation]:
-    """Draw `count` of the mutations that name their test. The same seed gives the same draw.
+def draw(mutations: Sequence[Mutation], count: int, seed: int, preferred: Collection[str] = ()) -> list[Mutation]:
+    """Draw `count` of the mutations that name their test. The same seed gives the same draw. Those of
+    the `preferred` files come first.
 
     A costly mutation is passed over if it would leave too little time for usual ones in the remaining places."""
     candidates = [mutation for mutation in mutations if mutation.test]
     random.Random(seed).shuffle(candidates)
+    candidates.sort(key=lambda mutation: mutation.file not in preferred)
     spare_s = count * (MEAN_CPU_S_MAX - USUAL_CPU_S)
     drawn: list[Mutation] = []
     for mutation in candidates:
@@ -202,6 +204,9 @@ def chosen(arguments: list[str]) -> list[Mutation]:
     )
     parser.add_argument("rows", nargs="*", metavar="ROW", help="a row of features.toml, such as S-D26 (default: all)")
     parser.add_argument("--draw", type=int, metavar="COUNT", help="try only so many mutations, drawn by QUORATE_SEED")
+    parser.add_argument(
+        "--prefer", nargs="*", default=(), metavar="FILE", help="draw the mutations of these files first"
+    )
     given = parser.parse_args(arguments)
     rows = {row.removeprefix("S-") for row in given.rows}
     if unknown := rows - {row for mutation in MUTATIONS for row in mutation.rows}:
@@ -212,7 +217,7 @@ def chosen(arguments: list[str]) -> list[Mutation]:
     seed = os.environ.get("QUORATE_SEED") or str(random.SystemRandom().randrange(1 << 32))
     if not seed.isdecimal():
         parser.error(f"QUORATE_SEED must be a non-negative integer, not {seed!r}")
-    drawn = draw(mutations, given.draw, int(seed))
+    drawn = draw(mutations, given.draw, int(seed), given.prefer)
     if not drawn or len(drawn) < given.draw:
         parser.error(f"cannot draw {given.draw} from these mutations")
     print(f"QUORATE_SEED={seed} repeats this draw", flush=True)

@@ -38,6 +38,11 @@ def test_a_draw_is_repeatable_keeps_to_its_time_and_can_reach_each_mutation_that
     assert [str(one) for one in MUTATIONS if one.test and one.cpu_s > cpu_s_max] == [], "name a cheaper test"
 
 
+def test_a_draw_begins_with_the_preferred_files() -> None:
+    mutations = [Mutation(["A1"], f"{number}.py", "old", "new", "test") for number in range(100)]
+    assert {one.file for one in draw(mutations, 3, 1, ["7.py", "70.py"])[:2]} == {"7.py", "70.py"}
+
+
 def test_costly_mutations_give_way_to_cheap_ones() -> None:
     cheap = Mutation(["A1"], "file", "old", "new", "test")
     mutations = [cheap._replace(cpu_s=20)] * 30 + [cheap] * DRAWN_IN_CI

@@ -21,22 +21,33 @@ n=$(wc -l <runs)
 cat "$n.txt"
 exit "$(cat "$n.status")"
 """
+PYTHON = """#!/bin/sh
+case "$2" in
+--commit) printf 'always.py\\ndrawn.py\\n' ;;
+--shards) seq 0 2 ;;
+--shard) echo "shard_$3.py" ;;
+--changed) ;;
+*) echo "$1" >>scripts.txt ;;
+esac
+"""
+NO_EVIDENCE = "SKIPPED tests/test_chip.py::test_report - Skipped: genuine evidence is not in ../shared/evidence"
 IDLE = '#!/bin/sh\n[ "$1" != install ] || touch "$GOBIN/cometbft" "$GOBIN/actionlint"\n'
 LATE = "FAILED tests/e2e/test_held.py::test_it - assert 3.1 < 2.0"
 
 
-def ci(folder: Path, *runs: tuple[int, str]) -> subprocess.CompletedProcess[str]:
+def ci(folder: Path, *runs: tuple[int, str], arguments: str = "") -> subprocess.CompletedProcess[str]:
     """`.ci/run` where each run of tests in turn prints one of `runs` and ends with its status."""
     for name in ("bin", ".ci", "scripts", ".venv", ".venv/bin"):
         (folder / name).mkdir()
     for idle in (
         ".venv/bin/quorate",
-        ".venv/bin/python",
         "bin/go",
         "bin/npm",
     ):  # the real ones download and build
         (folder / idle).write_text(IDLE)
         (folder / idle).chmod(0o755)
+    (folder / ".venv/bin/python").write_text(PYTHON)
+    (folder / ".venv/bin/python").chmod(0o755)
     shutil.copy(ROOT / ".ci" / "run", folder / ".ci")
     (folder / ".ci" / "packages").write_text("dpkg\n")  # which is there wherever packages are looked up
     (folder / ".ci" / "bare").write_text('#!/bin/sh\nshift\nexec "$@" bare\n')
@@ -50,15 +61,20 @@ def ci(folder: Path, *runs: tuple[int, str]) -> subprocess.CompletedProcess[str]
     make.chmod(0o755)
     environment = os.environ | {"PATH": f"{folder / 'bin'}{os.pathsep}{os.environ['PATH']}"}
     return subprocess.run(
-        [str(folder / ".ci" / "run")], env=environment, capture_output=True, text=True, timeout=120, check=False
+        [str(folder / ".ci" / "run"), *arguments.split()],
+        env=environment,
+        capture_output=True,
+        text=True,
+        timeout=120,
+        check=False,
     )
 
 
-def test_the_last_line_is_pytests(tmp_path: Path) -> None:
+def test_the_last_line_is_the_total(tmp_path: Path) -> None:
     done = ci(tmp_path, (0, "===== 90 passed in 9.00s ====="), (0, GOOD))
-    assert (tmp_path / "runs").read_text().splitlines() == ["test bare", "test-slow"]
+    assert (tmp_path / "runs").read_text().splitlines() == ["test bare", "test-slow ARGS=always.py drawn.py"]
     assert done.returncode == 0, done.stderr
-    assert done.stdout.splitlines()[-1] == GOOD
+    assert done.stdout.splitlines()[-1] == "97 passed, 0 failed"
     assert "FAILED" not in done.stdout
 
 
@@ -84,7 +100,7 @@ def test_what_failed_at_first_is_said_again_at_the_end(tmp_path: Path) -> None:
     assert done.returncode == 0, done.stderr
     *_, heading, failed, _, _, closing = done.stdout.splitlines()
     assert heading.startswith("!! FAILED AT FIRST, at a load of ")
-    assert (failed, closing) == (LATE, "===== 1 passed in 0.30s =====")
+    assert (failed, closing) == (LATE, "14 passed, 0 failed")
 
 
 @pytest.mark.parametrize("status", [124, 137])
@@ -99,8 +115,43 @@ def test_what_fails_twice_fails(tmp_path: Path) -> None:
     assert ci(tmp_path, (0, GOOD), failing, failing, (0, GOOD)).returncode != 0
 
 
-@pytest.mark.parametrize("word", ["skipped", "deselected"])
-def test_a_test_that_did_not_run_is_no_pass(tmp_path: Path, word: str) -> None:
-    done = ci(tmp_path, (0, f"===== 90 passed, 1 {word} in 9.00s =====\n{GOOD}"), (0, GOOD))
+@pytest.mark.parametrize("report", ["===== 9 passed, 1 skipped", f"{NO_EVIDENCE}\n===== 9 passed, 2 skipped"])
+def test_a_test_that_did_not_run_is_no_pass(tmp_path: Path, report: str) -> None:
+    done = ci(tmp_path, (0, f"{report} in 9.00s =====\n{GOOD}"), (0, GOOD))
     assert done.returncode != 0
     assert "some tests did not run" in done.stderr
+
+
+def test_the_tests_that_lack_genuine_evidence_are_named(tmp_path: Path) -> None:
+    done = ci(tmp_path, (0, GOOD), (0, f"{NO_EVIDENCE}\n===== 2 passed, 1 skipped in 9.00s ====="))
+    assert done.returncode == 0, done.stderr
+    *_, heading, left_out, _, _, closing = done.stdout.splitlines()
+    assert heading.startswith("!! LEFT OUT")
+    assert (left_out, closing) == ("tests/test_chip.py::test_report", "9 passed, 0 failed, 1 skipped")
+
+
+def test_a_full_run_takes_every_shard_and_records_the_times(tmp_path: Path) -> None:
+    done = ci(tmp_path, *[(0, GOOD)] * 4, arguments="--all")
+    assert done.returncode == 0, done.stderr
+    shards = [f"test-slow ARGS=shard_{number}.py" for number in range(3)]
+    assert (tmp_path / "runs").read_text().splitlines() == ["test bare", *shards]
+    assert (tmp_path / "scripts.txt").read_text() == "scripts/record_durations.py\n"
+
+
+def test_a_full_run_goes_on_after_a_failed_shard_and_says_how_to_repeat_it(tmp_path: Path) -> None:
+    done = ci(tmp_path, (0, GOOD), (0, GOOD), (1, LATE), (1, "no second chance"), (0, GOOD), arguments="--all")
+    assert done.returncode == 1
+    assert "resume it with: .ci/run --all 1 2\n" in done.stdout.rpartition("== shard 2")[2]
+    assert done.stderr.endswith("run them again with: .ci/run --all 1\n")
+
+
+def test_a_resumed_run_takes_and_claims_only_its_shards(tmp_path: Path) -> None:
+    done = ci(tmp_path, (0, GOOD), arguments="--all 2")
+    assert (tmp_path / "runs").read_text() == "test-slow ARGS=shard_2.py\n"
+    assert done.stdout.splitlines()[-2].startswith("== shards 2 passed in ")
+
+
+@pytest.mark.parametrize("arguments", ["--al", "2", "--all two"])
+def test_other_arguments_are_refused(tmp_path: Path, arguments: str) -> None:
+    done = ci(tmp_path, arguments=arguments)
+    assert (done.returncode, done.stderr) == (2, "usage: .ci/run [--all [SHARD ...]]\n")

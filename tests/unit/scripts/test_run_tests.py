@@ -28,6 +28,7 @@ def test_meets_the_other_run():
 """
 ALONE = "pytestmark = [\n    pytest.mark.slow,\n    pytest.mark.alone,\n]\n"
 PLANTED = {
+    "tests/durations.json": "{}",
     "tests/flaky.toml": '"tests/e2e/test_busy.py::test_clock" = "It waits on a real clock."',
     "tests/unit/test_sums.py": "def test_one(): ...\ndef test_two(): ...\ndef test_wrong(): assert False\n",
     "tests/unit/test_beside.py": MEETS.format("computing", "waiting"),
@@ -80,6 +81,13 @@ def test_the_slow_tests_are_all_that_the_quick_run_leaves_out(tmp_path: Path) ->
     done = run(tmp_path, "--slow")
     assert done.returncode == 0, done.stdout + done.stderr
     assert "3 runs together: 3 passed in" in done.stdout
+
+
+def test_the_slow_tests_can_be_chosen_by_file_and_by_name(tmp_path: Path) -> None:
+    checkout(tmp_path)
+    done = run(tmp_path, "--slow", "tests/e2e/test_network.py::test_long", "tests/world", "tests/unit/test_sums.py")
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "2 runs together: 2 passed in" in done.stdout
 
 
 def test_a_run_that_is_killed_fails_the_whole_without_a_second_chance(tmp_path: Path) -> None:
