@@ -53,12 +53,12 @@ def copy_runtime(name: str, shelf: RuntimeStore) -> PublishedRuntime:
     known = needs_runtime(name)
     shelf.folder.mkdir(exist_ok=True)
     drafts = shutil.ignore_patterns("*.draft")  # another test may be adding the runtime again
-    unseen = shutil.copytree(SHELF.folder / name, shelf.folder / "copy", ignore=drafts, copy_function=_link_or_copy)
+    unseen = shutil.copytree(SHELF.folder / name, shelf.folder / "copy", ignore=drafts, copy_function=link_or_copy)
     unseen.rename(shelf.folder / name)
     return known
 
 
-def _link_or_copy(source: str, target: str) -> None:
+def link_or_copy(source: str, target: str) -> None:
     try:
         os.link(source, target)
     except OSError:

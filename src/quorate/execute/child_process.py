@@ -180,6 +180,21 @@ class ChildProcess(Channel):
         return asyncio.get_running_loop().run_in_executor(None, self.process.wait)
 
 
+async def fetch_fault(command: Sequence[str]) -> str:
+    """Run a trusted child with the variables of this process, and return the one text that it sends: why it failed, or
+    nothing. Cancelling the call kills the child."""
+    try:
+        child = ChildProcess(command, os.environ, is_trusted=True)
+    except OSError as refusal:
+        return str(refusal)
+    try:
+        return str(await child.receive(str))
+    except OSError:
+        return f"its process ended with {await child.end_soon()}"
+    finally:
+        await child.end_soon()
+
+
 class ForkServer:
     """A child that has loaded its libraries, and forks for each byte that it gets. That is far quicker than a new
     Python. It gets only descriptors, so no fork inherits another one's secrets. It starts when it is needed, and ends

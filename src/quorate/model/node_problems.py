@@ -39,6 +39,7 @@ PROBLEM_KINDS: Mapping[str, ProblemKind] = {
     "ledger_disk_full": ProblemKind("the ledger's disk is full", errors.DiskFull),
     "memory": ProblemKind("the provider has too little memory", errors.UnsupportedMachine, stops_work=False),
     "runtime": ProblemKind("an installed runtime is not offered", errors.UnsupportedMachine, stops_work=False),
+    "model": ProblemKind("a model could not be converted", errors.UnsupportedMachine, stops_work=False),
     "not_serving": ProblemKind("the node is drained, is recovering or has left"),
 }
 """By code, the most serious first."""

@@ -306,6 +306,14 @@ def test_an_upgrade_accepts_only_the_problems_that_the_node_had(lab, network, re
     assert ("2.0-b node resume" in lab.read("a", "log")) == had_it
 
 
+def test_a_model_that_is_not_yet_converted_does_not_undo_an_upgrade(lab, network, release, impatient) -> None:
+    network("add", "a")
+    lab.write("a", "problems-2.0-b", '{"code": "model", "cause": "the hub cannot be reached", "fix": ""}')
+    release.name = "2.0-b"
+    assert network("upgrade", "--machines")[0] == 0
+    assert lab.read_node("a") == ("2.0-b", "serving")
+
+
 def test_an_upgrade_that_lost_its_connection_or_its_power_is_finished(lab, network, release) -> None:
     network("add", "a")
     release.name = "2.0-b"

@@ -281,8 +281,12 @@ def _described(model: CatalogueModel) -> dict[str, Any]:
 
 
 def _model_row(model: dict[str, Any], sale: FunctionOffer | None) -> tuple[str, ...]:
+    from quorate.node.roles.provider.functions import needs_conversion
+
     if model["installed"]:
         state = rates(sale.prices) if sale else "on disk, not for sale"
+    elif sale and needs_conversion(sale.name):
+        state = f"{rates(sale.prices)}, once a provider has converted it"
     else:
         state = "files are missing: add it again" if sale else "not for sale"
     task = model["task"] + (" (default)" if model["default"] else "")

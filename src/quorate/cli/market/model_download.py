@@ -12,10 +12,8 @@ from rich.progress import BarColumn, DownloadColumn, Progress, TimeRemainingColu
 from quorate.cli import foreground, render
 from quorate.client.formatting.units import size
 from quorate.client.package_download import from_peers
-from quorate.execute.functions.added.records import record_model
 from quorate.execute.functions.catalogue import CatalogueModel
 from quorate.execute.functions.model_install import ModelInstaller
-from quorate.execute.functions.worker import compute_answer
 from quorate.node.roles.provider.available_memory import require_room
 
 PLAIN_STEPS = 10
@@ -33,8 +31,6 @@ def install_model(model: CatalogueModel, folder: Path | None, providers: int) ->
     require_room(model, providers)
     foreground.on_interruption("interrupted; completed downloads are kept; run the command again to continue")
     ModelInstaller(model, render.note, from_peers).install(folder, _bar if render.wants_motion(sys.stderr) else _lines)
-    if model.is_added:
-        record_model(model, model.answer or compute_answer(model.name))
 
 
 @contextlib.contextmanager

@@ -10,9 +10,11 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from quorate.errors import UnsupportedMachine, WorldError, cause_and_fix
+from quorate.execute.functions.added.records import recall_model, record_model
 from quorate.execute.functions.catalogue import CatalogueModel, conversion_name, converted_folder
 from quorate.execute.functions.catalogue.source_files import DownloadProgress, SourceFiles
 from quorate.execute.functions.in_lane import convert, is_intact
+from quorate.execute.functions.worker import compute_answer
 from quorate.execute.native import host_requirements
 from quorate.execute.native.install import install_root
 from quorate.execute.native.store import NativeStore
@@ -43,18 +45,24 @@ class ModelInstaller:
             if is_intact(converted_folder(self._model)):
                 self._note("it is on this machine already" + (f", so {folder} is not read" if folder else ""))
                 asyncio.run(self._environment(held))
-                return
-            if (self._store.folder / self._name).exists():
-                self._note("its converted files are damaged, so they are being rebuilt")
-            sources = SourceFiles(self._model, folder)
-            asyncio.run(self._try_room())
-            self._note("preparing its engine")
-            environment = asyncio.run(self._environment(held))
-            sources.fetch(progress)
-            asyncio.run(self._convert(sources, environment, held))
-            if _conversions(self._store, self._model).keys() - {self._name}:  # another installation may sell them
-                purge = f"quorate function remove {self._model.name} --purge"
-                self._note(f"its conversions for other versions of Quorate stay; `{purge}` deletes all")
+            else:
+                self._fetch_and_convert(folder, progress, held)
+            if self._model.is_added or folder:  # under the lock, because several providers may convert it at once
+                answer = recall_model(self._model).answer or compute_answer(self._model.name)
+                record_model(self._model, answer, folder)
+
+    def _fetch_and_convert(self, folder: Path | None, progress: DownloadProgress, held: contextlib.ExitStack) -> None:
+        if (self._store.folder / self._name).exists():
+            self._note("its converted files are damaged, so they are being rebuilt")
+        sources = SourceFiles(self._model, folder)
+        asyncio.run(self._try_room())
+        self._note("preparing its engine")
+        environment = asyncio.run(self._environment(held))
+        sources.fetch(progress)
+        asyncio.run(self._convert(sources, environment, held))
+        if _conversions(self._store, self._model).keys() - {self._name}:  # another installation may sell them
+            purge = f"quorate function remove {self._model.name} --purge"
+            self._note(f"its conversions for other versions of Quorate stay; `{purge}` deletes all")
 
     @contextlib.contextmanager
     def _alone(self) -> Iterator[None]:
@@ -64,7 +72,7 @@ class ModelInstaller:
             try:
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
-                self._note(f"waiting for another command that adds {self._model.name}")
+                self._note(f"waiting for another command or provider that converts {self._model.name}")
                 fcntl.flock(lock, fcntl.LOCK_EX)
             yield
 
@@ -107,6 +115,20 @@ class ModelInstaller:
         await convert(self._model, source, draft / TREE)
         size_bytes = sum(path.stat().st_size for path in draft.rglob("*") if path.is_file())
         return CacheRecord(size_bytes, needs=(environment,), is_permanent=True)
+
+
+def is_outdated(model: CatalogueModel) -> bool:
+    """Return whether the model is installed, but only for another release. One that the operator has deleted is not,
+    and neither is any model on a machine whose native runtime is turned off."""
+    store = NativeStore()
+    model = recall_model(model)
+    try:
+        # A release may also bring another root, and an added model has an answer only after its first run.
+        if converted_folder(model).is_dir() and store.has_root() and model.answer:
+            return False
+        return bool(model.files and _conversions(store, model)) and not host_requirements.lack()
+    except OSError:
+        return False  # loading the model reports what is wrong with the store
 
 
 def delete_model(model: CatalogueModel) -> int | None:

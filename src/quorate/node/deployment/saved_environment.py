@@ -26,6 +26,7 @@ _SETTINGS = re.compile(
     r"|UV_(INDEX|DEFAULT_INDEX|INDEX_STRATEGY|INDEX_\w+_(USERNAME|PASSWORD)|INSECURE_HOST|NO_CONFIG|OFFLINE)"
     r"|UV_(NATIVE_TLS|SYSTEM_CERTS|HTTP_TIMEOUT|HTTP_RETRIES)"
     r"|(?i:(http|https|all|no)_proxy)|SSL_(CERT_FILE|CERT_DIR|CLIENT_CERT)|(REQUESTS|CURL)_CA_BUNDLE|NETRC"
+    r"|HF_(HUB_OFFLINE|ENDPOINT|HOME|HUB_CACHE)"
     r"|XDG_(CACHE_HOME|CONFIG_HOME|CONFIG_DIRS)"
 )
 """What a node reads from its environment, except for the directories that the unit itself specifies. Of pip's and

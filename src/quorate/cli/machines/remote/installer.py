@@ -44,6 +44,8 @@ DRAINED = "not_serving"
 NOT_RUNNING_EXIT_CODE = 61
 LIMITATIONS = ("memory", "runtime")
 """The codes of problems with which a node still works. An upgrade accepts those that the node already had."""
+UNCONVERTED = "model"
+"""A conversion may fail at any time after the restart, and the provider retries it. So it never undoes an upgrade."""
 USE_DIRECTORY = "pass --directory with a path on the machine's own disk"
 FREE_SPACE = f"free some space, or {USE_DIRECTORY}"
 
@@ -282,7 +284,7 @@ class Installation:
     def _require_health(self, accepted: list[str]) -> None:
         """Raise the first problem of the node whose code is not in `accepted`."""
         for problem in self._fetch_status()["problems"]:
-            if problem["code"] not in accepted:
+            if problem["code"] not in (*accepted, UNCONVERTED):
                 raise StepFailed(problem["cause"], problem["fix"])
 
     def _roll_back(self, previous: str, accepted: list[str]) -> str:

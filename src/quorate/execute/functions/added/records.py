@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 import msgspec
@@ -20,6 +21,8 @@ class _Record(msgspec.Struct, frozen=True):
     files: tuple[PublishedFile, ...] = ()
     answers: dict[str, str] = {}
     """By the name of the conversion, because other code may give another answer."""
+    directory: bytes = b""
+    """Where the operator had the files, for the conversion after an upgrade. A path need not be valid UTF-8."""
 
 
 def recall_model(model: CatalogueModel) -> CatalogueModel:
@@ -36,12 +39,23 @@ def recall_model(model: CatalogueModel) -> CatalogueModel:
     )
 
 
-def record_model(model: CatalogueModel, answer: str) -> None:
-    """Save the origin, the hashes and the known answer of an added model."""
-    answers = _read_record(model.name).answers | {conversion_name(model): answer}
-    replace_file(
-        _path_of(model.name), msgspec.json.encode(_Record(model.repository, model.revision, model.files, answers))
+def recall_directory(model: CatalogueModel) -> Path | None:
+    """Return the directory from which the model was last added, if there is one."""
+    directory = _read_record(model.name).directory
+    return Path(os.fsdecode(directory)) if directory else None
+
+
+def record_model(model: CatalogueModel, answer: str, directory: Path | None = None) -> None:
+    """Save the origin, the hashes and the known answer of a model. Without `directory`, the recorded one stays."""
+    before = _read_record(model.name)
+    record = _Record(
+        repository=model.repository,
+        revision=model.revision,
+        files=model.files,
+        answers=before.answers | {conversion_name(model): answer},
+        directory=bytes(directory.absolute()) if directory else before.directory,
     )
+    replace_file(_path_of(model.name), msgspec.json.encode(record))
 
 
 def forget_model(model: CatalogueModel) -> None:
@@ -53,7 +67,7 @@ def forget_model(model: CatalogueModel) -> None:
 
 
 def recorded_names() -> list[str]:
-    """Return the names of the added models on this machine."""
+    """Return the names of the models that have a record on this machine."""
     return sorted(path.stem for path in NativeStore().folder.glob(f"*{SUFFIX}") if find_model(path.stem))
 
 

@@ -17,7 +17,8 @@ from quorate.execute.packages.cache import SPARE_BYTES
 from quorate.model.units import MIB
 
 RESTARTS_MAX = 3
-OTHER_WAYS = "set HF_ENDPOINT to a mirror, or add --from FOLDER"
+FROM_DIRECTORY = "pass --from DIRECTORY to quorate function add"
+OTHER_WAYS = f"set HF_ENDPOINT to a mirror, or {FROM_DIRECTORY}"
 DISK_FIX = "free some disk space, or set HF_HUB_CACHE to another directory"
 
 
@@ -130,13 +131,13 @@ def _explained(fault: Exception, name: str, what: str) -> WorldError:
     elif isinstance(fault, OSError) and fault.filename:
         why, fix = f"{fault.filename}: {fault.strerror}", "fix that, or set HF_HUB_CACHE to another directory"
     elif hub.constants.HF_HUB_OFFLINE:
-        why, fix = "HF_HUB_OFFLINE is set", "unset it, or add --from FOLDER"
+        why, fix = "HF_HUB_OFFLINE is set", f"unset it, or {FROM_DIRECTORY}"
     elif (response := getattr(cause, "response", None)) is not None:
         why, fix = f"the hub responds with status {response.status_code}", f"try again later, {OTHER_WAYS}"
     elif isinstance(fault, hub.errors.LocalEntryNotFoundError):
         why, fix = "the hub cannot be reached", f"check the network, {OTHER_WAYS}"
     else:
-        why, fix = f"the transfer failed ({type(fault).__name__})", "run the command again; whole files are kept"
+        why, fix = f"the transfer failed ({type(fault).__name__})", "try again; whole files are kept"
     return WorldError(f"{what} was not downloaded: {why}", field=name, fix=fix)
 
 

@@ -21,7 +21,7 @@ class SourceFiles:
 
     def __init__(self, model: CatalogueModel, folder: Path | None) -> None:
         if not folder and not model.repository:
-            fix = "add it by the path of its directory"
+            fix = "run quorate function add with the path of its directory"
             raise UnreadableFile(f"{model.name} must be converted again from its files", field="function", fix=fix)
         self._model = model
         self._folder = folder
@@ -49,9 +49,8 @@ class SourceFiles:
     def _found_in(self, folder: Path, file: PublishedFile) -> Path:
         """A browser saves a file without the folders that it has in the hub."""
         if not os.path.isdir(folder):
-            raise UnreadableFile(
-                f"{folder} is not a directory", field="from", fix="pass the directory that contains the model's files"
-            )
+            fix = "pass the directory that contains the model's files to quorate function add"
+            raise UnreadableFile(f"{folder} is not a directory", field="from", fix=fix)
         found = next(filter(os.path.isfile, (folder / file.path, folder / Path(file.path).name)), None)
         if found is None:
             raise UnreadableFile(f"{folder} does not contain {file.path}", field="from", fix=self._how_to_get(file))
@@ -63,7 +62,7 @@ class SourceFiles:
         if self._folder:
             return InvalidField(f"{self._paths[file]} {what}", field="from", fix=self._how_to_get(file))
         hub.discard(self._paths[file])
-        fix = f"run the command again, {hub.OTHER_WAYS}"
+        fix = f"try again, {hub.OTHER_WAYS}"
         return WorldError(f"the download of {file.path} {what}, and was deleted", field=self._model.name, fix=fix)
 
     def _how_to_get(self, file: PublishedFile) -> str:

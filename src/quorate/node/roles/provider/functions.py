@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import os
 from collections.abc import Callable
 from pathlib import Path
 
@@ -13,18 +14,21 @@ import msgspec
 from cachetools import TTLCache
 from msgspec.structs import replace
 
-from quorate.errors import AboveCap, InvalidField, QuorateError
+from quorate.errors import AboveCap, InvalidField, QuorateError, cause_and_fix
 from quorate.execute.functions.added.names import find_model
 from quorate.execute.functions.catalogue import CatalogueModel, models_of
 from quorate.execute.functions.installed import installed_functions
+from quorate.execute.functions.model_install import is_outdated
 from quorate.execute.functions.task import API, NAME, FunctionLoaded, function_program
 from quorate.execute.functions.worker import probed
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.warm_workers.templates import Templates
 from quorate.files.private import make_private_folder, replace_file, world_error
+from quorate.model.node_problems import NodeProblem
 from quorate.model.offer import FUNCTIONS_MAX, FunctionOffer, Offer, Prices
 from quorate.model.units import AMOUNT_MAX, MIB, Digest
 from quorate.node.roles.provider.available_memory import require_room
+from quorate.node.roles.provider.model_converter import convert_in_child
 
 log = logging.getLogger("quorate.node")
 
@@ -33,12 +37,21 @@ LOOKS_PER_SURVEY = 120
 """Files and packages change seldom, and to look at them takes much longer than to read the store."""
 MODEL_RETRY_S = 600
 """A model that has failed is loaded again after so long, or as soon as it is added again."""
+CONVERSION_RETRY_S = 60
+CONVERSION_RETRY_S_MAX = 86_400
+"""The pause doubles: a network that is late at boot is back soon, but each attempt may download gigabytes."""
 
 
 def model_named(name: str) -> CatalogueModel | None:
     """The model of this name, or the default of that task. None if an installed package has the name."""
     model = find_model(name) or next(iter(models_of(name)), None)
     return model if model and all(one.name != name for one in installed_functions()) else None
+
+
+def needs_conversion(name: str) -> bool:
+    """Return whether `name` is a model that a provider must convert before it can offer it."""
+    model = find_model(name)
+    return model is not None and is_outdated(model) and model_named(name) is not None
 
 
 class FunctionStore:
@@ -94,6 +107,11 @@ class FunctionStore:
             raise world_error(fault, path, "removing") from None
         return True
 
+    def touch(self, name: str) -> None:
+        """Tell the providers to load a function again. Its prices stay, and a removed one stays removed."""
+        with contextlib.suppress(OSError):
+            os.utime(self._folder / name)
+
     def changed_ns(self) -> dict[str, int]:
         """When each was last added. The same offer once more tells providers that a fault is mended."""
         with contextlib.suppress(OSError):
@@ -116,6 +134,8 @@ class SoldFunctions:
 
     def __init__(self, store: FunctionStore, settings: PoolSettings, templates: Templates | None = None) -> None:
         self.offered: tuple[FunctionOffer, ...] = ()
+        self.problems: dict[str, NodeProblem] = {}
+        """The models whose conversion has failed, by name."""
         self._store = store
         self._settings = settings
         self._templates = templates
@@ -135,6 +155,7 @@ class SoldFunctions:
         """The operator adds and removes functions while the provider runs."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._watch_models(sell))
+            group.create_task(self._convert_models())
             while True:
                 await self._next_survey(self._surveyed)
                 sell(await self.survey())
@@ -145,12 +166,38 @@ class SoldFunctions:
         while True:
             seen = self._store.changed_ns()
             models = [sale for sale in self._store.listed() if find_model(sale.name)]
+            outdated = await self._list_outdated()
+            self.problems = {name: problem for name, problem in self.problems.items() if name in outdated}
             for sale in models:
                 addition = sale.name, seen.get(sale.name)
-                if addition not in failed and not await self._test(sale):
+                if sale.name not in outdated and addition not in failed and not await self._test(sale):
                     failed[addition] = True
                 sell(self._renewed())
             await self._next_survey(seen)
+
+    async def _convert_models(self) -> None:
+        """Convert the models of another release. It is a task of its own, so that no other offer waits for it."""
+        pause_s = CONVERSION_RETRY_S
+        while True:
+            for name in await self._list_outdated():
+                await self._convert(name)
+            await asyncio.sleep(pause_s)
+            pause_s = min(2 * pause_s, CONVERSION_RETRY_S_MAX)
+
+    async def _list_outdated(self) -> list[str]:
+        names = [sale.name for sale in self._store.listed()]
+        return await asyncio.to_thread(lambda: list(filter(needs_conversion, names)))
+
+    async def _convert(self, name: str) -> None:
+        if name not in self.problems:
+            log.warning("model %s is being converted for this release, and is offered after its self-test", name)
+        fault = await convert_in_child(name)
+        if not fault:
+            self._store.touch(name)  # `_watch_models` then tests it, and offers it
+        elif name in self._store.changed_ns():  # the operator may have removed it meanwhile
+            reason, fix = cause_and_fix(fault)
+            cause = f"the model {name} is not offered, because it could not be converted for this release: {reason}"
+            self.problems[name] = NodeProblem("model", cause, fix or "check that enough memory is free")
 
     async def _next_survey(self, seen: dict[str, int]) -> None:
         for _ in range(LOOKS_PER_SURVEY):

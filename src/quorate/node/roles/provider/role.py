@@ -209,7 +209,8 @@ class Provider(Role):
 
     def list_problems(self) -> Sequence[NodeProblem]:
         checks = self._resources.checks
-        return checks.list_problems(self.publisher.offer.memory_bytes_max) if checks else ()
+        of_machine = checks.list_problems(self.publisher.offer.memory_bytes_max) if checks else ()
+        return (*of_machine, *(self._sold.problems.values() if self._sold else ()))
 
     def on_drain_state_changed(self, turn: Turn) -> None:
         self.publisher.reconsider(turn)

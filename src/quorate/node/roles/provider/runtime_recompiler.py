@@ -5,12 +5,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import os
 import sys
 from pathlib import Path
 
 from quorate.errors import QuorateError
-from quorate.execute.child_process import PYTHON, ChildProcess
+from quorate.execute.child_process import PYTHON, fetch_fault
 from quorate.execute.parent_channel import ToParent
 from quorate.execute.runtimes.published import published, runtime_named
 from quorate.execute.runtimes.store import RuntimeStore
@@ -29,25 +28,13 @@ async def prepare_again(store: RuntimeStore, guest_memory_bytes: int) -> None:
             store.recompilation_ended.add(known.name)
             continue
         log.warning("runtime %s is being recompiled for this build of the engine: %s", known.name, known.compile_time)
-        try:
-            fault = await _fault_of(str(store.folder), known.name)
-        except OSError as refusal:
-            fault = str(refusal)
+        # If the node stops meanwhile, the next try goes on from the last whole step.
+        fault = await fetch_fault((*COMMAND, str(store.folder), known.name))
         store.recompilation_ended.add(known.name)
         if fault:
             log.error(
                 "runtime %s is not offered until you run `quorate runtime add %s`: %s", known.name, known.name, fault
             )
-
-
-async def _fault_of(*arguments: str) -> str:
-    child = ChildProcess((*COMMAND, *arguments), os.environ, is_trusted=True)
-    try:
-        return str(await child.receive(str))
-    except OSError:
-        return f"ended with {await child.end_soon()}"
-    finally:
-        await child.end_soon()  # if the node stops, the next try goes on from the last whole step
 
 
 def main(folder: str, name: str) -> None:
