@@ -109,7 +109,7 @@ def test_a_file_is_downloaded_once(hub, tmp_path):
 @pytest.mark.parametrize(
     ("status", "content", "words"),
     [
-        (200, WEIGHTS[:99], "the transfer failed .* fix: run the command again"),
+        (200, WEIGHTS[:99], "the transfer failed .* fix: try again"),
         (200, WEIGHTS.upper(), f"has the SHA-256 .*, not {FILE.sha256[:16]}, and was deleted; fix: "),
         (
             200,
@@ -117,7 +117,7 @@ def test_a_file_is_downloaded_once(hub, tmp_path):
             "the download was interrupted 4 times, and the hub cannot resume it; fix: set HF_ENDPOINT to a mirror",
         ),
         (200, WEIGHTS * 2, "the hub sends more than its 700 bytes, the size .*; fix: set HF_ENDPOINT to a mirror"),
-        (403, b"", "the hub responds with status 403; fix: .*--from FOLDER"),
+        (403, b"", "the hub responds with status 403; fix: .*--from DIRECTORY"),
         (0, b"", "the hub cannot be reached; fix: check the network"),
     ],
     ids=["cut", "altered", "restarting", "too long", "refused", "silent"],
