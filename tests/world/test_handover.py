@@ -14,8 +14,10 @@ from tests.world.world import World, play
 
 from quorate import Job
 from quorate.client.drafting.defaults import QUORUM
-from quorate.crypto.checkpoints import last_era
+from quorate.crypto.checkpoints import HANDOVER_DOMAIN, last_era
+from quorate.crypto.digests import value_digest
 from quorate.errors import PolicyRefused
+from quorate.ledger.sequencer_handover import build_first_validators
 from quorate.model.governance_views import AppointmentOrder
 from quorate.model.outcome import Receipt
 from quorate.model.transaction import Remove
@@ -258,3 +260,18 @@ def test_a_sequencer_that_goes_on_signing_is_not_believed() -> None:
         assert await found(postdated(honest, server.identity)) == ["pinned", "forged"]
 
     play(story, providers=3)
+
+
+def test_an_approved_handover_still_needs_a_valid_endorsement() -> None:
+    async def story(world: World) -> None:
+        network, keys = world.town.network, seat_keys("sequencer")
+        await governance(world).propose_handover()
+        await asyncio.sleep(1)
+        other = build_first_validators(world.money.state, keys, time_ms=1)
+        signature = world.computers["sequencer"].identity.sign(HANDOVER_DOMAIN, network, value_digest(other))
+        assert await world.post("sequencer", RetireSequencer(network, keys, signature)) == "bad_signature"
+        assert not world.money.state.has_validators
+        prepare(world)
+        await until(lambda: world.money.state.has_validators)
+
+    play(story, providers=1)

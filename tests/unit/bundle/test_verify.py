@@ -22,6 +22,7 @@ from tests.support.bundle_specimens import (
     STRANGER,
     files_of,
     forged,
+    in_webassembly,
     packed,
     signature_of,
     specimens,
@@ -33,7 +34,8 @@ from tests.support.terminal import cli_for
 
 from quorate.bundle import listing, receipts
 from quorate.bundle.format import SIGNATURES
-from quorate.bundle.reader import open_bundle
+from quorate.bundle.job_values import find_runtime
+from quorate.bundle.reader import Bundle, open_bundle
 from quorate.bundle.verify import ReaderTrust, verify_bundle
 from quorate.bundle.writer import add_evidence, write_bundle
 from quorate.crypto.did import parse_did_key
@@ -273,3 +275,14 @@ def test_no_value_in_a_signed_recipe_raises_another_error(tmp_path):
 
 def keys_of(holder):
     return list(holder) if isinstance(holder, dict) else range(len(holder))
+
+
+def test_a_job_in_webassembly_with_another_clock_or_runtime_is_refused():
+    with open_bundle(FROZEN / "voted.zip") as voted:
+        core = ParsedReceipt(receipts.read_receipt(voted, *voted.receipts)[0]).job.core
+    bundle = Bundle.in_memory(in_webassembly(files_of("voted")), FROZEN)
+    core = replace(core, program=find_runtime(bundle.recipe.runtime).program, started_ms=bundle.recipe.clock_ms)
+    assert receipts._compare_terms(bundle, core) == ""
+    assert receipts._compare_terms(bundle, replace(core, started_ms=core.started_ms + 1)) == "another clock"
+    other = replace(core.program, digest=bytes(32))
+    assert receipts._compare_terms(bundle, replace(core, program=other)) == "another runtime"

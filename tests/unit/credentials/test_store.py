@@ -17,7 +17,7 @@ from quorate.client.credentials.store import CredentialStore
 from quorate.credentials import dids, issue
 from quorate.credentials.evidence_bundle import evidence_bundle_of, proved_by
 from quorate.credentials.sd_jwt_library import IssuerKey
-from quorate.credentials.verify import claims_of, holding
+from quorate.credentials.verify import claims_of, demanded, holding
 from quorate.crypto.did import did_key
 from quorate.crypto.signing import Identity
 from quorate.errors import (
@@ -298,3 +298,13 @@ def test_a_word_of_deletion_names_its_signer_and_its_file() -> None:
         said_deleted_ms(word, holder, "d" * 64)
     with pytest.raises(BadSignature):
         said_deleted_ms(json.dumps(json.loads(word) | {"payload": "e30="}).encode(), holder, copy)
+
+
+def test_a_credential_of_another_subject_kind_or_issuer_does_not_meet_a_demand(two: Machines) -> None:
+    made = two.issuer.issue("node", NODE, CLAIMS)
+    shown = two.issuer.present(made.id, ["region"]).text
+    trust = two.issuer.folder.trust()
+    assert demanded([shown], ("node", NODE), trust, [made.issuer], two.now_ms) == shown
+    for about, issuer in ((("node", OTHER_NODE), made.issuer), (("person", NODE), made.issuer), (("node", NODE), WEB)):
+        with pytest.raises(BadCredential, match="none was found"):
+            demanded([shown], about, trust, [issuer], two.now_ms)

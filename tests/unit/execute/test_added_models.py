@@ -6,17 +6,19 @@ import hashlib
 import json
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from types import SimpleNamespace
 from urllib.parse import unquote
 
 import numpy as np
 import pytest
+from msgspec.structs import replace
 from tests.support.catalogue_models import source_of
 from tests.support.native import native_visible
 from tests.support.terminal import cli_for
 from tests.support.tiny_encoder import write_encoder
 
 from quorate import errors
-from quorate.execute.functions.added import sources
+from quorate.execute.functions.added import records, sources
 from quorate.execute.functions.added.names import find_model
 from quorate.execute.functions.added.records import recall_model, record_model
 from quorate.execute.functions.added.sources import describe_directory, describe_hub_model
@@ -193,3 +195,12 @@ def test_whisper_is_described_and_its_english_vocabulary_is_refused(tmp_path):
     change(tmp_path / "config.json", vocab_size=51864)
     with pytest.raises(errors.InvalidField, match="vocab_size to 51864"):
         describe_directory(tmp_path)
+
+
+def test_a_known_answer_counts_only_for_its_own_model_and_conversion(tmp_path, monkeypatch):
+    monkeypatch.setattr(records, "NativeStore", lambda: SimpleNamespace(folder=tmp_path))
+    model, other = (describe_directory(write_encoder(tmp_path / str(seed), seed)) for seed in (1, 2))
+    record_model(model, "1" * 64)
+    assert recall_model(find_model(model.name)) == replace(model, answer="1" * 64)
+    assert recall_model(find_model(other.name)).answer == ""
+    assert recall_model(replace(model, target="quorate_models.chat:Chat")).answer == ""

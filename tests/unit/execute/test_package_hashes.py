@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 from tests.support.loopback_index import built
 
 from quorate.errors import InvalidField, WorldError
@@ -60,3 +61,30 @@ async def test_an_altered_local_file_is_refused(files: PackageFiles, tmp_path: P
     source.write_bytes(CONTENT)
     await files.add(WHEEL, source)
     assert files.path(WHEEL.sha256).read_bytes() == CONTENT
+
+
+async def test_a_wheel_is_confirmed_only_under_the_name_that_the_index_gave_it(
+    files: PackageFiles, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    let_index_download(monkeypatch, CONTENT)
+    await files.fetch(WHEEL)
+    assert files.is_confirmed(WHEEL)
+    assert not files.is_confirmed(replace(WHEEL, file_name="numpy-2.0-py3-none-any.whl"))
+
+
+@pytest.mark.parametrize("source", ["a peer", "a local file"])
+async def test_a_wheel_from_elsewhere_is_confirmed_only_when_the_index_has_served_it(
+    files: PackageFiles, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, source: str
+) -> None:
+    async def peer(sha256: bytes, size_bytes: int, target: Path) -> bool:
+        return bool(target.write_bytes(CONTENT))
+
+    let_index_download(monkeypatch, ALTERED)
+    (tmp_path / WHEEL.file_name).write_bytes(CONTENT)
+    await (files.fetch(WHEEL, peer) if source == "a peer" else files.add(WHEEL, tmp_path / WHEEL.file_name))
+    assert not files.is_confirmed(WHEEL)
+    assert "cut off or altered" in await files.confirm_source(WHEEL)
+    assert not files.is_confirmed(WHEEL)
+    let_index_download(monkeypatch, CONTENT)
+    assert await files.confirm_source(WHEEL) == ""
+    assert files.is_confirmed(WHEEL)

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from tests.support.ledger_channels import opened
 from tests.support.ledger_members import removal
 from tests.support.ledger_world import World
-from tests.support.values import quorum
+from tests.support.values import TRUST, quorum
 
 from quorate.errors import BadCommitment, BadVoucher
 from quorate.ledger.accounts import get_holdings
@@ -117,3 +117,24 @@ def test_a_job_may_cost_all_that_its_channel_holds_and_no_more() -> None:
     check_channel(job, agreement, roster, exact)
     with pytest.raises(BadCommitment, match="holds less than the job may cost"):
         check_channel(job, agreement, roster, replace(exact, amount_micro=exact.amount_micro - 1))
+
+
+def test_a_voucher_of_another_channel_network_or_signer_draws_nothing() -> None:
+    world = World(providers=1)
+    pipe, other = opened(world), opened(world)
+    assert world.status(pipe.payee, pipe.draw(other.voucher(5))) == "voucher_foreign"
+    assert world.status(pipe.payee, pipe.draw(pipe.voucher(5, network=bytes(32)))) == "voucher_foreign"
+    assert world.status(pipe.payee, pipe.draw(pipe.voucher(5, pipe.payee))) == "wrong_signer"
+    assert world.status(pipe.payee, pipe.draw(5)) == "ok"
+
+
+@pytest.mark.parametrize("field", ["network", "channel"])
+def test_a_payee_refuses_a_channel_that_the_agreement_does_not_name(field: str) -> None:
+    world = World(providers=1)
+    world.stand(world.providers[0])
+    pipe = opened(world, 100_000)
+    job, roster = world.job(proof=TRUST), world.roster()
+    terms, channel = world.agreement(job, roster, channel=pipe.id), world.state.channels[pipe.id].opened
+    check_channel(job, terms, roster, channel)
+    with pytest.raises(BadCommitment, match="not the one that the agreement specifies"):
+        check_channel(job, terms, roster, replace(channel, **{field: bytes(32)}))

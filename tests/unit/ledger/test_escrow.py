@@ -191,3 +191,20 @@ def test_an_array_is_held_for_the_fuel_of_all_its_elements() -> None:
     reply = world.post(world.node, world.order(job, agreement, roster))
     assert reply.answer.status == "ok"
     assert decode(reply.events[0].event, EscrowOpened).escrow_micro >= 3 * agreement.price_max_micro
+
+
+def test_an_agreement_opens_no_escrow_with_another_signer_or_other_terms_than_its_job() -> None:
+    world, replace = World(providers=3), msgspec.structs.replace
+    for who in world.providers:
+        world.stand(who)
+    job, roster = world.job(), world.roster()
+    agreement = world.agreement(job, roster)
+    order = world.order(job, agreement, roster)
+    assert world.status(world.node, replace(order, job=world.signatures.sign(world.node, job))) == "not_authorised"
+    for changes, status in (
+        ({"requester": world.node.node_id}, "not_authorised"),
+        ({"proof": replace(agreement.proof, threshold=2)}, "terms_mismatch"),
+        ({"timeouts": replace(agreement.timeouts, run_ms=1)}, "terms_mismatch"),
+    ):
+        assert world.status(world.node, replace(order, agreement=replace(agreement, **changes))) == status
+    assert world.status(world.node, order) == "ok"

@@ -369,3 +369,21 @@ def test_a_node_on_the_panel_stakes_its_bond_like_every_member() -> None:
     world.wait(2_000)
     ended(deal, world.post(world.node, close(deal)))
     assert world.stake(world.node) == 20_000 - BOND
+
+
+@pytest.mark.parametrize("change", [{"network": bytes(32)}, {"agreement": bytes(32)}, {"round": 2}])
+def test_an_opening_of_another_network_agreement_or_round_is_not_revealed(change: dict[str, object]) -> None:
+    world, deal, (claim, *_) = to_be_opened()
+    member, other = world.identities[claim.member], claim._replace(opening=replace(claim.opening, **change))
+    assert world.status(member, deal.reveal(other)) == "wrong_agreement"
+    assert world.status(member, deal.reveal(claim)) == "ok"
+
+
+def test_an_assignment_of_another_network_forces_no_round() -> None:
+    world = World(providers=3)
+    deal = world.open(k=3)
+    claim = deal.claim(deal.members[0])
+    foreign = deal.sign(deal.node, replace(decode(claim.assignment.body, Assignment), network=bytes(32)))
+    member = world.identities[claim.member]
+    assert world.status(member, deal.force(claim, foreign)) == "wrong_agreement"
+    assert world.status(member, deal.force(claim)) == "ok"

@@ -979,3 +979,20 @@ def test_no_part_can_be_altered_without_keys(town: Town, receipts: Receipts, nam
     pending = [path for outcome, path in survivors if outcome == "unauthenticated" and path == ("settlement",)]
     assert [path for _, path in survivors if path not in (*harmless, *pending)] == []
     assert tried > 400
+
+
+def test_a_roster_or_an_offer_of_another_network_is_refused(forge: Forge, receipts: Receipts) -> None:
+    plain = receipts["plain"]
+    foreign = replace(plain, roster=replace(plain.roster, network=bytes(32)))
+    for forged, said in (
+        (with_roster(forge, foreign, *plain.roster.entries), "the roster belongs to another network"),
+        (with_offer(forge, plain, network=bytes(32)), "names another network or provider"),
+    ):
+        assert said in check(forged, network=forge.town.network).line
+
+
+@pytest.mark.parametrize("field", ["network", "agreement", "assignment"])
+def test_an_acknowledgement_of_another_assignment_is_refused(forge: Forge, receipts: Receipts, field: str) -> None:
+    first, *rest = receipts["plain"].rounds[0].acks
+    forged = forge.put_round(receipts["plain"], 1, acks=(forge.said(first, Ack, **{field: bytes(32)}), *rest))
+    assert "belongs to another assignment" in check(forged, network=forge.town.network).line

@@ -1,6 +1,7 @@
 """A genuine document or file is refused if it belongs to another request, owner, release or run. No script is run."""
 
 import contextlib
+import json
 import shutil
 from pathlib import Path
 from types import SimpleNamespace
@@ -16,6 +17,7 @@ from tests.support.terminal import cli_for
 from quorate.bundle.format import RELEASE_RECORD, encode_document
 from quorate.client.bundles.signing_key import load_signing_key
 from quorate.errors import BadBundle, PolicyRefused, StaleText, UnknownData, WrongKey
+from quorate.products.requests.cli import running
 from quorate.products.requests.client import admission, answer_reruns, answers, real_runs, record
 from quorate.products.requests.client.answer_files import check_answer, open_answer, read_texts
 from quorate.products.requests.client.held_runs import list_held
@@ -136,6 +138,21 @@ def test_a_held_run_does_not_count_for_another_request(ours):
     copy.write_bytes(packed(dict(request_again(ours).files)))
     with pytest.raises(PolicyRefused, match="not the one that was run"):
         assert list_held()[0].request
+
+
+def test_the_held_run_of_another_request_does_not_replace_a_run(ours, capfd, monkeypatch, tmp_path):
+    cli = cli_for(capfd, monkeypatch, tmp_path / "home")
+    monkeypatch.setattr(running, "_run_approved", lambda request, own, *options: hold(request, own, OUTPUTS))
+    for request, is_repeated in ((ours.request, True), (request_again(ours), False)):
+        Path("request.zip").write_bytes(packed(dict(request.files)))
+        assert json.loads(cli("request", "run", "request.zip", "--yes", "--json").out)["repeated"] == is_repeated
+
+
+def test_the_release_for_one_request_does_not_decide_another(ours):
+    other = request_again(ours)
+    assert record.list_decisions(ours.request.sha256) == ours.entries
+    assert record.list_decisions(other.sha256) == []
+    assert answers.write_refusal(other, ours.own.signed.digest, "No.", Path("refusal.zip")).entry
 
 
 def test_a_release_does_not_answer_another_request(ours):
