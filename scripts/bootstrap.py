@@ -29,6 +29,7 @@ ROOT = Path(__file__).resolve().parent.parent
 VENV = ROOT / ".venv"
 STAMP = VENV / "quorate-setup.json"
 LOG = VENV / "setup.log"
+UV_LOG = VENV / "setup-uv.log"
 LEVELS = {
     "base": ["requirements.lock", "requirements-shares.lock"],
     "dev": ["requirements-dev.lock", "requirements-shares.lock"],
@@ -261,7 +262,7 @@ def install(pip: list[str], what: str, *arguments: str) -> None:
 def install_with_uv(pip: list[str], locks: list[str]) -> bool:
     """Install everything with uv, which takes a quarter of pip's time, and return whether that has worked.
 
-    uv reads none of pip's settings, so it is not tried where they name another source of packages."""
+    uv reads none of pip's settings, so it is not tried where they name an index or a proxy."""
     settings = subprocess.run([*pip, "config", "list"], capture_output=True, text=True, check=False)
     if settings.returncode or re.search("index|proxy", settings.stdout):
         return False
@@ -271,8 +272,11 @@ def install_with_uv(pip: list[str], locks: list[str]) -> bool:
         f"installing the packages of {', '.join(locks)}": [*uv, *LOCKED, *(f"--requirement={name}" for name in locks)],
         "installing quorate": [*uv, "--reinstall-package", "quorate", *THIS_CHECKOUT],
     }
-    with LOG.open("w") as log:
-        return all(run_quietly(command, log, what) == 0 for what, command in steps.items())
+    with UV_LOG.open("w") as log:
+        has_worked = all(run_quietly(command, log, what) == 0 for what, command in steps.items())
+    if not has_worked:
+        say(f"that failed (see .venv/{UV_LOG.name}), so pip installs the packages")
+    return has_worked
 
 
 def install_with_pip(pip: list[str], locks: list[str]) -> None:

@@ -26,8 +26,8 @@ def main() -> None:
     """Exit with a message, and write nothing, if the release cannot be frozen."""
     if RECORD.exists():
         sys.exit(f"release {__version__} is frozen already; fix: set __version__ to the next release")
-    starter_id = describe_current_starter().id
-    if starter_id not in known_starters.load_starters():
+    current = describe_current_starter()
+    if current not in known_starters.load_starters().values():
         sys.exit("the stored starter for WebAssembly is out of date; fix: run `make vectors`")
     number, entry = OPEN_EDITION.number, OPEN_EDITION.entry()
     starter = msgspec.json.format(msgspec.json.encode(load_starter(OPEN_EDITION)), indent=1)
@@ -37,7 +37,8 @@ def main() -> None:
     if (unreleased := known_starters.FOLDER / "unreleased.json").exists():
         unreleased.rename(unreleased.with_name(f"{__version__}.json"))
     RECORD.parent.mkdir(parents=True, exist_ok=True)
-    RECORD.write_text(json.dumps({"native": entry, "webassembly": starter_id}, indent=1) + "\n")
+    record = {"native": entry, "webassembly": current.id, "adapted": current.adapted}
+    RECORD.write_text(json.dumps(record, indent=1) + "\n")
     print(f"froze edition {number} of release {__version__} as {entry!r}; now set __version__ to the next release")
 
 

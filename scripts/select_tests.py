@@ -1,11 +1,10 @@
 """Choose the slow tests of a CI run, from tests/ci.toml and the CPU times in tests/durations.json.
 
-    select_tests.py --commit     what every run takes, the tests of what has changed, and the shard of QUORATE_SEED
-    select_tests.py --shard N    one shard; shard 0 is what every run takes
-    select_tests.py --shards     the numbers of all shards, which together have every slow test
-    select_tests.py --changed    the files that have changed
+    select_tests.py --commit       print what every run takes, the tests of what has changed, and one drawn shard
+    select_tests.py --changed      print the files that have changed
+    select_tests.py --shards DIR   write the list of each shard to DIR/NUMBER; shard 0 is what every run takes
 
-It prints one item on each line, and explains its choice on standard error.
+Each list has one file or test on a line. All shards together have every slow test.
 """
 
 from __future__ import annotations
@@ -66,8 +65,7 @@ class Suite(NamedTuple):
         listed = self.settings["tests_of"].items()
         named = {test for start, tests in listed if any(path.startswith(start) for path in changed) for test in tests}
         named |= {row.get("test", "").partition("::")[0] for row in mutations if row["file"] in changed}
-        modules = (path.removeprefix("src/").removesuffix(".py").replace("/", ".") for path in changed)
-        mention = re.compile("|".join(re.escape(word) + r"(?![\w.])" for word in (*changed, *modules)))
+        mention = re.compile("|".join(map(build_mention_pattern, changed)))
         mentioning = {file for file, text in self.texts.items() if changed and mention.search(text)}
         ranked = (sorted(self.texts.keys() & files) for files in (set(changed), named, mentioning))
         by_cost = (sorted(files, key=lambda file: self.cost_of([file])) for files in ranked)
@@ -81,6 +79,13 @@ class Suite(NamedTuple):
             fits = self.cost_of([*taken, file]) <= self.settings["changed_cpu_s"]
             (taken if fits else left_out).append(file)
         return taken, left_out
+
+
+def build_mention_pattern(path: str) -> str:
+    """Return a regular expression for the ways in which a test names or imports this file."""
+    module = path.removeprefix("src/").removesuffix(".py").removesuffix("/__init__").replace("/", ".")
+    package, _, name = map(re.escape, module.rpartition("."))
+    return rf"{re.escape(path)}|{re.escape(module)}(?![\w.])|from {package} import [\w, ]*\b{name}\b"
 
 
 def read_toml(name: str) -> dict[str, Any]:
@@ -134,21 +139,18 @@ def select_for_commit(suite: Suite, seed: int) -> list[str]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     choice = parser.add_mutually_exclusive_group(required=True)
-    for flag in ("--commit", "--shards", "--changed"):
-        choice.add_argument(flag, action="store_true")
-    choice.add_argument("--shard", type=int)
+    choice.add_argument("--commit", action="store_true")
+    choice.add_argument("--changed", action="store_true")
+    choice.add_argument("--shards", type=Path, metavar="DIR")
     given = parser.parse_args()
-    lines: Sequence[object]
     if given.changed:
-        lines = list_changed_files()
+        print(*list_changed_files(), sep="\n")
     elif given.commit:
-        lines = select_for_commit(read_suite(), int(os.environ.get("QUORATE_SEED", "0")))
+        print(*select_for_commit(read_suite(), int(os.environ.get("QUORATE_SEED", "0"))), sep="\n")
     else:
-        shards = read_suite().split_into_shards()
-        if not given.shards and given.shard not in range(len(shards)):
-            parser.error(f"the shards are 0 to {len(shards) - 1}")
-        lines = range(len(shards)) if given.shards else shards[given.shard]
-    print(*lines, sep="\n")
+        given.shards.mkdir(parents=True)
+        for number, shard in enumerate(read_suite().split_into_shards()):
+            (given.shards / str(number)).write_text("\n".join(shard) + "\n")
 
 
 if __name__ == "__main__":

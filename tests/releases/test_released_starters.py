@@ -14,7 +14,9 @@ from quorate import __version__
 from quorate.execute.native.edition_starter import load_starter
 from quorate.execute.native.editions import EDITIONS, OPEN_EDITION, Edition
 from quorate.execute.runtimes import known_starters
+from quorate.execute.runtimes.published import published
 from quorate.execute.starter_packing import plain_sources
+from quorate.guest import starter
 
 RECORDS = {path.parent.name: json.loads(path.read_text()) for path in Path(__file__).parent.glob("*/starters.json")}
 LIST_ENTRIES = "from quorate.execute.native.editions import EDITIONS; print(*(e.entry() for e in EDITIONS), sep='\\n')"
@@ -28,7 +30,22 @@ def test_the_bytes_of_each_released_edition_are_unchanged():
 
 
 def test_each_released_starter_for_webassembly_is_kept():
-    assert {record["webassembly"] for record in RECORDS.values()} <= known_starters.load_starters().keys()
+    kept = {one.id: one.adapted for one in known_starters.load_starters().values()}
+    assert [release for release, one in RECORDS.items() if kept.get(one["webassembly"]) != one["adapted"]] == []
+
+
+@pytest.mark.parametrize("edition", EDITIONS[1:-1], ids=lambda edition: edition.release)
+def test_the_names_that_the_client_takes_from_the_live_starter_hold_in_each_released_one(edition):
+    core = load_starter(edition).sources.core
+    for name in ("OWN_FILE", "RECORD", "SENT_DOWNLOADS"):
+        assert f'\n{name} = "{getattr(starter, name)}"\n' in core
+
+
+def test_an_offer_has_room_for_all_editions():
+    """Released nodes refuse an offer with more than 32 capabilities beside its functions. Profiles, tiers and products
+    take up to 12. Each native edition takes two, because one names the processor's vendor."""
+    runtimes = {variant.capability for runtime in published() for variant in runtime.variants}
+    assert 12 + len(runtimes) + 2 * len(EDITIONS) <= 32
 
 
 def test_the_open_edition_runs_the_live_sources_and_is_not_signed_as_a_release():

@@ -130,7 +130,8 @@ OPEN = OPEN_EDITION.number
         ([2, 2, 2, 2], [], 2),
         ([2, 2, OPEN, OPEN], [], 2),
         ([2, 2, OPEN, OPEN], ["one.py"], 2),
-        ([1, 1, 1, 1], ["one.py"], 2),
+        ([2, *[OPEN] * 9], [], 2),
+        ([1, *[OPEN] * 9], [], OPEN),
         ([OPEN] * 4, [], OPEN),
     ],
 )

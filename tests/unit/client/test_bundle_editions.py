@@ -40,7 +40,7 @@ def test_an_unknown_edition_is_never_replaced_by_a_known_one():
     [
         ([{"release": "10.0.0"}], f"install Quorate 10.0.0, which signed the bundle; this is {__version__}"),
         ([{"release": "9.0.0", "agrees": False}, {"release": "8.0.0"}], "install Quorate 8.0.0"),
-        ([{"release": __version__}], f"a development build of {__version__} signed it"),
+        ([{"release": __version__}], f"install the released Quorate {__version__}; if that lacks it too"),
         ([{"release": "9.0.0 from example.org"}], "ask the author which release"),
         ([], "ask the author which release"),
     ],

@@ -13,13 +13,22 @@ from quorate.execute.native.program import NO_PACKAGES, native_program
 from quorate.execute.pins.pinning import SHIM
 from quorate.execute.starter_packing import StarterSources
 from quorate.model.codec import encode
+from quorate.model.large_files import LocalFile
 from quorate.model.run_settings import SETTINGS_FILE, FileTime, RunSettings, Step
 from quorate.model.workspace import RunFile, Workspace
 
-COMMANDS = {2: "945d118a839e599f"}
+COMMANDS = {2: "9e97f09055b18f37"}
 """The digest of the command, by the first edition that has it. Add or change only the row of the open edition."""
+FIELDS = (
+    *("argv", "environment", "stdin", "files", "folder", "links", "started_ms", "limits"),
+    *("inputs_target", "disk_folder", "returns_rewritten", "is_pinned"),
+)
 SETTINGS = RunSettings(
-    steps=(Step("module", "a.py", "a", ("1",), ("",)), Step("notebook", "b.ipynb", "", (), ("src",))),
+    steps=(
+        Step("module", "a.py", "a", ("1",), ("",)),
+        Step("notebook", "b.ipynb", "", (), ("src",)),
+        *(Step(kind, "c", "", (), ()) for kind in ("python", "r", "r_notebook", "shell", "function")),
+    ),
     seed=bytes(32),
     clock_ms=10**12,
     folder="/_/_",
@@ -44,11 +53,20 @@ def test_the_same_settings_give_the_command_of_this_edition(edition, monkeypatch
     starter = msgspec.structs.replace(edition_starter.load_starter(edition), sources=StarterSources("", {}, []))
     monkeypatch.setattr(edition_starter, "load_starter", lambda _: starter)
     program, lock = native_program(NO_PACKAGES, edition=edition)
-    workspace = Workspace(SETTINGS_FILE, ("A=1",), (RunFile(SETTINGS_FILE, encode(SETTINGS)), RunFile("a.py", b"")), ())
-    limits = Limits(memory_bytes=2**30, fuel=10**12)
-    task = Task(id=b"", module=lock, digest=program.digest, entry=program.entry, workspace=workspace, limits=limits)
-    command = script_command(msgspec.structs.replace(task, args=("x",), stdin=b"y"), ())
-    files = {path: content for path, content in command.system_files.items() if path != SHIM}
-    facts = (command.argv, command.environment, command.files, command.links, command.started_ms, files)
     expected = COMMANDS[max(number for number in COMMANDS if number <= edition.number)]
-    assert hashlib.sha256(msgspec.msgpack.encode(facts)).hexdigest()[:16] == expected
+    assert digest_commands(program, lock) == expected
+
+
+def digest_commands(program, lock):
+    """Return a digest of the commands of a plain task and of one with a large input and a result folder."""
+    workspace = Workspace(SETTINGS_FILE, ("A=1",), (RunFile(SETTINGS_FILE, encode(SETTINGS)), RunFile("a.py", b"")), ())
+    limits = Limits(memory_bytes=2**30, fuel=10**12, output_bytes=2**31, allows_large=True)
+    task = Task(id=b"", module=lock, digest=program.digest, entry=program.entry, workspace=workspace, limits=limits)
+    plain = msgspec.structs.replace(task, args=("x",), stdin=b"y")
+    large = msgspec.structs.replace(task, local_files=(LocalFile("big", "/big", 2**27, 5),), result_folder="/results")
+    facts = []
+    for one in (plain, large, msgspec.structs.replace(large, keeps_files_on_disk=True)):
+        command = script_command(one, ())
+        files = {path: content for path, content in command.system_files.items() if path != SHIM}
+        facts.append([files, *(getattr(command, name) for name in FIELDS)])
+    return hashlib.sha256(msgspec.msgpack.encode(facts)).hexdigest()[:16]

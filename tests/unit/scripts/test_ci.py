@@ -24,8 +24,7 @@ exit "$(cat "$n.status")"
 PYTHON = """#!/bin/sh
 case "$2" in
 --commit) printf 'always.py\\ndrawn.py\\n' ;;
---shards) seq 0 2 ;;
---shard) echo "shard_$3.py" ;;
+--shards) mkdir "$3"; for n in 0 1 2; do echo "shard_$n.py" >"$3/$n"; done ;;
 --changed) ;;
 *) echo "$1" >>scripts.txt ;;
 esac
@@ -146,9 +145,16 @@ def test_a_full_run_goes_on_after_a_failed_shard_and_says_how_to_repeat_it(tmp_p
 
 
 def test_a_resumed_run_takes_and_claims_only_its_shards(tmp_path: Path) -> None:
+    (tmp_path / "build/ci/shards").mkdir(parents=True)
+    (tmp_path / "build/ci/shards/2").write_text("as_stored.py\n")
     done = ci(tmp_path, (0, GOOD), arguments="--all 2")
-    assert (tmp_path / "runs").read_text() == "test-slow ARGS=shard_2.py\n"
+    assert (tmp_path / "runs").read_text() == "test-slow ARGS=as_stored.py\n"
     assert done.stdout.splitlines()[-2].startswith("== shards 2 passed in ")
+
+
+def test_only_a_run_that_has_begun_can_be_resumed(tmp_path: Path) -> None:
+    done = ci(tmp_path, arguments="--all 2")
+    assert (done.returncode, done.stderr) == (2, "ci: no earlier run of --all has a shard 2\n")
 
 
 @pytest.mark.parametrize("arguments", ["--al", "2", "--all two"])

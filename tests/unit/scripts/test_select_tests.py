@@ -56,6 +56,18 @@ def test_changed_tests_come_first_and_then_those_that_guard_or_import_a_changed_
     assert SUITE.find_tests_of([], MUTATIONS) == []
 
 
+@pytest.mark.parametrize(
+    ("path", "text"),
+    [
+        ("src/quorate/ledger/escrow.py", "from quorate.ledger import channels, escrow"),
+        ("src/quorate/ledger/__init__.py", "from quorate.ledger import LIMIT"),
+        ("scripts/shim.py", 'run("scripts/shim.py")'),
+    ],
+)
+def test_each_way_to_name_a_changed_file_is_found(path, text):
+    assert SUITE._replace(texts={"tests/test_new.py": text}).find_tests_of([path], []) == ["tests/test_new.py"]
+
+
 def test_the_seeds_reach_every_shard_and_no_test_runs_twice(monkeypatch):
     monkeypatch.setattr(select_tests, "list_changed_files", list)
     runs = [select_tests.select_for_commit(SUITE, seed) for seed in range(2)]

@@ -169,12 +169,11 @@ def require_known_edition(recipe: Recipe, signers: Sequence[Signer]) -> None:
     # Anybody can add a signature, so only a version number may become a part of our advice.
     releases = (one.release for one in signers if one.agrees and re.fullmatch(r"[0-9]+(\.[0-9]+){2}", one.release))
     release = next(releases, "")
+    fix = f"install Quorate {release}, which signed the bundle; this is {__version__}"
     if not release:
         fix = "ask the author which release of Quorate made the bundle, and install that"
-    elif Version(release) > Version(__version__):
-        fix = f"install Quorate {release}, which signed the bundle; this is {__version__}"
-    else:
-        fix = f"ask the author to make the bundle again with a release; a development build of {release} signed it"
+    elif Version(release) <= Version(__version__):  # a development build has signed it, or is running here
+        fix = f"install the released Quorate {release}; if that lacks it too, ask the author to use a released version"
     raise OtherVersion(said, field=RECIPE, fix=fix)
 
 

@@ -35,6 +35,7 @@ from quorate.execute.native import host_requirements
 from quorate.execute.native.program import lock_of
 from quorate.execute.runtimes.published import published, runtime_of
 from quorate.execute.sandbox.command import LAYERS
+from quorate.execute.starter_packing import STARTER
 from quorate.model.buying import STOPPABLE
 from quorate.model.codec import decode
 from quorate.model.program import GIVEN
@@ -73,16 +74,24 @@ class LaneChoice:
         self.why_not = ""
 
     async def packing(self) -> Packing:
-        """Return the job in the newest edition that enough operators offer, or else in the oldest that can run it.
+        """Return the job in the lane and the edition that suit the offers.
 
         Raises a UserError or a WorldError if no lane can run the script."""
         newest = await self._in_best_lane()
-        *newer, oldest = (newest, *newest.older)
-        for packing in newer:
+        if not newest.older:
+            return newest
+        packings = [newest, *newest.older]
+        first_edition = packings.pop() if packings[-1].name == STARTER else None
+        offered = await self._count(packings[-1].choices)
+        if first_edition:
             native = await self._count(self._lanes.native.probes)
-            if await self._count(packing.choices) >= min(native, enough_operators(self._place.places, native)):
+            if offered < min(native, enough_operators(self._place.places, native)):
+                return first_edition
+        # The counts ignore memory and cores, and the one provider that is large enough may be the last to upgrade.
+        for packing in packings[:-1]:
+            if await self._count(packing.choices) >= offered:
                 return packing
-        return oldest
+        return packings[-1]
 
     async def _in_best_lane(self) -> Packing:
         lanes = self._lanes

@@ -1,5 +1,5 @@
 """Turns the task of a script into the command of its jail. Results depend on all of this, so a change must apply only
-to the open edition. `tests/unit/execute/test_edition_recipe.py` pins the command of each edition."""
+to the open edition. `tests/unit/execute/test_edition_recipe.py` pins the command from edition 2 on."""
 
 from __future__ import annotations
 
