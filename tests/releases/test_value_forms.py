@@ -18,7 +18,7 @@ from quorate.verify.methods import METHODS
 
 pytestmark = pytest.mark.processes
 
-PROTOCOLS = {"0.2.0": 9, "0.3.0": 10}
+PROTOCOLS = {"0.2.0": 9, "0.3.0": 10, "0.4.0": 11}
 """The newest protocol of each release."""
 
 
