@@ -30,6 +30,13 @@ def shifted_clock(seconds: int, folder: Path) -> str:
     return str(library)
 
 
+def without(item: Any, names: set[str]) -> Any:
+    """Returns a copy of a JSON document that lacks the fields with these names, at any depth."""
+    if isinstance(item, dict):
+        return {key: without(value, names) for key, value in item.items() if key not in names}
+    return [without(one, names) for one in item] if isinstance(item, list) else item
+
+
 def lost(old: Any, new: Any) -> Any:
     """Returns what `old` has and `new` lacks or has with another value, or None if there is nothing."""
     if isinstance(old, dict) and isinstance(new, dict):
