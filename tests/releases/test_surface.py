@@ -17,6 +17,7 @@ from tests.releases.surface.compare import RELEASES, contradicted, frozen, lost
 from tests.releases.surface.forks import forked_quorate
 from tests.support.cometbft import require_engine
 from tests.support.long_mode import LARGE
+from tests.support.native import native_visible
 from tests.support.repository import ROOT
 
 from quorate.api.graphql.schema import schema_text
@@ -25,7 +26,7 @@ from quorate.model.protocols import NEWEST, RULES
 
 pytestmark = pytest.mark.processes
 
-SHARING_A_REPLAY = (("0.1.0",), ("0.2.0", "0.3.0")) if LARGE else (("0.1.0", "0.2.0", "0.3.0"),)
+SHARING_A_REPLAY = (("0.1.0",), ("0.2.0", "0.3.0", "0.4.0")) if LARGE else (("0.1.0", "0.2.0", "0.3.0", "0.4.0"),)
 """The last release of a group has the command lines of the others, in their order. So only its lines are run."""
 WITHOUT_A_DOOR = "quorate localnet up --nodes 4 --json"
 """Only release 0.1.0 has this line. If that release shares a replay, the line runs in a home of its own."""
@@ -83,6 +84,8 @@ def replayed(release: str, only: str = "") -> list[tuple[str, int, list[Any]]]:
 def test_its_command_lines_end_and_print_as_they_did(releases: tuple[str, ...]) -> None:
     if any("network found" in line for line in command_lines(releases[-1]).values()):
         require_engine()
+        with native_visible():  # only to skip the test on a machine without that runtime
+            pass
     ran = replayed(releases[-1])
     for release in releases:
         remaining, now = iter(ran), set()

@@ -1,6 +1,6 @@
 """Freezes the public surface of a release. In today's checkout, with the Python that has the release installed:
 
-    RELEASE/.venv/bin/python -m tests.releases.surface RELEASE 0.4.0
+    RELEASE/.venv/bin/python -m tests.releases.surface RELEASE 0.5.0
 
 RELEASE is a checkout of the release. A surface that is frozen already is never written again.
 """
@@ -15,6 +15,7 @@ from typing import Any
 
 from tests.releases.surface import commands, names, replay, routes
 from tests.releases.surface.compare import RELEASES
+from tests.releases.surface.forks import forked_quorate
 
 import quorate
 
@@ -29,7 +30,7 @@ def steps() -> list[str]:
 def one_run(tree: Path) -> tuple[set[str], dict[str, Any]]:
     """The lines of all steps, and what the running API says of itself."""
     found, description = set(), {}
-    with replay.session(tree) as session:
+    with forked_quorate() as definitions, replay.session(tree, definitions) as session:
         for place, line in enumerate(steps(), 1):
             code, documents, said = session.run(line)
             if code != int(meant[1] if (meant := re.search(r"# exit (\d+)$", line)) else 0):

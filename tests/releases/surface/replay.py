@@ -1,9 +1,10 @@
 """Runs command lines on a small local network, and lists their exit codes and the fields of the JSON that they print.
 
-The lines share one shell. Beside `quorate`, it has two commands:
+The lines share one shell. Beside `quorate`, it has three commands:
 
     GET /v1/network     asks the node's API
     field jobs 0 job    prints a field of the JSON that was printed last
+    native quorate run  runs a command that sees the native runtime of this machine, which the others do not
 """
 
 from __future__ import annotations
@@ -19,9 +20,11 @@ from pathlib import Path
 from typing import Any
 
 from tests.support.documents import Shell
+from tests.support.runtimes import SHELF
 
 PRELUDE = """\
 GET() { curl --silent --fail --noproxy '*' --unix-socket "$QUORATE_HOME/node/door.sock" "http://localhost$1"; }
+native() { QUORATE_RUNTIMES=$QUORATE_TEST_RUNTIMES QUORATE_NATIVE= "$@"; }
 field() { python -S -c 'import json, sys
 item = json.load(open("../last.json"))
 for step in sys.argv[1:]: item = item[int(step) if isinstance(item, list) else step]
@@ -66,6 +69,7 @@ def session(tree: Path, definitions: str = ":") -> Iterator[Session]:
             "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
             "QUORATE_HOME": str(folder / "home"),
             "QUORATE_RUNTIMES": os.devnull,
+            "QUORATE_TEST_RUNTIMES": str(SHELF.folder),
             "QUORATE_GATEWAY_PORT": "0",
         }
         try:
