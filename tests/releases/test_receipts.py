@@ -21,7 +21,7 @@ from quorate.verify.methods import METHODS
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
-WITH_VERDICTS = ("0.2.0", "0.3.0")
+WITH_VERDICTS = ("0.2.0", "0.3.0", "0.4.0")
 SENT = ("constructor", "calldata")
 
 

@@ -1,4 +1,4 @@
-"""The homes and the backup that release 0.3.0 wrote say what they said then, and the work in them goes on."""
+"""The homes and the backup of 0.3.0 and later releases say what they said then, and the work in them goes on."""
 
 from __future__ import annotations
 
@@ -18,41 +18,62 @@ from typing import Any
 import msgspec
 import pytest
 from tests.releases import stored_forms
-from tests.releases.frozen_homes import Commands, commands_in, lost, shifted_clock, unpack
+from tests.releases.frozen_homes import Commands, commands_in, lost, shifted_clock, unpack, without
 from tests.support.book import read_book
 from tests.support.cometbft import require_engine
 from tests.support.contract_replay import need
+from tests.support.native import STORE, native_visible
 from tests.support.network import until
 from tests.support.runtimes import runtimes_visible
 from tests.support.sites import COMMAND_S, answer, homes, unused_address
 
+from quorate.execute.functions.added.names import find_model
+from quorate.execute.functions.catalogue import converted_folder
 from quorate.model.protocols import NEWEST
 from quorate.node.config import load_genesis
 from quorate.node.home_format import TODAY, format_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
-FROZEN = Path(__file__).parent / "0.3.0" / "home"
-LEDGERS = {"local": "local/sequencer", "migrated": "migrated/sequencer", "founders": "north/validator"}
-SAID = {network: json.loads((FROZEN / f"{network}.json").read_text()) for network in LEDGERS}
+RELEASES = Path(__file__).parent
+LEDGERS = {
+    "0.3.0/local": "local/sequencer",
+    "0.3.0/migrated": "migrated/sequencer",
+    "0.3.0/founders": "north/validator",
+    "0.4.0/local": "local/sequencer",
+    "0.4.0/handed_over": "server/sequencer",
+}
+"""The directory of the ledger in each frozen network."""
+SAID = {network: json.loads((RELEASES / f"{network.replace('/', '/home/')}.json").read_text()) for network in LEDGERS}
+NATIVE_SERVICES = {"0.3.0/local": (), "0.4.0/local": ("diary",)}
+"""The local networks that were made by the same commands, and the services of edition 3 that each has in addition."""
 HOMES_THEN = re.compile("/tmp/specimen-home/(?!files/)")
 API_ADDRESS = "127.0.30.9:10300"
 PAUSE_S = 120
 """A local network starts again this long after it was stopped, on whatever day the test runs. By then the job that was
 running has timed out, but no result, ticket or journal of a map has expired."""
 MOVING = {
-    "service show": {"url", "leader", "term", "balance_micro", "spent_today_micro", "history_bytes", "messages"},
+    "service show": {
+        "url",
+        "leader",
+        "term",
+        "balance_micro",
+        "spent_today_micro",
+        "history_bytes",
+        "messages",
+        "traffic",
+    },
     "audit check": {"entries", "anchored"},
     "audit search": {"total"},
     "channel list": {"stage", "drawn_micro", "ends_ms"},
     "contract state": {"epoch", "members"},
     "credential issuer": {"status_list"},
-    "function list": {"package", "build", "loaded_bytes"},
+    "function list": {"package", "build", "loaded_bytes", "installed"},
     "ledger status": {"height", "reached"},
-    "network members": {"state", "release", "protocol"},
+    "network members": {"state", "release", "protocol", "offer", "problems", "voting"},
     "network governors": {"proposals"},
 }
-"""These fields change with time or with the release. The open proposals are checked in the ledger instead."""
+"""These fields change with time, the release or the machine. The open proposals are checked in the ledger instead."""
 WORDING = {"notes", "line", "what", "how", "tolerance"}
 """These fields hold text for people, which is not frozen."""
 PARTS_OF_THE_MAP = 5
@@ -64,10 +85,9 @@ def sites() -> Iterator[Path]:
         yield folder
 
 
-def without(item: Any, names: set[str]) -> Any:
-    if isinstance(item, dict):
-        return {key: without(value, names) for key, value in item.items() if key not in names}
-    return [without(one, names) for one in item] if isinstance(item, list) else item
+def unpack_frozen(name: str, folder: Path) -> None:
+    release, archive = name.split("/")
+    unpack(RELEASES / release / "home" / f"{archive}.tar.xz", folder)
 
 
 def require_as_said(commands: Commands, said: dict[str, Any]) -> None:
@@ -89,7 +109,7 @@ def require_valid_receipts(commands: Commands, home: str, jobs: list[str]) -> No
 
 @pytest.mark.parametrize("network", LEDGERS)
 def test_each_row_keeps_its_content_when_it_is_read_and_written_again(network: str, tmp_path: Path) -> None:
-    unpack(FROZEN / f"{network}.tar.xz", tmp_path)
+    unpack_frozen(network, tmp_path)
     forms = {kind: stored_forms.class_named(name) for kind, name in stored_forms.ROWS.items()}
     seen = set()
     for path in tmp_path.rglob("store.db"):
@@ -105,67 +125,83 @@ def test_each_row_keeps_its_content_when_it_is_read_and_written_again(network: s
 
 @pytest.mark.parametrize("network", LEDGERS)
 def test_each_block_leads_to_the_state_that_the_release_signed(network: str, tmp_path: Path) -> None:
-    unpack(FROZEN / f"{network}.tar.xz", tmp_path)
+    unpack_frozen(network, tmp_path)
     ledger = tmp_path / LEDGERS[network]
     book = read_book(ledger / "store.db", load_genesis(ledger.parent))
     for job in SAID[network]["jobs"]:
         (result,) = (old for asked, old in SAID[network]["answers"].items() if asked.endswith(f": result {job}"))
         assert sum(book.paid(job).values()) == result["paid_micro"]
-    if network == "founders":
+    if network == "0.3.0/founders":
         proposals = SAID[network]["answers"]["north: network governors"]["proposals"]
         open_now = [(one.number, len(one.approvers), one.until_ms) for one in book.state.proposals]
         assert open_now == [(one["number"], len(one["approved_by"]), one["expires_ms"]) for one in proposals]
 
 
 @contextlib.contextmanager
-def restarted(network: str, service: str, sites: Path) -> Iterator[Commands]:
+def restarted(network: str, sites: Path) -> Iterator[Commands]:
     """Starts a local network with the clock that it would have had after a short pause."""
     need("cc")
-    unpack(FROZEN / f"{network}.tar.xz", sites)
+    unpack_frozen(network, sites)
+    home = network.partition("/")[2]
     address = unused_address()  # as an operator whose port is taken
     for path in (*sites.glob("*/node/config.json"), *sites.glob("*/client/door.json")):
         path.write_text(path.read_text().replace(API_ADDRESS, address))
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("LD_PRELOAD", shifted_clock(SAID[network]["stopped_s"] + PAUSE_S - int(time.time()), sites))
         patch.setenv("TZ", "UTC")
-        patch.setenv("QUORATE_HOME", str(sites / network))
+        patch.setenv("QUORATE_HOME", str(sites / home))
         with commands_in(sites) as commands:
-            commands.ask(network, "localnet up")
-            until(lambda: commands.attempt(network, "case list")[0] == 0, COMMAND_S, 0.5)  # the agent starts later
-            until(lambda: commands.ask(network, f"service show {service}")["state"] == "running", COMMAND_S, 0.5)
+            commands.ask(home, "localnet up")
+            until(lambda: commands.attempt(home, "case list")[0] == 0, COMMAND_S, 0.5)  # the agent starts later
             yield commands
 
 
+def await_services(commands: Commands, home: str, *names: str) -> None:
+    for name in names:
+        until(lambda name=name: commands.ask(home, f"service show {name}")["state"] == "running", COMMAND_S, 0.5)
+
+
+@pytest.fixture(scope="class", params=NATIVE_SERVICES)
+def local(request: pytest.FixtureRequest) -> str:
+    return request.param
+
+
 @pytest.fixture(scope="class")
-def commands() -> Iterator[Commands]:
+def commands(local: str) -> Iterator[Commands]:
     """Compares the answers of the local network with those of the release, before any test adds to it."""
-    with runtimes_visible("python", "python-small"), homes() as sites, restarted("local", "notes", sites) as made:
-        require_as_said(made, SAID["local"])
+    visible = native_visible if NATIVE_SERVICES[local] else runtimes_visible
+    with visible("python", "python-small"), homes() as sites, restarted(local, sites) as made:
+        await_services(made, "local", "notes", *NATIVE_SERVICES[local])
+        require_as_said(made, SAID[local])
         yield made
 
 
 class TestLocalNetwork:
     """These tests share one start of the network, and its clock ends with them."""
 
-    def test_the_receipts_of_its_jobs_are_valid(self, commands: Commands) -> None:
-        require_valid_receipts(commands, "local", SAID["local"]["jobs"])
+    def test_the_receipts_of_its_jobs_are_valid(self, commands: Commands, local: str) -> None:
+        require_valid_receipts(commands, "local", SAID[local]["jobs"])
 
-    def test_the_unfinished_map_goes_on_and_pays_no_part_twice(self, commands: Commands) -> None:
+    def test_the_unfinished_map_goes_on_and_pays_no_part_twice(self, commands: Commands, local: str) -> None:
         before = {job["job"] for job in commands.ask("local", "list")["jobs"]}
         folder = commands.folder / "files"
         printed = subprocess.check_output([sys.executable, "squares.py"], cwd=folder, timeout=COMMAND_S)
-        done, paid_parts = json.loads(printed), SAID["local"]["parts"]
+        done, paid_parts = json.loads(printed), SAID[local]["parts"]
         assert done["results"] == [number * number for number in range(10)]
         assert done["jobs"][: len(paid_parts)] == paid_parts, "the journal of the map was not recognised"
         new_jobs = {job["job"] for job in commands.ask("local", "list")["jobs"]} - before
         assert len(new_jobs) == PARTS_OF_THE_MAP - len(paid_parts)
 
-    def test_the_job_that_was_running_ends(self, commands: Commands) -> None:
-        job = SAID["local"]["running"]
+    def test_the_job_that_was_running_ends(self, commands: Commands, local: str) -> None:
+        job = SAID[local]["running"]
         until(lambda: commands.attempt("local", f"status {job}")[1].get("settled"), COMMAND_S, 0.5)
 
     def test_the_service_of_edition_2_has_its_database_and_its_files(self, commands: Commands) -> None:
         assert commands.ask("local", "service send notes third")["body"] == ">fst first second third"
+
+    def test_each_native_service_has_its_database_and_its_files(self, commands: Commands, local: str) -> None:
+        for name in NATIVE_SERVICES[local]:
+            assert commands.ask("local", f"service send {name} six")["body"] == ">ots one two six"
 
     def test_the_keyed_cover_pays_for_another_place_and_not_again_for_the_same(self, commands: Commands) -> None:
         folder = commands.folder / "files"
@@ -190,8 +226,9 @@ def ended_case(commands: Commands, case: str) -> Any:
 
 
 def test_the_home_that_was_migrated_from_release_0_2_0(sites: Path) -> None:
-    said = SAID["migrated"]
-    with restarted("migrated", "book", sites) as commands:
+    said = SAID["0.3.0/migrated"]
+    with restarted("0.3.0/migrated", sites) as commands:
+        await_services(commands, "migrated", "book")
         require_as_said(commands, said)
         require_valid_receipts(commands, "migrated", said["jobs"])
         assert commands.ask("migrated", "network upgrade")["protocol"] == NEWEST
@@ -200,8 +237,8 @@ def test_the_home_that_was_migrated_from_release_0_2_0(sites: Path) -> None:
     assert (sites / "migrated" / "copy-of-0.2.0" / "sequencer" / "store.db").exists()
 
 
-def reserve_addresses_of_founders(held: socket.socket) -> bool:
-    """The ledger names their addresses, so two runs of the test on one machine must take turns."""
+def reserve_frozen_addresses(held: socket.socket) -> bool:
+    """A ledger names the addresses of its validators, so two runs of a test on one machine must take turns."""
     with contextlib.suppress(OSError):
         held.bind(("127.0.30.1", 10299))
         return True
@@ -209,18 +246,18 @@ def reserve_addresses_of_founders(held: socket.socket) -> bool:
 
 
 @pytest.fixture
-def founders(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+def validator_sites(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     monkeypatch.setenv("QUORATE_COMETBFT", str(require_engine()))
     with socket.socket() as held:
-        until(lambda: reserve_addresses_of_founders(held), COMMAND_S, 0.5)
+        until(lambda: reserve_frozen_addresses(held), COMMAND_S, 0.5)
         with homes() as sites:
-            unpack(FROZEN / "founders.tar.xz", sites)
             yield sites
 
 
-def test_three_of_four_founders_go_on_and_the_fourth_comes_back_from_its_backup(founders: Path) -> None:
+def test_three_of_four_founders_go_on_and_the_fourth_comes_back_from_its_backup(validator_sites: Path) -> None:
     """CometBFT reads the clock without the C library, so this network starts on the real day."""
-    said = SAID["founders"]
+    founders, said = validator_sites, SAID["0.3.0/founders"]
+    unpack_frozen("0.3.0/founders", founders)
     north = founders / "north"
     with ThreadPoolExecutor() as pool:
         list(pool.map(lambda name: answer(founders / name, "node", "start"), ("east", "south", "west")))
@@ -228,10 +265,41 @@ def test_three_of_four_founders_go_on_and_the_fourth_comes_back_from_its_backup(
     north.mkdir(0o700)
     (lost_machine / "authority.key").rename(north / "authority.key")
     with commands_in(founders) as commands:
-        commands.ask("north", f"node restore {FROZEN / 'north.zip'} --old-node-is-gone")
+        commands.ask("north", f"node restore {RELEASES / '0.3.0/home/north.zip'} --old-node-is-gone")
         until(lambda: commands.attempt("north", "account")[0] == 0, COMMAND_S, 0.5)
         require_as_said(commands, said)
         require_valid_receipts(commands, "north", said["jobs"])
         number = commands.ask("north", "network pay 9000 --to north-1")["number"]
         states = [commands.ask(name, f"network approve {number}")["state"] for name in ("east", "south")]
         assert states == ["waiting", "done"]
+
+
+def test_the_ledger_that_was_handed_over_goes_on_and_its_provider_sells_the_added_model(validator_sites: Path) -> None:
+    said = SAID["0.4.0/handed_over"]
+    unpack_frozen("0.4.0/handed_over", validator_sites)
+    with native_visible(), commands_in(validator_sites) as commands:
+        unpack_frozen("0.4.0/model", STORE.folder)
+        try:
+            for home in ("server", "provider"):
+                commands.ask(home, "node start")
+            until(lambda: commands.attempt("server", "account")[0] == 0, COMMAND_S, 0.5)
+            require_as_said(commands, said)
+            for job in said["jobs"]:
+                commands.ask("server", f"receipt {job} --out {job}.json")
+                verified = commands.ask("server", f"verify {job}.json")
+                assert (verified["outcome"], verified["history"]) == ("valid", "pinned")
+            require_model_as_said(commands, said)
+        finally:
+            commands.attempt("provider", "node stop")
+            commands.attempt("provider", f"function remove {said['model']} --purge --yes")
+
+
+def require_model_as_said(commands: Commands, said: dict[str, Any]) -> None:
+    """Only a release that has changed the model's code may need its directory again."""
+    model = find_model(said["model"])
+    assert model is not None
+    if not converted_folder(model).exists():
+        assert commands.ask("provider", "function add ./encoder")["name"] == said["model"]
+    line = f"{said['model']} 'the river rose' --proof trust"
+    until(lambda: commands.attempt("server", f"quote {line}")[0] == 0, COMMAND_S, 0.5)
+    assert commands.ask("server", f"run {line}")["output_base64"] == said["embedded"]["output_base64"]
