@@ -26,6 +26,7 @@ from quorate.products.services.runtime.machine import HARNESS
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
+PINNED_FILES = sorted(Path(__file__).parent.glob("*/execution/pinned.json"))
 PINNED = json.loads((Path(__file__).parent / "0.2.0/execution/pinned.json").read_text())
 each_runtime = pytest.mark.parametrize("name", PINNED["runtimes"])
 
@@ -45,15 +46,15 @@ async def test_a_script_gives_the_output_and_fuel_that_it_gave(name: str) -> Non
     assert shown == PINNED["runtimes"][name]["ran"]
 
 
-def test_each_program_that_providers_of_release_0_3_0_offer_is_still_known() -> None:
-    programs = json.loads((Path(__file__).parent / "0.3.0/execution/pinned.json").read_text())["programs"]
+@pytest.mark.parametrize("path", PINNED_FILES[1:], ids=lambda path: path.parts[-3])
+def test_each_program_that_providers_of_a_release_offer_is_still_known(path: Path) -> None:
+    """A bundle names such a program. Release 0.2.0 has recorded none."""
+    programs = json.loads(path.read_text())["programs"]
     known = {one.program.digest.hex(): one.capability for runtime in published.published() for one in runtime.variants}
     assert programs.items() <= known.items(), "keep what has changed under `earlier` in published.toml"
 
 
-@pytest.mark.parametrize(
-    "path", sorted(Path(__file__).parent.glob("*/execution/pinned.json")), ids=lambda path: path.parts[-3]
-)
+@pytest.mark.parametrize("path", PINNED_FILES, ids=lambda path: path.parts[-3])
 def test_the_harness_of_python_apps_is_the_released_one(path: Path) -> None:
     """No digest of a service covers it, so members with two harnesses would differ in fuel."""
     assert blob_digest(HARNESS.encode()).hex() == json.loads(path.read_text())["harness"]
