@@ -14,7 +14,6 @@ import msgspec
 
 from quorate import __version__
 from quorate.client.drafting.python.starter import describe_current_starter
-from quorate.execute.native.edition_starter import load_starter
 from quorate.execute.native.editions import OPEN_EDITION, TABLE
 from quorate.execute.pins.pinning import FOLDER as PINS
 from quorate.execute.runtimes import known_starters
@@ -30,7 +29,7 @@ def main() -> None:
     if current not in known_starters.load_starters().values():
         sys.exit("the stored starter for WebAssembly is out of date; fix: run `make vectors`")
     number, entry = OPEN_EDITION.number, OPEN_EDITION.entry()
-    starter = msgspec.json.format(msgspec.json.encode(load_starter(OPEN_EDITION)), indent=1)
+    starter = msgspec.json.format(msgspec.json.encode(OPEN_EDITION.load_starter()), indent=1)
     OPEN_EDITION.frozen_starter.write_bytes(starter + b"\n")
     shutil.copy(PINS / f"shim-{number}.bin", PINS / f"shim-{number + 1}.bin")
     TABLE.write_text(f'{TABLE.read_text()}{number} = "{__version__}"\n')

@@ -13,6 +13,7 @@ Each file belongs to one of three runs of pytest:
 2. Files in a folder `e2e`, or marked `processes`. They often wait, so they run beside the first run.
 3. Files marked `alone`. They hold the machine to a clock, so they run last, one after another.
 
+The quick tests need only one run for the first two groups, because starting pytest is a large part of their time.
 The markers of a file are read from its text, because collecting all tests in each run would take minutes.
 """
 
@@ -35,12 +36,14 @@ CORES = min(4, len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") 
 PYTEST = (sys.executable, "-m", "pytest")
 NICE = ("nice", "-n", str(max(0, 5 - os.nice(0))))
 """The priority of a jailed guest. With a higher one the first run would starve the guests of the second."""
+QUICK = "not slow"
 RUNS = {
     # Worksteal keeps the order of a file, so its fixtures are rarely made twice.
     "computing": (*NICE, *PYTEST, f"--numprocesses={CORES}", "--dist=worksteal"),
     # The tests of a file share a network, so each file stays in one process.
     "processes": (*PYTEST, f"--numprocesses={CORES + 1}", "--dist=loadfile", "--no-loadscope-reorder"),
     "alone": PYTEST,
+    "quick": (*PYTEST, f"--numprocesses={CORES}", "--dist=loadfile", "--no-loadscope-reorder"),
 }
 CACHE = ROOT / ".pytest_cache"
 DURATIONS = ROOT / "tests" / "durations.json"
@@ -73,12 +76,12 @@ def list_targets(paths: list[str], selection: str) -> list[tuple[Path, str]]:
     targets = []
     for path, separator, test in (name.partition("::") for name in paths):
         targets += [(file, f"{file}{separator}{test}") for file in files_below(Path(path))]
-    if selection == "not slow":
+    if selection == QUICK:
         targets = [target for target in targets if "slow" not in markers_of(target[0])]
     elif selection == "slow":
         targets = [target for target in targets if "mark.slow" in target[0].read_text(encoding="utf-8")]
     durations = json.loads(DURATIONS.read_text())
-    kind = "quick" if selection == "not slow" else "slow"
+    kind = "quick" if selection == QUICK else "slow"
     return sorted(targets, key=lambda target: -durations.get(target[0].as_posix(), {}).get(kind, 0))
 
 
@@ -90,6 +93,8 @@ def planned(paths: list[str], selection: str) -> dict[str, list[str]]:
     commands: dict[str, list[str]] = {}
     for file, argument in list_targets(paths, selection):
         run = run_of(file)
+        if selection == QUICK and run != "alone":
+            run = "quick"
         # Runs that shared a cache would overwrite each other's list of failed tests.
         options = (*plugins, "-o", f"cache_dir={CACHE / run}", "-m", selection)
         commands.setdefault(run, [*RUNS[run], *options]).append(argument)
@@ -99,7 +104,8 @@ def planned(paths: list[str], selection: str) -> dict[str, list[str]]:
 def run_all(commands: dict[str, list[str]], folder: Path) -> int:
     """The worst exit status of the runs. One that could not run ends the whole."""
     os.environ.update(QUORATE_TEST_TOTALS=str(folder / "totals"), QUORATE_TEST_RUNS=str(len(commands)))
-    computing, processes, alone = (commands.get(run, ["true"]) for run in RUNS)
+    computing = commands.get("computing") or commands.get("quick", ["true"])
+    processes, alone = (commands.get(run, ["true"]) for run in ("processes", "alone"))
     with (folder / "report").open("wb") as report, subprocess.Popen(processes, stdout=report, stderr=report) as beside:
         first = subprocess.run(computing)
         follow(beside, folder / "report")
@@ -158,13 +164,13 @@ def second_chance() -> int:
     return subprocess.run([*PYTEST, *failed]).returncode
 
 
-def prepare() -> None:
+def prepare(*, takes_slow: bool) -> None:
     # Hundreds of processes start. Without bytecode each would compile what it imports, and workers never write any.
     compileall.compile_dir(ROOT / "src", quiet=2)
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
-    # Documents start networks by the command, and ask for a proof at once.
-    testing = "from tests.support.network import pass_self_test_of_proofs as test; test()"
-    subprocess.run([sys.executable, "-c", testing], check=False)
+    if takes_slow:  # documents start networks by the command, and ask for a proof at once
+        testing = "from tests.support.network import pass_self_test_of_proofs as test; test()"
+        subprocess.run([sys.executable, "-c", testing], check=False)
 
 
 def main(arguments: list[str]) -> int:
@@ -172,7 +178,7 @@ def main(arguments: list[str]) -> int:
     if arguments == ["--second-chance"]:
         return second_chance()
     if not arguments:
-        commands = planned(EVERYTHING, "not slow")
+        commands = planned(EVERYTHING, QUICK)
     elif arguments[0] == "--slow":
         commands = planned(arguments[1:] or EVERYTHING, "slow")
     else:
@@ -180,7 +186,7 @@ def main(arguments: list[str]) -> int:
     if not commands:
         return subprocess.run([*PYTEST, *arguments]).returncode
     forget_failures()
-    prepare()
+    prepare(takes_slow=bool(arguments))
     with tempfile.TemporaryDirectory() as folder:
         status = run_all(commands, Path(folder))
     if status > FAILED:

@@ -11,7 +11,6 @@ import pytest
 from tests.support.repository import ROOT
 
 from quorate import __version__
-from quorate.execute.native.edition_starter import load_starter
 from quorate.execute.native.editions import EDITIONS, OPEN_EDITION, Edition
 from quorate.execute.runtimes import known_starters
 from quorate.execute.runtimes.published import published
@@ -36,7 +35,7 @@ def test_each_released_starter_for_webassembly_is_kept():
 
 @pytest.mark.parametrize("edition", EDITIONS[1:-1], ids=lambda edition: edition.release)
 def test_the_names_that_the_client_takes_from_the_live_starter_hold_in_each_released_one(edition):
-    core = load_starter(edition).sources.core
+    core = edition.load_starter().sources.core
     for name in ("OWN_FILE", "RECORD", "SENT_DOWNLOADS"):
         assert f'\n{name} = "{getattr(starter, name)}"\n' in core
 
@@ -49,7 +48,7 @@ def test_an_offer_has_room_for_all_editions():
 
 
 def test_the_open_edition_runs_the_live_sources_and_is_not_signed_as_a_release():
-    assert load_starter(OPEN_EDITION).sources == plain_sources(True)
+    assert OPEN_EDITION.load_starter().sources == plain_sources(True)
     assert OPEN_EDITION.entry() not in {edition.entry() for edition in EDITIONS[:-1]}
     assert __version__ not in RECORDS, "set __version__ to the next release"
 

@@ -50,8 +50,8 @@ SETTINGS = RunSettings(
 @pytest.mark.parametrize("edition", EDITIONS[1:], ids=lambda edition: str(edition.number))
 def test_the_same_settings_give_the_command_of_this_edition(edition, monkeypatch):
     """The starter's sources and the shim are left out, because the entry has their digests."""
-    starter = msgspec.structs.replace(edition_starter.load_starter(edition), sources=StarterSources("", {}, []))
-    monkeypatch.setattr(edition_starter, "load_starter", lambda _: starter)
+    starter = msgspec.structs.replace(edition.load_starter(), sources=StarterSources("", {}, []))
+    monkeypatch.setattr(edition_starter, "read_starter", lambda _: starter)
     program, lock = native_program(NO_PACKAGES, edition=edition)
     expected = COMMANDS[max(number for number in COMMANDS if number <= edition.number)]
     assert digest_commands(program, lock) == expected

@@ -65,15 +65,22 @@ def run(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
 def test_every_test_runs_once_and_one_failure_fails_the_whole(tmp_path: Path) -> None:
     checkout(tmp_path)
     (tmp_path / "tests" / "e2e" / "test_kills.py").write_text(MEETS.format("waiting", "computing") + TOO_BUSY_ONCE)
-    done = run(tmp_path)
+    done = run(tmp_path, "tests")
     assert done.returncode == 1, done.stdout + done.stderr
     lines = done.stdout.splitlines()
-    assert any(re.fullmatch(r"2 runs together: 6 passed, 2 failed in \d+ s", line) for line in lines), done.stdout
-    assert re.fullmatch(r"=+ 1 failed, 2 passed in [\d.]+s( \([\d:]+\))? =+", lines[-1])
+    assert any(re.fullmatch(r"3 runs together: 9 passed, 2 failed in \d+ s", line) for line in lines), done.stdout
     assert "too late" in done.stdout, "the report of the second run is shown"
     again = run(tmp_path, "--second-chance")
     assert again.returncode == 1
     assert "does not list tests/e2e/test_kills.py::test_clock, tests/unit/test_sums.py::test_wrong" in again.stdout
+
+
+def test_the_quick_tests_are_one_run(tmp_path: Path) -> None:
+    checkout(tmp_path)
+    (tmp_path / "waiting").touch()
+    done = run(tmp_path)
+    assert done.returncode == 1
+    assert re.fullmatch(r"=+ 1 failed, 5 passed in [\d.]+s( \([\d:]+\))? =+", done.stdout.splitlines()[-1])
 
 
 def test_the_slow_tests_are_all_that_the_quick_run_leaves_out(tmp_path: Path) -> None:
@@ -94,7 +101,7 @@ def test_a_run_that_is_killed_fails_the_whole_without_a_second_chance(tmp_path: 
     checkout(tmp_path)
     (tmp_path / "tests" / "e2e" / "test_busy.py").write_text(TOO_BUSY_ONCE)
     (tmp_path / "conftest.py").write_text("import os, sys\nif '--dist=worksteal' in sys.argv: os.kill(os.getpid(), 9)")
-    assert run(tmp_path).returncode == 128 + 9
+    assert run(tmp_path, "tests").returncode == 128 + 9
     assert run(tmp_path, "--second-chance").returncode == 1
 
 

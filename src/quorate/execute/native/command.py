@@ -93,7 +93,8 @@ def _files_for_inputs(task: Task, *, is_on_disk: bool) -> dict[str, bytes]:
 def _with_edition_starter(command: JailCommand, task: Task, edition: Edition, starter_image: bytes) -> JailCommand:
     workspace = task.workspace
     settings = settings_of(workspace)
-    starter = edition_starter(edition, settings, {entry.partition("=")[0] for entry in workspace.environment})
+    variables = {entry.partition("=")[0] for entry in workspace.environment}
+    starter = edition_starter(edition.load_starter(), settings, variables)
     reserved = (f"{SETTINGS_FILE}/", f"{starter.path}/")  # a folder of that name would be in the way too
     own_files = (file for file in workspace.files if not f"{file.path}/".startswith(reserved))
     started_ms = settings.clock_ms or task.started_ms

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from functools import cache
+from pathlib import Path
 
 import msgspec
 
 from quorate.crypto.digests import digest
 from quorate.errors import InvalidField
-from quorate.execute.native.editions import Edition
 from quorate.execute.starter_packing import StarterSources, join_loader, plain_sources
 from quorate.guest.starter import OWN_FILE
 from quorate.model.codec import decode
@@ -61,18 +61,17 @@ class Starter(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     image_writer: str
     image_loader: str
 
+    def compute_digest(self) -> bytes:
+        """Return the starter's part of the edition's name. Providers with different starters would not agree."""
+        return digest("native starter", msgspec.msgpack.encode(msgspec.structs.astuple(self)))
+
 
 @cache
-def load_starter(edition: Edition) -> Starter:
-    """Return the frozen starter of a released edition, or that of `guest/starter/` for the open one."""
-    if edition.release:
-        return msgspec.json.decode(edition.frozen_starter.read_bytes(), type=Starter)
+def read_starter(frozen: Path | None) -> Starter:
+    """Return the starter in the file `frozen`, or else that of `guest/starter/`."""
+    if frozen:
+        return msgspec.json.decode(frozen.read_bytes(), type=Starter)
     return Starter(plain_sources(True), _IMAGE_WRITER, _IMAGE_LOADER)
-
-
-def starter_digest(edition: Edition) -> bytes:
-    """Return the starter's part of the edition's name. Providers with different starters would not agree."""
-    return digest("native starter", msgspec.msgpack.encode(msgspec.structs.astuple(load_starter(edition))))
 
 
 def settings_of(workspace: Workspace) -> RunSettings:
@@ -87,9 +86,8 @@ def settings_of(workspace: Workspace) -> RunSettings:
     return decode(content, RunSettings)
 
 
-def edition_starter(edition: Edition, settings: RunSettings, variables: Collection[str]) -> RunFile:
+def edition_starter(starter: Starter, settings: RunSettings, variables: Collection[str]) -> RunFile:
     """Return the short file. `variables` has the names of the environment variables that the user has set."""
-    starter = load_starter(edition)
     adapted = starter.sources.adapted
     defaults = {"HOME": settings.home, "MPLCONFIGDIR": "/tmp/.matplotlib"}  # a cache must not come back
     return join_loader(

@@ -13,12 +13,15 @@ from __future__ import annotations
 import tomllib
 from functools import cache
 from pathlib import Path
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from quorate.crypto.digests import digest
 from quorate.errors import OtherVersion
 from quorate.execute.native.rootfs import PYTHON_VERSION, root_digest
 from quorate.execute.pins.pinning import pins_digest
+
+if TYPE_CHECKING:
+    from quorate.execute.native.edition_starter import Starter
 
 RELEASED = Path(__file__).with_name("released")
 TABLE = RELEASED / "editions.toml"
@@ -42,6 +45,12 @@ class Edition(NamedTuple):
         """The file that holds the starter once the edition is released."""
         return RELEASED / f"starter-{self.number}.json"
 
+    def load_starter(self) -> Starter:
+        """Return the frozen starter of a released edition, or the live one of the open edition."""
+        from quorate.execute.native.edition_starter import read_starter  # most commands need no starter
+
+        return read_starter(self.frozen_starter if self.release else None)
+
     def entry(self, maker: str = "") -> str:
         """Return the edition's name. With `maker`, only providers with a processor of that vendor run the job."""
         return f"{_compute_entry(self)} {maker}".rstrip()
@@ -64,11 +73,10 @@ def _compute_entry(edition: Edition) -> str:
     parts = (root_digest(), pins_digest(edition.number))
     if not edition.has_starter:
         return f"python {PYTHON_VERSION} {digest('native edition', *parts).hex()[:16]}"
-    from quorate.execute.native.edition_starter import starter_digest  # most commands need no starter
-
     # The number stands for the command of the jail, which is built by code and so has no digest of its own.
     number = bytes([edition.number - 1])
-    return f"{_ENVIRONMENT} {digest('native edition', number, *parts, starter_digest(edition)).hex()[:16]}"
+    starter = edition.load_starter().compute_digest()
+    return f"{_ENVIRONMENT} {digest('native edition', number, *parts, starter).hex()[:16]}"
 
 
 def find_edition(entry: str) -> Edition | None:

@@ -16,7 +16,6 @@ import msgspec
 
 from quorate.errors import WorldError
 from quorate.execute.native.command import LINKS, PYTHON
-from quorate.execute.native.edition_starter import load_starter
 from quorate.execute.native.editions import Edition
 from quorate.execute.native.store import NativeStore
 from quorate.execute.native.wheel_trees import LIMITS, TREE
@@ -45,7 +44,7 @@ class StarterImages:
         return self._images[edition]
 
     async def _compile(self, edition: Edition, path: Path) -> bytes:
-        starter = load_starter(edition)
+        starter = edition.load_starter()
         core, modules, _ = starter.sources
         root = self._store.root.name
         command = JailCommand(
