@@ -1,5 +1,7 @@
 """Tests of access control: `quorate contract test contracts/access/access.py`."""
 
+import pytest
+
 from quorate.execute.contracts.replica import Replica, account
 
 UNKNOWN, TAKEN, FORBIDDEN, STALE, BAD_NAME, TOO_LARGE, BAD_ROLE, LAST_OWNER, FULL, BAD_ID = range(1, 11)
@@ -24,6 +26,7 @@ def shared(replica: Replica) -> None:
         replica.call("grant", NAME, PEOPLE[role], role, sender=PEOPLE[OWNER])
 
 
+@pytest.mark.slow
 def test_every_role_may_do_what_it_may_and_nothing_else(replica):
     shared(replica)
     for operation, (arguments, least) in OPERATIONS.items():

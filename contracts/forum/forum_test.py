@@ -1,5 +1,6 @@
 """Tests of the forum: `quorate contract test contracts/forum/forum.py`."""
 
+import pytest
 from blake3 import blake3
 
 from quorate.execute.contracts.replica import Replica, account
@@ -24,6 +25,7 @@ def chain(posts: list[tuple[int, bytes, bytes]]) -> bytes:
     return head
 
 
+@pytest.mark.slow
 def test_posts_are_appended_and_read(replica):
     opened(replica)
     replica.epoch = 7

@@ -2,6 +2,7 @@
 
 from hashlib import blake2b
 
+import pytest
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
@@ -84,6 +85,7 @@ def talking(replica: Replica) -> tuple[Admin, Person, Person]:
     return admin, ann, ben
 
 
+@pytest.mark.slow
 def test_members_read_one_another(replica):
     admin, ann, _ = talking(replica)
     assert admin.hear(ann.say(b"hello")) == b"hello"

@@ -1,5 +1,7 @@
 """Tests of the keyed cover: `quorate contract test contracts/keyed_cover/keyed_cover.py`."""
 
+import pytest
+
 from quorate.execute.contracts.replica import Replica, account
 from quorate.products.clauses.rules.cover import CoverState, CoverTerms, KeyedTerms, Payout, first_state
 from quorate.products.clauses.rules.payment_keys import rule_of
@@ -43,6 +45,7 @@ def seen(replica: Replica) -> CoverState:
 FLOOD = heat(b"a", 200)
 
 
+@pytest.mark.slow
 def test_two_of_three_pay_once(replica: Replica) -> None:
     born(replica)
     assert (votes(replica, FLOOD, ANN, ANN), got(replica)) == ([1, 1], 0)

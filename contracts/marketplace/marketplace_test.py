@@ -1,5 +1,7 @@
 """Tests of the marketplace: `quorate contract test contracts/marketplace/marketplace.py`."""
 
+import pytest
+
 from quorate.execute.contracts.replica import Replica, account
 
 (UNKNOWN, NOT_ALLOWED, WRONG_STATUS, TOO_LITTLE, BAD_PRICE, BAD_TEXT, BAD_ARBITER, TOO_EARLY, TOO_LATE, BAD_SHARE) = (
@@ -38,6 +40,7 @@ def assert_over(replica: Replica, seller: int, buyer: int) -> None:
     replica.refuses(UNKNOWN, "release", 0, sender=BUYER)
 
 
+@pytest.mark.slow
 def test_an_item_is_listed_shown_and_withdrawn(replica):
     number = opened(replica)
     shown = replica.call("show", number)

@@ -3,6 +3,7 @@
 from contextlib import suppress
 from itertools import permutations
 
+import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from quorate.execute.contracts.replica import Refused, Replica, account
@@ -20,6 +21,7 @@ def deed(replica: Replica, key: Ed25519PrivateKey, owner: bytes, since: int, unt
     return body + key.sign(b"quorate naming deed v1  " + replica.self_id + body)
 
 
+@pytest.mark.slow
 def test_a_name_is_registered_and_resolved(replica):
     replica.epoch = 5
     assert replica.call("register", NAME, b"here", 10, sender=MARYAM).value == 15
@@ -89,6 +91,7 @@ def test_two_offline_replicas_that_meet_settle_on_the_deed_that_began_first(repl
     assert west.call("resolve", NAME).emitted == b"west"
 
 
+@pytest.mark.slow
 def test_a_key_moves_renews_and_gives_up_its_deed_in_any_order(replica):
     replica.epoch = 20
     history = [
@@ -105,6 +108,7 @@ def test_a_key_moves_renews_and_gives_up_its_deed_in_any_order(replica):
         assert other.call("deeds", NAME).emitted == history[2] + history[3]
 
 
+@pytest.mark.slow
 def test_a_deed_that_its_key_did_not_sign_is_refused(replica):
     replica.epoch = 20
     good = deed(replica, OWN, MARYAM, 12, 50, b"here")
@@ -160,6 +164,7 @@ def test_more_keys_than_there_is_room_for_leave_the_greatest_deeds(replica):
     assert forth.call("deeds", NAME).emitted == b"".join(reversed(deeds[12:]))
 
 
+@pytest.mark.slow
 def test_the_dearest_calls_fit_the_cap(replica):
     replica.epoch = 100
     keys = [Ed25519PrivateKey.from_private_bytes(bytes([seed]) * 32) for seed in range(1, 56)]

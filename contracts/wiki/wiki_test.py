@@ -3,6 +3,7 @@
 from contextlib import suppress
 
 import cbor2
+import pytest
 from blake3 import blake3
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
@@ -56,6 +57,7 @@ def hash_of(replica: Replica, page: Page) -> bytes:
     return replica.call("page_hash", page.address).emitted
 
 
+@pytest.mark.slow
 def test_a_page_is_made_written_and_read(replica):
     page = Page(replica)
     assert text_of(replica, page) == []
@@ -106,6 +108,7 @@ def test_a_stranger_and_an_editor_in_anothers_name_are_refused(replica):
     assert text_of(replica, page) == []
 
 
+@pytest.mark.slow
 def test_no_altered_piece_is_taken(replica):
     page = Page(replica)
     before = replica.state
@@ -192,6 +195,7 @@ def test_a_piece_behind_one_that_is_missing_stands_at_the_beginning(replica):
     assert text_of(replica, page) == [b"first", b"second", b"orphan"]
 
 
+@pytest.mark.slow
 def test_a_page_has_room_for_so_much_and_no_more(replica):
     page, before = Page(replica), START
     for time in range(1, 30):
@@ -201,6 +205,7 @@ def test_a_page_has_room_for_so_much_and_no_more(replica):
     assert len(text_of(replica, page)) == 29
 
 
+@pytest.mark.slow
 def test_a_page_of_many_short_pieces_is_read(replica):
     page, pieces, before = Page(replica), {}, START
     for time in range(1, 377):

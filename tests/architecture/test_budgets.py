@@ -11,6 +11,9 @@ from tests.architecture import budgets
 from tests.architecture.budgets import Module
 from tests.support.repository import ROOT, python_files
 
+pytestmark = pytest.mark.slow
+
+
 SHIPPED = python_files("src", "scripts", "docs", "contracts")
 RULES = [
     budgets.function_faults,

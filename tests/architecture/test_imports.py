@@ -13,6 +13,9 @@ import pytest
 from tests.support.patience import HUNG_S
 from tests.support.repository import ROOT, SOURCE
 
+pytestmark = pytest.mark.slow
+
+
 CONTRACTS = ROOT / ".importlinter"
 LINTER = Path(sys.executable).with_name("lint-imports")
 
@@ -92,14 +95,12 @@ def test_the_contracts_hold() -> None:
 
 
 @pytest.mark.parametrize(("module", "line", "broken"), FAULTS)
-@pytest.mark.slow
 def test_a_planted_fault_breaks_a_contract(complaints: str, module: str, line: str, broken: str) -> None:
     name = "quorate." + module.removesuffix(".py").replace("/", ".")
     named = f"{name} -> {line.removeprefix('import ')} (" if line else f"- {name.rpartition('.')[0]}\n"
     assert named in section(complaints, broken), complaints
 
 
-@pytest.mark.slow
 def test_what_is_allowed_breaks_none(tmp_path: Path) -> None:
     said = lint_with(tmp_path, ALLOWED)
     for _, _, kept in ALLOWED:

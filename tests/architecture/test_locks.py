@@ -13,6 +13,9 @@ from packaging.utils import canonicalize_name
 from packaging.version import Version
 from tests.support.repository import ROOT
 
+pytestmark = pytest.mark.slow
+
+
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
 BASE = [*PROJECT["project"]["dependencies"], *PROJECT["build-system"]["requires"]]
 EXTRAS = PROJECT["project"]["optional-dependencies"]

@@ -10,6 +10,9 @@ from pathlib import Path
 import pytest
 from tests.support.repository import ROOT, SOURCE, name_of, repository_files
 
+pytestmark = pytest.mark.slow
+
+
 PAGE = (ROOT / "ARCHITECTURE.md").read_text()
 CONTRACTS = configparser.ConfigParser()
 CONTRACTS.read(ROOT / ".importlinter")

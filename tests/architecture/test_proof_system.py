@@ -11,6 +11,9 @@ from tests.support.repository import ROOT
 
 from quorate.verify.stark.system import ProofSystem, shipped
 
+pytestmark = pytest.mark.slow
+
+
 BUILD = runpy.run_path(str(ROOT / "scripts/proofs.py"))
 LISTED = [line for line in (ROOT / "proofs/crates.txt").read_text().splitlines() if not line.startswith("#")]
 

@@ -68,6 +68,7 @@ def test_a_pattern_knows_good_from_bad(pattern: re.Pattern[str], bad: str, good:
     assert not pattern.search(good)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pattern", [NOTES, HOME_PATHS, INDEX_HOSTS], ids=["notes", "home paths", "package indexes"])
 def test_texts_are_free_of(pattern: re.Pattern[str]) -> None:
     found = [

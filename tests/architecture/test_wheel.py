@@ -16,6 +16,8 @@ from tests.support.repository import ROOT, SOURCE, repository_files
 from quorate import __version__
 from quorate.cli.machines.remote.release_wheel import Release
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def names(tmp_path_factory: pytest.TempPathFactory) -> set[str]:
@@ -29,7 +31,6 @@ def names(tmp_path_factory: pytest.TempPathFactory) -> set[str]:
         return set(archive.namelist())
 
 
-@pytest.mark.slow
 def test_the_whole_package_is_in(names: set[str]) -> None:
     ours = [path for path in repository_files() if SOURCE in path.parents and "__pycache__" not in path.parts]
     missing = [path for path in ours if f"quorate/{path.relative_to(SOURCE).as_posix()}" not in names]
@@ -37,7 +38,6 @@ def test_the_whole_package_is_in(names: set[str]) -> None:
     assert "quorate/cli/features.json" in names
 
 
-@pytest.mark.slow
 def test_network_add_sends_all_files_of_the_wheel(names: set[str]) -> None:
     with zipfile.ZipFile(io.BytesIO(Release().wheel)) as archive:
         assert names - set(archive.namelist()) == set()
@@ -71,7 +71,6 @@ def test_the_readme_installs_the_wheel_of_this_release() -> None:
     assert named == {__version__}
 
 
-@pytest.mark.slow
 def test_a_git_url_gives_the_command_and_all_data(names: set[str], tmp_path: Path) -> None:
     """An ignored file would be in the wheel of this checkout, and lack there. It sees only what is committed."""
     if not (ROOT / ".git").exists():

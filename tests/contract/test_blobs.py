@@ -123,6 +123,7 @@ async def test_a_blob_is_found_by_its_plain_blake3_digest(blobs: Blobs, size: in
     assert await blobs.get(address(data)) == data
 
 
+@pytest.mark.slow
 async def test_what_is_not_here_is_none(blobs: Blobs) -> None:
     await blobs.put(b"something else")
     assert await blobs.get(address(b"x")) is None
@@ -130,6 +131,7 @@ async def test_what_is_not_here_is_none(blobs: Blobs) -> None:
     await blobs.remove(address(b"x"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [100, 300_000])
 async def test_ranges(blobs: Blobs, size: int) -> None:
     data = os.urandom(size)
@@ -140,6 +142,7 @@ async def test_ranges(blobs: Blobs, size: int) -> None:
     assert await blobs.read_range(digest, 7, 0) == b""
 
 
+@pytest.mark.slow
 async def test_one_range_is_bounded(blobs: Blobs) -> None:
     data = bytes(RANGE_BYTES_MAX + 10)
     part = await blobs.read_range(await blobs.put(data), 5, LIMIT)
@@ -159,6 +162,7 @@ async def test_many_at_once_and_twice_the_same(shelf: Shelf) -> None:
     assert await shelf.blobs.put_many([]) == []
 
 
+@pytest.mark.slow
 async def test_small_blobs_are_at_hand_where_they_are_rows(blobs: Blobs) -> None:
     small, large = await blobs.put_many([bytes(100), bytes(300_000)])
     assert blobs.small(small) == (bytes(100) if blobs.row_bytes_max >= 100 else None)
@@ -167,6 +171,7 @@ async def test_small_blobs_are_at_hand_where_they_are_rows(blobs: Blobs) -> None
     assert blobs.small(small) is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [100, 300_000])
 async def test_removed_is_gone_and_can_come_back(blobs: Blobs, size: int) -> None:
     data = os.urandom(size)
@@ -220,6 +225,7 @@ async def test_a_read_beside_a_mending_put_does_not_remove_the_good_copy(shelf: 
             assert await shelf.blobs.get(digest) == data
 
 
+@pytest.mark.slow
 async def test_over_the_limit_is_refused(shelf: Shelf) -> None:
     with pytest.raises(TooLarge, match="limit: 8388608 bytes"):
         await shelf.blobs.put_many([b"fine", bytes(LIMIT + 1)])
@@ -228,6 +234,7 @@ async def test_over_the_limit_is_refused(shelf: Shelf) -> None:
         await shelf.blobs.append(address(b"x"), LIMIT - 1, b"ab")
 
 
+@pytest.mark.slow
 async def test_what_is_not_a_blob_digest_or_range_is_refused(shelf: Shelf) -> None:
     with pytest.raises(InvalidField):
         await shelf.blobs.put(bytearray(b"can change"))
@@ -245,6 +252,7 @@ async def test_what_is_not_a_blob_digest_or_range_is_refused(shelf: Shelf) -> No
             await shelf.blobs.read_range(address(b""), offset, size)
 
 
+@pytest.mark.slow
 async def test_a_download_in_ranges(shelf: Shelf) -> None:
     data = os.urandom(1_000_000)
     digest = address(data)
@@ -259,6 +267,7 @@ async def test_a_download_in_ranges(shelf: Shelf) -> None:
     assert shelf.blobs.received(digest) == 0
 
 
+@pytest.mark.slow
 async def test_a_range_out_of_place_changes_nothing(downloads: Downloads) -> None:
     digest = address(b"0123456789")
     assert await downloads.append(digest, 0, b"01234") == 5
@@ -268,6 +277,7 @@ async def test_a_range_out_of_place_changes_nothing(downloads: Downloads) -> Non
     assert await downloads.finish(digest)
 
 
+@pytest.mark.slow
 async def test_two_sources_of_one_download(shelf: Shelf) -> None:
     data = os.urandom(400_000)
 
@@ -281,6 +291,7 @@ async def test_two_sources_of_one_download(shelf: Shelf) -> None:
     assert await shelf.blobs.get(address(data)) == data
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["wrong bytes", "missing end", "too much", "nothing"])
 async def test_a_bad_download_is_discarded_whole(shelf: Shelf, fault: str) -> None:
     data = os.urandom(100_000)
@@ -293,6 +304,7 @@ async def test_a_bad_download_is_discarded_whole(shelf: Shelf, fault: str) -> No
     assert shelf.blobs.received(digest) == 0, "the next attempt starts at the beginning"
 
 
+@pytest.mark.slow
 async def test_a_discarded_download_starts_anew(downloads: Downloads) -> None:
     digest = address(b"0123456789")
     await downloads.append(digest, 0, b"01234")
@@ -301,6 +313,7 @@ async def test_a_discarded_download_starts_anew(downloads: Downloads) -> None:
     assert downloads.received(digest) == 0
 
 
+@pytest.mark.slow
 async def test_closed_blobs_refuse(shelf: Shelf) -> None:
     digest = await shelf.blobs.put(b"x")
     await asyncio.gather(shelf.blobs.close(), shelf.blobs.close())
@@ -318,6 +331,7 @@ async def test_closed_blobs_refuse(shelf: Shelf) -> None:
         await shelf.blobs.has(digest)
 
 
+@pytest.mark.slow
 async def test_removing_takes_many_blobs_and_unfinished_downloads(blobs: Blobs) -> None:
     *going, staying = await blobs.put_many([b"small", bytes(300_000), b"stays"])
     await blobs.append(address(b"whole"), 0, b"who")

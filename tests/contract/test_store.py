@@ -17,6 +17,9 @@ from quorate.adapters.storage.sqlite import SqliteStore
 from quorate.errors import InvalidField, QuorateError, TooLarge, WorldError
 from quorate.ports import Row, Store
 
+pytestmark = pytest.mark.slow
+
+
 ADAPTERS: dict[str, Callable[[Path], Store]] = {
     "memory": lambda folder: MemoryStore(),
     "world": lambda folder: SyncedStore(FAIR, Random(1), lambda row: None),

@@ -21,6 +21,9 @@ from quorate.attestation.certificate_chains import LAST_MS, certificate_of, chai
 from quorate.attestation.intel.quotes import quote_of
 from quorate.errors import EvidenceRefused
 
+pytestmark = pytest.mark.slow
+
+
 load = x509.load_der_x509_certificate
 ROOT = INTEL.certify(INTEL)
 
@@ -60,7 +63,6 @@ def test_random_certificates_are_read_alike() -> None:
         assert_read_alike(INTEL.certify(subject, dice.choice([leaf, leaf, None]), span))
 
 
-@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:.*serial number")
 def test_the_certificates_of_vendors_are_read_alike_and_have_the_same_issuers() -> None:
     of_intel = quote_of(TDX.evidence().report, "intel-tdx").certificates

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from random import Random
 
+import pytest
 from openvc import multibase
 from tests.support.long_mode import FRESH, sample
 
 from quorate.crypto import did
+
+pytestmark = pytest.mark.slow
 
 
 def test_base58_and_the_code_of_a_key_are_those_of_openvc() -> None:

@@ -85,6 +85,7 @@ def test_every_vector_is_answered_as_expected() -> None:
     assert seen == [(vector["name"], vector["expect"]) for vector, _ in known]
 
 
+@pytest.mark.slow
 def test_nothing_of_a_run_is_there_for_the_next(engine: MachineEngine) -> None:
     for size in (64, 65536):
         assert both(engine, assemble(FILL.format(memory=size, last=size - 8)), Call("main")).status is CallStatus.OK
@@ -92,6 +93,7 @@ def test_nothing_of_a_run_is_there_for_the_next(engine: MachineEngine) -> None:
             assert both(engine, assemble(PEEK.format(memory=size)), Call("main", (at,))).results == (0,)
 
 
+@pytest.mark.slow
 def test_a_run_that_needs_more_room_gets_it(engine: MachineEngine) -> None:
     code = assemble(KEEP.format(size=100_000))
     outcome = both(engine, code, Call("main", (100,)), ContractState())
@@ -99,6 +101,7 @@ def test_a_run_that_needs_more_room_gets_it(engine: MachineEngine) -> None:
     assert sum(len(value or b"") for _, value in outcome.changes) > 8 * AREA_BYTES_FIRST
 
 
+@pytest.mark.slow
 def test_many_changes_of_state(engine: MachineEngine) -> None:
     one = churn(3, 10_000)
     outcome = engine.run(one.binary, one.call, one.state, one.context)
@@ -106,6 +109,7 @@ def test_many_changes_of_state(engine: MachineEngine) -> None:
     assert {value is None for _, value in outcome.changes} == {True, False}
 
 
+@pytest.mark.slow
 def test_a_large_instance_is_not_kept(engine: MachineEngine) -> None:
     code = assemble(KEEP.format(size=1_000_000))
     assert len(both(engine, code, Call("main", (16,)), ContractState()).changes) == 16
@@ -174,6 +178,7 @@ DAMAGED: dict[str, Callable[[], bytes]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", DAMAGED)
 def test_a_damaged_answer_is_no_outcome(name: str) -> None:
     with pytest.raises(EngineFault):

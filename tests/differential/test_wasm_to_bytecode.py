@@ -15,6 +15,9 @@ from tests.support.repository import ROOT
 from quorate.client.drafting.toolchains import rust_target
 from quorate.language.opcodes import Trap
 
+pytestmark = pytest.mark.slow
+
+
 HARD = (0, 1, -1, 31, 33, 2**31 - 1, -(2**31), -0x789ABCD)
 PAIRS = list(product(EDGES if LONG > 1 else HARD, repeat=2))
 CONSTANTS = EDGES if LONG > 1 else (0, -1, 33, -(2**31))
@@ -29,7 +32,6 @@ def functions(*bodies: str, results: int = 1, head: str = "") -> tuple[bytes, li
 
 
 @pytest.mark.parametrize("name", BINARY)
-@pytest.mark.slow
 def test_an_instruction_of_two_operands_agrees_on_edges(name):
     module, names = functions(f"({name} {A} {B})")
     agreed(module, PAIRS, names)
@@ -45,7 +47,6 @@ def test_an_instruction_of_one_operand_agrees_on_edges_and_on_every_bit(name):
 
 
 @pytest.mark.parametrize("name", BINARY + UNARY)
-@pytest.mark.slow
 def test_the_bounds_of_a_result_hold_for_whoever_takes_it(name):
     """Masks are left out where bounds allow it. Each of these takers trusts another side of the bounds."""
     odd = f"(i32.sub (i32.const 0) {A})", f"(i32.mul {B} (i32.const -1))"
@@ -175,7 +176,6 @@ static TABLE: [u16; 6] = [3, 1, 4, 1, 5, 900];
 CALLS = list(product(range(6), (0, -1, 5, 2**31 - 1)))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("level", ["-O0", "-O2"])
 def test_what_a_c_compiler_writes_agrees(level, tmp_path):
     pytest.importorskip("ziglang")
@@ -188,7 +188,6 @@ def test_what_a_c_compiler_writes_agrees(level, tmp_path):
     assert agreed(module, [(4200, 30_000, 36), (3000, 30_000, 36)], ["repays"]) == [(1,), (0,)]
 
 
-@pytest.mark.slow
 def test_what_rust_writes_agrees(tmp_path, monkeypatch):
     need_rust(monkeypatch)
     (tmp_path / "f.rs").write_text(RUST_SOURCE)

@@ -139,6 +139,7 @@ def test_document(
         record_result(path, has_passed=True)
 
 
+@pytest.mark.slow
 def test_every_changed_page_runs_and_the_others_take_turns(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(page_selection, "ROOT", tmp_path)
     monkeypatch.setattr(page_selection, "RECORD", tmp_path / "passed.json")
@@ -183,6 +184,7 @@ def test_a_page_with_a_test_of_its_own_takes_turns_too(tmp_path: Path, monkeypat
     assert collected() is run_page
 
 
+@pytest.mark.slow
 def test_make_docs_names_every_test_that_takes_turns() -> None:
     taking_turns = {
         f"{name_of(path)}::{test}"
@@ -192,12 +194,14 @@ def test_make_docs_names_every_test_that_takes_turns() -> None:
     assert set(re.findall(r"tests/\S+::\w+", (ROOT / "Makefile").read_text())) == taking_turns
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", DOCUMENTS, ids=name_of)
 def test_no_command_slips_past(path: Path) -> None:
     kinds = {block.kind for block in blocks(path.read_text(encoding="utf-8"))}
     assert kinds & NEVER == set()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", DOCUMENTS, ids=name_of)
 def test_make_targets_that_are_named_exist(path: Path) -> None:
     targets = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE))

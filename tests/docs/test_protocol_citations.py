@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import re
 
+import pytest
 from tests.support.repository import ROOT, SOURCE, name_of, repository_files
+
+pytestmark = pytest.mark.slow
+
 
 PAGE = (ROOT / "docs" / "spec" / "protocol.md").read_text()
 DEFINED = {*re.findall(r"^### (R\d+)\. ", PAGE, re.M), *re.findall(r"^(\d+)\. \*\*", PAGE, re.M)}

@@ -12,6 +12,9 @@ import quorate
 from quorate import errors
 from quorate.client.functions.options import FunctionOptions, JobOptions
 
+pytestmark = pytest.mark.slow
+
+
 FORWARDED = ("**keywords", "**shared")
 """These pass keyword arguments on to the user's own function, so they can have any name and type."""
 FROZEN_MODULE = "quorate.guest"

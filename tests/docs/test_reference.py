@@ -10,6 +10,9 @@ from tests.support.repository import ROOT
 
 from docs import generate_reference
 
+pytestmark = pytest.mark.slow
+
+
 VARIABLE = re.compile(r"\bQUORATE_[A-Z_]+")
 
 

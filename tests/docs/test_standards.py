@@ -5,7 +5,11 @@ from __future__ import annotations
 import json
 import re
 
+import pytest
 from tests.support.repository import ROOT
+
+pytestmark = pytest.mark.slow
+
 
 LISTED = (ROOT / "docs" / "reference" / "standards.md").read_text()
 NUMBERED = re.compile(r"\b(?:RFC|FIPS) [0-9]+")

@@ -73,6 +73,7 @@ def test_a_gap_in_a_note_is_noticed() -> None:
     assert not GAP.search("decided: no opcode signs")
 
 
+@pytest.mark.slow
 def test_every_named_test_is_there() -> None:
     assert missing_tests(FEATURES) == []
 
@@ -109,6 +110,7 @@ def test_a_row_that_breaks_its_rules_is_refused(fault: dict[str, Any]) -> None:
         parse_rows({"S-A1": GOOD | fault})
 
 
+@pytest.mark.slow
 def test_the_page_has_every_row_that_is_not_whole_and_real() -> None:
     headings = read_table()["gaps"]
     shown = {row for gaps in headings.values() for gap in gaps for row in gap["rows"]}

@@ -24,6 +24,8 @@ from quorate.model.identity import DEFAULT_SUITE
 from quorate.model.output import Output
 from quorate.privacy.tiers.sealed import SEALED, output_info
 
+pytestmark = pytest.mark.slow
+
 
 def expected_aggregate() -> dict[str, int]:
     people = json.loads(guests.AGGREGATION_INPUT.read_bytes())

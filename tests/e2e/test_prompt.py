@@ -23,6 +23,9 @@ from tests.support.terminal import Cli, cli_for
 from quorate import Quorate
 from quorate.cli.progress import LiveDisplay
 
+pytestmark = pytest.mark.slow
+
+
 ONE = ("--proof", "trust")
 SUMS = (str(guests.AGGREGATION), "--input", str(guests.AGGREGATION_INPUT))
 SALES = ("run", "sales.py", "--file", "sales.csv")
@@ -68,7 +71,6 @@ def _loaded_by_script(network: Network, before: str) -> list[str]:
     return done.stdout.splitlines()[-1].split()[1:]
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("_python", "run")
 def test_a_cold_script_loads_no_product(network: Network) -> None:
     loaded = _loaded_by_script(network, "assert 'quorate.products' not in sys.modules")
@@ -77,7 +79,6 @@ def test_a_cold_script_loads_no_product(network: Network) -> None:
     assert not {"quorate.ledger.state", "quorate.policy", "wasmtime"} & set(loaded)
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("_python", "run")
 def test_the_warm_process_has_loaded_what_a_script_needs(network: Network) -> None:
     loaded = _loaded_by_script(network, "from quorate.cli.warm import process\nprocess.preload()")
@@ -137,7 +138,6 @@ def test_recursion_without_end_is_named(run: Cli) -> None:
     assert "ran out of stack; fix: " in run("run", "deep.wat").err
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("_python")
 def test_the_exit_code_of_a_script_is_passed_on_if_asked(run: Cli) -> None:
     Path("three.py").write_text("print('before'); raise SystemExit(3)")
@@ -163,7 +163,6 @@ def test_the_live_line_says_what_its_clock_counts_to(
     assert "of at most 6 h" in screen.getvalue()
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("_python")
 def test_a_script_gives_what_python_gives_between_two_lines_of_ours(run: Cli) -> None:
     done = run(*SALES, *SMALL)
@@ -177,7 +176,6 @@ def test_a_script_gives_what_python_gives_between_two_lines_of_ours(run: Cli) ->
     )
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("_python")
 def test_a_file_of_the_user_is_replaced_only_with_out(run: Cli) -> None:
     mine = Path("by_region.csv")
@@ -189,7 +187,6 @@ def test_a_file_of_the_user_is_replaced_only_with_out(run: Cli) -> None:
     assert mine.read_text() == Path("a/b/by_region.csv").read_text() == Path("by_region.1.csv").read_text()
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("_python")
 def test_arguments_and_environment_reach_the_script(run: Cli, network: Network) -> None:
     Path("show.py").write_text(
@@ -202,7 +199,6 @@ def test_arguments_and_environment_reach_the_script(run: Cli, network: Network) 
     assert done.err.count("logged\n") == 1
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("_python")
 @pytest.mark.parametrize(
     ("script", "limit", "fix"),
@@ -219,7 +215,6 @@ def test_the_advised_option_mends_the_failure(run: Cli, script: str, limit: tupl
     assert run("run", "much.py", *ONE, *SMALL, *fix.split()).code == 0
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("_python")
 def test_a_script_that_fails_shows_its_traceback_its_reason_and_the_fix(run: Cli) -> None:
     done = run("run", "sales.py", "--skip-missing", *ONE, *SMALL)

@@ -14,6 +14,8 @@ from quorate.client.drafting.version_options import VersionOptions
 from quorate.guest.starter import r_notebook as runner
 from quorate.model.environment_lock import EnvironmentLock
 
+pytestmark = pytest.mark.slow
+
 
 def test_messages_become_outputs_and_a_cell_without_a_reply_fails(tmp_path, monkeypatch):
     sent = [
@@ -45,7 +47,6 @@ def run_cells(*cells):
 
 if os.environ.get("QUORATE_LONG"):
 
-    @pytest.mark.slow
     def test_the_real_kernel_gives_the_same_bytes_on_another_processor():
         cells = ('writeLines(readLines("in.txt"))', "runif(1); new.env()", "plot(1:3)", ("stop(1)", "raises-exception"))
         first = run_cells(*cells)
@@ -58,7 +59,6 @@ if os.environ.get("QUORATE_LONG"):
             again = run_cells(*cells)
         assert (again.output, again.files) == (first.output, first.files)
 
-    @pytest.mark.slow
     def test_a_failing_cell_and_a_missed_package_fail_the_job():
         failed = run_cells('read.csv("unsent.csv")', 'cat("never")')
         assert (failed.exit_code, failed.output) == (1, b"")

@@ -46,6 +46,9 @@ from quorate.node.loop_turn import Turn
 from quorate.node.roles.provider.pending_briefs import BRIEF_BYTES_MAX, WAITS_MS
 from quorate.node.roles.requester.job_handler import CHECKED_AT_ONCE, JobHandler
 
+pytestmark = pytest.mark.slow
+
+
 SMALL_ORDER = bytes(32)
 """An X25519 public key with which every agreement gives the same secret: libraries refuse it only when it is used."""
 NOTHING = Digest(bytes(32))
@@ -57,7 +60,6 @@ async def serves(world: World, place: int = 0) -> None:
         assert await world.result(await world.submit(world.draft(b"honest", private=True), place), place) == b"tsenoh"
 
 
-@pytest.mark.slow
 def test_a_large_submission_does_not_hold_up_the_node(monkeypatch: pytest.MonkeyPatch) -> None:
     """Checking a private job takes 2 ms, and one submission may have 4096 of them."""
     admitted, at_once = JobHandler._admitted, [0]
@@ -152,7 +154,6 @@ def test_junk_stamps_do_not_push_out_the_checkpoint_that_the_ledger_quotes() -> 
     play(story, strangers=1)
 
 
-@pytest.mark.slow
 def test_a_silent_ledger_ends_no_node(monkeypatch: pytest.MonkeyPatch) -> None:
     """F3: more submissions than a node has its own stamps in memory, while the ledger says nothing. All of them
     complete once it is back. (It has 512; 16 here, so that the test is short.)"""
@@ -245,7 +246,6 @@ def test_more_answers_than_one_signature_covers_end_no_node(monkeypatch: pytest.
     play(story, strangers=1, providers=3)
 
 
-@pytest.mark.slow
 def test_a_flood_of_junk_stamps_spoils_no_private_job() -> None:
     """F6: envelopes without end, each with 600 stamps that nothing quotes."""
 
@@ -306,7 +306,6 @@ def test_an_orderly_stop_is_not_counted_against_the_job() -> None:
     play(story, providers=1)  # after its goodbye, a reserve would take over
 
 
-@pytest.mark.slow
 def test_offers_that_never_stand_are_forgotten() -> None:
     """F8: a certified member sends the node a thousand offers, and none to the ledger."""
 

@@ -14,6 +14,9 @@ from tests.support.wasm_contracts import contract, engine
 
 from quorate.execute import jail
 
+pytestmark = pytest.mark.slow
+
+
 PROBE = Path(__file__).with_name("contract_probe.py")
 CALLS = """
 (func $deep (param i64) (result i64) (i64.add (i64.const 1) (call $deep (local.get 0))))

@@ -11,6 +11,8 @@ from tests.hostile.readers import READERS, Reader
 
 from quorate.texts.release_manifest import listed_files
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("name", READERS)
 def test_no_input_of_the_corpus_finds_a_fault(name: str) -> None:

@@ -10,6 +10,9 @@ from tests.hostile.conda_packages import ROOM_BYTES, STEM, confine, unpack_and_c
 from tests.hostile.mutations import damaged
 from tests.support.conda_archives import SUFFIXES, Member, build_conda, compress, make_json, pack_tar
 
+pytestmark = pytest.mark.slow
+
+
 SEED = 46
 PARTS = ("a", "a", "b", "b", "bin", "victim", ".", "python-scripts")
 KINDS = (*[tarfile.REGTYPE] * 6, *[tarfile.SYMTYPE] * 4, tarfile.LNKTYPE, tarfile.DIRTYPE)

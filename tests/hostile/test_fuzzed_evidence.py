@@ -19,7 +19,7 @@ from quorate.attestation.policy import EvidencePolicy
 from quorate.client.enclave_reports import EvidenceQuestion
 from quorate.errors import EvidenceRefused, InvalidField
 
-pytestmark = pytest.mark.filterwarnings("error")
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("error")]
 MADE = {
     "snp": Snp(collateral=ARK.revoke()),
     "tdx": Intel(version=5),

@@ -30,6 +30,9 @@ from quorate.receipt.parsed_receipt import StepFailed
 from quorate.receipt.trust_assumptions import simulated_list, trust_list
 from quorate.receipt.verify import check, check_json, from_json, to_json
 
+pytestmark = pytest.mark.slow
+
+
 FORGERIES = 400
 
 
@@ -107,7 +110,6 @@ class Forger:
 
 
 @pytest.mark.parametrize("seed", seeds(5))
-@pytest.mark.slow
 def test_no_forged_receipt_is_valid_with_another_meaning(shown: Shown, seed: int) -> None:
     print(f"seed {seed}")
     dice, failed = Random(seed), Counter[int]()

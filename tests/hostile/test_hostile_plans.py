@@ -9,6 +9,9 @@ from contextlib import suppress
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
+
 pytest.importorskip("numpy", reason="needs the extra [shares]")
 
 import numpy as np
@@ -115,7 +118,6 @@ def grown(draw: random.Random) -> Plan:
 
 
 @pytest.mark.timeout(1800)
-@pytest.mark.slow
 def test_what_the_checker_accepts_is_true() -> None:
     for seed in range(sample(10, large=15)):
         draw = random.Random(seed)

@@ -24,6 +24,9 @@ from quorate.products.clauses.rules.witness_statements import TESTIMONY_TYPE
 from quorate.texts.signed import EVENT_TYPE, read_signed, sign
 from quorate.texts.strict_parsers import json_bytes
 
+pytestmark = pytest.mark.slow
+
+
 ODD = (None, True, -1, 0, 2, 2**32, 2**63, 1e308, "", "0000", "pay", "late", "AAAA", "\n\n", "\u2014 a b\n", [], {})
 TIMES = ("0001-01-01T00:00:00+23:59", "9999-12-31T23:59:59-23:59", "2030-02-30T00:00:00Z")
 
@@ -40,7 +43,6 @@ def altered(value: Any, dice: Random) -> Any:
     return dice.choice(ODD + TIMES)
 
 
-@pytest.mark.slow
 def test_no_signed_nonsense_finds_the_agent_at_a_loss() -> None:
     async def story(world: World) -> None:
         insured, dice, heard = await Insured(world).begin(10**6), Random(1), {}

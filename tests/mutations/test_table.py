@@ -12,6 +12,9 @@ from tests.support.repository import ROOT
 
 from quorate.cli.status import FeatureState
 
+pytestmark = pytest.mark.slow
+
+
 FEATURES = {feature.id.removeprefix("S-"): feature for feature in load_rows()}
 DRAWN_IN_CI = 10
 
@@ -73,7 +76,6 @@ def test_always_red(): assert False
 """
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("new", "test", "said"),
     [

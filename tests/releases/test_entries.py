@@ -8,6 +8,8 @@ import pytest
 
 from quorate.node.deployment import agents, processes
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(
     ("released", "today"), [("quorate.doors.process", processes.ENTRY[-1]), ("quorate.agent.process", agents.ENTRY[-1])]

@@ -213,6 +213,7 @@ def test_the_command_migrates_a_home_once(folder: Path) -> None:
     assert files_of(home) == OWN | under("copy-of-0.2.0", OWN) | {"format": TODAY.text()}
 
 
+@pytest.mark.slow
 def test_of_two_migrations_at_once_one_does_the_work(folder: Path, command: Command) -> None:
     home = filled(folder / "h", OWN | {f"client/jobs/{number}.key": b"key" for number in range(100)})
     before = files_of(home)
@@ -297,6 +298,7 @@ COMMANDS = (
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("files", "words", "more"),
     [

@@ -24,7 +24,7 @@ from quorate.api.graphql.schema import schema_text
 from quorate.api.openapi import document
 from quorate.model.protocols import NEWEST, RULES
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
 SHARING_A_REPLAY = (("0.1.0",), ("0.2.0", "0.3.0", "0.4.0")) if LARGE else (("0.1.0", "0.2.0", "0.3.0", "0.4.0"),)
 """The last release of a group has the command lines of the others, in their order. So only its lines are run."""
@@ -79,7 +79,6 @@ def replayed(release: str, only: str = "") -> list[tuple[str, int, list[Any]]]:
     return ran
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("releases", SHARING_A_REPLAY, ids=" and ".join)
 def test_its_command_lines_end_and_print_as_they_did(releases: tuple[str, ...]) -> None:
     if any("network found" in line for line in command_lines(releases[-1]).values()):

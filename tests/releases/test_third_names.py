@@ -72,6 +72,7 @@ def drafted_map(**options: object) -> SimpleNamespace:
     return SimpleNamespace(journal=journal.name, part=name_part(*part), released=list(released_part_names(*part)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("runtime", RELEASED_MAPS)
 def test_the_journal_and_the_parts_of_an_unfinished_map_are_found(runtime: str) -> None:
     journal, part = RELEASED_MAPS[runtime]
@@ -81,6 +82,7 @@ def test_the_journal_and_the_parts_of_an_unfinished_map_are_found(runtime: str) 
     assert drafted_map(runtime=runtime, nearest_versions=True).journal != journal
 
 
+@pytest.mark.slow
 def test_new_names_follow_the_seed_but_not_the_text_of_the_starter(monkeypatch: pytest.MonkeyPatch) -> None:
     before = drafted_map(runtime="python-small")
     core, modules, adapted = packed_sources(False)
@@ -96,6 +98,7 @@ def native_draft(**options: object) -> Draft:
     return builder_of(replace(request, lock_packages=lambda *_: LockedPackages(NO_PACKAGES))).build()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("fingerprint", "edition"), [(RELEASED_FINGERPRINT, 1), (FINGERPRINT_OF_EDITION_2, 2)])
 async def test_a_client_key_names_the_job_of_a_released_edition(fingerprint: str, edition: int) -> None:
     keyring = Keyring(Path("client").absolute())

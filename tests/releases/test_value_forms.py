@@ -16,7 +16,7 @@ from quorate.model.protocols import RULES
 from quorate.privacy.tiers import TIERS
 from quorate.verify.methods import METHODS
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
 PROTOCOLS = {"0.2.0": 9, "0.3.0": 10, "0.4.0": 11}
 """The newest protocol of each release."""

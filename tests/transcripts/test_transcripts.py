@@ -11,6 +11,9 @@ from tests.world.transcript import Transcript
 from tests.world.weather import Weather
 from tests.world.world import World, play
 
+pytestmark = pytest.mark.slow
+
+
 FOLDER = Path(__file__).parent
 SEEDS = range(1, 200)
 STEADY = Weather(delay_ms_min=2, delay_ms_max=2, save_ms_min=1, save_ms_max=1, run_ms_min=30, run_ms_max=40)

@@ -48,6 +48,7 @@ def test_its_check_notices_a_mistake(name: str) -> None:
     assert model(name, *MISTAKES[name])["check"]()["passed"] is False
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", NAMES)
 def test_it_is_a_short_script_from_json_to_json(name: str, monkeypatch, capsys, tmp_path) -> None:
     source = (path := MODELS / f"{name}.py").read_text()

@@ -64,6 +64,7 @@ def request_of(world: World, line: str, who: Newcomer) -> JoinRequest:
     return JoinRequest(world.town.network, who.name, who.role, *keys, 0, VirtualClock().now_ms())
 
 
+@pytest.mark.slow
 def test_the_invitation_names_operator_and_neighbourhood_and_the_authority_keeps_no_secret() -> None:
     async def story(world: World) -> None:
         founder = world.customers[0]
@@ -86,6 +87,7 @@ def test_the_invitation_names_operator_and_neighbourhood_and_the_authority_keeps
     told(story)
 
 
+@pytest.mark.slow
 def test_a_member_that_has_gone_gives_no_use_of_its_invitation_back() -> None:
     """Otherwise it could fetch the treasury's gift again and again."""
 
@@ -206,6 +208,7 @@ def test_the_desk_believes_no_check_of_the_newcomer() -> None:
     told(story)
 
 
+@pytest.mark.slow
 def test_the_newcomer_believes_no_desk_of_another_version_or_network() -> None:
     async def story(world: World) -> None:
         line = (await world.customers[0].invite()).line
@@ -239,6 +242,7 @@ async def insisted(world: World, line: str, who: Newcomer) -> str:
             return type(refusal).__name__
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", seeds(6))
 def test_three_uses_admit_three_of_a_crowd_whenever_the_power_fails(seed: int) -> None:
     async def story(world: World) -> None:
@@ -261,6 +265,7 @@ def test_three_uses_admit_three_of_a_crowd_whenever_the_power_fails(seed: int) -
     told(story, seed=seed, weather=Weather(drop_per_mille=100, duplicate_per_mille=200, reorder_per_mille=200))
 
 
+@pytest.mark.slow
 def test_a_place_is_kept_while_the_ledger_is_away_and_counts_against_a_full_network() -> None:
     async def story(world: World) -> None:
         line = (await world.customers[0].invite(machines=2)).line
@@ -277,6 +282,7 @@ def test_a_place_is_kept_while_the_ledger_is_away_and_counts_against_a_full_netw
     told(story, roles=with_places(5))
 
 
+@pytest.mark.slow
 def test_validators_register_and_remove_as_a_sequencer_does() -> None:
     async def story(world: World) -> None:
         founder = world.customers[0]
@@ -293,6 +299,7 @@ def test_validators_register_and_remove_as_a_sequencer_does() -> None:
     told(story, validators=4)
 
 
+@pytest.mark.slow
 def test_a_late_copy_of_a_refused_registration_makes_no_member() -> None:
     async def pay(world: World, payer: str, payee: str) -> None:
         terms = world.computers[payee].node_id, TREASURY_MICRO, VirtualClock().now_ms() + 60_000, bytes(32)
@@ -314,6 +321,7 @@ def test_a_late_copy_of_a_refused_registration_makes_no_member() -> None:
     told(story)
 
 
+@pytest.mark.slow
 def test_a_removed_member_comes_back_neither_with_its_keys_nor_with_its_invitation() -> None:
     async def story(world: World) -> None:
         founder = world.customers[0]
@@ -339,6 +347,7 @@ def test_a_removed_member_comes_back_neither_with_its_keys_nor_with_its_invitati
     told(story)
 
 
+@pytest.mark.slow
 def test_a_puzzle_admits_where_the_genesis_says_so_and_all_solvers_are_one_operator() -> None:
     async def story(world: World) -> None:
         line, network = (await world.customers[0].invite()).line[:-33], world.town.network
@@ -387,6 +396,7 @@ def test_mutated_requests_get_typed_refusals_and_change_nothing(seed: int) -> No
     told(story)
 
 
+@pytest.mark.slow
 def test_an_operator_gets_a_second_validator_only_after_its_first_is_removed() -> None:
     async def story(world: World) -> None:
         founder, vera = world.customers[0], newcomer("vera", "validator")

@@ -22,6 +22,8 @@ from quorate.api.endpoints import JobName, access
 from quorate.api.http_forms import JobChanges, form_of
 from quorate.model.submission import Await
 
+pytestmark = pytest.mark.slow
+
 
 def lying(victim: Person, answers: dict[str, Any]) -> AbstractContextManager[object]:
     """The node gives these answers at the paths that end so."""
@@ -121,7 +123,6 @@ def test_a_viewer_that_waits_takes_neither_all_places_nor_all_time() -> None:
     play(story, providers=3)
 
 
-@pytest.mark.slow
 def test_no_changed_question_of_a_tenant_makes_the_door_fail() -> None:
     async def story(world: World) -> None:
         scene, dice, failed = Scene(), world.town.dice("changes"), []

@@ -28,6 +28,8 @@ from quorate.model.signed_statements import Envelope
 from quorate.model.units import JobId, NodeId
 from quorate.receipt.trust_assumptions import AUCTION, trust_list
 
+pytestmark = pytest.mark.slow
+
 
 def bought(world: World, way: str, *, private: bool = True, proof: str = "quorum of 3", **terms: Any) -> Draft:
     draft = world.draft(b"abc", proof, private=private)
@@ -225,7 +227,6 @@ STEPS = ("ask", "bid", "bids_closed", "ask_reply", "assignment", "commit")
 
 @pytest.mark.parametrize("after_s", [0, 0.003, 0.008])
 @pytest.mark.parametrize("victim", ["p00", "node0"])
-@pytest.mark.slow
 def test_whoever_is_killed_at_each_step_of_an_auction_goes_on_and_is_paid_once(victim: str, after_s: float) -> None:
     """All three providers are needed. The world checks that nobody is paid twice, and that a job has one escrow."""
 

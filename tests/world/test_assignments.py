@@ -24,6 +24,7 @@ async def new_lease(world: World) -> LeaseState:
     return found[0]
 
 
+@pytest.mark.slow
 def test_a_member_refuses_what_its_offer_does_not_cover() -> None:
     async def story(world: World) -> None:
         lease, member = await new_lease(world), world.computers["p00"]

@@ -21,6 +21,9 @@ from quorate.model.large_files import LocalFile
 from quorate.model.units import Millis
 from quorate.model.workspace import NO_WORKSPACE
 
+pytestmark = pytest.mark.slow
+
+
 CONTENT = noise(CHUNK_BYTES + 1_000)
 
 

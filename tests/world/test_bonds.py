@@ -34,6 +34,9 @@ from quorate.model.upgrade_views import UpgradeOrder
 from quorate.privacy.tiers.sealed import SealedOwner
 from quorate.receipt.verify import check
 
+pytestmark = pytest.mark.slow
+
+
 SURETY, FEE = 600_000, 600
 BOND = BOND_MICRO + SURETY
 
@@ -86,7 +89,6 @@ def test_a_lie_about_a_sealed_job_is_free_until_the_upgrade_and_then_costs_its_b
     play(story, protocol=9, providers=4, nodes=2, validators=validators, members={"wrong_byte": 1})
 
 
-@pytest.mark.slow
 @LEDGERS
 def test_one_stake_backs_one_such_job_whatever_the_node_matches(
     validators: int, monkeypatch: pytest.MonkeyPatch

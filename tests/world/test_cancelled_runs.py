@@ -43,6 +43,7 @@ def test_a_run_that_is_cancelled_before_its_end_is_paid(requesters: dict[str, in
     play(story, providers=4, nodes=1, requesters=requesters)
 
 
+@pytest.mark.slow
 def test_a_job_that_nobody_has_started_is_cancelled_for_nothing() -> None:
     async def story(world: World) -> None:
         assert await fees(world, 0) == []
@@ -76,6 +77,7 @@ def test_a_cancellation_waits_for_nobody_who_is_away(away: str, before: bool) ->
     play(story, providers=3, nodes=1)
 
 
+@pytest.mark.slow
 def test_jobs_that_run_and_one_that_waits_for_a_worker_are_cancelled() -> None:
     async def story(world: World) -> None:
         jobs = [await world.submit(long_draft()) for _ in range(SLOTS)]
@@ -90,6 +92,7 @@ def test_jobs_that_run_and_one_that_waits_for_a_worker_are_cancelled() -> None:
     play(story, providers=3, nodes=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("slow", "stage"), [("line", "fetching"), ("disk", "preparing")])
 def test_a_job_is_cancelled_while_its_input_is_read_and_never_starts(slow: str, stage: str) -> None:
     async def story(world: World) -> None:

@@ -34,6 +34,9 @@ from quorate.model.signed_statements import Envelope
 from quorate.model.units import NodeId
 from quorate.receipt.verify import check
 
+pytestmark = pytest.mark.slow
+
+
 AMOUNT = 5_000_000
 
 
@@ -318,7 +321,6 @@ def test_a_channel_pays_only_standing_prices() -> None:
 
 
 @pytest.mark.parametrize("restarts", [False, True])
-@pytest.mark.slow
 def test_a_payer_gets_one_slice_however_many_channels_it_opens_and_closes(restarts: bool) -> None:
     async def story(world: World) -> None:
         await at_6000_a_job(world)
@@ -451,7 +453,6 @@ STEPS = 12
 
 @pytest.mark.parametrize("victim", ["p00", "node0"])
 @pytest.mark.parametrize("step", range(1, STEPS + 1))
-@pytest.mark.slow
 def test_a_side_that_is_killed_at_any_step_goes_on_and_the_job_is_paid_once(victim: str, step: int) -> None:
     async def story(world: World) -> None:
         client, computer, before = world.customers[0], world.computers[victim], (balance(world, "customer0"), 0)
@@ -479,7 +480,6 @@ def test_a_side_that_is_killed_at_any_step_goes_on_and_the_job_is_paid_once(vict
 
 
 @pytest.mark.parametrize("apart", [("sequencer",), ("p00",), ("node0",)])
-@pytest.mark.slow
 def test_a_network_cut_in_two_for_ten_minutes_loses_and_doubles_no_payment(apart: tuple[str, ...]) -> None:
     async def story(world: World) -> None:
         channel, before = await opened(world)

@@ -106,6 +106,7 @@ def test_a_job_that_asks_for_a_gpu_is_refused() -> None:
         drafted(gpu_units=1)
 
 
+@pytest.mark.slow
 def test_the_node_refuses_what_a_container_cannot_do_and_says_how_to_turn_them_on() -> None:
     async def story(world: World) -> None:
         client = world.customers[0]

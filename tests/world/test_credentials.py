@@ -53,6 +53,7 @@ def test_a_sign_in_counts_once_at_one_node_for_a_key_with_a_role() -> None:
     play(story, providers=1, nodes=2)
 
 
+@pytest.mark.slow
 def test_a_token_outlives_a_restart_and_every_bad_one_gets_the_same_answer() -> None:
     async def story(world: World) -> None:
         owner = world.customers[0].access
@@ -84,6 +85,7 @@ def test_a_token_outlives_a_restart_and_every_bad_one_gets_the_same_answer() -> 
     play(story, providers=1, nodes=2)
 
 
+@pytest.mark.slow
 def test_a_manager_gives_no_more_than_she_has_and_it_ends_with_her_role() -> None:
     async def story(world: World) -> None:
         ann, olga = await person(world, "ann", "research", "manager"), await person(world, "o", "research", "operator")
@@ -134,6 +136,7 @@ def test_a_stream_ends_with_its_role_its_token_or_its_session() -> None:
     play(story, providers=1)
 
 
+@pytest.mark.slow
 def test_a_question_that_waits_gets_no_answer_after_the_role_has_gone() -> None:
     async def story(world: World) -> None:
         ann = await person(world, "ann", "research")
@@ -148,6 +151,7 @@ def test_a_question_that_waits_gets_no_answer_after_the_role_has_gone() -> None:
     play(story, providers=3)
 
 
+@pytest.mark.slow
 def test_the_access_log_has_each_call_once_and_a_manager_reads_only_her_tenant() -> None:
     async def story(world: World) -> None:
         ann, ben = await person(world, "ann", "research", "manager"), await person(world, "ben", "clinic")

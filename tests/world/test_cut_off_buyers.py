@@ -11,6 +11,8 @@ from tests.world.world import World, play
 from quorate.errors import JobRejected
 from quorate.receipt.verify import check
 
+pytestmark = pytest.mark.slow
+
 
 def cut_off(world: World, noun: bytes, *, from_ledger: bool) -> None:
     """Cuts the buyer's links when the first member sends it such a message."""

@@ -26,6 +26,9 @@ from quorate.model.dataset import CHUNK_BYTES, DataOrder, DataSet, stored_bytes
 from quorate.model.units import DIGEST_BYTES, Digest, Millis
 from quorate.model.workspace import NO_WORKSPACE
 
+pytestmark = pytest.mark.slow
+
+
 CONTENT = noise(2 * CHUNK_BYTES + 1_000)
 RIGHT = blob_digest(CONTENT)
 STORED = stored_bytes(len(CONTENT))
@@ -135,7 +138,6 @@ def test_a_member_fetches_again_what_its_disk_lost_altered_or_swapped(file: Path
 @pytest.mark.parametrize(
     ("damage", "word", "chunks"), [(lose, "missing", 1), (alter, "damaged", 1), (swap, "damaged", 2)]
 )
-@pytest.mark.slow
 def test_a_bad_chunk_at_the_node_is_no_vote_and_adding_again_mends_it(
     file: Path, damage: Any, word: str, chunks: int
 ) -> None:
@@ -206,7 +208,6 @@ def test_a_cancel_ends_the_fetching(file: Path) -> None:
     play(story, providers=3)
 
 
-@pytest.mark.slow
 def test_a_job_outlives_the_removal_of_its_set_and_a_restart_of_the_node(file: Path) -> None:
     async def story(world: World) -> None:
         draft, client, node = await added(world, file), world.customers[0], world.nodes[0]

@@ -35,6 +35,9 @@ from quorate.node.roles.authority.admission_handler import answer
 from quorate.node.roles.authority.desk_naming import keep_named
 from quorate.node.roles.authority.role import AuthorityRole
 
+pytestmark = pytest.mark.slow
+
+
 DRAW = Random("desks").randbytes
 KEY = tls.TlsKey.generate(DRAW)
 SECOND = tls.Authority.create("second", tls.Lifetime(START_MS, tls.AUTHORITY_MS), DRAW)

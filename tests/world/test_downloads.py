@@ -9,12 +9,14 @@ import pytest
 from tests.unit.node.test_blob_fetcher import BLOB, Holder, download
 from tests.world.world import World, play
 
+pytestmark = pytest.mark.slow
+
+
 BAITS = 12
 HONEST_S = 12
 
 
 @pytest.mark.parametrize("baits", [0, BAITS])
-@pytest.mark.slow
 def test_inputs_that_never_arrive_hold_up_no_others(baits: int) -> None:
     """Three honest jobs of 50 KB failed while the inputs of others were awaited."""
 

@@ -122,6 +122,7 @@ def test_a_job_runs_in_enclaves_and_only_their_keys_open_it(proof: str, members:
     in_enclaves(story)
 
 
+@pytest.mark.slow
 def test_an_enclave_is_offered_without_a_premium_and_costs_other_jobs_nothing() -> None:
     async def story(world: World) -> None:
         offer = world.computers["p00"].role.publisher.offer
@@ -147,6 +148,7 @@ def test_an_enclave_ends_when_no_agreement_needs_its_keys() -> None:
     in_enclaves(story, providers=1, longest_s=10_000)
 
 
+@pytest.mark.slow
 def test_what_cannot_be_honoured_is_refused() -> None:
     async def story(world: World) -> None:
         good, client = enclave_draft(b"abc"), world.customers[0]
@@ -162,6 +164,7 @@ def test_what_cannot_be_honoured_is_refused() -> None:
     in_enclaves(story)
 
 
+@pytest.mark.slow
 def test_the_users_own_rules_refuse_a_family_or_its_firmware() -> None:
     async def story(world: World) -> None:
         rules = world._folder / "enclaves.toml"
@@ -176,6 +179,7 @@ def test_the_users_own_rules_refuse_a_family_or_its_firmware() -> None:
     in_enclaves(story, providers=1)
 
 
+@pytest.mark.slow
 def test_the_rules_of_a_nodes_operator_hold_for_its_users(tmp_path: Path) -> None:
     async def story(world: World) -> None:
         world.nodes[0].role.home = tmp_path
@@ -237,6 +241,7 @@ def test_providers_without_an_enclave_get_no_such_job() -> None:
 # Before the wraps
 
 
+@pytest.mark.slow
 def test_a_member_that_never_answers_gets_no_key_and_the_others_do_the_job() -> None:
     async def story(world: World) -> None:
         world.wire.meddlers.append(
@@ -249,6 +254,7 @@ def test_a_member_that_never_answers_gets_no_key_and_the_others_do_the_job() -> 
     in_enclaves(story)
 
 
+@pytest.mark.slow
 def test_without_enough_evidence_the_job_is_cancelled_and_costs_nothing() -> None:
     async def story(world: World) -> None:
         mute = world.computers["p00"].node_id
@@ -322,6 +328,7 @@ def test_a_node_cannot_pass_off_a_result_without_its_final_evidence() -> None:
     in_enclaves(story, providers=1)
 
 
+@pytest.mark.slow
 def test_a_client_that_dies_or_meets_a_restarted_node_asks_again() -> None:
     async def story(world: World) -> None:
         world.wire.meddlers.append(changing(lambda who, found: None))
@@ -342,6 +349,7 @@ def test_a_client_that_dies_or_meets_a_restarted_node_asks_again() -> None:
     in_enclaves(story)
 
 
+@pytest.mark.slow
 def test_a_flood_of_nonces_is_bounded_and_crowds_nobody_out() -> None:
     async def story(world: World) -> None:
         target, flooder = world.computers["p00"], world.nodes[1].node
@@ -446,6 +454,7 @@ def test_after_a_restart_the_job_still_ends_well(who: str) -> None:
     in_enclaves(story)
 
 
+@pytest.mark.slow
 def test_a_member_that_restarts_after_its_commitment_still_has_its_final_evidence() -> None:
     async def story(world: World) -> None:
         world.wire.meddlers.append(changing(lambda who, found: None if found.claim else found))

@@ -41,6 +41,9 @@ from quorate.receipt.evm import (
     evm_digest,
 )
 
+pytestmark = pytest.mark.slow
+
+
 NETWORK, JOB, OTHER = b"n" * 32, b"j" * 32, b"o" * 32
 SAID = made(EvmStatement, program=b"p" * 32, task=b"t" * 32, result=b"r" * 32, output=b"s" * 32, agreed=3, height=9)
 KEYS = [EvmKey(identity_of(f"v{number}")) for number in range(5)]
@@ -72,7 +75,6 @@ async def settled(world: World, given: bytes = b"abc", *, private: bool = False)
     return job
 
 
-@pytest.mark.slow
 def test_the_contract_wants_more_than_two_thirds_of_the_power_each_signer_once(evm: LocalEvm) -> None:
     contract = evm.deploy(arguments(KEYS))
     assert evm.accepts(contract, encode_calldata(JOB, SAID, signed(3, 0, 1)))
@@ -95,7 +97,6 @@ def test_the_contract_wants_more_than_two_thirds_of_the_power_each_signer_once(e
     assert [evm.send(None, arguments(keys)) for keys in ([], [KEYS[0]] * 2)] == [None, None]
 
 
-@pytest.mark.slow
 def test_the_signatures_hold_for_no_other_field_job_or_network(evm: LocalEvm) -> None:
     contract, signatures = evm.deploy(arguments(KEYS)), signed(0, 1, 2)
     for name in SAID.__struct_fields__:
@@ -112,7 +113,6 @@ def test_the_signatures_hold_for_no_other_field_job_or_network(evm: LocalEvm) ->
     assert evm.accepts(contract, encode_calldata(JOB, SAID, signatures))
 
 
-@pytest.mark.slow
 def test_we_take_a_signature_exactly_if_the_evm_does(evm: LocalEvm) -> None:
     contract, last_bytes = evm.deploy(arguments(KEYS, (1,))), set()
     for height in range(8):
@@ -126,7 +126,6 @@ def test_we_take_a_signature_exactly_if_the_evm_does(evm: LocalEvm) -> None:
     assert not is_evm_signature(bytes(64), digest, good)
 
 
-@pytest.mark.slow
 def test_the_files_of_a_job_pass_until_its_refutation_is_brought(evm: LocalEvm, tmp_path: Path) -> None:
     async def story(world: World) -> None:
         victim, accuser = world.customers
@@ -154,7 +153,6 @@ def test_the_files_of_a_job_pass_until_its_refutation_is_brought(evm: LocalEvm, 
     assert (evm.accepts(contract, check), evm.accepts(contract, check_jury)) == (False, True)
 
 
-@pytest.mark.slow
 def test_three_of_four_validators_sign_and_a_contract_keeps_those_of_its_era(evm: LocalEvm) -> None:
     found: list[EvmReceipt] = []
 
@@ -235,7 +233,6 @@ def test_jobs_without_a_public_settled_output_are_refused_by_name() -> None:
     assert (unfit_for_evm(public), unfit_for_evm(replace(public, elements=2))) == (None, Unsigned.ARRAY)
 
 
-@pytest.mark.slow
 def test_the_client_does_not_believe_its_node(monkeypatch: pytest.MonkeyPatch) -> None:
     async def story(world: World) -> None:
         client, job = world.customers[0], await settled(world)

@@ -7,6 +7,8 @@ from tests.world.world import World, play
 
 from quorate.receipt.verify import check
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(("given", "reason"), [(b"exit", "nonzero exit"), (b"fuel", "out of fuel")])
 def test_a_failed_program_is_a_failed_job_at_every_verb(given: bytes, reason: str) -> None:

@@ -59,6 +59,7 @@ def questions_of(world: World) -> list[str]:
     return asked
 
 
+@pytest.mark.slow
 def test_an_offer_goes_only_to_who_asks() -> None:
     async def story(world: World) -> None:
         await asyncio.sleep(5)
@@ -88,6 +89,7 @@ def test_providers_are_found_with_sequencer_and_founder_gone() -> None:
     play(story, providers=4, nodes=2)
 
 
+@pytest.mark.slow
 def test_the_last_word_of_the_ledger_holds_while_it_is_away() -> None:
     async def story(world: World) -> None:
         await world.computers["sequencer"].kill()
@@ -98,6 +100,7 @@ def test_the_last_word_of_the_ledger_holds_while_it_is_away() -> None:
     play(story, providers=4)
 
 
+@pytest.mark.slow
 def test_a_newcomer_and_a_changed_offer_are_found_at_once() -> None:
     price = [100]
 
@@ -176,6 +179,7 @@ def test_the_nearest_by_measured_time_make_the_roster_whatever_region_they_state
     play_crowd(story, 80, offers=lambda number, offer: replace(offer, region="near" if number < 16 else "far away"))
 
 
+@pytest.mark.slow
 def test_explain_names_the_rule_for_each_provider_and_ranks_the_rest() -> None:
     changes = [
         {"region": "there"},

@@ -6,6 +6,7 @@ import asyncio
 from pathlib import Path
 from unittest.mock import patch
 
+import pytest
 from tests.support.data_sets import noise, sealed_set
 from tests.world.endpoint_rows import CONTRACT
 from tests.world.tenants import person, raw, restart
@@ -24,6 +25,8 @@ from quorate.model.dataset import DataOrder
 from quorate.model.submission import Await
 from quorate.model.units import Digest, NodeId
 from quorate.node.range_requests import PeerRanges
+
+pytestmark = pytest.mark.slow
 
 
 def test_a_result_is_a_tenants_only_if_a_member_sends_its_bytes() -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from unittest.mock import patch
 
+import pytest
 from msgspec.structs import replace
 from tests.world.genesis import FOUNDER
 from tests.world.test_validators import QUICK, flaws, private_job, seated, until
@@ -25,6 +26,9 @@ from quorate.model.upgrade_views import UpgradeOrder
 from quorate.node.history_pin import HistoryPin
 from quorate.node.peer_versions import Releases
 from quorate.receipt.history import list_receipt_history_claims
+
+pytestmark = pytest.mark.slow
+
 
 LATER = ("v1", "v2", "v3")
 

@@ -15,6 +15,9 @@ from quorate.cli.quote import print_quote_of
 from quorate.cli.run_summary import announce
 from quorate.errors import ContradictoryOptions, InvalidField, JobRejected, NoDeal, UnknownAccount, UnknownFriend
 
+pytestmark = pytest.mark.slow
+
+
 JOB = job_of(b"abc", "friend")
 MOST_MICRO, PRICE_MICRO = 3_100, 103
 

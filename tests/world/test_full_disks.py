@@ -15,6 +15,9 @@ from tests.world.world import World, play
 from quorate.errors import DiskFull
 from quorate.ports import Row
 
+pytestmark = pytest.mark.slow
+
+
 FULL_S = 20
 
 
@@ -34,7 +37,6 @@ def free(computer: Computer) -> None:
 
 
 @pytest.mark.parametrize("name", ["sequencer", "node0", "p00"])
-@pytest.mark.slow
 def test_what_was_acknowledged_is_done_once_there_is_room(name: str) -> None:
     async def story(world: World) -> None:
         computer = world.computers[name]
@@ -88,7 +90,6 @@ def test_a_provider_without_room_offers_nothing_until_there_is_some() -> None:
 
 @pytest.mark.parametrize("busy", [False, True])
 @pytest.mark.parametrize("validators", [0, 4])
-@pytest.mark.slow
 def test_a_provider_that_cannot_save_is_drained_until_it_can(busy: bool, validators: int) -> None:
     """A busy one has saves that wait already, so it takes no more turns."""
 

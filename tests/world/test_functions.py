@@ -63,6 +63,7 @@ async def bought(world: World, builder: Builder) -> JobView:
     return view
 
 
+@pytest.mark.slow
 def test_by_default_a_busy_minute_of_a_function_costs_as_much_as_that_of_a_program() -> None:
     async def story(world: World) -> None:
         await sell(world, (sold("usual", usual_prices()),))
@@ -93,6 +94,7 @@ def test_a_call_costs_its_seconds_or_its_bytes_and_never_more_than_its_limit() -
     play(story, providers=1)
 
 
+@pytest.mark.slow
 def test_the_offers_say_whether_providers_vote_and_two_builds_never_do() -> None:
     async def story(world: World) -> None:
         client, floats = world.customers[0], sold("floats", exact=False)
@@ -115,6 +117,7 @@ def test_the_offers_say_whether_providers_vote_and_two_builds_never_do() -> None
     play(story, providers=5)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("third", "status"),
     [
@@ -161,6 +164,7 @@ async def spot_checked(world: World, name: str):
     raise AssertionError("operator-0 is never drawn")
 
 
+@pytest.mark.slow
 def test_a_spot_check_says_only_what_it_has_compared() -> None:
     async def story(world: World) -> None:
         common = (sold("exact"), sold("floats", exact=False))
@@ -185,6 +189,7 @@ def test_a_spot_check_says_only_what_it_has_compared() -> None:
     play(story, providers=3)
 
 
+@pytest.mark.slow
 def test_the_operator_of_a_bought_check_does_not_get_the_answer() -> None:
     async def story(world: World) -> None:
         await sell(world, *[(sold("f"),)] * 2)
@@ -199,6 +204,7 @@ def test_the_operator_of_a_bought_check_does_not_get_the_answer() -> None:
     play(story, providers=2)
 
 
+@pytest.mark.slow
 def test_one_in_means_spot_for_a_function_that_is_not_exact(tmp_path: Path) -> None:
     async def story(world: World) -> None:
         await sell(world, *[(sold("floats", exact=False), sold("whole"))] * 2)
@@ -210,6 +216,7 @@ def test_one_in_means_spot_for_a_function_that_is_not_exact(tmp_path: Path) -> N
     play(story, providers=2)
 
 
+@pytest.mark.slow
 def test_other_weights_another_text_and_more_seconds_gain_a_provider_nothing(caplog) -> None:
     async def story(world: World) -> None:
         client, name = world.customers[0], "whisper-tiny"

@@ -71,6 +71,7 @@ def test_others_run_between_the_jobs_of_a_batch_and_it_still_begins_whole_or_not
     play(story, providers=1)
 
 
+@pytest.mark.slow
 def test_a_node_gives_way_only_for_a_while_after_somebody_has_looked() -> None:
     async def story(world: World) -> None:
         pacing = world.nodes[0].node.pacing
@@ -96,6 +97,7 @@ def hold_saves(computer: Computer) -> asyncio.Event:
     return room
 
 
+@pytest.mark.slow
 def test_a_second_cancellation_is_not_answered_before_the_first_is_saved() -> None:
     async def story(world: World) -> None:
         job = JobId(bytes.fromhex(await world.submit(world.draft(b"stop"))))
@@ -113,6 +115,7 @@ def test_a_second_cancellation_is_not_answered_before_the_first_is_saved() -> No
     assert play(story, providers=3).ends() == {"cancelled": 1}
 
 
+@pytest.mark.slow
 def test_a_repeated_submission_is_not_answered_before_the_first_is_saved() -> None:
     """The client asks for the status of the job under its key, and takes any answer as the acknowledgement."""
 

@@ -16,6 +16,9 @@ from quorate.jobs.requester.state import JobState, replace
 from quorate.model.units import Millis, NodeId
 from quorate.node.presence import FLAP_MS, GOODBYE_MS, Presence
 
+pytestmark = pytest.mark.slow
+
+
 RUNS = Weather(run_ms_min=300, run_ms_max=600, delay_ms_min=10, delay_ms_max=10)
 GONE_S = FLAP_MS / 1000 + 1
 
@@ -78,7 +81,6 @@ MOMENTS: dict[str, Callable[[JobState], list[NodeId]]] = {
 
 
 @pytest.mark.parametrize("moment", MOMENTS)
-@pytest.mark.slow
 def test_no_job_waits_for_a_member_that_was_stopped(moment: str) -> None:
     async def story(world: World) -> None:
         job = await world.submit(world.draft(b"abc"))

@@ -27,6 +27,9 @@ from quorate.node.peer_versions import Releases
 from quorate.node.roles.authority.admission_handler import answer
 from quorate.node.roles.authority.role import AuthorityRole
 
+pytestmark = pytest.mark.slow
+
+
 DESKS = dict.fromkeys((FOUNDER, "p00"), partial(AuthorityRole, office=OFFICE))
 
 

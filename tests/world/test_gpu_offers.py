@@ -29,6 +29,7 @@ def test_a_gpu_is_matched_only_for_the_function_that_has_it() -> None:
     play(story, providers=2)
 
 
+@pytest.mark.slow
 def test_a_network_of_protocol_9_gets_no_offer_of_a_gpu() -> None:
     async def story(world: World) -> None:
         await sell(world, (replace(sold("heavy", exact=False), gpu="GPU-1"), sold("light")))

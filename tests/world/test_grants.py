@@ -66,6 +66,7 @@ async def restart(world: World) -> None:
     await world.nodes[0].start()
 
 
+@pytest.mark.slow
 def test_a_granted_result_opens_for_one_key_until_the_grant_is_removed() -> None:
     async def story(world: World) -> None:
         ann, ben, bea, job = await cast(world)
@@ -94,6 +95,7 @@ def test_a_granted_result_opens_for_one_key_until_the_grant_is_removed() -> None
     play(story)
 
 
+@pytest.mark.slow
 def test_a_granted_job_shows_no_result_and_ends_with_its_time_or_its_owner() -> None:
     async def story(world: World) -> None:
         ann, ben, _, job = await cast(world)
@@ -116,6 +118,7 @@ def test_a_granted_job_shows_no_result_and_ends_with_its_time_or_its_owner() -> 
     play(story)
 
 
+@pytest.mark.slow
 def test_a_blob_and_one_function_are_granted() -> None:
     async def story(world: World) -> None:
         ann, ben, bea, _ = await cast(world)
@@ -139,6 +142,7 @@ def test_a_blob_and_one_function_are_granted() -> None:
     play(story)
 
 
+@pytest.mark.slow
 def test_false_grants_and_false_keys_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(book, "GRANTS_MAX", 1)
 
@@ -165,6 +169,7 @@ def test_false_grants_and_false_keys_are_refused(monkeypatch: pytest.MonkeyPatch
     play(story)
 
 
+@pytest.mark.slow
 def test_a_granted_data_set_serves_one_key_until_the_grant_ends(tmp_path: Path) -> None:
     async def story(world: World) -> None:
         ann, ben, bea, _ = await cast(world)

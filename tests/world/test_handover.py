@@ -81,6 +81,7 @@ async def spanning_job(world: World) -> Receipt:
     return await world.customers[0].receipt(job)
 
 
+@pytest.mark.slow
 def test_receipts_from_both_sides_and_of_a_job_that_spans_the_handover_verify() -> None:
     async def story(world: World) -> None:
         before = await private_job(world)
@@ -125,6 +126,7 @@ def test_nothing_changes_before_the_upgrade_the_approvals_and_the_preparation() 
     play(story, providers=1, protocol=10)
 
 
+@pytest.mark.slow
 def test_a_request_that_is_under_way_follows_the_ledger_to_its_new_address() -> None:
     async def story(world: World) -> None:
         await governance(world).propose_handover()

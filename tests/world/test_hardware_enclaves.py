@@ -53,6 +53,7 @@ def test_after_a_failed_self_test_not_even_the_simulation_is_offered(tmp_path: P
     on_servers(story, providers=1, hardware={0: mock_reader(tmp_path)})
 
 
+@pytest.mark.slow
 @made_up_roots()
 def test_a_network_of_protocol_9_runs_no_such_job(tmp_path: Path) -> None:
     async def story(world: World) -> None:

@@ -36,6 +36,7 @@ async def require_problem(computer: Computer, code: str, status: int, public: st
     return str(error)
 
 
+@pytest.mark.slow
 def test_a_halted_ledger_is_a_problem_of_every_member_until_it_continues() -> None:
     async def story(world: World) -> None:
         members = world.nodes[0], world.computers["p00"]
@@ -53,6 +54,7 @@ def test_a_halted_ledger_is_a_problem_of_every_member_until_it_continues() -> No
     play(story, **FOUR)
 
 
+@pytest.mark.slow
 def test_a_sequencer_that_hangs_or_is_gone_is_a_problem() -> None:
     async def story(world: World) -> None:
         requester, sequencer = world.nodes[0], world.computers["sequencer"]

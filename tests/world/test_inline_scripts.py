@@ -18,6 +18,9 @@ from quorate.model.units import MIB
 from quorate.model.workspace import NO_WORKSPACE, RunFile
 from quorate.node.blob_fetcher import Fetcher
 
+pytestmark = pytest.mark.slow
+
+
 SCRIPT_BYTES = 100_000
 
 

@@ -25,6 +25,9 @@ from quorate.model.units import JobId, NodeId
 from quorate.node.node import Node
 from quorate.node.rows import unpack
 
+pytestmark = pytest.mark.slow
+
+
 STEADY = Weather(delay_ms_min=2, delay_ms_max=2, save_ms_min=1, save_ms_max=1, run_ms_min=10, run_ms_max=10)
 COST = {"requests": 3, "signatures": 11, "verifications": 36, "turns": 30, "saves": 23, "messages": 36, "envelopes": 31}
 COUNTED = {

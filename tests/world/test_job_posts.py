@@ -40,6 +40,7 @@ async def said(reader: Person, job: str) -> list[tuple[str, str | None]]:
     return [(post.kind, post.text) for post in (await reader.client.team.thread(job)).posts]
 
 
+@pytest.mark.slow
 def test_a_colleague_comments_on_a_shared_job_and_runs_a_changed_copy() -> None:
     async def story(world: World) -> None:
         (ann, ben, bea, _, _), job = await cast(world)
@@ -102,6 +103,7 @@ def test_a_post_counts_only_from_its_author_within_the_tenant() -> None:
     play(story)
 
 
+@pytest.mark.slow
 def test_false_keys_jobs_and_recipients_are_refused() -> None:
     async def story(world: World) -> None:
         (ann, ben, _, _, sam), job = await cast(world, private=False)
@@ -125,6 +127,7 @@ def test_false_keys_jobs_and_recipients_are_refused() -> None:
     play(story)
 
 
+@pytest.mark.slow
 def test_colleagues_and_ended_shares_leave_room_for_a_share() -> None:
     async def story(world: World) -> None:
         (ann, ben, *_), job = await cast(world, private=False)
@@ -138,6 +141,7 @@ def test_colleagues_and_ended_shares_leave_room_for_a_share() -> None:
         play(story)
 
 
+@pytest.mark.slow
 def test_the_command_publishes_a_change_only_if_told_to(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     async def story(world: World) -> None:
         (_, ben, *_), job = await cast(world, private=False)
@@ -158,6 +162,7 @@ def test_the_command_publishes_a_change_only_if_told_to(tmp_path: Path, capsys: 
     play(story)
 
 
+@pytest.mark.slow
 def test_a_call_that_came_second_needs_nobody() -> None:
     async def story(world: World) -> None:
         client = world.customers[0]

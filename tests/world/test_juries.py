@@ -81,6 +81,7 @@ def test_a_third_party_has_a_liar_refuted_by_the_three_others(validators: int) -
     play(story, providers=4, nodes=2, validators=validators, members={"wrong_byte": 1})
 
 
+@pytest.mark.slow
 def test_every_reader_of_a_refuted_result_names_the_jury(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     async def story(world: World) -> None:
         client = world.customers[0]
@@ -120,6 +121,7 @@ def test_every_reader_of_a_refuted_result_names_the_jury(capsys: pytest.CaptureF
     play(story, providers=4, members={"wrong_byte": 1})
 
 
+@pytest.mark.slow
 def test_the_receipt_of_a_won_appeal_clears_the_victim_and_nobody_else() -> None:
     """The world lets no honest party be slashed. So the victim has a vice that leaves its result right."""
 
@@ -153,6 +155,7 @@ def test_the_receipt_of_a_won_appeal_clears_the_victim_and_nobody_else() -> None
     play(story, providers=11, members={"colluder": 3, "hasty": 1}, longest_s=10 * HOUR_S)
 
 
+@pytest.mark.slow
 def test_a_node_that_was_away_hears_that_its_job_was_refuted_and_a_forged_settlement_is_noticed() -> None:
     async def story(world: World) -> None:
         victim, accuser = world.customers
@@ -182,6 +185,7 @@ def test_a_node_that_was_away_hears_that_its_job_was_refuted_and_a_forged_settle
     play(story, providers=4, nodes=2, members={"wrong_byte": 1})
 
 
+@pytest.mark.slow
 def test_a_jury_upholds_an_honest_call_whose_caller_is_gone_and_does_not_apply_it_again() -> None:
     async def story(world: World) -> None:
         caller, accuser = world.customers
@@ -203,6 +207,7 @@ def test_a_jury_upholds_an_honest_call_whose_caller_is_gone_and_does_not_apply_i
     play(story, providers=13, nodes=2)
 
 
+@pytest.mark.slow
 def test_a_job_that_fits_the_usual_budget_can_be_disputed_without_naming_one() -> None:
     async def story(world: World) -> None:
         (client,), large = world.customers, ResourceLimits(run_ms=4_000, fuel=10**13)
@@ -215,6 +220,7 @@ def test_a_job_that_fits_the_usual_budget_can_be_disputed_without_naming_one() -
     play(story, providers=7)
 
 
+@pytest.mark.slow
 def test_each_bad_dispute_has_its_error_and_costs_nothing() -> None:
     async def story(world: World) -> None:
         own, other = world.customers
@@ -263,6 +269,7 @@ def test_a_stopped_provider_falls_below_its_promise_and_a_third_node_follows_the
     play(story, providers=3, nodes=2, uptime_per_mille=1000, longest_s=30 * HOUR_S)
 
 
+@pytest.mark.slow
 def test_the_feed_says_when_the_ledger_has_removed_its_beginning() -> None:
     async def story(world: World) -> None:
         client = world.customers[0]

@@ -41,6 +41,9 @@ from quorate.node.kept_results import name_release
 from quorate.node.roles.requester.large_results import choose_list
 from quorate.verify.methods import OWN
 
+pytestmark = pytest.mark.slow
+
+
 FILES = {"a.bin": noise(CHUNK_BYTES + 5, "a"), "empty": b"", "tables/b.bin": noise(CHUNK_BYTES + 1_000, "b")}
 CONTENT = b"".join(FILES.values())
 LISTED = LargeFiles(

@@ -26,6 +26,9 @@ from quorate.node.roles.ledger.posted_results import is_lent
 from quorate.node.roles.provider.result_uploads import ResultUploads
 from quorate.node.roles.requester.role import Requester
 
+pytestmark = pytest.mark.slow
+
+
 GIVEN = Random(1).randbytes(700_000)
 
 

@@ -11,6 +11,9 @@ import pytest
 
 from quorate.products.shares.node.engine import PartyHost
 
+pytestmark = pytest.mark.slow
+
+
 pytest.importorskip("numpy", reason="shares need the extra [shares]")
 
 from msgspec.structs import replace
@@ -80,7 +83,6 @@ def test_the_node_cannot_answer_with_zeros(monkeypatch: pytest.MonkeyPatch) -> N
 
 
 @pytest.mark.parametrize("way", ["spoils", "drops", "starves"])
-@pytest.mark.slow
 def test_a_liar_that_lets_only_one_peer_finish_is_found_out(way: str, monkeypatch: pytest.MonkeyPatch) -> None:
     async def story(world: World) -> None:
         if way == "spoils":
@@ -111,7 +113,6 @@ def test_a_tenant_gets_the_third_share_and_the_records_too() -> None:
 
 
 @pytest.mark.parametrize(("lie", "paid"), [({"nonce": bytes(32)}, 3), ({"stage": "queued"}, 2)])
-@pytest.mark.slow
 def test_two_faces_do_not_split_a_plan_without_rounds(lie: Any, paid: int, monkeypatch: pytest.MonkeyPatch) -> None:
     async def story(world: World) -> None:
         victim, _, liar = sorted(world.town.providers, key=lambda name: world.computers[name].node_id)  # as for slots
@@ -124,7 +125,6 @@ def test_two_faces_do_not_split_a_plan_without_rounds(lie: Any, paid: int, monke
     played(story)
 
 
-@pytest.mark.slow
 def test_the_node_waits_for_a_victim_whose_part_came_late(monkeypatch: pytest.MonkeyPatch) -> None:
     async def story(world: World) -> None:
         victim, _, liar = sorted(world.town.providers, key=lambda name: world.computers[name].node_id)

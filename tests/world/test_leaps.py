@@ -17,6 +17,9 @@ from quorate.node.health import condition_of, confirm_clock
 from quorate.node.transactions import RESEND_MS
 from quorate.ports import KernelTime
 
+pytestmark = pytest.mark.slow
+
+
 LEAP_MS = 2 * DAY_MS
 HELD = (
     "the ledger: its clock has jumped 2 days ahead; fix: correct it; if it is right, run quorate ledger confirm-clock"
@@ -91,7 +94,6 @@ def test_after_a_pause_the_ledger_goes_on_when_most_machines_agree() -> None:
 
 
 @pytest.mark.parametrize("delay_ms", [0, 70, 140, 410, 680])
-@pytest.mark.slow
 def test_a_node_that_starts_under_a_held_ledger_is_never_ready(delay_ms: int) -> None:
     """The ledger may answer a question before it has noticed the peer."""
 
@@ -175,7 +177,6 @@ def test_the_start_of_a_quiet_ledger_is_no_leap() -> None:
     ("boot", "slept_ms", "is_served", "is_held"),
     [(b"1", LEAP_MS, False, False), (b"2", 0, True, False), (b"1", 0, False, True), (b"2", LEAP_MS, False, True)],
 )
-@pytest.mark.slow
 def test_the_kernel_vouches_for_a_clock(boot: bytes, slept_ms: int, is_served: bool, is_held: bool) -> None:
     async def story(world: World) -> None:
         ledger = world.computers["sequencer"]
@@ -189,7 +190,6 @@ def test_the_kernel_vouches_for_a_clock(boot: bytes, slept_ms: int, is_served: b
     play(story, providers=1)
 
 
-@pytest.mark.slow
 def test_every_member_names_a_ledger_that_is_ahead() -> None:
     async def story(world: World) -> None:
         ledger = world.computers["sequencer"]
@@ -207,7 +207,6 @@ def test_every_member_names_a_ledger_that_is_ahead() -> None:
     play(story, providers=1, longest_s=3_600)
 
 
-@pytest.mark.slow
 def test_one_of_four_validators_with_a_wrong_clock_is_not_held() -> None:
     async def story(world: World) -> None:
         await set_clock(world.computers["v0"], LEAP_MS, restart=True)

@@ -18,6 +18,8 @@ from quorate.model.codec import decode
 from quorate.model.signed_statements import Envelope
 from quorate.model.units import NodeId
 
+pytestmark = pytest.mark.slow
+
 
 def owner(world: World, name: str, folder: Path) -> Client:
     computer = world.computers[name]
@@ -28,7 +30,6 @@ def has_offer(world: World, name: str) -> bool:
     return bool(world.money.state.accounts[world.computers[name].node_id].offers)
 
 
-@pytest.mark.slow
 def test_one_provider_joins_and_one_leaves_during_50_jobs(tmp_path: Path) -> None:
     async def story(world: World) -> None:
         leaver, work = owner(world, "p00", tmp_path), asyncio.ensure_future(world.work(70, RUSH))

@@ -37,6 +37,9 @@ from quorate.node.roles.ledger.history_settings import HistorySettings
 from quorate.node.roles.sequencer import Sequencer
 from quorate.receipt.verify import check
 
+pytestmark = pytest.mark.slow
+
+
 OFTEN = HistorySettings(snapshot_work=6, keep_ms=3 * DAY_MS, look_ms=500)
 FORGETFUL = HistorySettings(snapshot_work=6, period_ms=1_000, keep_ms=1_000, check_after_ms=0, look_ms=100)
 Rows = dict[str, dict[bytes, bytes]]
@@ -77,7 +80,6 @@ async def refuses_to_start(ledger: Computer, why: str) -> None:
 
 
 @pytest.mark.parametrize("seed", seeds(3))
-@pytest.mark.slow
 def test_jobs_go_on_while_the_sequencer_is_killed_between_snapshots_and_removals(seed: int) -> None:
     async def story(world: World) -> None:
         ledger, dice = world.computers["sequencer"], world.town.dice("kills")
@@ -172,7 +174,6 @@ def test_contracts_and_receipts_outlive_their_blocks() -> None:
 
 
 @pytest.mark.parametrize("damage", ["content", "signer", "height", "history"])
-@pytest.mark.slow
 def test_a_bad_snapshot_is_refused_and_an_older_one_serves(damage: str, caplog: pytest.LogCaptureFixture) -> None:
     async def story(world: World) -> None:
         ledger = await after_jobs(world)

@@ -49,6 +49,7 @@ async def took_s(world: World, draft: Draft) -> float:
     return asyncio.get_running_loop().time() - began
 
 
+@pytest.mark.slow
 def test_input_and_result_travel_at_the_bandwidth_of_their_job(monkeypatch: pytest.MonkeyPatch) -> None:
     offering(monkeypatch, {"bandwidth_bytes_per_s": MIB})
 
@@ -65,6 +66,7 @@ def test_input_and_result_travel_at_the_bandwidth_of_their_job(monkeypatch: pyte
     play(story, providers=1)
 
 
+@pytest.mark.slow
 def test_a_slow_job_does_not_hold_up_another_with_the_same_input(monkeypatch: pytest.MonkeyPatch) -> None:
     offering(monkeypatch, {"bandwidth_bytes_per_s": MIB})
 

@@ -47,6 +47,7 @@ def traffic(world: World) -> list[tuple[NodeId, bytes]]:
     return sent
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("private", [True, False])
 def test_stage_time_progress_and_log_arrive_during_the_run(private: bool) -> None:
     async def story(world: World) -> None:
@@ -66,6 +67,7 @@ def test_stage_time_progress_and_log_arrive_during_the_run(private: bool) -> Non
     play(story, providers=4, nodes=1)
 
 
+@pytest.mark.slow
 def test_a_short_job_has_no_pulse() -> None:
     async def story(world: World) -> None:
         sent = traffic(world)
@@ -76,6 +78,7 @@ def test_a_short_job_has_no_pulse() -> None:
     play(story, providers=3, nodes=1)
 
 
+@pytest.mark.slow
 def test_the_log_goes_on_when_its_sender_dies_and_when_the_node_restarts() -> None:
     async def story(world: World) -> None:
         client, job = world.customers[0], await world.submit(draft())
@@ -102,6 +105,7 @@ def test_the_log_goes_on_when_its_sender_dies_and_when_the_node_restarts() -> No
     play(story, providers=4, nodes=1, weather=Weather(duplicate_per_mille=100, reorder_per_mille=100))
 
 
+@pytest.mark.slow
 def test_a_member_that_boasts_and_sends_nothing_bends_neither_log_nor_progress() -> None:
     async def story(world: World) -> None:
         job = await world.submit(draft())
@@ -136,6 +140,7 @@ def test_a_member_answers_only_the_node_of_the_job_and_once_a_second() -> None:
     play(story, providers=4, nodes=1)
 
 
+@pytest.mark.slow
 def test_a_flood_leaves_gaps_and_the_node_keeps_only_what_it_asked_for() -> None:
     async def story(world: World) -> None:
         job, loop, node = await world.submit(draft(private=False)), asyncio.get_running_loop(), world.nodes[0]

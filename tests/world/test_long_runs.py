@@ -17,6 +17,9 @@ from quorate.client.draft import Draft, ResourceLimits
 from quorate.jobs.requester.timeouts import PATIENCE_MS, SILENCE_MS
 from quorate.model.signed_statements import INLINE_BLOB_BYTES_MAX
 
+pytestmark = pytest.mark.slow
+
+
 RUN_S = 600
 LOSSY = Weather(drop_per_mille=50, duplicate_per_mille=20, reorder_per_mille=50, delay_ms_max=30)
 SLOW_LINE_S = 3 * SILENCE_MS / 1000
@@ -34,7 +37,6 @@ def notes(world: World, job: str) -> list[str]:
 
 
 @pytest.mark.parametrize("replicas", [1, 3])
-@pytest.mark.slow
 def test_a_run_of_ten_minutes_is_not_taken_for_silence(replicas: int) -> None:
     given = b"long %d" % RUN_S
 
@@ -52,7 +54,6 @@ def test_a_run_of_ten_minutes_is_not_taken_for_silence(replicas: int) -> None:
 
 
 @pytest.mark.parametrize("seed", seeds(8))
-@pytest.mark.slow
 def test_whoever_dies_during_a_run_goes_on_with_it(seed: int) -> None:
     """A provider begins again, and is waited for; the requester's node and the ledger find everything as it was."""
     given = b"long %d" % RUN_S

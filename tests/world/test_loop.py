@@ -11,6 +11,8 @@ from typing import Any
 import pytest
 from tests.world.loop import Asleep, LeapingLoop
 
+pytestmark = pytest.mark.slow
+
 
 class Jumps(selectors.SelectSelector):
     now_s = 0.0

@@ -16,6 +16,9 @@ from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import AskedLimits
 from quorate.errors import CohortTooLarge, UnaffordableJob
 
+pytestmark = pytest.mark.slow
+
+
 NOTICED_S = 15
 """After this time the requester's node knows that a provider is gone."""
 

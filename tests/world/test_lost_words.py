@@ -20,6 +20,8 @@ from quorate.model.signed_statements import Envelope, Proven
 from quorate.model.units import NodeId
 from quorate.node.roles.provider.stale_leases import QUIET_MS
 
+pytestmark = pytest.mark.slow
+
 
 def without(event: type[Value], targets: set[NodeId]) -> Meddler:
     """Takes the ledger's events of one kind out of the envelopes to `targets`."""
@@ -81,7 +83,6 @@ def test_a_commitment_that_was_lost_is_asked_for_before_its_member_loses_the_pla
 
 
 @pytest.mark.parametrize("run_s", [30, 32, 35])
-@pytest.mark.slow
 def test_a_lost_commitment_does_not_repeat_a_long_run(run_s: int) -> None:
     """The member's signs of life end with its run, and another provider could take its place."""
 
@@ -117,7 +118,6 @@ def test_a_member_that_was_killed_still_asks_for_its_settlement() -> None:
 
 @pytest.mark.parametrize("restarts", [0, 3])
 @pytest.mark.parametrize("validators", [0, 4])
-@pytest.mark.slow
 def test_a_member_that_missed_the_end_of_a_long_job_asks_the_ledger(restarts: int, validators: int) -> None:
     """It has committed, and then hears nothing. The clocks of the job would let it wait for an hour."""
 

@@ -23,6 +23,9 @@ from quorate.execute.engine import RELEASED_ENGINE
 from quorate.market.amount_formatting import in_credits
 from quorate.model.offer import Prices
 
+pytestmark = pytest.mark.slow
+
+
 POOL, FRIENDS = 12, 4
 
 

@@ -28,6 +28,8 @@ from quorate.node.roles.provider.selling import bids as answers
 from quorate.node.roles.requester.buying import channels
 from quorate.node.roles.requester.job_handler import JobHandler
 
+pytestmark = pytest.mark.slow
+
 
 def offer_of(world: World, name: str) -> Offer:
     offer: Offer = world.computers[name].role.publisher.offer
@@ -180,7 +182,6 @@ def test_a_node_that_books_thrice_and_does_not_pay_cannot_book_for_an_hour() -> 
 
 
 @pytest.mark.parametrize("excuse", ["the voucher comes late", "the provider was away"])
-@pytest.mark.slow
 def test_an_honest_node_with_bad_luck_may_book_again(excuse: str) -> None:
     async def story(world: World) -> None:
         for _ in range(4):

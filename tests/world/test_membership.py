@@ -17,6 +17,8 @@ from quorate.model.signed_statements import Envelope
 from quorate.model.transaction import Answer
 from quorate.receipt.verify import check
 
+pytestmark = pytest.mark.slow
+
 
 async def check_receipt(world: World, job: str, place: int = 0) -> None:
     assert check(await world.customers[place].receipt(job), network=world.town.network).outcome == "valid"
@@ -29,7 +31,6 @@ def watch(world: World, noun: str) -> list[bytes]:
     return seen
 
 
-@pytest.mark.slow
 def test_one_joins_and_one_is_removed_during_50_jobs() -> None:
     async def story(world: World) -> None:
         work = asyncio.ensure_future(world.work(50, Habits(private_per_mille=300)))
@@ -70,7 +71,6 @@ def test_a_late_user_runs_a_private_job_on_late_providers_after_all_have_restart
 
 
 @pytest.mark.parametrize("validators", [0, 4])
-@pytest.mark.slow
 def test_a_node_that_was_away_catches_up_and_then_nothing_is_sent(validators: int) -> None:
     async def story(world: World) -> None:
         away = world.computers["p00"]
@@ -110,7 +110,6 @@ def test_a_removed_member_that_tries_on_is_not_heard_although_the_news_was_lost(
     play(story, validators=validators, providers=1)
 
 
-@pytest.mark.slow
 def test_the_providers_of_a_removed_requester_are_paid() -> None:
     async def story(world: World) -> None:
         await world.submit(world.draft(b"abc"), 1)

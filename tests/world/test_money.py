@@ -23,6 +23,8 @@ from quorate.model.codec import encode
 from quorate.model.transaction import DepositStake, Register, Remove, WithdrawOffer
 from quorate.model.units import DAY_MS, HOUR_MS
 
+pytestmark = pytest.mark.slow
+
 
 def owner(world: World, name: str, folder: Path, door: str = "") -> Client:
     town = world.town

@@ -18,6 +18,9 @@ from quorate.node.node import Node
 from quorate.node.role import MessageHandler, Role
 from quorate.node.state_machines import MachineKind, Machines, RetentionRule
 
+pytestmark = pytest.mark.slow
+
+
 WAIT_MS = 60_000
 
 

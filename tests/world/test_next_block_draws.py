@@ -13,6 +13,8 @@ from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import decode
 from quorate.receipt.verify import check
 
+pytestmark = pytest.mark.slow
+
 
 async def waits(world: World) -> None:
     """Until something waits for its draw on the disk of the sequencer."""

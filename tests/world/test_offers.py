@@ -5,11 +5,15 @@ from __future__ import annotations
 import asyncio
 
 import msgspec
+import pytest
 from tests.world.world import World, play
 
 from quorate.model.codec import decode, encode
 from quorate.model.offer import Offer
 from quorate.ports import Row
+
+pytestmark = pytest.mark.slow
+
 
 PROVIDERS = 4
 

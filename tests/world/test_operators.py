@@ -13,6 +13,8 @@ from quorate.client.functions.options import FunctionOptions
 from quorate.errors import CohortTooLarge, InvalidField
 from quorate.model.job import demand_on_members
 
+pytestmark = pytest.mark.slow
+
 
 def naming(*operators: str) -> Draft:
     job = Job.builder().wasm(PROGRAM).limits(LIMITS).replication(2).private_input(b"abc").with_ownership_proof()

@@ -20,6 +20,8 @@ from quorate.model.units import HOUR_MS
 from quorate.model.upgrade_views import UpgradeOrder
 from quorate.node.organisation_caps import OrganisationCaps
 
+pytestmark = pytest.mark.slow
+
 
 async def upgrade(world: World) -> None:
     await releases(world).upgrade(UpgradeOrder())

@@ -17,6 +17,7 @@ from quorate.model.units import MIB
 from quorate.privacy.tiers import padded as tier
 
 
+@pytest.mark.slow
 def test_small_and_large_jobs_leave_together_and_have_the_same_sizes_usage_price_and_time() -> None:
     async def story(world: World) -> None:
         client, nouns = world.customers[0], list[bytes]()

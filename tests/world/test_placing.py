@@ -86,6 +86,7 @@ def test_it_runs_while_nobody_else_can_be_reached() -> None:
     play(story, providers=1, both=1)
 
 
+@pytest.mark.slow
 def test_what_the_user_asks_for_is_bought() -> None:
     async def story(world: World) -> None:
         client = owner(world)
@@ -105,6 +106,7 @@ def test_what_the_user_asks_for_is_bought() -> None:
             wrong(reverse(b"")).build()  # type: ignore[no-untyped-call]
 
 
+@pytest.mark.slow
 def test_a_quote_shows_the_ways_to_buy_also_if_the_job_would_run_here(capsys: pytest.CaptureFixture[str]) -> None:
     async def story(world: World) -> None:
         for job, ways in (
@@ -135,6 +137,7 @@ def test_a_small_node_delegates_the_same_call() -> None:
     play(story, providers=2, both=1)
 
 
+@pytest.mark.slow
 def test_jobs_are_bought_while_no_slot_is_free_soon() -> None:
     async def story(world: World) -> None:
         client, slots = owner(world), world.nodes[0].node.roles[1].publisher.offer.slots  # type: ignore[attr-defined]
@@ -161,6 +164,7 @@ def test_a_tenant_never_gives_its_key_to_the_node() -> None:
     assert not play(story, providers=2, both=1).jobs.states
 
 
+@pytest.mark.slow
 def test_a_job_here_is_followed_cancelled_timed_and_survives_a_kill() -> None:
     async def story(world: World) -> None:
         client, node = owner(world), world.nodes[0]

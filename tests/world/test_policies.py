@@ -81,6 +81,7 @@ async def certified(world: World, regions: dict[str, str]) -> tuple[CredentialSt
     return ministry, ids
 
 
+@pytest.mark.slow
 def test_restricted_data_stays_with_certified_providers_and_never_goes_elsewhere() -> None:
     pytest.importorskip("openvc")
 
@@ -101,6 +102,7 @@ def test_restricted_data_stays_with_certified_providers_and_never_goes_elsewhere
     play(story, providers=5)
 
 
+@pytest.mark.slow
 def test_every_way_to_buy_keeps_to_the_policy() -> None:
     async def story(world: World) -> None:
         client = world.customers[0]
@@ -138,6 +140,7 @@ def test_a_friend_or_a_reservation_gets_no_job_that_the_policy_keeps_from_it(way
     play(story, providers=1)
 
 
+@pytest.mark.slow
 def test_a_policy_can_keep_a_job_from_the_own_machine() -> None:
     async def story(world: World) -> None:
         client = owner(world)
@@ -208,6 +211,7 @@ def test_a_quota_limits_a_burst_until_an_order_raises_it() -> None:
     play(story, providers=2)
 
 
+@pytest.mark.slow
 def test_under_an_order_stoppable_jobs_give_way_and_go_on_from_their_saves() -> None:
     async def story(world: World) -> None:
         client, slow = world.customers[0], labelled(job_of(b"long 40 saves", "stoppable"), region="TG")
@@ -228,6 +232,7 @@ def test_under_an_order_stoppable_jobs_give_way_and_go_on_from_their_saves() -> 
     play(story, providers=1)
 
 
+@pytest.mark.slow
 def test_a_provider_refuses_by_its_own_policy() -> None:
     async def story(world: World) -> None:
         client, draft = world.customers[0], world.draft(b"abc", "trust")
@@ -243,6 +248,7 @@ def test_a_provider_refuses_by_its_own_policy() -> None:
     play(story, providers=1)
 
 
+@pytest.mark.slow
 def test_the_doors_ask_who_may_read_which_result() -> None:
     async def story(world: World) -> None:
         ann, ben = await person(world, "ann", "research"), await person(world, "ben", "clinic")
@@ -268,6 +274,7 @@ def test_the_doors_ask_who_may_read_which_result() -> None:
     play(story, providers=1)
 
 
+@pytest.mark.slow
 def test_a_person_reads_a_result_only_while_a_trusted_issuer_vouches_for_that_person() -> None:
     pytest.importorskip("openvc")
 
@@ -348,6 +355,7 @@ def test_a_policy_is_checked_and_tried_at_the_door_and_nothing_is_published() ->
     play(story, providers=1)
 
 
+@pytest.mark.slow
 def test_a_text_that_names_no_edition_stands_with_a_warning(caplog: pytest.LogCaptureFixture) -> None:
     async def story(world: World) -> None:
         office, half = await Office(world).start(), rule("half", allow="job.replicas / 2 == 1")
@@ -365,6 +373,7 @@ def test_a_text_that_names_no_edition_stands_with_a_warning(caplog: pytest.LogCa
     play(story, providers=1)
 
 
+@pytest.mark.slow
 def test_a_step_waits_for_providers_and_for_its_quota_and_the_order_is_in_the_log() -> None:
     async def story(world: World) -> None:
         office = await Office(world).start()
@@ -384,6 +393,7 @@ def test_a_step_waits_for_providers_and_for_its_quota_and_the_order_is_in_the_lo
     play(story, providers=4)
 
 
+@pytest.mark.slow
 def test_the_forks_of_a_clause_for_two_countries_live_side_by_side() -> None:
     async def story(world: World) -> None:
         office = await Office(world).start()
@@ -398,6 +408,7 @@ def test_the_forks_of_a_clause_for_two_countries_live_side_by_side() -> None:
     play(story, providers=4)
 
 
+@pytest.mark.slow
 def test_a_token_gets_nothing_through_the_agent_that_the_node_would_refuse_it() -> None:
     async def story(world: World) -> None:
         office = await Office(world).start()

@@ -33,6 +33,9 @@ from quorate.products.clauses.rules.parser import read_clause
 from quorate.receipt.verify import to_json
 from quorate.texts.signed import CLAUSE_TYPE, read_signed, sign
 
+pytestmark = pytest.mark.slow
+
+
 STEP = '[[step]]\nname = "twice"\nrun = "p.mhb"\nfunction = "double"\narguments = ["event.data.mm"]\nproof = "stark"\n'
 
 
@@ -105,7 +108,6 @@ def test_an_operator_sets_the_price_of_proofs_or_sells_none() -> None:
 
 
 @pytest.mark.parametrize("has_them", [True, False], ids=["offered", "lacking"])
-@pytest.mark.slow
 def test_a_signed_policy_demands_proof_shares_or_enclave(has_them: bool) -> None:
     pytest.importorskip("numpy", reason="shares need the extra [shares]")
     from tests.world.share_jobs import product

@@ -72,6 +72,7 @@ def first_place() -> str:
     return name_of(world, state_of(world, job).rounds[0].slots[0].member)
 
 
+@pytest.mark.slow
 def test_one_provider_proves_and_is_paid_and_the_receipt_needs_the_proof() -> None:
     async def story(world: World) -> None:
         job, client = await world.submit(proved_draft(21)), world.customers[0]
@@ -105,6 +106,7 @@ def test_one_provider_proves_and_is_paid_and_the_receipt_needs_the_proof() -> No
     assert not world.statements.counts["check_proof"]
 
 
+@pytest.mark.slow
 def test_a_later_quorate_checks_a_receipt_only_with_the_file_of_its_genesis(monkeypatch: pytest.MonkeyPatch) -> None:
     async def story(world: World) -> None:
         client, old = world.customers[0], shipped()
@@ -124,6 +126,7 @@ def test_a_later_quorate_checks_a_receipt_only_with_the_file_of_its_genesis(monk
     play(story, providers=1, proofs=True)
 
 
+@pytest.mark.slow
 def test_a_trap_is_a_proved_result() -> None:
     world, job = one_job(2**62)
     state = state_of(world, job)
@@ -132,6 +135,7 @@ def test_a_trap_is_a_proved_result() -> None:
     assert paid(world, job)[0][2] == run_price(world, state.proved.member) + PRICES[0]
 
 
+@pytest.mark.slow
 def test_a_run_that_is_too_long_pays_the_run_and_has_no_result() -> None:
     async def story(world: World) -> None:
         job = await world.submit(proved_draft(TOO_MANY, "thirds"))
@@ -191,6 +195,7 @@ def test_another_provider_proves_in_place_of_one_that_does_not(prover: Any, roun
     assert not world.town.provers[first].at_work
 
 
+@pytest.mark.slow
 def test_a_provider_that_is_killed_proves_again_or_is_replaced() -> None:
     async def story(world: World) -> None:
         for away_s, is_replaced in ((1, False), (30, True)):
@@ -209,6 +214,7 @@ def test_a_provider_that_is_killed_proves_again_or_is_replaced() -> None:
     play(story, providers=3, proofs=True)
 
 
+@pytest.mark.slow
 def test_a_node_that_is_killed_checks_the_proof_after_its_restart() -> None:
     async def story(world: World) -> None:
         job, node = await world.submit(proved_draft(21)), world.computers["node0"]
@@ -236,6 +242,7 @@ def test_a_prover_is_stopped_when_its_time_is_over() -> None:
     play(story, providers=1, proofs=True, provers={"p00": provers.NeverEnds})
 
 
+@pytest.mark.slow
 def test_a_cancellation_stops_the_prover() -> None:
     async def story(world: World) -> None:
         job = await world.submit(proved_draft(21))
@@ -247,6 +254,7 @@ def test_a_cancellation_stops_the_prover() -> None:
     assert [reason for _, reason, _ in paid(world, *world.submitted)] == ["attempt"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cheat", ["never_acknowledges", "closes_its_eyes"])
 def test_the_ledger_pays_for_a_good_proof_that_the_requester_ignores(cheat: str) -> None:
     async def story(world: World) -> None:
@@ -264,6 +272,7 @@ def test_the_ledger_pays_for_a_good_proof_that_the_requester_ignores(cheat: str)
     assert world.money.state.escrows[state_of(world, job).agreement_id].terms.proved == (slot.commitment,)
 
 
+@pytest.mark.slow
 def test_a_liar_that_forces_its_round_alone_is_refuted_by_its_own_proof() -> None:
     world, job = one_job(requesters={"closes_its_eyes": 1}, members={"wrong_byte": 1}, providers=1)
     assert paid(world, job) == []
@@ -276,6 +285,7 @@ def test_validators_agree_on_a_false_proof() -> None:
     assert len(world.money.slashed) == 1
 
 
+@pytest.mark.slow
 def test_an_offer_names_the_price_only_after_the_self_test_has_passed() -> None:
     async def story(world: World) -> None:
         early = await world.customers[0].quote(proved_draft(21))
@@ -304,6 +314,7 @@ def test_a_false_proof_that_the_node_has_acknowledged_makes_the_receipt_invalid(
     play(story, providers=1, proofs=True, members={"wrong_byte": 1}, requesters={"believes_any_proof": 1})
 
 
+@pytest.mark.slow
 def test_a_liar_cannot_make_the_node_publish_a_blob_that_it_only_names() -> None:
     secret = b"a blob of another job"
 
@@ -321,6 +332,7 @@ def test_a_liar_cannot_make_the_node_publish_a_blob_that_it_only_names() -> None
     play(story, providers=1, proofs=True, provers={"p00": Names})
 
 
+@pytest.mark.slow
 def test_a_claim_that_the_run_is_too_long_carries_no_result_into_a_valid_receipt() -> None:
     class Smuggles(provers.WorldProver):
         async def said(self, *given: Any) -> ProvedClaim:

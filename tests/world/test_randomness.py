@@ -12,6 +12,9 @@ from tests.world.world import World, play
 from quorate.crypto.wrapping import SealKey, unwrap, wrap
 from quorate.errors import BadSeal
 
+pytestmark = pytest.mark.slow
+
+
 KEY = SealKey(bytes(32))
 
 

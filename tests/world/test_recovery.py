@@ -31,9 +31,10 @@ from quorate.model.transaction import TransferCredits
 from quorate.receipt.verify import check
 from quorate.texts import signed
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("validators", [0, 4])
-@pytest.mark.slow
 def test_identity_money_and_vault_stay_and_receipts_prove_the_keys(validators: int) -> None:
     async def story(world: World) -> None:
         ann, network = await device(world, "ann"), world.town.network

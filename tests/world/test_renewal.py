@@ -17,6 +17,9 @@ from quorate.model.units import DAY_MS
 from quorate.node.admission.certificate_renewal import LOOK_S, Certificates, Renewal
 from quorate.node.admission.trusted_authorities import TrustedAuthorities, TrustFiles
 
+pytestmark = pytest.mark.slow
+
+
 DRAW = Random("renewal").randbytes
 KEY = TlsKey.generate(DRAW)
 

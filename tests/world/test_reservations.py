@@ -53,6 +53,7 @@ def test_machines_are_kept_and_every_minute_is_paid_once_across_restarts() -> No
     play(story, providers=1)
 
 
+@pytest.mark.slow
 def test_an_early_end_costs_the_ten_minutes_that_are_paid_ahead_and_frees_the_machines() -> None:
     async def story(world: World) -> None:
         client, before = world.customers[0], await balance(world)

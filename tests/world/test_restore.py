@@ -80,6 +80,7 @@ def test_restored_from_a_backup_with_50_jobs_under_way(names: str, seed: int) ->
         assert world.ends()["completed"] + len(lost) == 76
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_backup", [True, False], ids=["restored", "store deleted"])
 def test_an_assignment_from_the_lost_past_is_refused_for_ever(has_backup: bool) -> None:
     """A requester's node could send it again, to get a second commitment and with it the bond."""
@@ -108,6 +109,7 @@ def test_an_assignment_from_the_lost_past_is_refused_for_ever(has_backup: bool) 
     play(story, providers=3)
 
 
+@pytest.mark.slow
 def test_a_commitment_on_the_ledger_is_opened_although_its_lease_is_gone() -> None:
     async def story(world: World) -> None:
         member = world.computers["p00"]

@@ -24,6 +24,9 @@ from quorate.model.units import JobId, NodeId
 from quorate.node.retention import expiry_index
 from quorate.receipt.verify import check
 
+pytestmark = pytest.mark.slow
+
+
 DAY_S = 86_400
 LARGE = b"large enough for a file" * 2_000
 COUNTER = assemble((Path(__file__).parents[2] / "examples" / "contracts" / "counter.mha").read_text())
@@ -201,7 +204,6 @@ def test_a_blob_that_was_said_to_be_there_stays(while_it_goes: bool) -> None:
     live(story)
 
 
-@pytest.mark.slow
 def test_kills_during_sweeps_lose_no_receipt_and_leave_no_blob(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(expiry_index, "PAGE_THINGS_MAX", 3)
 

@@ -17,6 +17,8 @@ from quorate.ledger.status_codes import DETAIL_CHARS_MAX, Status
 from quorate.market.amount_formatting import in_credits
 from quorate.model.units import DAY_MS
 
+pytestmark = pytest.mark.slow
+
 
 async def leave(world: World, free_micro: int) -> None:
     client = world.customers[0]
@@ -47,7 +49,6 @@ def test_only_a_usual_hold_shrinks_and_only_when_it_must() -> None:
 
 
 @pytest.mark.parametrize("validators", [0, 4])
-@pytest.mark.slow
 def test_jobs_that_the_balance_covers_only_one_by_one_all_run(validators: int) -> None:
     async def story(world: World) -> None:
         draft = world.draft(b"abc")

@@ -37,6 +37,9 @@ from quorate.model.upgrade_views import UpgradeOrder
 from quorate.model.workspace import NO_WORKSPACE, RUN_INPUT, RunFile, RunInput
 from quorate.node.roles.provider.wheels import WheelsUnavailable
 
+pytestmark = pytest.mark.slow
+
+
 SCRIPT, LOCK = native_program(NO_WHEELS)
 IMAGE = replace(SCRIPT, kind="container", profile="repeatable", entry="amd64")
 INPUT = encode(RunInput(inputs=(b"",), workspace=replace(NO_WORKSPACE, name="main.py"), arguments=()))
@@ -120,7 +123,6 @@ def test_two_votes_of_four_cannot_set_the_bill() -> None:
     assert_billed(play_scripts(rejected(IN_ANOTHER_ORDER), differs), 0)
 
 
-@pytest.mark.slow
 def test_a_round_that_one_member_has_split_is_repeated() -> None:
     async def story(world: World) -> None:
         for _ in range(8):
@@ -158,7 +160,6 @@ class ClaimsAnotherTag(liars.Liar):
 @pytest.mark.parametrize(
     ("count", "words"), [(2, IN_ANOTHER_ORDER), (3, "the differing results cannot be compared")], ids=["2", "3"]
 )
-@pytest.mark.slow
 def test_only_results_that_match_their_claims_are_compared(
     liar: Any, count: int, words: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -180,7 +181,6 @@ def test_a_node_that_dies_while_it_collects_goes_on(monkeypatch: pytest.MonkeyPa
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-@pytest.mark.slow
 def test_split_votes_end_in_a_storm(seed: int) -> None:
     async def story(world: World) -> None:
         for _ in range(5):
@@ -208,7 +208,6 @@ class HidesAnOpening(Cancels):
 
 
 @pytest.mark.parametrize("cheat", [Cancels, HidesAnOpening, cheats.NeverAcknowledges])
-@pytest.mark.slow
 def test_a_requester_that_has_read_the_results_pays(cheat: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(cheats.KINDS, "cheat", cheat)
     assert paid(play_scripts(rejected(IN_ANOTHER_ORDER), requesters={"cheat": 1})) == {"price": 4}
@@ -277,7 +276,6 @@ def test_refused_wheels_cost_nothing_and_reach_the_user_with_their_fix(count: in
     assert paid(play_scripts(story)).total() == 4 - count, "only those that ran are paid"
 
 
-@pytest.mark.slow
 def test_minutes_of_preparing_are_neither_silence_nor_run_time() -> None:
     async def story(world: World) -> None:
         for name in world.town.providers:

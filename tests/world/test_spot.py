@@ -75,6 +75,7 @@ def test_a_liar_cannot_refute_an_honest_answer() -> None:
     play(story, providers=3, members={"wrong_byte": 1})
 
 
+@pytest.mark.slow
 def test_without_a_known_answer_the_result_says_that_it_is_unchecked() -> None:
     async def story(world: World) -> None:
         client = owner(world, "Minimal")
@@ -90,6 +91,7 @@ def test_without_a_known_answer_the_result_says_that_it_is_unchecked() -> None:
     play(story, providers=1)
 
 
+@pytest.mark.slow
 def test_about_one_job_in_twenty_is_drawn_and_only_the_client_knows_which() -> None:
     jobs = [JobId(number.to_bytes(32)) for number in range(4000)]
     mine, yours = ({job for job in jobs if is_drawn(identity_of(name), job, 20)} for name in ("me", "you"))

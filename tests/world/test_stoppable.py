@@ -16,6 +16,8 @@ from quorate.ledger.jury import preview_dispute
 from quorate.model.demands import Proof
 from quorate.receipt.verify import check
 
+pytestmark = pytest.mark.slow
+
 
 def busy(world: World) -> str:
     return next(name for name in world.town.providers if at_work(world, name))
@@ -25,7 +27,6 @@ async def story_of(world: World, job: str) -> str:
     return repr(await world.customers[0].explain(job))
 
 
-@pytest.mark.slow
 def test_a_stopped_job_pays_for_its_fuel_and_goes_on_at_the_next_provider() -> None:
     async def story(world: World) -> None:
         client, legs, began_ms = world.customers[0], [], now_ms(world)
@@ -64,7 +65,6 @@ def test_a_job_without_a_save_gets_its_30_s_costs_nothing_and_ends_by_name() -> 
     play(story, providers=1)
 
 
-@pytest.mark.slow
 def test_with_one_provider_a_stopped_job_waits_for_room_and_can_be_resumed_by_hand() -> None:
     async def story(world: World) -> None:
         client, draft = world.customers[0], job_of(b"long 50 saves", "stoppable")

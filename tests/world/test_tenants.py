@@ -30,6 +30,7 @@ from quorate.node.roles.requester import data_sets
 SETTLED_S = 5
 
 
+@pytest.mark.slow
 def test_a_newcomer_pays_a_private_job_with_credits_from_the_pool() -> None:
     async def story(world: World) -> None:
         owner = world.customers[0]
@@ -59,6 +60,7 @@ def test_a_newcomer_pays_a_private_job_with_credits_from_the_pool() -> None:
     play(story, providers=3)
 
 
+@pytest.mark.slow
 def test_your_newest_job_is_never_that_of_a_colleague_or_a_tenant() -> None:
     async def story(world: World) -> None:
         ann, ben = await person(world, "ann", "research"), await person(world, "ben", "research")
@@ -71,6 +73,7 @@ def test_your_newest_job_is_never_that_of_a_colleague_or_a_tenant() -> None:
     play(story, providers=3)
 
 
+@pytest.mark.slow
 def test_an_invitation_admits_one_key_and_pays_once_wherever_the_node_is_killed() -> None:
     async def story(world: World) -> None:
         owner, door = world.customers[0].access, InnerDoor(world.nodes[0])
@@ -113,6 +116,7 @@ def test_a_running_job_of_another_tenant_looks_like_no_job_and_goes_on() -> None
     play(story, providers=3)
 
 
+@pytest.mark.slow
 def test_a_digest_gives_another_tenant_nothing_until_it_sends_the_bytes_itself() -> None:
     async def story(world: World) -> None:
         ann, ben = await person(world, "ann", "research"), await person(world, "ben", "clinic")
@@ -142,6 +146,7 @@ def test_a_digest_gives_another_tenant_nothing_until_it_sends_the_bytes_itself()
     play(story, providers=3)
 
 
+@pytest.mark.slow
 def test_contracts_and_data_sets_serve_only_their_tenant() -> None:
     async def story(world: World) -> None:
         ann, ben = await person(world, "ann", "research"), await person(world, "ben", "clinic")
@@ -162,6 +167,7 @@ def test_contracts_and_data_sets_serve_only_their_tenant() -> None:
     play(story, providers=4)
 
 
+@pytest.mark.slow
 def test_a_batch_above_the_quota_is_refused_whole_and_a_race_gets_no_more() -> None:
     async def story(world: World) -> None:
         ann = (await person(world, "ann", "research", jobs_open=2)).client
@@ -184,6 +190,7 @@ def test_a_batch_above_the_quota_is_refused_whole_and_a_race_gets_no_more() -> N
     play(story, providers=3)
 
 
+@pytest.mark.slow
 def test_a_tenant_spends_and_sends_no_more_than_its_day_allows() -> None:
     async def story(world: World) -> None:
         ann, owner, draft = await person(world, "ann", "research"), world.customers[0].access, world.draft(b"abc")
@@ -208,6 +215,7 @@ def test_a_tenant_spends_and_sends_no_more_than_its_day_allows() -> None:
     play(story, providers=3)
 
 
+@pytest.mark.slow
 def test_a_fast_caller_is_slowed_down_alone() -> None:
     async def story(world: World) -> None:
         ann, ben = await person(world, "ann", "research", rate=2), await person(world, "ben", "research")
@@ -232,6 +240,7 @@ def test_a_tenant_may_use_a_whole_quota_and_no_more(quota: str) -> None:
         require_within(quotas, used, QuotaUse(**{quota: 4}), now_ms=0)
 
 
+@pytest.mark.slow
 def test_people_invitations_and_tokens_fill_their_places_and_no_more(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tenant_rules, "PEOPLE_MAX", 1)
     monkeypatch.setattr(tenant_rules, "INVITATIONS_MAX", 2)

@@ -67,6 +67,7 @@ async def read_by(world: World, job: str, *names: str) -> list[int]:
     return value_at(shares, 0)[0, :3].tolist()
 
 
+@pytest.mark.slow
 def test_a_second_machine_under_another_name_gets_no_share(monkeypatch: pytest.MonkeyPatch) -> None:
     async def story(world: World) -> None:
         client, second = world.customers[0], (await world.join("p03", "operator-0")).node_id
@@ -145,6 +146,7 @@ def test_ledger_client_member_and_receipt_each_refuse(name: str, monkeypatch: py
     play(story, providers=3, shares=True)
 
 
+@pytest.mark.slow
 def test_the_key_of_one_place_opens_no_other_part_and_a_job_is_drawn_once() -> None:
     async def story(world: World) -> None:
         client = world.customers[0]

@@ -12,6 +12,8 @@ from quorate import Job
 from quorate.client.drafting.defaults import QUORUM
 from quorate.model.units import JobId
 
+pytestmark = pytest.mark.slow
+
 
 def members(world: World, job: str) -> set[str]:
     """The names of those that had a place in the job."""
@@ -48,7 +50,6 @@ def test_a_node_on_the_panel_can_cancel_the_call_of_its_user() -> None:
     assert state.settled.cause == "cancel"
 
 
-@pytest.mark.slow
 def test_both_roles_continue_after_kills() -> None:
     async def story(world: World) -> None:
         work = asyncio.ensure_future(world.work(30))

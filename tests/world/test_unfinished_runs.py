@@ -26,6 +26,9 @@ from quorate.model.transaction import Cancel, CloseForced, Settle
 from quorate.model.upgrade_views import UpgradeOrder
 from quorate.receipt.verify import check
 
+pytestmark = pytest.mark.slow
+
+
 RUN_S = 6
 
 

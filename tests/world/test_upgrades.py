@@ -20,6 +20,9 @@ from quorate.model.upgrade import Upgraded
 from quorate.model.upgrade_views import UpgradeOrder
 from quorate.node.peer_versions import Releases
 
+pytestmark = pytest.mark.slow
+
+
 LEDGERS = pytest.mark.parametrize("validators", [0, 4], ids=["sequencer", "validators"])
 
 
@@ -37,7 +40,6 @@ def offered(world: World, name: str) -> set[int]:
 
 
 @LEDGERS
-@pytest.mark.slow
 def test_jobs_go_on_through_an_upgrade(validators: int) -> None:
     async def story(world: World) -> None:
         assert protocol_in(await private_job(world)) == 9
@@ -62,7 +64,6 @@ def test_jobs_go_on_through_an_upgrade(validators: int) -> None:
 
 
 @LEDGERS
-@pytest.mark.slow
 def test_an_upgrade_waits_for_a_member_that_is_down_unless_told_otherwise(validators: int) -> None:
     async def story(world: World) -> None:
         await world.computers["p03"].kill()

@@ -34,6 +34,9 @@ from quorate.node.roles.ledger.history_settings import HistorySettings
 from quorate.node.roles.validator import state_sync
 from quorate.receipt.verify import check
 
+pytestmark = pytest.mark.slow
+
+
 FOUR = {"validators": 4, "providers": 3}
 QUICK = HistorySettings(snapshot_work=8, check_after_ms=0, look_ms=1_000)
 
@@ -70,7 +73,6 @@ async def restart_empty(world: World, name: str) -> None:
     await computer.start()
 
 
-@pytest.mark.slow
 def test_the_founder_begins_alone_and_is_not_needed_once_there_are_four() -> None:
     async def story(world: World) -> None:
         assert "With 1 validator, no fault is tolerated" in (await private_job(world)).trust[0]
@@ -99,7 +101,6 @@ def test_the_founder_begins_alone_and_is_not_needed_once_there_are_four() -> Non
     assert set(play(story, validators=1, providers=3, pace=QUICK).ends()) == {"completed"}
 
 
-@pytest.mark.slow
 def test_validators_are_killed_in_turn_and_one_comes_back_empty() -> None:
     async def story(world: World) -> None:
         work = asyncio.ensure_future(world.work(16))
@@ -228,7 +229,6 @@ def test_the_refusal_of_a_copy_is_no_answer_to_the_original() -> None:
 
 
 @pytest.mark.parametrize("seed", range(1, 1 + LONG))
-@pytest.mark.slow
 def test_no_rule_breaks_in_a_storm(seed: int) -> None:
     storm = load("storm" if seed == 1 else "liars_in_a_storm")
     world = run(storm._replace(cast=dataclasses.replace(storm.cast, validators=4)), seed, jobs=10)
@@ -251,7 +251,6 @@ def test_a_contract_gets_its_panel_and_a_silent_member_its_roll_call() -> None:
     assert set(play(story, validators=4, providers=5).ends()) == {"completed"}
 
 
-@pytest.mark.slow
 def test_a_call_counts_while_the_blocks_lag_behind_a_new_epoch(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("tests.world.genesis.EPOCH_MS", 60_000)
 
@@ -320,7 +319,6 @@ def test_they_close_an_escrow_that_everybody_has_left() -> None:
     play(story, longest_s=2 * DAY_MS / 1000, **FOUR)
 
 
-@pytest.mark.slow
 def test_refused_transactions_fill_no_blocks_beyond_the_budget(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("quorate.node.roles.validator.role.WASTE_BYTES_MAX", 30_000)
     monkeypatch.setattr("quorate.node.roles.validator.role.FORGIVEN_BYTES_PER_S", 50)

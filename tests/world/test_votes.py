@@ -20,6 +20,8 @@ from quorate.ledger.beacon import VotedBlock
 from quorate.ledger.validator_set import vote_address
 from quorate.model.consensus_port_types import Extension, Proposal
 
+pytestmark = pytest.mark.slow
+
 
 def test_the_beacon_of_a_job_comes_from_the_shares_in_the_votes() -> None:
     async def story(world: World) -> None:

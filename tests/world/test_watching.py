@@ -50,6 +50,7 @@ def names(changes: list[JobChange]) -> list[tuple[str, str]]:
     return [(change.job.name, change.job.state) for change in changes if change.job]
 
 
+@pytest.mark.slow
 def test_a_list_has_filters_and_a_cursor_that_new_jobs_do_not_move(monkeypatch: pytest.MonkeyPatch) -> None:
     async def story(world: World) -> None:
         client = world.customers[0]
@@ -101,6 +102,7 @@ def test_wrong_filters_cursors_and_names_are_refused_by_name() -> None:
     play(story, providers=1)
 
 
+@pytest.mark.slow
 def test_a_stream_goes_on_from_each_cursor_and_after_a_crash(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(job_feed, "PORTION", 2)
 
@@ -127,6 +129,7 @@ def test_a_stream_goes_on_from_each_cursor_and_after_a_crash(monkeypatch: pytest
     live(story, providers=1)
 
 
+@pytest.mark.slow
 def test_readers_are_woken_by_a_change_and_leave_nothing_behind() -> None:
     async def story(world: World) -> None:
         client, job = world.customers[0], await named(world, "a", b"long 9")
@@ -148,6 +151,7 @@ def test_readers_are_woken_by_a_change_and_leave_nothing_behind() -> None:
     play(story, providers=1)
 
 
+@pytest.mark.slow
 def test_a_job_that_only_waits_for_an_offer_makes_no_events() -> None:
     async def story(world: World) -> None:
         await world.submit(replace(world.draft(b"", "trust"), regions=("nowhere",)))
@@ -157,6 +161,7 @@ def test_a_job_that_only_waits_for_an_offer_makes_no_events() -> None:
     play(story, providers=1)
 
 
+@pytest.mark.slow
 def test_a_caller_sees_and_counts_only_its_own_accounts(tmp_path: Any) -> None:
     async def story(world: World) -> None:
         town = world.town
@@ -178,6 +183,7 @@ def test_a_caller_sees_and_counts_only_its_own_accounts(tmp_path: Any) -> None:
     play(story, providers=1, nodes=2)
 
 
+@pytest.mark.slow
 def test_counts_equal_the_list_survive_a_crash_and_go_in_their_time() -> None:
     async def story(world: World) -> None:
         client = world.customers[0]
@@ -201,6 +207,7 @@ def test_counts_equal_the_list_survive_a_crash_and_go_in_their_time() -> None:
     live(story, providers=1)
 
 
+@pytest.mark.slow
 def test_a_timeline_has_the_times_the_votes_and_the_money() -> None:
     async def story(world: World) -> None:
         client = world.customers[0]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from tests.world.test_channels import close_and_compare, opened, paid
 from tests.world.test_functions import bought, call, sell, sold
 from tests.world.test_placing import owner, reverse
@@ -9,6 +10,8 @@ from tests.world.world import World, play
 
 from quorate.model.offer import prices_of
 from quorate.receipt.verify import check
+
+pytestmark = pytest.mark.slow
 
 
 async def cost(world: World, way: str) -> int:

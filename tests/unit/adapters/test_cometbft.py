@@ -89,6 +89,7 @@ def test_another_version_is_refused_with_the_line_to_type(tmp_path: Path, monkey
             find_engine()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("start", "then", "words"),
     [

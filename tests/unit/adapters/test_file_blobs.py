@@ -155,6 +155,7 @@ async def test_a_link_in_the_place_of_a_blob_is_not_followed(tmp_path: Path) -> 
     await blobs.close()
 
 
+@pytest.mark.slow
 def test_a_file_that_may_not_grow_spoils_no_other(tmp_path: Path) -> None:
     done = subprocess.run(
         [sys.executable, "-c", LIMITED, tmp_path / "blobs"], capture_output=True, text=True, timeout=30, check=True
@@ -163,6 +164,7 @@ def test_a_file_that_may_not_grow_spoils_no_other(tmp_path: Path) -> None:
     assert not list((tmp_path / "blobs" / "staging").iterdir()), "nothing half done"
 
 
+@pytest.mark.slow
 async def test_a_killed_process_loses_no_blob_it_told_of(tmp_path: Path) -> None:
     draw = random.Random(5)
     for _ in range(3):

@@ -11,6 +11,8 @@ import pytest
 from quorate.adapters.group_commit import GROUP_BYTES_MAX, GROUP_ITEMS_MAX, GroupWriter
 from quorate.errors import DiskFull, QuorateError, WorldError
 
+pytestmark = pytest.mark.slow
+
 
 class Disk:
     """Answers each number with its double, refuses 13, fails on 666; remembers its groups. A commit lasts until

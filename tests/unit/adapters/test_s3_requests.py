@@ -9,6 +9,9 @@ from quorate.adapters.copies.s3 import Bucket
 from quorate.errors import InvalidField
 from quorate.node.deployment.external_services import KEY_VARIABLES, extras_of
 
+pytestmark = pytest.mark.slow
+
+
 HOSTS = ("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT", "AWS_PROXY_URL", "HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy")
 SETTINGS = {
     "AWS_SESSION_TOKEN": "of-the-shell",
@@ -22,7 +25,6 @@ SETTINGS = {
 }
 
 
-@pytest.mark.slow
 async def test_only_the_settings_of_the_node_count(monkeypatch: pytest.MonkeyPatch) -> None:
     pytest.importorskip("obstore", reason="obstore is not installed: sh scripts/setup guests")
     heads = []

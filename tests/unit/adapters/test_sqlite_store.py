@@ -20,6 +20,9 @@ from quorate.adapters.storage.sqlite import READER_WAIT_MS, SCHEMA_VERSION, Sqli
 from quorate.errors import DiskFull, WorldError
 from quorate.ports import Row
 
+pytestmark = pytest.mark.slow
+
+
 KILLS = 6
 
 SAVER = """
@@ -221,7 +224,6 @@ async def test_saves_from_two_event_loops(path: Path) -> None:
     await store.close()
 
 
-@pytest.mark.slow
 async def test_the_event_loop_is_free_while_rows_are_saved(path: Path) -> None:
     store = SqliteStore(path)
     rows = [Row("job", os.urandom(16), bytes(1000)) for _ in range(20_000)]
@@ -238,7 +240,6 @@ async def test_the_event_loop_is_free_while_rows_are_saved(path: Path) -> None:
     assert sorted(gaps)[len(gaps) // 2] < 0.01
 
 
-@pytest.mark.slow
 async def test_a_killed_process_loses_nothing_acknowledged(path: Path) -> None:
     """Many times over one store, with saves under way. That syncs happen is for the power-cut tests to show."""
     draw = random.Random(3)

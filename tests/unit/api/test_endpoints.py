@@ -20,6 +20,9 @@ from quorate.client.api_client import request_of
 from quorate.model.submission import Submission
 from quorate.products.models.client.openai_api.app import ROUTES as OPENAI_ROUTES
 
+pytestmark = pytest.mark.slow
+
+
 DECLARING = sorted(
     ".".join(("quorate", *path.relative_to(SOURCE).with_suffix("").parts))
     for path in SOURCE.rglob("*.py")
@@ -52,7 +55,6 @@ def test_the_package_loads_only_the_endpoints_of_a_job() -> None:
 
 
 @pytest.mark.parametrize("entry", ["handlers", "routes", "description"])
-@pytest.mark.slow
 def test_what_serves_or_describes_the_api_loads_every_endpoint_and_guard(entry: str) -> None:
     assert {"quorate.api.endpoints.authorization", "quorate.products.contracts.api.endpoints"} <= set(DECLARING)
     assert set(DECLARING) <= loaded_by(f"quorate.api.{entry}")

@@ -10,6 +10,8 @@ from quorate import errors
 from quorate.api import error_codes
 from quorate.errors import MissingExtra, PeerError, QuorateError, TooLarge
 
+pytestmark = pytest.mark.slow
+
 
 def every(kind: type[QuorateError]) -> set[type[QuorateError]]:
     return {kind}.union(*(every(child) for child in kind.__subclasses__() if child.__module__ == "quorate.errors"))

@@ -35,6 +35,9 @@ from quorate.model.submission import Await, JobIds, Submission
 from quorate.model.units import JobId
 from quorate.node.config import SOCKET_PATH_BYTES_MAX
 
+pytestmark = pytest.mark.slow
+
+
 PROBLEM = "application/problem+json"
 UNKNOWN = "00" * 32
 

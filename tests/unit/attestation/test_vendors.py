@@ -145,6 +145,7 @@ REFUSED: dict[str, tuple[Any, type[errors.EvidenceRefused]]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", GOOD)
 def test_good_evidence_is_accepted_and_recognised(name: str) -> None:
     found = GOOD[name].verify(USUAL)
@@ -158,6 +159,7 @@ def test_a_root_of_ones_own_is_no_vendor(name: str) -> None:
         verify(GOOD[name].evidence(), EvidencePolicy(anchors=(STRANGER.public,)), NOW_MS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", GOOD)
 def test_every_family_is_held_to_the_policy(name: str) -> None:
     family = GOOD[name].evidence().family

@@ -60,6 +60,7 @@ def list_states(report):
     return {file.name: (file.is_checked, file.is_untied) for file in report.large_files}
 
 
+@pytest.mark.slow
 def test_a_complete_bundle_is_valid_without_a_reservation_also_as_a_folder(bundle):
     put_beside(bundle, "zeros.bin", bytes(65 * MIB))
     shutil.unpack_archive(bundle, bundle.with_suffix(""))
@@ -68,6 +69,7 @@ def test_a_complete_bundle_is_valid_without_a_reservation_also_as_a_folder(bundl
     assert list(list_states(report).values()) == [(True, False)] * 3
 
 
+@pytest.mark.slow
 def test_both_commands_name_what_they_have_not_checked(bundle, capfd, monkeypatch, tmp_path):
     put_beside(bundle, "tables/b.csv", LARGE_FILES["tables/b.csv"]).unlink()
     report = verify_bundle(bundle, TRUST)
@@ -82,6 +84,7 @@ def test_both_commands_name_what_they_have_not_checked(bundle, capfd, monkeypatc
         assert "untied NOT CHECKED whether the providers read" in " ".join(out.split())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("content", [b"1,3\n", b"1,2", b"1,2\n\n"])
 def test_a_different_large_file_makes_the_bundle_invalid(content, bundle):
     put_beside(bundle, "tables/b.csv", LARGE_FILES["tables/b.csv"]).write_bytes(content)
@@ -96,6 +99,7 @@ def test_an_author_cannot_exchange_a_large_input_that_providers_have_read(bundle
     assert "has the receipt of a job with other large inputs" in verify_bundle(bundle, TRUST).line
 
 
+@pytest.mark.slow
 def test_a_new_bundle_removes_only_the_files_of_the_old_one(bundle, tmp_path):
     folder, source = locate_large_folder(bundle), tmp_path / "new.csv"
     (folder / "README").write_text("mine")

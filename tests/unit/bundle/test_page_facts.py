@@ -2,7 +2,10 @@
 
 import runpy
 
+import pytest
 from tests.support.repository import ROOT
+
+pytestmark = pytest.mark.slow
 
 
 def test_the_page_knows_the_starters_runtimes_and_rules_of_this_release():

@@ -24,6 +24,9 @@ from quorate.client.drafting.python.starter import Start, starter_file
 from quorate.errors import BadBundle
 from quorate.guest.starter.ipython_notebook import MODULES_OF_IPYTHON
 
+pytestmark = pytest.mark.slow
+
+
 RENV_PROFILE = b'source("renv/activate.R")\n'
 EMPTY_SETTINGS = ("empty_folders", "root_names", "import_folders", "patterns", "file_times", "observers", "findings")
 

@@ -42,6 +42,9 @@ from quorate.crypto.did import parse_did_key
 from quorate.errors import BadBundle, OtherVersion
 from quorate.receipt.parsed_receipt import ParsedReceipt
 
+pytestmark = pytest.mark.slow
+
+
 EXIT_CODES = {"valid": 0, "unauthenticated": 11, "invalid": 12, "OtherVersion": 49}
 FROZEN_IDS = {
     "signed": "217749ddaaaf9bb0a057936c59ddd4072ced381d8a72962e295fcfce9c757a49",
@@ -171,7 +174,6 @@ def test_a_folder_is_checked_like_a_zip(folder):
     assert "is a link or a device" in verify_bundle(folder).line
 
 
-@pytest.mark.slow
 def test_git_on_windows_keeps_the_line_endings(folder, tmp_path):
     def clone(name):
         git = ["git", "-c", "core.autocrlf=true", "-c", "user.name=a", "-c", "user.email=a@example.org"]

@@ -12,6 +12,9 @@ from quorate.client.drafting.python import starter
 from quorate.errors import BadBundle, OtherVersion
 from quorate.execute.starter_packing import packed_sources
 
+pytestmark = pytest.mark.slow
+
+
 PLACE = {"folder": '/Ä\'s "😀"', "home": "/h", "empty": ["out"], "environment": {"HOME": "/h"}}
 PARTS = {
     "zone": (b"TZif\0'\\", {"timezone": -3600, "altzone": -7200, "daylight": 1, "tzname": ("CET", "CEST")}),

@@ -25,6 +25,9 @@ from quorate.api import error_codes
 from quorate.cli import command_tree as cli_tree
 from quorate.errors import AboveCap, PathTooLong
 
+pytestmark = pytest.mark.slow
+
+
 HEAVY = {"wasmtime", "zenoh", "starlette", "cryptography", "h11", "uvicorn", "asyncio", "cbor2", "rich.markdown"}
 HELP_TO_LIBRARY_MAX = 2.5
 
@@ -72,7 +75,6 @@ def test_the_commands_are_those_of_the_design() -> None:
 
 
 @pytest.mark.parametrize("path", COMMANDS, ids=named)
-@pytest.mark.slow
 def test_every_help_page_has_an_example_and_exit_codes(run: Cli, path: tuple[str, ...]) -> None:
     done = help_of(run, path)
     assert done.code == 0
@@ -99,7 +101,6 @@ def test_the_first_page_has_a_line_for_each_kind_of_exit_code(run: Cli) -> None:
 
 
 @pytest.mark.parametrize("path", COMMANDS, ids=named)
-@pytest.mark.slow
 def test_every_example_parses(path: tuple[str, ...]) -> None:
     page = COMMANDS[path].help_epilogue or ""
     text = page.partition("Example:")[2].partition("Exit codes:")[0].replace("\\\n", " ")
@@ -115,7 +116,6 @@ def test_every_example_parses(path: tuple[str, ...]) -> None:
 
 
 @pytest.mark.parametrize("path", [path for path in PATHS if not list(commands(COMMANDS[path]))[1:]], ids=named)
-@pytest.mark.slow
 def test_every_verb_takes_json_and_home(run: Cli, path: tuple[str, ...]) -> None:
     page = help_of(run, path).out
     assert "--home" in page
@@ -128,7 +128,6 @@ def test_the_first_page_has_a_line_for_each_group_of_exit_codes(run: Cli) -> Non
 
 
 @pytest.mark.parametrize("path", PATHS, ids=named)
-@pytest.mark.slow
 def test_the_lines_of_a_help_page_break_where_the_terminal_ends(run: Cli, path: tuple[str, ...]) -> None:
     page = help_of(run, path).out
     assert page.startswith("Usage: quorate ")
@@ -253,7 +252,6 @@ def quorate(*arguments: str, **changes: str) -> subprocess.CompletedProcess[str]
 
 
 @pytest.mark.parametrize(("command", "first"), [("errors --json", "{"), ("compute run --help", "U")])
-@pytest.mark.slow
 def test_a_reader_that_goes_away_is_no_error(command: str, first: str) -> None:
     script = f"{shlex.quote(sys.executable)} -m quorate {command} | head -c 1; exit ${{PIPESTATUS[0]}}"
     done = subprocess.run(["bash", "-c", script], capture_output=True, text=True, timeout=60)
@@ -284,7 +282,6 @@ def test_help_loads_nothing_heavy() -> None:
     assert "quorate.client.client" not in loaded
 
 
-@pytest.mark.slow
 def test_help_is_fast() -> None:
     """In processor time, beside that of the library which reads the command line: a machine may be slow. Best of
     five, in turns, so that both meet the same load."""
@@ -330,7 +327,6 @@ def doctor_on_a_terminal(columns: int, *, colour: bool) -> str:
     return on_a_terminal("doctor", COLUMNS=str(columns), **({} if colour else {"NO_COLOR": "1"}))
 
 
-@pytest.mark.slow
 def test_colour_is_for_terminals_that_want_it() -> None:
     assert "\x1b[32m" in doctor_on_a_terminal(80, colour=True)
     assert "\x1b[32m" not in doctor_on_a_terminal(40, colour=False)
@@ -341,7 +337,6 @@ SHELLS = ["zsh", "fish"]
 
 
 @pytest.mark.parametrize("shell", SHELLS if LARGE else [SHELLS[FRESH % len(SHELLS)]])
-@pytest.mark.slow
 def test_completion_knows_commands_and_options_also_as_json(run: Cli, shell: str) -> None:
     told = json.loads(run("completion", shell, "--json").out)
     assert told["shell"] == shell
@@ -349,7 +344,6 @@ def test_completion_knows_commands_and_options_also_as_json(run: Cli, shell: str
         assert word in told["script"]
 
 
-@pytest.mark.slow
 def test_the_bash_completion_completes(run: Cli, tmp_path: Path) -> None:
     script = tmp_path / "quorate.bash"
     script.write_text(run("completion", "bash").out)
@@ -363,7 +357,6 @@ def test_the_bash_completion_completes(run: Cli, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("columns", [40, 80])
-@pytest.mark.slow
 def test_a_table_breaks_no_word_on_a_narrow_terminal(columns: int) -> None:
     told = re.sub("\x1b\\[[0-9]*m", "", doctor_on_a_terminal(columns, colour=LARGE or columns == 80))
     assert max(len(line) for line in told.splitlines() if "/" not in line) <= columns

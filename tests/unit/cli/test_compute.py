@@ -63,6 +63,7 @@ def only_job(desk: BoxedHandler) -> str:
     return job.hex()
 
 
+@pytest.mark.slow
 async def test_submit_prints_the_job_id_as_its_last_word(
     ask: Asked, desk: BoxedHandler, private: tuple[str, ...]
 ) -> None:
@@ -72,12 +73,14 @@ async def test_submit_prints_the_job_id_as_its_last_word(
     assert "private words" not in done.out + done.err
 
 
+@pytest.mark.slow
 async def test_submit_says_that_a_public_job_is_public(ask: Asked, module: str) -> None:
     done = await ask("submit", "--wasm", module, "--proof", "trust", "--public")
     assert done.code == 0
     assert done.err.startswith("public   input and result; everyone on the network may read them\n")
 
 
+@pytest.mark.slow
 async def test_submit_as_json(ask: Asked, desk: BoxedHandler, private: tuple[str, ...]) -> None:
     done = await ask("submit", *private, "--json")
     told = json.loads(done.out)
@@ -86,6 +89,7 @@ async def test_submit_as_json(ask: Asked, desk: BoxedHandler, private: tuple[str
     assert done.err == ""
 
 
+@pytest.mark.slow
 async def test_the_same_key_is_the_same_job(ask: Asked, desk: BoxedHandler, private: tuple[str, ...]) -> None:
     first = await ask("submit", *private, "--key", "monday")
     again = await ask("submit", *private, "--key", "monday")
@@ -110,6 +114,7 @@ async def test_status_counts_the_replies_of_a_held_job(
     assert (told["replied"], told["replicas"], told["doing"], told["state"]) == (2, 3, "executing", "running")
 
 
+@pytest.mark.slow
 async def test_watch_tells_each_change_until_the_end(ask: Asked, desk: BoxedHandler, private: tuple[str, ...]) -> None:
     desk.hold = True
     await ask("submit", *private)
@@ -130,6 +135,7 @@ async def test_watch_tells_each_change_until_the_end(ask: Asked, desk: BoxedHand
     assert (done.code, done.err) == (56, f"quorate: error: no member finished in 30 s; fix: {fix}\n")
 
 
+@pytest.mark.slow
 async def test_watch_as_json_is_one_document_a_line(ask: Asked, private: tuple[str, ...], desk: BoxedHandler) -> None:
     await ask("submit", *private)
     done = await ask("status", only_job(desk), "--watch", "--json")
@@ -138,12 +144,14 @@ async def test_watch_as_json_is_one_document_a_line(ask: Asked, private: tuple[s
     assert (done.code, done.err) == (0, "")
 
 
+@pytest.mark.slow
 async def test_result_is_the_bytes_and_nothing_else(ask: Asked, desk: BoxedHandler, private: tuple[str, ...]) -> None:
     await ask("submit", *private)
     done = await ask("result", only_job(desk), "--decrypt")
     assert done == (0, "PRIVATE WORDS", "")
 
 
+@pytest.mark.slow
 async def test_result_into_a_file_is_whole_and_not_for_others(
     ask: Asked, desk: BoxedHandler, private: tuple[str, ...], tmp_path: Path
 ) -> None:
@@ -156,6 +164,7 @@ async def test_result_into_a_file_is_whole_and_not_for_others(
     assert list(tmp_path.glob(".result*")) == []
 
 
+@pytest.mark.slow
 async def test_result_as_json_holds_text_and_bytes(ask: Asked, desk: BoxedHandler, private: tuple[str, ...]) -> None:
     desk.run = lambda data: b"\xff\x00"
     await ask("submit", *private)
@@ -165,6 +174,7 @@ async def test_result_as_json_holds_text_and_bytes(ask: Asked, desk: BoxedHandle
     assert (told["status"], told["exit_code"], told["state"]) == ("success", 0, "completed")
 
 
+@pytest.mark.slow
 async def test_with_out_the_json_names_the_file_and_does_not_repeat_the_plaintext(
     ask: Asked, private: tuple[str, ...], tmp_path: Path
 ) -> None:
@@ -176,6 +186,7 @@ async def test_with_out_the_json_names_the_file_and_does_not_repeat_the_plaintex
     assert not {"output", "output_base64"} & set(told)
 
 
+@pytest.mark.slow
 async def test_a_payment_that_is_not_settled_is_null(ask: Asked, desk: BoxedHandler, private: tuple[str, ...]) -> None:
     await ask("submit", *private)
     ((job, state),) = desk.jobs.items()
@@ -184,6 +195,7 @@ async def test_a_payment_that_is_not_settled_is_null(ask: Asked, desk: BoxedHand
     assert json.loads((await ask("result", job.hex(), "--decrypt", "--json")).out)["paid_micro"] is None
 
 
+@pytest.mark.slow
 async def test_with_sealed_nothing_is_opened(
     ask: Asked, desk: BoxedHandler, private: tuple[str, ...], home: Path
 ) -> None:
@@ -209,6 +221,7 @@ async def test_without_the_key_the_error_is_clear(
     assert done.err.count("\n") == 1
 
 
+@pytest.mark.slow
 async def test_a_wrong_key_opens_nothing(ask: Asked, desk: BoxedHandler, private: tuple[str, ...], home: Path) -> None:
     await ask("submit", *private)
     first = only_job(desk)
@@ -218,6 +231,7 @@ async def test_a_wrong_key_opens_nothing(ask: Asked, desk: BoxedHandler, private
     assert "vault.key is damaged" in done.err
 
 
+@pytest.mark.slow
 async def test_a_result_that_is_not_there_yet_is_refused(
     ask: Asked, desk: BoxedHandler, private: tuple[str, ...]
 ) -> None:
@@ -227,6 +241,7 @@ async def test_a_result_that_is_not_there_yet_is_refused(
     assert (done.code, done.out) == (33, "")
 
 
+@pytest.mark.slow
 async def test_a_full_disk_is_named(ask: Asked, desk: BoxedHandler, private: tuple[str, ...]) -> None:
     if not Path("/dev/full").exists():
         pytest.skip("there is no /dev/full here")
@@ -236,6 +251,7 @@ async def test_a_full_disk_is_named(ask: Asked, desk: BoxedHandler, private: tup
     assert done.err.startswith("quorate: error: out: cannot write /dev/full: No space left on device")
 
 
+@pytest.mark.slow
 async def test_a_file_that_cannot_be_written_is_named(
     ask: Asked, desk: BoxedHandler, private: tuple[str, ...], tmp_path: Path
 ) -> None:
@@ -245,12 +261,14 @@ async def test_a_file_that_cannot_be_written_is_named(
     assert done.err.startswith("quorate: error: out: ")
 
 
+@pytest.mark.slow
 async def test_run_submits_watches_and_prints(ask: Asked, private: tuple[str, ...]) -> None:
     done = await ask("run", *private)
     assert (done.code, done.out) == (0, "PRIVATE WORDS")
     assert done.err.splitlines()[-1].startswith("done     in ")
 
 
+@pytest.mark.slow
 async def test_run_ends_with_the_error_of_its_job(ask: Asked, desk: BoxedHandler, private: tuple[str, ...]) -> None:
     desk.hold = True
     running = asyncio.create_task(ask("run", *private))
@@ -264,12 +282,14 @@ async def test_run_ends_with_the_error_of_its_job(ask: Asked, desk: BoxedHandler
     )
 
 
+@pytest.mark.slow
 async def test_logs_are_opened_with_the_same_key(ask: Asked, desk: BoxedHandler, private: tuple[str, ...]) -> None:
     await ask("submit", *private)
     assert await ask("logs", only_job(desk)) == (0, "log of private ", "")
     assert json.loads((await ask("logs", only_job(desk), "--json")).out)["log"] == "log of private "
 
 
+@pytest.mark.slow
 async def test_list_is_a_table_newest_first(
     ask: Asked, desk: BoxedHandler, private: tuple[str, ...], module: str
 ) -> None:
@@ -286,6 +306,7 @@ async def test_list_is_a_table_newest_first(
     assert (await ask("list", "--limit", "0")).code == 29
 
 
+@pytest.mark.slow
 async def test_cancel_answers_what_became_of_it(ask: Asked, desk: BoxedHandler, private: tuple[str, ...]) -> None:
     desk.hold = True
     await ask("submit", *private)
@@ -294,6 +315,7 @@ async def test_cancel_answers_what_became_of_it(ask: Asked, desk: BoxedHandler, 
     assert [job.hex() for job in desk.cancelled] == [only_job(desk)]
 
 
+@pytest.mark.slow
 async def test_explain_names_clock_and_decisions(ask: Asked, desk: BoxedHandler, private: tuple[str, ...]) -> None:
     desk.hold = True
     await ask("submit", *private)
@@ -304,12 +326,14 @@ async def test_explain_names_clock_and_decisions(ask: Asked, desk: BoxedHandler,
     assert json.loads((await ask("explain", only_job(desk), "--json")).out)["clock"] == "run"
 
 
+@pytest.mark.slow
 async def test_quote_sends_the_share_of_colluders(ask: Asked, private: tuple[str, ...], desk: BoxedHandler) -> None:
     done = await ask("quote", *private, "--colluders", "34%", "--json")
     assert json.loads(done.out)["risk"]["colluders_per_mille"] == 340
     assert desk.jobs == {}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("verb", ["status", "result", "cancel", "logs", "explain", "receipt"])
 async def test_an_unknown_job_is_refused_by_every_verb(ask: Asked, verb: str) -> None:
     unknown = await ask(verb, "ab" * 32)
@@ -319,6 +343,7 @@ async def test_an_unknown_job_is_refused_by_every_verb(ask: Asked, verb: str) ->
     assert (no_id.code, no_id.out) == (29, "")
 
 
+@pytest.mark.slow
 async def test_no_network_is_one_line_with_the_way_out(
     capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path, private: tuple[str, ...]
 ) -> None:
@@ -330,6 +355,7 @@ async def test_no_network_is_one_line_with_the_way_out(
     assert not (tmp_path / "nowhere").exists()
 
 
+@pytest.mark.slow
 async def test_a_network_that_is_down_is_no_network(
     capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, home: Path, private: tuple[str, ...]
 ) -> None:
@@ -338,6 +364,7 @@ async def test_a_network_that_is_down_is_no_network(
     assert not list((home / "client").glob("*/*"))
 
 
+@pytest.mark.slow
 async def test_a_node_that_stays_away_is_an_error_that_says_where_the_job_is(
     capfd: pytest.CaptureFixture[str],
     monkeypatch: pytest.MonkeyPatch,
@@ -359,6 +386,7 @@ async def test_a_node_that_stays_away_is_an_error_that_says_where_the_job_is(
     assert done.err.splitlines()[-1].endswith(f"fix: quorate node start; {goes_on}")
 
 
+@pytest.mark.slow
 async def test_an_interruption_says_that_the_job_goes_on(
     ask: Asked, desk: BoxedHandler, private: tuple[str, ...]
 ) -> None:
@@ -369,6 +397,7 @@ async def test_an_interruption_says_that_the_job_goes_on(
     )
 
 
+@pytest.mark.slow
 async def test_a_result_of_another_kind_than_was_said_is_an_error_behind_its_bytes(
     ask: Asked, desk: BoxedHandler, private: tuple[str, ...]
 ) -> None:
@@ -382,6 +411,7 @@ async def test_a_result_of_another_kind_than_was_said_is_an_error_behind_its_byt
     )
 
 
+@pytest.mark.slow
 async def test_a_program_that_needs_more_fuel_is_told_how_much_time_that_takes(
     ask: Asked, desk: BoxedHandler, private: tuple[str, ...]
 ) -> None:
@@ -401,6 +431,7 @@ async def test_sealed_copies_are_not_written_anywhere(ask: Asked, tmp_path: Path
     assert done.err.startswith("quorate: error: sealed: --sealed cannot be used with --out")
 
 
+@pytest.mark.slow
 async def test_without_a_job_there_is_no_newest_one(ask: Asked, private: tuple[str, ...], desk: BoxedHandler) -> None:
     assert "you have no jobs yet" in (await ask("status")).err
     desk.hold = True
@@ -409,10 +440,12 @@ async def test_without_a_job_there_is_no_newest_one(ask: Asked, private: tuple[s
     assert not desk.cancelled
 
 
+@pytest.mark.slow
 async def test_a_short_quote_ends_each_sentence(ask: Asked, module: str) -> None:
     assert "may read it. Program" in " ".join((await ask("quote", "--wasm", module, "--public")).out.split())
 
 
+@pytest.mark.slow
 async def test_more_memory_than_is_offered_names_what_is_offered(ask: Asked, desk: BoxedHandler, module: str) -> None:
     desk.offers = [(party, msgspec.structs.replace(offer, memory_bytes_max=8 << 20)) for party, offer in desk.offers]
     done = await ask("quote", module, "--memory-mib", "16")
@@ -420,6 +453,7 @@ async def test_more_memory_than_is_offered_names_what_is_offered(ask: Asked, des
     assert "; fix: pass --memory-mib 8, " in done.err
 
 
+@pytest.mark.slow
 async def test_data_in_place_of_the_program_is_told_what_can_run(ask: Asked, data: str) -> None:
     assert (
         "input.json is not a kind of program that Quorate can run; limit: .go, .ipynb, .onnx, .py, "

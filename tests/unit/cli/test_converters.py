@@ -30,6 +30,9 @@ from quorate.errors import InvalidField
 from quorate.node.home import home_path
 from quorate.products.services.cli.serve import HostingOptions, VersionOptions
 
+pytestmark = pytest.mark.slow
+
+
 THOUSAND = ("1000", "1_000", "1e3", "+1000", "1000.0", "0x3e8", " 1 000 ")
 NO_NUMBERS = ("1.000", "1,5", "nan", "inf", "-Infinity", "1e999999", "1e-999999", "9" * 5000, "", "1/2")
 SPANS, SIZES = ("3d", "72h", "4320m", "2.5d 12h", "+3 days"), ("1.5GiB", "1536 MiB", "1.5g", "1610612736B")

@@ -18,8 +18,9 @@ from quorate.node.config import load_genesis
 from quorate.node.deployment.joint_network import found_together, make_card, read_card_file
 from quorate.node.deployment.new_network import TREASURY_MICRO
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 def test_equal_cards_give_one_network_of_equals_and_bad_ones_none() -> None:
     require_engine()
     with homes() as folder:

@@ -22,6 +22,9 @@ from quorate.node.config import load_config
 from quorate.node.deployment import control, desks, new_network
 from quorate.node.deployment.duplicate_check import identity_under
 
+pytestmark = pytest.mark.slow
+
+
 PROCESSES = ["sequencer", "node"]
 
 

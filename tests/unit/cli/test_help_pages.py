@@ -14,6 +14,9 @@ from quorate.cli.command_tree import app
 from quorate.cli.help_layout import COMMON_COMMANDS, COMMON_OPTIONS
 from quorate.cli.script_arguments import divided
 
+pytestmark = pytest.mark.slow
+
+
 LINES_MAX = 60
 COLUMNS = 80
 

@@ -63,6 +63,7 @@ def run(capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, tmp_
     return cli_for(capfd, monkeypatch, tmp_path)
 
 
+@pytest.mark.slow
 def test_a_sound_installation_is_valid_only_for_a_signer_that_the_reader_names(run: Cli) -> None:
     done = run("doctor", "--files", "--of", ".", "--signer", SIGNER)
     assert (done.code, done.out.splitlines()[0]) == (0, "valid: all 4 files are as listed, and none is added")
@@ -87,6 +88,7 @@ def replaced(make: Callable[[str], None]) -> None:
     make(SOURCE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "kind", "path"),
     [
@@ -132,6 +134,7 @@ def test_many_differences_take_few_lines_and_a_name_cannot_add_one(run: Cli) -> 
     assert (lines[0], len(lines)) == ("INVALID: 30 added", 12)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("envelope", "said"),
     [
@@ -151,6 +154,7 @@ def test_a_list_that_the_signer_has_not_signed_is_refused(run: Cli, envelope, sa
     assert said in done.err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "said"),
     [

@@ -29,6 +29,9 @@ from quorate.node.config import load_config, load_genesis
 from quorate.node.deployment import control, go_build, joint_network, validator_keys
 from quorate.node.deployment.processes import Process
 
+pytestmark = pytest.mark.slow
+
+
 NAMES = ("east", "north", "south", "west")
 
 

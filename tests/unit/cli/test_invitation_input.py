@@ -16,6 +16,9 @@ from quorate.cli.main import main
 from quorate.errors import InvalidField, TooLarge
 from quorate.node.admission.invitation import Invitation
 
+pytestmark = pytest.mark.slow
+
+
 HASH, SECRET = bytes(range(100, 132)), bytes(range(200, 216))
 TENANT = InvitationLine(HASH, HASH, SECRET * 2, "https://lab.example:7070", "certificate " * 20, "lab")
 MACHINES = [Invitation(f"{host}:7700", HASH, SECRET) for host in ("10.20.30.40", "[fd00::1]", "big-lab.example", "lab")]

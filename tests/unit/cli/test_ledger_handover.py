@@ -30,6 +30,8 @@ from quorate.node.deployment.new_network import found
 from quorate.node.governance_handler import HANDOVER_MOTION
 from quorate.node.roles.validator.role import Validator
 
+pytestmark = pytest.mark.slow
+
 
 class Server:
     """A founder's home, with a mock of its running node. The sequencer hands over once it has both consents."""

@@ -15,6 +15,8 @@ from quorate.cli.run import run
 from quorate.cli.usage_errors import WrongUsage
 from quorate.errors import QuorateError
 
+pytestmark = pytest.mark.slow
+
 
 def read_whole(words: list[str]) -> tuple[object, object]:
     _, bound, _ = app.parse_args(["run", *words], exit_on_error=False, print_error=False)

@@ -26,6 +26,9 @@ from quorate.cli.machines.remote.release_wheel import Release
 from quorate.cli.machines.remote.ssh_session import build_member_name, parse_host_name
 from quorate.cli.main import main
 
+pytestmark = pytest.mark.slow
+
+
 FAILED = TABLE[errors.WorldError].exit_code
 RELEASES = f"{DATA}/quorate-releases"
 JOINED = "installed 1.0, joined, native ready, does not start at boot"

@@ -87,6 +87,7 @@ def test_one_option_of_the_proof_implies_the_others(module: Path) -> None:
     assert draft_of(JobOptions(wasm=module, threshold=4)).proof.replicas == 4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("text", "fuel"), [("1e11", 10**11), ("2.5E9", 25 * 10**8), ("1_000", 1000)])
 def test_fuel_may_have_an_exponent(text: str, fuel: int) -> None:
     _, bound, _ = app.parse_args(["run", "x", "--fuel", text], exit_on_error=False, print_error=False)
@@ -149,6 +150,7 @@ def test_arguments_and_entry_are_handed_on(tmp_path: Path, module: Path) -> None
     assert draft_of(JobOptions(wasm=module, entry="run")).program.entry == "run"
 
 
+@pytest.mark.slow
 def test_dependencies_are_files_of_modules(tmp_path: Path, module: Path) -> None:
     paths = []
     for at, code in enumerate((SUM_OF_SQUARES.module, *SUM_OF_SQUARES.libraries)):
@@ -229,6 +231,7 @@ REFUSED: list[tuple[dict[str, Any], type[UserError], str]] = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("options", "kind", "field"), REFUSED, ids=lambda item: str(item) if item else "none")
 def test_what_contradicts_itself_or_has_no_sense_is_refused_by_its_name(
     module: Path, options: dict[str, Any], kind: type[UserError], field: str
@@ -239,6 +242,7 @@ def test_what_contradicts_itself_or_has_no_sense_is_refused_by_its_name(
     assert caught.value.fix
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("content", "kind"),
     [
@@ -306,6 +310,7 @@ def test_what_is_no_share_is_refused(text: str) -> None:
     assert caught.value.field == "colluders"
 
 
+@pytest.mark.slow
 def test_the_input_may_come_from_standard_input(module: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"piped")))
     tokens = ["compute", "submit", "--wasm", str(module), "--input", "-", "--private", "--arg", "-x"]

@@ -10,6 +10,9 @@ import pytest
 
 from quorate.cli.main import main
 
+pytestmark = pytest.mark.slow
+
+
 ENDS_WITH_3 = """(module (import "wasi_snapshot_preview1" "proc_exit" (func $exit (param i32)))
   (memory (export "memory") 1) (func (export "_start") (call $exit (i32.const 3))))"""
 
@@ -41,7 +44,6 @@ def test_json_keeps_the_field(capsys: pytest.CaptureFixture[str]) -> None:
 
 
 @pytest.mark.parametrize("verb", [("run",), ("quote",), ("--home", "elsewhere", "compute", "submit")])
-@pytest.mark.slow
 def test_without_a_network_the_offered_command_runs(capsys: pytest.CaptureFixture[str], verb: tuple[str, ...]) -> None:
     main([*verb, "my job.wat", "--", "--name"])
     offered, _, others = capsys.readouterr().err.partition("on this machine: quorate ")[2].partition("; ")
@@ -55,7 +57,6 @@ def test_no_command_is_offered_that_would_be_refused(capsys: pytest.CaptureFixtu
 
 
 @pytest.mark.parametrize("form", [(), ("--json",)])
-@pytest.mark.slow
 def test_the_exit_code_is_passed_on_only_if_asked(form: tuple[str, ...]) -> None:
     run = ["run", "--here", "my job.wat", *form]
     assert (main(run), main([*run, "--exit-code"]), main([*run, "--exit-code", "--fuel", "1"])) == (51, 3, 51)

@@ -12,6 +12,9 @@ from quorate.cli.main import main
 from quorate.cli.script_arguments import _EVERYWHERE, _options_of, divided
 from quorate.cli.usage_errors import TAKE_PROGRAMS, WrongUsage
 
+pytestmark = pytest.mark.slow
+
+
 PARSER = "import argparse\np = argparse.ArgumentParser({})\np.add_argument({})\n"
 
 

@@ -14,6 +14,9 @@ from quorate.api.error_codes import INVALID, TABLE
 from quorate.cli.main import main
 from quorate.errors import DiskFull, NoNetwork
 
+pytestmark = pytest.mark.slow
+
+
 QUORATE = (sys.executable, "-m", "quorate")
 
 
@@ -39,7 +42,6 @@ def test_a_result_without_a_place_is_refused_before_the_job(tmp_path: Path, caps
 
 @pytest.mark.parametrize("more", [(), ("--json",)])
 @pytest.mark.parametrize("kind", ["pipe", "socket"])
-@pytest.mark.slow
 def test_a_verdict_outlives_its_reader(tmp_path: Path, kind: str, more: tuple[str, ...]) -> None:
     (tmp_path / "bad.json").write_text('{"format": "quorate receipt 1"}')
     reader, writer = os.pipe() if kind == "pipe" else (end.detach() for end in socket.socketpair())

@@ -40,6 +40,7 @@ def path(receipt: Receipt, tmp_path: Path) -> str:
     return str(path)
 
 
+@pytest.mark.slow
 def test_with_the_network_id_a_good_receipt_is_valid(run: Cli, town: Town, path: str) -> None:
     done = run("verify", path, "--network-id", town.network.hex())
     assert (done.code, done.err) == (0, "")
@@ -48,6 +49,7 @@ def test_with_the_network_id_a_good_receipt_is_valid(run: Cli, town: Town, path:
     assert "executors you selected see them in plaintext" in " ".join(done.out.split())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("private", [False, True])
 def test_the_printed_receipt_of_a_public_job_says_that_the_provider_saw_it(
     run: Cli, town: Town, tmp_path: Path, private: bool
@@ -60,6 +62,7 @@ def test_the_printed_receipt_of_a_public_job_says_that_the_provider_saw_it(
     assert ("provider sees input and output: the job is public" in " ".join(done.out.split())) is not private
 
 
+@pytest.mark.slow
 def test_without_a_network_id_it_is_consistent_but_unauthenticated(run: Cli, path: str) -> None:
     done = run("verify", path)
     assert done.code == 11
@@ -67,6 +70,7 @@ def test_without_a_network_id_it_is_consistent_but_unauthenticated(run: Cli, pat
     assert "--network-id" in done.err
 
 
+@pytest.mark.slow
 def test_the_network_under_the_home_pins_it(run: Cli, town: Town, path: str, tmp_path: Path) -> None:
     home = tmp_path / "home"
     home.mkdir()
@@ -85,6 +89,7 @@ def test_another_network_id_makes_it_invalid(run: Cli, path: str) -> None:
     assert done.out.startswith("INVALID: step 1, network")
 
 
+@pytest.mark.slow
 def test_simulated_parts_have_their_own_exit_code_and_come_first(run: Cli, tmp_path: Path) -> None:
     from quorate.model.demands import Demands
 
@@ -107,6 +112,7 @@ def test_simulated_parts_have_their_own_exit_code_and_come_first(run: Cli, tmp_p
     assert done.out.startswith("SIMULATED PARTS: sim-enclave. valid")
 
 
+@pytest.mark.slow
 def test_as_json_the_report_is_whole(run: Cli, town: Town, path: str) -> None:
     done = run("verify", path, "--network-id", town.network.hex(), "--json")
     report = json.loads(done.out)
@@ -115,6 +121,7 @@ def test_as_json_the_report_is_whole(run: Cli, town: Town, path: str) -> None:
     assert report["trust"]
 
 
+@pytest.mark.slow
 def test_a_directory_may_contain_every_kind_of_receipt(run: Cli, path: str, tmp_path: Path) -> None:
     released = Path(__file__).parents[2] / "releases" / "0.2.0"
     for name in ("service_receipts/validators.json", "verified/note.json"):
@@ -127,6 +134,7 @@ def test_a_directory_may_contain_every_kind_of_receipt(run: Cli, path: str, tmp_
     assert run("verify", str(tmp_path)).out.startswith("INVALID: 1 of 4 receipts")
 
 
+@pytest.mark.slow
 def test_the_node_of_a_refuted_job_adds_the_jury(
     run: Cli, town: Town, path: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -148,6 +156,7 @@ def test_one_changed_byte_is_invalid(run: Cli, town: Town, path: str) -> None:
     assert run("verify", path, "--network-id", town.network.hex()).code == 12
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("content", [b"", b'"a"', b"{}", b"# no receipt", b"\xff\xfe", b"[" * 100_000])
 def test_what_is_no_receipt_is_an_invalid_one(run: Cli, tmp_path: Path, content: bytes) -> None:
     path = tmp_path / "receipt.json"
@@ -176,6 +185,7 @@ def test_a_file_over_size_is_not_read(run: Cli, tmp_path: Path) -> None:
     assert run("verify", str(path)).code == 26
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("network", ["abcd", "g" * 64, "00" * 33])
 def test_what_is_no_network_id_is_refused_by_its_name(run: Cli, path: str, network: str) -> None:
     done = run("verify", path, "--network-id", network)

@@ -15,6 +15,9 @@ from quorate.errors import NoNetwork
 from quorate.model.history_pin import NO_VALIDATORS, HistoryClaim, HistoryView, SequencerClaim
 from quorate.receipt.verify import ReceiptCheck
 
+pytestmark = pytest.mark.slow
+
+
 VALID = ReceiptCheck(outcome="valid", step=-1, line="valid", steps=(), network="", accepted=True)
 CLAIMS = [HistoryClaim("0" * 64, (), size, "0" * 64) for size in (1, 2, 3)]
 

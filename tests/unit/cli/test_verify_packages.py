@@ -26,6 +26,9 @@ from quorate.receipt.runtime_and_packages import describe_program
 from quorate.receipt.trust_assumptions import correct_engine
 from quorate.receipt.verify import from_json, to_json
 
+pytestmark = pytest.mark.slow
+
+
 RELEASES = ROOT / "tests" / "releases"
 WHEEL = Wheel(file_name="six-1.17.0-py3-none-any.whl", sha256=bytes(32), size_bytes=1)
 R = CondaPackage(subdir="linux-64", file_name="r-base-4.4.1-h1_0.conda", sha256=b"r" * 32, size_bytes=1)

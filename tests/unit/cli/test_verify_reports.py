@@ -82,6 +82,7 @@ def test_a_simulated_report_says_so_in_its_first_line_and_exit_code(run: Cli, si
     assert (allowed.code, allowed.out.partition(":")[0]) == (10, "valid, but SIMULATED enclave")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("option", "met", "unmet", "error"),
     [
@@ -98,6 +99,7 @@ def test_demands_are_honoured(run: Cli, simulated: list[str], option: str, met: 
     assert (done.code, json.loads(done.out)["error"]) == (12, error)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "wrong", ["--nonce=x", "--firmware=snp", "--allow=all", "--anchor=key", "--collateral=missing", "--network-id=00"]
 )
@@ -107,11 +109,13 @@ def test_a_wrong_option_is_no_verdict(run: Cli, simulated: list[str], wrong: str
     assert wrong[2:].partition("=")[0] in done.err
 
 
+@pytest.mark.slow
 def test_options_of_reports_are_refused_for_a_receipt(run: Cli, tmp_path: Path) -> None:
     (tmp_path / "receipt.json").write_text("{}")
     assert run("verify", str(tmp_path / "receipt.json"), "--nonce", "00").code == 28
 
 
+@pytest.mark.slow
 def test_the_file_of_rules_refuses_a_family_at_once(run: Cli, simulated: list[str], tmp_path: Path) -> None:
     (tmp_path / "enclaves.toml").write_text('refuse = ["sim-enclave"]')
     assert run(*simulated, *ALLOW).out.startswith("refused (BrokenFamily): sim-enclave is refused")

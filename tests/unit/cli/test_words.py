@@ -107,6 +107,7 @@ def test_a_table_in_a_pipe_is_plain_aligned_text(capsys: pytest.CaptureFixture[s
     )
 
 
+@pytest.mark.slow
 def test_a_quote_says_price_eyes_and_odds(town: Town, capsys: pytest.CaptureFixture[str]) -> None:
     job = town.job(quorum(3), private=True).job
     offers = {listing.offer.provider: listing.offer for listing in town.listings()}
@@ -148,6 +149,7 @@ def test_a_printed_quote_says_that_the_provider_of_a_public_job_sees_it(
     assert ("executors you selected see them in plaintext" in shown) is private
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "replicas", "kind"), [({}, 5, CohortTooLarge), ({"budget_micro": MicroCredits(1)}, 3, UnaffordableJob)]
 )

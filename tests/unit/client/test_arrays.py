@@ -33,6 +33,9 @@ from quorate.model.output import ArrayInput, ArrayOutcome, ElementOutcome
 from quorate.model.units import KIB, MIB
 from quorate.model.views import JobView
 
+pytestmark = pytest.mark.slow
+
+
 ANSWER = '(module (func (export "run") (result i32) i32.const 42))'
 
 

@@ -16,6 +16,8 @@ import pytest
 from quorate import Client, Quorate
 from quorate.client.blocking_methods import Blocking, LoopThread, blocking
 
+pytestmark = pytest.mark.slow
+
 
 class Counter:
     def __init__(self) -> None:

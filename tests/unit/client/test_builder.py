@@ -372,6 +372,7 @@ REFUSED: dict[str, tuple[type[QuorateError], str, Callable[[Path], object]]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", REFUSED)
 def test_what_is_wrong_is_refused_by_its_field(name: str, tmp_path: Path) -> None:
     kind, field, build = REFUSED[name]

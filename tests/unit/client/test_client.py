@@ -36,6 +36,7 @@ from quorate.model.claim import INLINE_BYTES_MAX
 from quorate.model.units import JobId
 
 
+@pytest.mark.slow
 async def test_a_private_job_goes_end_to_end(client: Client, desk: BoxedHandler, private_draft: Draft) -> None:
     job = await client.submit(private_draft)
     result = await client.wait(job)
@@ -69,6 +70,7 @@ async def test_keys_are_private_files_and_wrapped_for_the_members_drawn_alone(
     assert len({wrap.sealed for wrap in desk.wrapped[0].jobs[0].wraps}) == 4
 
 
+@pytest.mark.slow
 async def test_many_jobs_in_batches(
     client: Client, desk: BoxedHandler, private_draft: Draft, public_draft: Draft
 ) -> None:
@@ -95,6 +97,7 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     return seen
 
 
+@pytest.mark.slow
 async def test_a_job_takes_three_questions_and_a_public_one_two(
     client: Client, asked: list[str], private_draft: Draft, public_draft: Draft
 ) -> None:
@@ -124,6 +127,7 @@ async def test_dependencies_are_put_by_themselves_and_once(
     assert asked == ["POST /v1/jobs"]
 
 
+@pytest.mark.slow
 async def test_a_job_is_waited_for_by_the_beginning_of_its_id_too(client: Client, private_draft: Draft) -> None:
     job = await client.submit(private_draft)
     assert (await client.wait(job[:12])).decrypt() == b"PRIVATE WORDS"
@@ -133,6 +137,7 @@ async def test_a_job_is_waited_for_by_the_beginning_of_its_id_too(client: Client
         await client.wait("xyz")
 
 
+@pytest.mark.slow
 async def test_a_copy_that_is_large_does_not_come_along(client: Client, asked: list[str]) -> None:
     large = bytes(INLINE_BYTES_MAX)
     draft = Job.builder().wasm(ECHO).private_input(large).with_ownership_proof().proof("trust").build()
@@ -156,6 +161,7 @@ async def test_a_fault_after_the_jobs_were_taken_costs_no_key(
     assert await client._submitter.keys.can_wrap(job)
 
 
+@pytest.mark.slow
 async def test_one_key_is_one_job(
     client: Client, desk: BoxedHandler, private_draft: Draft, public_draft: Draft
 ) -> None:
@@ -166,6 +172,7 @@ async def test_one_key_is_one_job(
         await client.submit(public_draft, key="mine")
 
 
+@pytest.mark.slow
 async def test_a_key_whose_job_never_arrived_can_be_used_again(
     client: Client, desk: BoxedHandler, private_draft: Draft
 ) -> None:
@@ -175,6 +182,7 @@ async def test_a_key_whose_job_never_arrived_can_be_used_again(
     assert await client.submit(private_draft, key="mine") != first
 
 
+@pytest.mark.slow
 async def test_a_submitter_that_died_before_wrapping_is_replaced_by_whoever_waits(
     client: Client, desk: BoxedHandler, private_draft: Draft
 ) -> None:
@@ -215,6 +223,7 @@ async def test_a_public_copy_is_checked_too(client: Client, desk: BoxedHandler, 
         (await client.wait(await client.submit(public_draft))).decrypt()
 
 
+@pytest.mark.slow
 async def test_no_key_and_the_wrong_key(client: Client, home: Path, private_draft: Draft) -> None:
     async with await aconnect(home) as first:
         job = await first.submit(private_draft)
@@ -242,6 +251,7 @@ async def test_a_refused_submission_leaves_no_key_behind(
     assert list((home / "client" / "submitted").iterdir()) == []
 
 
+@pytest.mark.slow
 async def test_jobs_that_end_without_a_result_raise_what_they_ended_with(
     client: Client, desk: BoxedHandler, private_draft: Draft
 ) -> None:
@@ -269,6 +279,7 @@ async def test_status_counts_the_members_that_replied(client: Client, desk: Boxe
         assert view.line == f"executing ({replied}/3 providers replied)"
 
 
+@pytest.mark.slow
 async def test_watching_ends_when_the_job_is_settled(client: Client, desk: BoxedHandler, private_draft: Draft) -> None:
     desk.hold = True
     job = await client.submit(private_draft)
@@ -277,6 +288,7 @@ async def test_watching_ends_when_the_job_is_settled(client: Client, desk: Boxed
     assert states == ["running", "failed"]
 
 
+@pytest.mark.slow
 async def test_the_smaller_verbs(client: Client, private_draft: Draft, public_draft: Draft) -> None:
     job = await client.submit(private_draft)
     assert (await client.status(job[:10])).job == job
@@ -293,6 +305,7 @@ async def test_the_smaller_verbs(client: Client, private_draft: Draft, public_dr
         await client.quote(private_draft, 1001)
 
 
+@pytest.mark.slow
 async def test_a_large_input_is_put_before_the_submission(
     client: Client, desk: BoxedHandler, private_draft: Draft
 ) -> None:
@@ -315,6 +328,7 @@ async def test_a_door_that_came_back_is_asked_again(desk: BoxedHandler, home: Pa
     await client.close()
 
 
+@pytest.mark.slow
 async def test_whoever_follows_a_job_waits_for_a_node_that_restarts(
     desk: BoxedHandler, home: Path, public_draft: Draft
 ) -> None:

@@ -31,6 +31,9 @@ from quorate.model.units import JobId, Millis
 from quorate.privacy.tier import SealedJob
 from quorate.verify.methods import method_of
 
+pytestmark = pytest.mark.slow
+
+
 NOW = Millis(1_800_000_000_000)
 
 

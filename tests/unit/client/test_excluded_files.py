@@ -8,6 +8,9 @@ import pytest
 
 from quorate.client.drafting.excluded_files import is_secret
 
+pytestmark = pytest.mark.slow
+
+
 SECRETS = [".flaskenv", ".Renviron", ".dev.vars", "token.txt", "cookies.txt", "passwords.csv", ".m2/settings.xml"]
 SECRETS += [".config/gh/hosts.yml", ".config/rclone/rclone.conf", ".password-store/bank.gpg"]
 ORDINARY = ["tokens.txt", "keys.csv", "secrets.py", "hosts.yml", "settings.xml", "cookies.csv"]

@@ -21,6 +21,9 @@ from quorate.model.run_settings import SETTINGS_FILE, RunSettings
 from quorate.model.units import DAY_MS, MIB
 from quorate.model.workspace import RunInput
 
+pytestmark = pytest.mark.slow
+
+
 HUGE_BYTES = 50 * 10**9
 """The file is sparse. Reading it would not end in time, or would exhaust the memory."""
 

@@ -18,6 +18,9 @@ from quorate.client.functions.map_parts import parts_of
 from quorate.client.local_run import RanHere
 from quorate.errors import InvalidField, TooLarge, WorldError
 
+pytestmark = pytest.mark.slow
+
+
 FIRST, SECOND = JournalEntry("a", "key-a", 2), JournalEntry("b", "key-b", 0)
 
 

@@ -12,6 +12,9 @@ from quorate.execute.runtimes.published import runtime_named
 from quorate.hosting.merkle_dag import walk_files
 from quorate.products.services.client.release_builder import PackOptions, packed
 
+pytestmark = pytest.mark.slow
+
+
 SECRETS = {
     ".env": "A=b",
     ".git/config": "",
@@ -109,7 +112,6 @@ def test_what_cannot_be_served_is_refused_by_name(path: str, options: PackOption
     assert why in str(refusal.value)
 
 
-@pytest.mark.slow
 def test_an_unknown_module_of_an_app_belongs_in_its_requirements() -> None:
     write({"unknown.py": "import unheard_of as app\napp = 1"})
     with pytest.raises(UserError, match=r"unheard_of.*list it in requirements\.txt"):

@@ -53,6 +53,7 @@ def read_folder(folder: Path) -> dict[str, bytes]:
     return {path.name: path.read_bytes() for path in folder.iterdir()}
 
 
+@pytest.mark.slow
 def test_an_interrupted_download_continues_where_it_stopped(tmp_path: Path) -> None:
     first, second = FakeNode(end=2), FakeNode()
     with pytest.raises(NoNetwork):
@@ -63,6 +64,7 @@ def test_an_interrupted_download_continues_where_it_stopped(tmp_path: Path) -> N
     assert read_folder(tmp_path) == FILES
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size_bytes", [7, len(FILES["b"]), len(FILES["b"]) + 1])
 def test_a_wrong_partial_file_is_downloaded_again(tmp_path: Path, size_bytes: int) -> None:
     locate_partial(LISTED["b"], tmp_path / "b").write_bytes(bytes(size_bytes))

@@ -115,6 +115,7 @@ def test_everything_is_fresh_for_each_job(private_draft: Draft, parties: Parties
     assert b"private words" not in first.body + first.blobs[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("field", ["pedersen", "salted", "key_commitment", "out_key_commitment", "ownership_proof"])
 def test_a_private_job_without_one_of_its_parts_is_none(sealed: SealedJob, field: str) -> None:
     job = decode(sealed.body, Job)

@@ -47,6 +47,7 @@ def test_the_textbook_formula_is_forbidden(epsilon: float) -> None:
     assert used_scale(epsilon) > textbook
 
 
+@pytest.mark.slow
 def test_the_sampler_is_a_discrete_gaussian() -> None:
     dice, count = Random(1), 8000
     seen = Counter(gaussian_noise.gaussian(2, dice.randrange) for _ in range(count))
@@ -54,6 +55,7 @@ def test_the_sampler_is_a_discrete_gaussian() -> None:
     assert sum((seen[k] - mean) ** 2 / mean for k, mean in expected.items()) < 35  # 12 degrees of freedom
 
 
+@pytest.mark.slow
 def test_what_is_sent_is_clipped_and_has_fresh_noise_on_the_grid() -> None:
     sent = [gaussian_noise.noised([30.0, -40.0], 64_000) for _ in range(1000)]
     for column, middle in zip(zip(*sent, strict=True), (0.6, -0.8), strict=True):
@@ -62,6 +64,7 @@ def test_what_is_sent_is_clipped_and_has_fresh_noise_on_the_grid() -> None:
         assert all((value * gaussian_noise.GRID).is_integer() for value in column)
 
 
+@pytest.mark.slow
 @given(st.lists(st.floats(), max_size=16))
 def test_no_input_is_longer_than_one(values: list[float]) -> None:
     assert sum(step * step for step in gaussian_noise.clipped(values)) <= gaussian_noise.GRID**2
@@ -111,6 +114,7 @@ except BudgetSpent:
 """
 
 
+@pytest.mark.slow
 def test_two_processes_never_spend_the_same_rest(tmp_path: Path) -> None:
     command = [sys.executable, "-c", SPENDER, str(tmp_path)]
     both = [subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) for _ in range(2)]

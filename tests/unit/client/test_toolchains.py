@@ -11,7 +11,7 @@ from quorate.client.drafting.toolchains import built
 from quorate.client.drafting.wasm_programs import is_command
 from quorate.errors import CompileError, InvalidField, MissingCompiler, UnreadableFile
 
-pytestmark = pytest.mark.timeout(900)  # Go first builds its standard library
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 CARGO = '[package]\nname = "tool"\nversion = "0.1.0"\nedition = "2021"\n'
 
 
@@ -22,7 +22,6 @@ def written(folder, files):
     return folder
 
 
-@pytest.mark.slow
 def test_a_go_package_is_built_without_the_names_of_the_users_folders(tmp_path):
     need_go()
     files = {
@@ -40,7 +39,6 @@ def test_a_go_package_is_built_without_the_names_of_the_users_folders(tmp_path):
         built(tmp_path / "part")
 
 
-@pytest.mark.slow
 def test_a_rust_file_gives_the_same_module_each_time(tmp_path, monkeypatch):
     need_rust(monkeypatch)
     written(tmp_path, {"my tool.rs": "fn main() { panic!() }", "bad.rs": "fn main() { word }"})
@@ -51,7 +49,6 @@ def test_a_rust_file_gives_the_same_module_each_time(tmp_path, monkeypatch):
         built(tmp_path / "bad.rs")
 
 
-@pytest.mark.slow
 def test_a_cargo_project_needs_exactly_one_program(tmp_path, monkeypatch):
     need_rust(monkeypatch)
     with pytest.raises(InvalidField, match="0 programs"):

@@ -26,6 +26,7 @@ async def opened(home: Path, job: str, user: str = "client") -> bytes:
         return (await fresh.wait(job)).decrypt()
 
 
+@pytest.mark.slow
 async def test_the_vault_alone_opens_a_result_and_a_deleted_one_never(
     client: Client, home: Path, private_draft: Draft
 ) -> None:
@@ -40,6 +41,7 @@ async def test_the_vault_alone_opens_a_result_and_a_deleted_one_never(
         await opened(home, old)
 
 
+@pytest.mark.slow
 async def test_a_node_cannot_swap_the_secrets_of_two_jobs(
     client: Client, home: Path, desk: BoxedHandler, private_draft: Draft
 ) -> None:

@@ -35,6 +35,9 @@ from quorate.market.matching import weight
 from quorate.model.agreement import Roster, RosterEntry
 from quorate.model.units import ROUNDS_MAX, Digest, NodeId
 
+pytestmark = pytest.mark.slow
+
+
 FILE = Path(__file__).parents[2] / "vectors" / "cohort" / "draw.json"
 NETWORK = Digest(b"\x01" * 32)
 DRAWS = 4_000

@@ -75,6 +75,7 @@ def encoded(data: bytes) -> str:
     return base64.urlsafe_b64encode(data).decode().rstrip("=")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["node", "person", "program", "model"])
 def test_a_presentation_shows_one_claim_and_hides_the_others(two: Machines, kind) -> None:
     made = two.issuer.issue(kind, NODE if kind in ("node", "person") else b"print(1)", CLAIMS)
@@ -188,6 +189,7 @@ def test_a_damaged_list_is_an_error_and_not_the_list_before(two: Machines) -> No
         CredentialStore(path.parents[1]).check(made.text, [made.issuer], two.now_ms)
 
 
+@pytest.mark.slow
 def test_commands_at_once_lose_no_revocation(tmp_path) -> None:
     with ThreadPoolExecutor(4) as pool:
         made = list(pool.map(lambda _: CredentialStore(tmp_path).issue("node", NODE, {}).id, range(8)))
@@ -225,6 +227,7 @@ def test_a_rotated_key_keeps_its_past_and_a_revoked_key_loses_it(two: Machines) 
     )
 
 
+@pytest.mark.slow
 def test_a_did_web_and_a_did_key_sign_texts_for_an_identity(two: Machines) -> None:
     two.issuer.issuer(web=WEB)
     before_ms, text = two.now_ms, sign(CLAUSE_TYPE, b"text")

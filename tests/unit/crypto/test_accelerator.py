@@ -21,6 +21,9 @@ from quorate.crypto.ristretto import ORDER, base_times, hash_to_scalar, scalar
 from quorate.errors import BadSignature
 from quorate.model.identity import Suite
 
+pytestmark = pytest.mark.slow
+
+
 built = pytest.mark.skipif(not accelerator.is_on(), reason="needs `make accelerator`")
 Q, GAMMA_1, GAMMA_2, BETA, OMEGA = 8380417, 2**19, 261888, 196, 55
 """ML-DSA-65, in the names of FIPS 204."""
@@ -42,7 +45,6 @@ def verdicts(public: bytes, signature: bytes, message: bytes) -> set[bool]:
     return {fast, True}
 
 
-@pytest.mark.slow
 @built
 def test_each_library_accepts_the_signatures_of_the_other():
     for size in range(0, 600, 15):
@@ -56,7 +58,6 @@ def test_each_library_accepts_the_signatures_of_the_other():
             assert verdicts(public, signature, message + b"\0") == {False}
 
 
-@pytest.mark.slow
 @built
 def test_both_refuse_an_altered_signature():
     key = MLDSA65PrivateKey.from_seed_bytes(digest("seed"))
@@ -93,7 +94,6 @@ def chosen_signature(response: int, hints: tuple[int, ...] = ()) -> bytes:
     return challenge + packed.to_bytes(3200, "little") + bytes(hints).ljust(OMEGA, b"\0") + bytes([len(hints)] * 6)
 
 
-@pytest.mark.slow
 @built
 @pytest.mark.parametrize(
     ("response", "hints", "is_valid"),
@@ -114,7 +114,6 @@ def test_both_judge_signatures_at_the_limits_alike(response, hints, is_valid):
     assert verdicts(ZERO_KEY, chosen_signature(response, hints), b"") == {is_valid}
 
 
-@pytest.mark.slow
 @built
 @pytest.mark.parametrize("suite", list(Suite))
 def test_nodes_with_and_without_it_believe_each_other(identities, network, suite):
@@ -126,7 +125,6 @@ def test_nodes_with_and_without_it_believe_each_other(identities, network, suite
         without(signing.verify, who.node_id, who.bundle, *what, signature[:-1] + b"\xff")
 
 
-@pytest.mark.slow
 @built
 def test_commitments_are_those_of_libsodium():
     numbers = [scalar(0), scalar(1), scalar(-1), hash_to_scalar("one"), hash_to_scalar("another")]
@@ -136,7 +134,6 @@ def test_commitments_are_those_of_libsodium():
             assert accelerator.commit_minus(*pair, *term) == without(commitments.commit_minus, *pair, *term)
 
 
-@pytest.mark.slow
 @built
 def test_bad_arguments_get_no_answer():
     one = scalar(1)

@@ -14,6 +14,9 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from quorate.crypto import blind_rsa
 from quorate.errors import BadSignature
 
+pytestmark = pytest.mark.slow
+
+
 VECTORS = {
     name: {field: bytes.fromhex(text) for field, text in vector.items()}
     for name, vector in json.loads(Path(__file__).with_name("rfc9474.json").read_text()).items()

@@ -102,6 +102,7 @@ def test_each_of_the_two_input_commitments_is_checked():
         assert caught.value.field == field
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=64), st.binary(max_size=64))
 def test_the_whole_input_is_bound(left: bytes, right: bytes):
     """Also where the inputs share their first bytes: the value is an output of all of them."""
@@ -122,6 +123,7 @@ def test_without_the_salt_a_small_input_is_not_guessed():
     assert commitment.salted not in {guess.salted for guess in guesses}
 
 
+@pytest.mark.slow
 @settings(max_examples=30)
 @given(st.lists(st.tuples(amounts, scalars), min_size=1, max_size=5))
 def test_commitments_add_up(items: list[tuple[int, bytes]]):

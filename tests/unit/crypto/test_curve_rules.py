@@ -21,6 +21,9 @@ from quorate.crypto import edwards25519 as curve
 from quorate.crypto.vrf import PROOF_BYTES, verify_vrf
 from quorate.crypto.zip215 import verify_zip215
 
+pytestmark = pytest.mark.slow
+
+
 SEEDS = st.binary(min_size=32, max_size=32)
 SCALARS = st.integers(1, curve.L - 1)
 
@@ -124,7 +127,6 @@ def test_vrf_proofs_of_the_rfc(vector):
 
 @given(SEEDS, st.binary(max_size=40), st.integers(0, PROOF_BYTES - 1), st.integers(0, 7))
 @settings(max_examples=25)
-@pytest.mark.slow
 def test_a_proof_holds_for_its_key_and_input_alone(seed, alpha, at, bit):
     proof = prove(seed, alpha)
     beta = verify_vrf(public_key(seed), alpha, proof)

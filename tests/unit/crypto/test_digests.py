@@ -16,6 +16,8 @@ from quorate.crypto.digests import blob_digest, body_digest, digest, digest_of_p
 from quorate.model.codec import encode
 from quorate.model.identity import Suite
 
+pytestmark = pytest.mark.slow
+
 
 def frame(*parts: bytes) -> bytes:
     return b"".join(len(part).to_bytes(8, "big") + part for part in parts)

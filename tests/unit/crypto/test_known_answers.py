@@ -9,12 +9,17 @@ import json
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from quorate.crypto import batch, commitments, merkle, ownership_proof, sealing, wrapping
 from quorate.crypto.did import did_key
 from quorate.crypto.digests import blob_digest, digest, hkdf, keyed, value_digest, xof
 from quorate.crypto.signing import Identity, _statement
 from quorate.model.codec import encode
 from quorate.model.identity import Suite
+
+pytestmark = pytest.mark.slow
+
 
 FILE = Path(__file__).parents[2] / "vectors" / "crypto" / "known_answers.json"
 NETWORK, JOB, AGREEMENT = (bytes([number]) * 32 for number in (1, 2, 3))

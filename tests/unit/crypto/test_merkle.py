@@ -11,6 +11,8 @@ from quorate.crypto.digests import digest
 from quorate.errors import BadSignature
 from quorate.model.units import Digest
 
+pytestmark = pytest.mark.slow
+
 
 def leaves_of(size: int) -> list[Digest]:
     return [digest("test leaf", at.to_bytes(4, "big")) for at in range(size)]

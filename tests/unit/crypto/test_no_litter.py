@@ -14,6 +14,8 @@ import pytest
 from quorate.cli.doctor import libsodium_facts
 from quorate.crypto import rbcl_loading, ristretto
 
+pytestmark = pytest.mark.slow
+
 
 def test_importing_leaves_nothing_in_the_folder_for_temporary_files(tmp_path: Path) -> None:
     program = "from quorate.crypto import ristretto as r; print(r.hash_to_point('test', b'x') != r.IDENTITY)"

@@ -71,6 +71,7 @@ def test_a_proof_does_not_verify_for_anything_else(statement, key, field, value)
     assert caught.value.field == "ownership_proof"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("at", range(0, PROOF_BYTES, 9))
 def test_an_altered_proof_does_not_verify(statement, key, at):
     proof = bytearray(prove(statement, OPENING, key, ENTROPY))

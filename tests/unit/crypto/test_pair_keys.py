@@ -62,6 +62,7 @@ def test_a_repeated_ask_displaces_no_key() -> None:
     assert reader.open(node(0), 0, writer.seal(node(1), 0, b"letter")) == b"letter"
 
 
+@pytest.mark.slow
 def test_altered_and_cut_bytes_are_refused_with_our_errors() -> None:
     dice, writer, reader = Random(1), keys(0), keys(1)
     agreed(writer, reader)

@@ -51,6 +51,7 @@ def test_what_is_sealed_opens(draw, size):
     assert sealed.ciphertext_digest == blob_digest(sealed.ciphertext)
 
 
+@pytest.mark.slow
 @settings(max_examples=30)
 @given(st.integers(0, 40), st.data())
 def test_no_altered_ciphertext_opens(size: int, data: st.DataObject):

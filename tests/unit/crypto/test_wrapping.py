@@ -97,6 +97,7 @@ def test_we_open_the_wraps_of_the_second_implementation(private, draw):
     assert unwrap(private, enc + AESGCM(key).encrypt(nonce, SECRET, b""), info_of()) == SECRET
 
 
+@pytest.mark.slow
 @settings(max_examples=20)
 @given(st.binary(max_size=WRAPPED_SECRET_MAX), st.binary(max_size=300))
 def test_what_is_wrapped_opens_and_only_for_its_use(secret: bytes, info: bytes):

@@ -93,6 +93,7 @@ def test_a_node_cannot_drop_the_enclave_and_no_key_is_wrapped_without_evidence()
     assert wraps_of(sealed.job, sealed.keys, Drawn(ZERO, (offer,))).wraps[0].sealed == b""
 
 
+@pytest.mark.slow
 def test_no_changed_byte_of_evidence_passes() -> None:
     body, dice = made(ClaimBody), Random(1)
     data = binding_of(ZERO, ZERO, body, b"key", CORE.program.digest).report_data()

@@ -92,6 +92,7 @@ def test_a_malformed_name_is_no_model(start):
     assert find_model(start.ljust(40, "a")) is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "values", "said"),
     [

@@ -121,6 +121,7 @@ HOSTILE = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", HOSTILE)
 def test_a_hostile_package_is_refused_with_its_cause(unpack: Unpack, tmp_path: Path, case: str) -> None:
     members, cause = HOSTILE[case]

@@ -137,6 +137,7 @@ def test_a_bad_image_is_refused_before_anything_is_written(words: str, tmp_path:
     assert os.listdir(tmp_path) == []
 
 
+@pytest.mark.slow
 def test_a_bomb_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(archive, "UNPACKED_BYTES_MAX", 1 << 20)
     monkeypatch.setattr(archive, "ENTRIES_MAX", 50)
@@ -149,6 +150,7 @@ def test_a_bomb_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
     assert os.listdir(tmp_path) == []
 
 
+@pytest.mark.slow
 def test_damage_anywhere_is_an_error_of_ours() -> None:
     chance, inner = random.Random(1), layer(entry("é" * 80, b"x"), link("b", "c"))
     for _ in range(sample(100, large=1000)):

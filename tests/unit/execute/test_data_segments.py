@@ -9,6 +9,8 @@ from quorate.execute.wasm.data_segments import GAP_BYTES_MAX, PADDING_BYTES_MAX,
 from quorate.execute.wasm.sections import DATA, Reader, sections_of
 from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine, wat_to_wasm
 
+pytestmark = pytest.mark.slow
+
 
 def module_of(addresses, more=""):
     segments = "".join(f'(data (i32.const {at}) "{str(at)[: at % 7]}")' for at in addresses)

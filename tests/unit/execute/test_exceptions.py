@@ -11,6 +11,9 @@ from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine, wat_to_wasm
 from quorate.model.trap import VOTABLE, RunStatus
 from quorate.model.units import MIB
 
+pytestmark = pytest.mark.slow
+
+
 CATCHES = "(block (try_table (catch_all 0) (throw $number (i32.const 1))))"
 HOARDS = """(loop (block (result exnref) (try_table (catch_all_ref 0) (throw $link (local.get $last))) unreachable)
   (local.set $last) (br 0))"""

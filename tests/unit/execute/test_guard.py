@@ -11,6 +11,9 @@ from quorate.execute.wasm.compile_limits import CONTRACTS, GuardLimits, inspect
 from quorate.execute.wasm.sections import MAGIC, FunctionType
 from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine, wat_to_wasm
 
+pytestmark = pytest.mark.slow
+
+
 EXAMPLES = Path(__file__).parents[3] / "examples"
 
 

@@ -104,6 +104,7 @@ def test_the_order_follows_from_the_graph_and_not_from_how_it_is_given() -> None
     assert link_order(named(9), claimed(*reversed(leaves)), again) == (named(1), named(2), named(3))
 
 
+@pytest.mark.slow
 @given(st.lists(st.lists(st.integers(0, 15), max_size=4), max_size=16))
 def test_each_stands_behind_all_that_it_needs(rows: list[list[int]]) -> None:
     """A random graph in which a module needs only such as have a lower number; the root needs everything."""

@@ -13,6 +13,9 @@ from tests.support.repository import SOURCE
 
 from quorate.execute import linux_calls
 
+pytestmark = pytest.mark.slow
+
+
 NOT_IN_EVERY_BUILD = re.compile(
     r"\b(os\.(memfd_create|MFD_|pidfd_open|P_PIDFD)|signal\.pidfd_send|fcntl\.F_\w*SEAL|socket\.TCP_NOTSENT_LOWAT)"
 )

@@ -12,6 +12,9 @@ import pytest
 from quorate.execute.wasm.linear_memory import PAGE_BYTES, LinearMemories
 from quorate.execute.wasm.memory_reset import COPIED_PAGES_MAX, MemoryImage, MemorySnapshot
 
+pytestmark = pytest.mark.slow
+
+
 IMAGE_PAGES = COPIED_PAGES_MAX + 16
 ALL_PAGES = IMAGE_PAGES + 16
 ALL_BYTES = ALL_PAGES * PAGE_BYTES

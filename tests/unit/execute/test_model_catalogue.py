@@ -22,6 +22,9 @@ from quorate.execute.functions.catalogue.comments import without_comments
 from quorate.execute.functions.catalogue.source_files import SourceFiles
 from quorate.execute.functions.task import NAME
 
+pytestmark = pytest.mark.slow
+
+
 WEIGHTS = b"weights" * 100
 FILE = PublishedFile("deep/weights.bin", len(WEIGHTS), hashlib.sha256(WEIGHTS).hexdigest())
 MODEL = replace(catalogue()["resnet18"], repository="some/model", files=(FILE,))
@@ -98,14 +101,12 @@ def downloaded_bytes(target, folder=None):
     return sum(counts)
 
 
-@pytest.mark.slow
 def test_a_file_is_downloaded_once(hub, tmp_path):
     assert downloaded_bytes(tmp_path) == len(WEIGHTS)
     hub.status = 0
     assert downloaded_bytes(tmp_path) == 0
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("status", "content", "words"),
     [
@@ -130,7 +131,6 @@ def test_a_bad_download_is_named_and_does_not_harm_the_next(hub, tmp_path, statu
     assert downloaded_bytes(tmp_path) == len(WEIGHTS)
 
 
-@pytest.mark.slow
 def test_a_full_disk_shows_before_the_download(hub, monkeypatch):
     monkeypatch.setattr(shutil, "disk_usage", lambda path: SimpleNamespace(free=0))
     with pytest.raises(DiskFull, match=r"which has 0 MiB; fix: .*HF_HUB_CACHE"):

@@ -26,6 +26,8 @@ from quorate.model.offer import prices_of
 from quorate.node.roles.provider import functions
 from quorate.node.roles.provider.functions import FunctionStore, SoldFunctions
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def function(tmp_path, monkeypatch, capsys):
@@ -53,7 +55,6 @@ def model(monkeypatch):
         (STORE.folder / f"{copy.name}.lock").unlink(missing_ok=True)
 
 
-@pytest.mark.slow
 def test_a_model_is_converted_once_mended_and_purged(function, model, tmp_path):
     source, notes = source_of("resnet18"), []
     with ThreadPoolExecutor() as threads:
@@ -78,7 +79,6 @@ def test_a_model_is_converted_once_mended_and_purged(function, model, tmp_path):
     assert not converted_folder(model).exists()
 
 
-@pytest.mark.slow
 def test_an_add_that_ends_early_leaves_nothing(function, model, monkeypatch, tmp_path):
     async def interrupted(model, source, target):
         target.mkdir()

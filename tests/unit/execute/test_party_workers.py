@@ -11,6 +11,8 @@ from quorate.execute.parties import workers
 from quorate.execute.pool.placement import PoolSettings
 from quorate.model.units import MIB
 
+pytestmark = pytest.mark.slow
+
 
 async def test_a_worker_that_answers_without_reading_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     answer = frames.encode(frames.DataBlock(b""))

@@ -118,6 +118,7 @@ async def test_a_python_script_saves_at_its_notice_and_goes_on_in_another_run() 
     assert (again.status, again.output, again.files) == (RunStatus.SUCCESS, b"from 1000000000\n", ())
 
 
+@pytest.mark.slow
 async def test_a_stopped_array_keeps_its_finished_elements_and_bills_only_them() -> None:
     module, saves = wat_to_wasm(SPIN), Saves()
     inputs = (turns(1), turns(2 * 10**8), turns(2**31 - 1), turns(1))

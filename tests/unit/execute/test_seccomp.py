@@ -75,6 +75,7 @@ def test_escapes_get_eperm(machine):
         assert verdict(machine, number) == EPERM, name
 
 
+@pytest.mark.slow
 def test_unknown_calls_get_eperm_and_not_a_kill(machine):
     listed = set(MACHINES[machine].calls.values())
     for number in (*range(700), 0x7FFFFFFF, 0xFFFFFFFF):

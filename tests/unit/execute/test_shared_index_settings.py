@@ -15,6 +15,9 @@ from quorate.execute.packages import index, pip_settings
 from quorate.execute.packages.index_settings import read_index_settings
 from quorate.model.wheel_lock import Wheel
 
+pytestmark = pytest.mark.slow
+
+
 WHEEL = Wheel("six-1.0-py3-none-any.whl", bytes(32), 1)
 
 

@@ -61,6 +61,7 @@ def test_aggregation_of_the_example(run):
     assert ended.output == b'{"count":12,"sum":752200,"mean":62683.33,"min":44900,"max":91200}\n'
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("stdin", "output"),
     [
@@ -84,6 +85,7 @@ def test_aggregation_results(run, stdin, output):
     assert run(module, stdin=stdin, limits=LIGHT).output == output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("stdin", "reason"),
     [
@@ -115,6 +117,7 @@ def test_aggregation_refuses_bad_input_with_exit_code_2(run, stdin, reason):
     assert reason in ended.log
 
 
+@pytest.mark.slow
 def test_arguments_and_libc(run):
     module = (EXAMPLES / "guests/csv_total.wasm").read_bytes()
     assert run(module, stdin=b"1,2\n3,-4\n", limits=LIGHT).output == b"4,-2\n"
@@ -183,6 +186,7 @@ def test_every_call_costs_fuel(run):
 # ---- hostile operands
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "call",
     [

@@ -170,6 +170,7 @@ def test_there_is_nothing_behind_the_end():
     assert guest.ask("fd_pread", number, VECTOR, 1, 2**64 - 1) == 0
 
 
+@pytest.mark.slow
 def test_a_guest_that_opens_ten_thousand_files_is_told_the_limit():
     guest = CallingGuest({"a": b""})
     answers = [guest.try_open("a") for _ in range(10_000)]
@@ -277,6 +278,7 @@ def test_a_path_that_no_result_can_carry_is_named_even_in_a_full_log():
     assert ended.log.splitlines()[-1].startswith(b"quorate: the new file 'd/d/")
 
 
+@pytest.mark.slow
 def test_too_many_new_files():
     guest = CallingGuest({f"a/{count}": b"" for count in range(FILES_MAX)})
     guest.call("path_rename", ROOT, "a", ROOT, "b")

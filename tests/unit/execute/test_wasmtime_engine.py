@@ -357,6 +357,7 @@ def test_buffer_in_and_out(run):
     assert run(echo()).output == b""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("pointer", "length"),
     [("-1", "1"), ("-1", "0x7fffffff"), ("65535", "2"), ("0", "65537"), ("0x80000000", "1"), ("65537", "0")],

@@ -43,6 +43,8 @@ from quorate.products.contracts.cli import inputs
 from quorate.receipt.verify import from_json
 from quorate.texts.signed import CLAUSE_TYPE, SignedText, TextSignature
 
+pytestmark = pytest.mark.slow
+
 
 def shipped(path: str) -> str:
     return (ROOT / path).read_text("utf-8")

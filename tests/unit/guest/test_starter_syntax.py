@@ -8,6 +8,9 @@ import pytest
 from quorate import guest
 from quorate.execute.starter_packing import plain_sources
 
+pytestmark = pytest.mark.slow
+
+
 OF_THE_PARENT = (
     "chunk commands file_times journal listed_patterns native_zone r_startup root_names saved_files step_failures"
 )

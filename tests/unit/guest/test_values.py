@@ -15,6 +15,9 @@ import pytest
 import quorate
 from quorate.guest.values import NoPlainValue, pack, unpack
 
+pytestmark = pytest.mark.slow
+
+
 PLAIN = [
     [None, True, False, 0, 1, -1, 128, -128, -(3**200), 0.1, -0.0, float("inf"), float("nan"), 1 - 2j],
     ("", "größer \udc80", b"\0\xff", bytearray(b"a"), (), [[]], {1}, frozenset({"a"}), range(1, 9, 2)),
@@ -89,7 +92,6 @@ def test_changed_bytes_raise_only_value_errors() -> None:
     damage(pack(PLAIN), 1000)
 
 
-@pytest.mark.slow
 def test_arrays_keep_dtype_and_shape() -> None:
     np, _ = libraries()
     arrays = [np.arange(6, dtype="i4").reshape(2, 3).T, np.array(["a", "ßc"]), np.array([{"a": 1}, [2], None], object)]
@@ -100,7 +102,6 @@ def test_arrays_keep_dtype_and_shape() -> None:
         pack(np.zeros(1, np.longdouble))
 
 
-@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore")
 def test_tables_keep_columns_and_index() -> None:
     np, pd = libraries()
@@ -120,7 +121,6 @@ def test_tables_keep_columns_and_index() -> None:
     damage(pack([table, grouped]), 100)
 
 
-@pytest.mark.slow
 def test_hostile_arrays_and_tables_are_refused() -> None:
     np, pd = libraries()
     for data in (
@@ -135,7 +135,6 @@ def test_hostile_arrays_and_tables_are_refused() -> None:
             unpack(data)
 
 
-@pytest.mark.slow
 def test_a_few_bytes_are_not_written_out_to_terabytes() -> None:
     np, pd = libraries()
     huge, codes = pd.RangeIndex(10**15), np.zeros(1, "i1")

@@ -67,6 +67,7 @@ def test_each_clock_runs_out_to_the_millisecond_with_its_own_error(
     assert issubclass(getattr(errors, play.state.error), errors.JobError)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("lacks", "awaited"),
     [
@@ -94,6 +95,7 @@ def test_the_four_errors_are_four() -> None:
     assert not any(issubclass(one, other) for one in kinds for other in kinds if one is not other)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("lacks", "stage", "term_ms"),
     [(lacks, stage, term_ms) for lacks, stage, _, term_ms in PHASES if stage in ("round", "opening", "delivering")],
@@ -208,6 +210,7 @@ def test_the_run_clock_takes_over_from_it_when_everyone_has_started(four: Town) 
     assert (play.state.state, play.state.error) == ("timed_out", "RunTimeout")
 
 
+@pytest.mark.slow
 def test_the_clocks_of_one_job_move_no_other(three: Town) -> None:
     """Seven jobs of one requester on the same machines, each in another phase: each ends when it would have ended
     alone, and one with a longer clock is completed after all of them."""

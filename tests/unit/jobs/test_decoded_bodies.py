@@ -9,6 +9,8 @@ from quorate.jobs.decoded_bodies import LARGE_BODIES_MAX, SMALL_BODIES_MAX, SMAL
 from quorate.model.codec import encode
 from quorate.model.signed_statements import Proven
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(("size", "kept"), [(1, SMALL_BODIES_MAX), (SMALL_BYTES_MAX, LARGE_BODIES_MAX)])
 def test_only_the_newest_bodies_stay_decoded(size: int, kept: int) -> None:

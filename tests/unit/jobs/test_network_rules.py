@@ -14,6 +14,8 @@ from quorate.market.matching import match
 from quorate.model.protocols import NEWEST
 from quorate.receipt.verify import check, check_json, to_json
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(("threshold", "agree", "rounds"), [((2, 3), 2, 1), ((7, 10), 3, 2)])
 def test_two_of_three_decide_where_the_network_says_so(threshold: tuple[int, int], agree: int, rounds: int) -> None:

@@ -60,6 +60,7 @@ def opened_by(play: Play) -> list[int]:
     return sorted(play.members.index(slot.member) for slot in play.state.rounds[0].slots if slot.opening is not None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", [other_vote, less_usage, other_layers, other_log, other_nonce, other_assignment])
 def test_what_does_not_open_its_commitment_does_not_count(town: Town, change: Change) -> None:
     play = Cheated(town, change)

@@ -22,6 +22,8 @@ from quorate.model.signed_statements import Proven
 from quorate.model.units import Millis, NodeId
 from quorate.receipt.verify import check
 
+pytestmark = pytest.mark.slow
+
 
 def openings(play: Halted) -> list[Opening]:
     return [play.opening(slot.member) for slot in play.state.current.slots]

@@ -103,6 +103,7 @@ def suites_of(receipt: Receipt) -> set[str]:
     return {str(stamp.suite) for stamp in receipt.stamps}
 
 
+@pytest.mark.slow
 def test_receipts_of_before_the_switch_still_verify(switched: Switched) -> None:
     report = switched.check(switched.before)
     assert report.outcome == "valid", report.line
@@ -119,6 +120,7 @@ def test_receipts_of_after_it_name_the_new_suite(switched: Switched) -> None:
     assert {stamp.signer for stamp in switched.after.stamps if stamp.suite == HYBRID} == newcomers
 
 
+@pytest.mark.slow
 def test_classical_members_go_on_where_nobody_asks_for_more(switched: Switched) -> None:
     town = switched.town
     receipt = town.receipt(town.run(town.job(quorum(7))))

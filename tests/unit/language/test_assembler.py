@@ -14,12 +14,14 @@ from quorate.language.disassembler import disassemble
 from quorate.language.verify import load
 
 
+@pytest.mark.slow
 @given(st.integers(0, 2**32))
 def test_disassembled_text_gives_the_same_bytes(seed):
     data = assemble(source(seed))
     assert assemble(disassemble(load(data))) == data
 
 
+@pytest.mark.slow
 def test_every_contract_of_the_vectors_makes_the_round_trip():
     good = {
         binaries.get(vector["container"], vector["container"])
@@ -56,6 +58,7 @@ def test_data_and_comments():
     assert binary.reserved == 8
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("line", "fault"),
     [

@@ -49,6 +49,7 @@ def test_encode_and_decode_are_inverse():
     assert decode(encode(other)) == other
 
 
+@pytest.mark.slow
 @given(st.integers(0, 2**32))
 def test_round_trip_of_random_contracts(seed):
     data = assemble(source(seed))
@@ -72,6 +73,7 @@ def test_every_flipped_byte_is_refused():
             load(data[:at] + bytes([data[at] ^ 1]) + data[at + 1 :])
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=300), st.booleans())
 def test_hostile_bytes_are_refused_and_nothing_else(data, sealed):
     head = assemble(GOOD)[:64] if sealed else b""
@@ -79,6 +81,7 @@ def test_hostile_bytes_are_refused_and_nothing_else(data, sealed):
     assert fault_of(body + check_of(body)) in set(BinaryFault)
 
 
+@pytest.mark.slow
 @given(st.data())
 def test_a_good_binary_with_a_changed_byte_and_a_right_check_loads_or_is_refused_by_name(data):
     body = bytearray(assemble(GOOD)[:-4])

@@ -15,6 +15,9 @@ from quorate.language.reference import run
 from quorate.language.state import ContractState
 from quorate.language.verify import load
 
+pytestmark = pytest.mark.slow
+
+
 CONTEXT = Context(b"c" * 16, b"s" * 16)
 WAYS = """
 .func straight() -> 0

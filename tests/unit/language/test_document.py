@@ -35,6 +35,7 @@ def test_47_opcodes_in_seven_categories():
     assert set(opcodes.TABLE) == set(opcodes.Op)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("row", "number"),
     [

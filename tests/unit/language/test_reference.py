@@ -62,6 +62,7 @@ def test_no_run_breaks_an_invariant(seed):
     assert sum(one.amount for one in outcome.transfers if one.to != SELF_ID) <= 100
 
 
+@pytest.mark.slow
 @given(SEEDS)
 @settings(max_examples=50)
 def test_a_run_is_a_function_of_its_inputs(seed):

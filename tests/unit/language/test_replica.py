@@ -9,6 +9,9 @@ from quorate.execute.contracts.engines import ENGINES
 from quorate.execute.contracts.replica import NOBODY, Refused, Replica, account
 from quorate.language.compiler.program import compile_contract
 
+pytestmark = pytest.mark.slow
+
+
 SOURCE = """
 from mhr import abort, balance, buffer, emit, epoch, export, log, nat, self_id, sender, stored, transfer
 total: int = stored(b"total", 0)

@@ -11,6 +11,9 @@ from hypothesis import strategies as st
 from quorate.errors import MalformedBytes
 from quorate.language.state import ContractState, changes_between
 
+pytestmark = pytest.mark.slow
+
+
 ENTRIES = st.dictionaries(st.binary(max_size=40), st.binary(max_size=300), max_size=30)
 
 

@@ -23,6 +23,9 @@ from quorate.language.translate.module import translate
 from quorate.language.translate.stack_bounds import counted
 from quorate.language.verify import load
 
+pytestmark = pytest.mark.slow
+
+
 CONTEXT = Context.of(SELF_ID, SENDER, 9, {SELF_ID: 100})
 ENGINE = TranslationEngine()
 
@@ -43,7 +46,6 @@ def same(program: CompiledTranslation, call: Call, state: ContractState | None =
 
 
 @pytest.mark.parametrize("name", FILES)
-@pytest.mark.slow
 def test_the_translation_meets_every_vector(name: str) -> None:
     assert list(differences(read(FOLDER / f"{name}.json"), translation_engine())) == []
 
@@ -97,7 +99,6 @@ ENDLESS = ".cycles 1000000\n.func spin() -> 0\nagain:\nPUSH 1\nJNZ again\nRET"
 
 
 @pytest.mark.parametrize("cycles", [1, 2, 3, 4, 1000, 999_999, 1_000_000, CELL_MAX])
-@pytest.mark.slow
 def test_an_endless_loop_stops_at_exactly_its_cycles(cycles: int) -> None:
     outcome = same(program_of(ENDLESS), Call("spin", cycles_max=cycles))
     assert (outcome.trap, outcome.cycles) == (Trap.OUT_OF_CYCLES, min(cycles, 1_000_000))
@@ -261,7 +262,6 @@ def test_calls_are_refused_as_the_reference_refuses_them() -> None:
         ENGINE.run(program, Call("keep", (1,)), ContractState.of({b"k": bytes(40)}), CONTEXT)
 
 
-@pytest.mark.slow
 def test_a_translation_that_would_be_large_is_refused() -> None:
     segments = "again:\n" + "LOAD local 0\nJZ again\n" * 9000
     with pytest.raises(TooLarge, match="use the reference"):
@@ -353,7 +353,6 @@ def test_no_constant_is_taken_for_the_local_of_its_number() -> None:
 
 
 @pytest.mark.parametrize("op", ["ADD", "SUB", "MUL", "DIV", "MOD", "MIN", "MAX", "SHL", "SHR", "LT", "GTE"])
-@pytest.mark.slow
 def test_operands_of_all_sizes_and_constants_among_them(op: str) -> None:
     edges = (0, 1, -1, 2, -2, 3, 63, 64, 2**31, -(2**31) - 1, 2**32, 3037000500, CELL_MAX, CELL_MAX - 1, CELL_MIN)
     general = program_of(f".func f(a: int, b: int) -> 1\nLOAD local 0\nLOAD local 1\n{op}\nRET")

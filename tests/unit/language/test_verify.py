@@ -20,6 +20,9 @@ from quorate.language.refusal_reasons import BinaryFault
 from quorate.language.state import ContractState
 from quorate.language.verify import load
 
+pytestmark = pytest.mark.slow
+
+
 FAULTS_OF_CODE = list(BinaryFault)[list(BinaryFault).index(BinaryFault.UNKNOWN_OPCODE) :]
 CONTEXT = Context.of(SELF_ID, SENDER, 1, {SELF_ID: 10})
 
@@ -55,7 +58,6 @@ def instructions(draw):
 
 @given(st.lists(instructions(), min_size=1, max_size=12))
 @settings(max_examples=400)
-@pytest.mark.slow
 def test_what_is_verified_never_meets_a_broken_stack(parts):
     """Random instructions, most of them nonsense: either refused by name, or the run ends as an outcome."""
     code = b"".join(parts) + bytes([Op.HALT])

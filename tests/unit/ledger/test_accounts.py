@@ -68,6 +68,7 @@ def test_a_refused_transfer_stays_refused_when_money_comes_later() -> None:
     assert world.status(world.providers[0], value) == "too_late"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("term_ms", [1, RETAIN_MS // 3, RETAIN_MS - 1, RETAIN_MS])
 def test_a_copy_of_a_transfer_moves_nothing_at_any_time(term_ms: int) -> None:
     world = World()

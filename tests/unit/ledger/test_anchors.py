@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from tests.support.ledger_world import World, seeded
 
 from quorate.crypto.digests import digest
@@ -45,6 +46,7 @@ def test_only_a_log_that_continues_its_last_anchor_is_anchored_and_it_gets_the_t
     check(world.state)
 
 
+@pytest.mark.slow
 def test_an_account_that_costs_nothing_cannot_fill_the_ledger_with_anchors() -> None:
     world, stranger = World(), seeded("stranger")
     world.signatures.know(stranger)

@@ -20,6 +20,9 @@ from quorate.model.consensus_port_types import Extension
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.model.validators import DrawShares, ValidatorSeat, ValidatorSet
 
+pytestmark = pytest.mark.slow
+
+
 EQUAL, NO_COIN = (1, 1, 1, 1), DealtCoin()
 SEEDS = [draw_seed(f"v{seat}") for seat in range(9)]
 

@@ -50,6 +50,7 @@ def test_a_bill_needs_the_signatures_of_three_different_seats(fault: str) -> Non
     assert book.status(sound) == "ok"
 
 
+@pytest.mark.slow
 def test_a_sleeping_service_costs_only_storage_however_often_it_is_billed() -> None:
     book = Hosted(hosts())
     for _ in range(36):
@@ -76,6 +77,7 @@ def test_a_member_that_hands_over_is_paid_by_the_next_bill_in_place_of_its_subst
     assert (accounts[leaving].earned_micro, accounts[substitute].earned_micro) == (MINUTE, 2 * MINUTE)
 
 
+@pytest.mark.slow
 def test_no_bills_take_more_than_the_limit_of_a_day_or_the_balance() -> None:
     chance = random.Random(FRESH)
     book = Hosted(hosts(), amount_micro=5_000, terms=replace(TERMS, spend_day_micro=1_000, copies_max=2))
@@ -127,6 +129,7 @@ def test_the_last_bill_brings_the_refund() -> None:
     assert book.status(book.posting(book.bill(minutes=3))) == "unknown_service"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bills_between", [0, 2])
 def test_an_owner_who_lowers_the_limit_and_ends_the_service_pays_for_the_work_before(bills_between: int) -> None:
     book = Hosted(hosts())

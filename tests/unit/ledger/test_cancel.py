@@ -204,6 +204,7 @@ def test_the_sequencer_knows_what_is_overdue() -> None:
     assert overdue.next_ms() is None
 
 
+@pytest.mark.slow
 def test_settled_agreements_do_not_fill_the_queue_of_the_overdue(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("quorate.ledger.blocks.SETTLED_IN_QUEUE_MIN", 2)
     world = World()

@@ -8,6 +8,9 @@ from quorate.crypto import merkle
 from quorate.errors import BadSignature, InvalidField
 from quorate.ledger.event_log import EMPTY_ROOT, Journal, event_leaf
 
+pytestmark = pytest.mark.slow
+
+
 EVENTS = [f"event {number}".encode() for number in range(70)]
 
 

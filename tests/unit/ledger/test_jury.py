@@ -47,6 +47,7 @@ def answer(deal: Deal) -> tuple[str, str]:
     return news.status, news.detail
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("draw_blocks", [0, 1])
 def test_a_refuted_bond_pays_first_the_jury_and_then_the_requester(draw_blocks: int) -> None:
     world = town(gate=200, archived=True, draw_blocks=draw_blocks)
@@ -122,6 +123,7 @@ def test_asking_again_gets_the_same_jurors_and_the_next_for_one_that_left() -> N
     assert (len(after), jurors - after) == (3, {gone})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "detail"),
     [
@@ -221,6 +223,7 @@ def test_a_refuted_call_keeps_its_effect_and_loses_its_panel() -> None:
     check(world.state)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("draw_blocks", [0, 1])
 def test_a_draw_costs_one_pledge_that_only_a_refutation_brings_back(draw_blocks: int) -> None:
     world = town(8, archived=True, draw_blocks=draw_blocks)
@@ -275,6 +278,7 @@ def refuted_falsely(first: Deal) -> Deal:
     return jury
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("other", "score"), [("", 796), ("withheld", 398), ("equivocated", 0), ("refuted", 0)])
 @pytest.mark.parametrize("is_earlier", [False, True])
 def test_a_won_appeal_lifts_no_other_penalty(other: str, score: int, is_earlier: bool) -> None:
@@ -295,6 +299,7 @@ def test_a_won_appeal_lifts_no_other_penalty(other: str, score: int, is_earlier:
     assert world.score(victim) == score
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("order", [1, -1])
 def test_two_false_juries_need_two_appeals(order: int) -> None:
     world = town(14)
@@ -364,6 +369,7 @@ def test_one_friend_in_a_jury_of_three_shields_a_liar() -> None:
     assert standing(world, first.cohort()) == [(20_000, 649)]
 
 
+@pytest.mark.slow
 def test_an_operator_buys_its_score_with_jobs_of_its_own() -> None:
     world = town(1)
     (own,) = (who.node_id for who in world.providers)

@@ -119,6 +119,7 @@ def test_a_removed_member_is_paid_for_its_open_job_and_a_replica_agrees() -> Non
     world.crash()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_after_random_steps_everybody_gets_back_its_own_less_its_bonds(seed: int) -> None:
     world, dice = World(providers=0, signatures=Notes), Random(seed)

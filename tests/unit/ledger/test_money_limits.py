@@ -85,6 +85,7 @@ def contract() -> Spending:
     return Spending(calls.world, calls.order(deployment), storage_price(calls.world.genesis, len(encode(deployment))))
 
 
+@pytest.mark.slow
 @AT_AND_PAST
 @pytest.mark.parametrize("spend", [transfer, stake, channel, new_service, top_up_of_a_service, ticket, note, contract])
 def test_an_account_spends_its_whole_balance_and_no_more(spend: Callable[[], Spending], excess: int) -> None:

@@ -48,6 +48,7 @@ def test_a_note_moves_the_root_and_is_spent_once() -> None:
     invariants.check(world.state)
 
 
+@pytest.mark.slow
 def test_a_proof_holds_for_no_other_root_receiver_nullifier_or_kind() -> None:
     pool = Pool(1)
     world, first = pool.world, pool.spend(0)
@@ -71,6 +72,7 @@ def test_a_proof_holds_for_no_other_root_receiver_nullifier_or_kind() -> None:
     assert world.status(pool.member, first) == "ok"
 
 
+@pytest.mark.slow
 def test_false_proofs_cost_the_ledger_only_so_many_checks() -> None:
     pool = Pool(1)
     world, good, stranger = pool.world, pool.spend(0), seeded("nameless")
@@ -83,6 +85,7 @@ def test_false_proofs_cost_the_ledger_only_so_many_checks() -> None:
     assert world.status(pool.member, good) == "ok"
 
 
+@pytest.mark.slow
 def test_a_leaf_that_is_paid_twice_is_spent_twice_and_a_fresh_receiver_is_no_crowd() -> None:
     pool = Pool(1)
     world, fresh = pool.world, seeded("fresh")
@@ -96,6 +99,7 @@ def test_a_leaf_that_is_paid_twice_is_spent_twice_and_a_fresh_receiver_is_no_cro
     invariants.check(world.state)
 
 
+@pytest.mark.slow
 def test_a_note_that_nobody_asked_for_takes_no_right_from_an_empty_account() -> None:
     pool = Pool(2)
     world, fresh, machine = pool.world, seeded("fresh"), pool.world.node.node_id
@@ -155,6 +159,7 @@ def test_a_job_that_failed_is_refuted_or_is_old_gives_no_note() -> None:
     assert world.status(world.requester, pool.order(job=old.job)) == Status.NO_RESULT
 
 
+@pytest.mark.slow
 def test_a_settled_job_gives_its_requester_one_note_of_its_program() -> None:
     pool = Pool()
     world, unsettled = pool.world, pool.world.open("trust", k=1)

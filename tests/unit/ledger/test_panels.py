@@ -163,6 +163,7 @@ def test_invented_claims_move_nothing_whoever_posts_them() -> None:
 # Demands
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "changes",
     [
@@ -251,6 +252,7 @@ def test_after_a_day_other_members_are_drawn() -> None:
     assert len(seen) == 4
 
 
+@pytest.mark.slow
 def test_nodes_and_offers_without_number_are_one_chance() -> None:
     """One operator has 8 of 12 nodes, each with several offers."""
     world = World(providers=12)

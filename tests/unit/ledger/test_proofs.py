@@ -34,6 +34,7 @@ def closed(deal: ProvedDeal) -> list[tuple[str, int]]:
     return [(one.reason, one.amount_micro) for one in settlement.payments if one.account == deal.first]
 
 
+@pytest.mark.slow
 def test_a_posted_result_earns_the_price_only_with_a_proof_that_holds() -> None:
     unproved = ProvedDeal()
     unproved.forced(unproved.true())
@@ -74,6 +75,7 @@ def test_a_report_of_a_good_proof_takes_nothing_and_is_checked_once() -> None:
     assert check_proved_claim.cache_info() == asked
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["job", "program", "input", "proof"])
 def test_other_bytes_refute_nobody_and_reach_no_verifier(name: str) -> None:
     deal = ProvedDeal()
@@ -143,6 +145,7 @@ def test_the_proof_of_one_claim_pays_for_no_other_claim_of_its_member(poster: st
     assert closed(deal) == []
 
 
+@pytest.mark.slow
 def test_a_member_that_was_not_asked_cannot_take_the_price_of_a_forced_round() -> None:
     deal = ProvedDeal()
     world, other = deal.world, deal.members[1]

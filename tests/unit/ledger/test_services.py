@@ -63,6 +63,7 @@ def test_of_two_that_want_one_name_in_one_block_the_second_keeps_its_money() -> 
     assert BALANCE in (world.balance(world.requester), world.balance(world.node))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "unfit",
     [{"hosting": None}, {"minute": 11 * MINUTE}, {"engine": "other"}, {"capabilities": ()}, {"simulated": ("jail",)}],
@@ -74,6 +75,7 @@ def test_an_unfit_offer_is_not_drawn(unfit: dict[str, Any]) -> None:
     assert world.status(world.requester, opening(world, needs=("bytecode:contract",))) == "too_few_hosts"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("version", "status"), [(9, "too_few_hosts"), (10, "ok")])
 def test_from_protocol_10_the_released_engine_wins_a_tie(version: int, status: str) -> None:
     world = hosts(8, protocol=version)
@@ -89,6 +91,7 @@ def test_an_operator_with_two_nodes_gets_one_seat() -> None:
     assert world.status(world.requester, opening(world)) == "too_few_hosts"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "status"),
     [
@@ -243,6 +246,7 @@ def test_a_member_keeps_its_bond_while_it_has_a_seat() -> None:
     assert book.status(removal(world, member), member) == "ok"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("order", "seats"), [("oab", [32, 0, 0]), ("abo", [16, 0, 16])])
 def test_accounts_that_register_themselves_give_an_organisation_no_more_seats(order: str, seats: list[int]) -> None:
     world = hosts(1)
@@ -282,6 +286,7 @@ def test_protocol_9_forgets_a_lapsed_service_after_a_day() -> None:
     assert book.id not in world.state.services
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("protocol", "limit", "paid"), [(9, 10**6, 0), (10, 400, 400), (10, 10**6, 3840)])
 def test_only_a_payment_ends_the_last_days(protocol: int, limit: int, paid: int) -> None:
     book = Hosted(world := hosts(protocol=protocol), terms=replace(TERMS, spend_day_micro=0))

@@ -119,6 +119,7 @@ def test_an_ended_job_with_rounds_left_waits_for_its_members() -> None:
     assert kinds(result)[:-1] == [("attempt", 20)] * 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("poster", ["node", "member", "stranger"])
 def test_an_opening_needs_the_signature_of_its_member_whoever_posts_it(poster: str) -> None:
     """Otherwise a requester's node cheats members of their pay: it invents openings and has a friend post them."""
@@ -255,6 +256,7 @@ def vote_of_three(kind: str) -> tuple[Deal, NodeId]:
     return deal, next(who.node_id for who in world.providers if who.node_id not in deal.members)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["job", "jury"])
 @pytest.mark.parametrize(
     ("fault", "status"),

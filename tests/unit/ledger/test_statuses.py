@@ -241,6 +241,7 @@ def test_a_sound_order_is_accepted() -> None:
     assert answer_of(Order()) is Status.OK
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("status", ORDER_FAULTS, ids=str)
 def test_each_fault_of_an_order_has_its_status(status: Status) -> None:
     order = Order()
@@ -1181,6 +1182,7 @@ def test_no_status_is_left_out() -> None:
     assert {*CASES, *ORDER_FAULTS, *EVIDENCE_FAULTS} == set(Status)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("status", sorted(NOT_YET), ids=str)
 def test_what_may_come_right_later_is_not_remembered(status: Status) -> None:
     if status in CASES:

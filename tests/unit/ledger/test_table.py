@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.ledger.immutable_map import Table
+
+pytestmark = pytest.mark.slow
+
 
 Steps = st.lists(st.tuples(st.sampled_from(["put", "without"]), st.integers(0, 40), st.integers()), max_size=60)
 

@@ -14,6 +14,8 @@ from quorate.ledger.invariants import check
 from quorate.ledger.state import RETAIN_MS
 from quorate.model.ticket import EPOCH_MS
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def booth() -> Booth:
@@ -104,7 +106,6 @@ def test_the_crowd_counts_accounts_but_not_those_that_tickets_have_paid(booth: B
     assert (sales.sold, sales.buyers) == (4, 2)
 
 
-@pytest.mark.slow
 def test_random_trade_keeps_the_invariants(booth: Booth) -> None:
     world, dice = booth.world, Random(1)
     for step in range(60):

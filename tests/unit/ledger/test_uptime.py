@@ -42,6 +42,7 @@ class Shift:
         return 20_000 - account.stake_micro - account.leaving_micro, self.world.score(self.who.node_id)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("per_mille", "there", "away", "charged", "score"),
     [

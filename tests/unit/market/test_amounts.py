@@ -6,6 +6,8 @@ import pytest
 
 from quorate.market.amount_formatting import in_credits
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(
     ("micro", "exact", "rough"),

@@ -377,6 +377,7 @@ def test_the_heaviest_fit_into_a_roster() -> None:
 # Terms
 
 
+@pytest.mark.slow
 @given(st.integers(1, 7), st.integers(0, 20), st.integers(0, 1000))
 def test_the_terms_follow_from_roster_and_job(replicas: int, more: int, load: int) -> None:
     listings = [listing(at) for at in range(replicas + more)]
@@ -480,6 +481,7 @@ def test_a_rerun_is_paid_for_two_places() -> None:
     assert refused(request(proof=proof, budget_micro=239), listings).needed_micro == 240
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.integers(100, 500), st.integers(0, 50)), min_size=3, max_size=9), st.integers(0, 3_000))
 def test_no_agreement_costs_more_than_its_budget(prices: list[tuple[int, int]], budget: int) -> None:
     listings = [priced(at, base, attempt) for at, (base, attempt) in enumerate(prices)]

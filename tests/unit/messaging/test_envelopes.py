@@ -74,6 +74,7 @@ def test_the_same_statement_for_two_is_one_leaf_under_one_stamp() -> None:
     assert stamps[0].size == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "noun", ["ack", "commit", "assignment", "round_close", "delivery_ack", "cancel_ack", "offer", *sorted(TRANSACTIONS)]
 )

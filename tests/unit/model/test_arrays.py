@@ -27,6 +27,9 @@ from quorate.model.trap import RunStatus
 from quorate.model.units import AMOUNT_MAX, LOG_BYTES_MAX, MIB
 from quorate.privacy.claims import FUEL_BUCKET_MIN, bucket, claim, plain_outcome
 
+pytestmark = pytest.mark.slow
+
+
 CORE = World(providers=0).job().core
 SMALL = msgspec.structs.replace(LIMITS, output_bytes=1_000)
 
@@ -96,7 +99,6 @@ def test_outputs_and_logs_of_all_fit_their_values(elements: int) -> None:
     assert ARRAY_LOG_BYTES_MAX + elements * 9 < ArrayLog.size_max
 
 
-@pytest.mark.slow
 def test_the_largest_outcome_encodes() -> None:
     each = ElementOutcome(
         status=str(RunStatus.DIVISION_BY_ZERO), exit_code=-(1 << 31), output=bytes(16 << 10), files=()

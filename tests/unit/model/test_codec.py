@@ -31,6 +31,9 @@ from quorate.model.protocols import NEWEST, OLDEST
 from quorate.model.submission import JobIds, Submission
 from quorate.model.units import AMOUNT_MAX, MIB, Word
 
+pytestmark = pytest.mark.slow
+
+
 TYPES = value_types()
 VALUES = [value for kind in TYPES for value in samples(kind).values()]
 ENCODED = [(type(value), encode(value)) for value in VALUES]
@@ -52,7 +55,6 @@ def read_or_refused(data: bytes, kind: type[Value]) -> Value | None:
 
 
 @pytest.mark.parametrize("kind", TYPES, ids=type_tag)
-@pytest.mark.slow
 def test_only_a_field_of_a_later_protocol_has_a_default(kind: type[Value]) -> None:
     info = inspect.type_info(kind)
     parts = [item for _, item in every_type(info, type_tag(kind)) if isinstance(item, inspect.StructType)]
@@ -63,7 +65,6 @@ def test_only_a_field_of_a_later_protocol_has_a_default(kind: type[Value]) -> No
 
 
 @pytest.mark.parametrize("kind", TYPES, ids=type_tag)
-@pytest.mark.slow
 def test_every_integer_is_bounded_within_64_bits(kind: type[Value]) -> None:
     for place, info in every_type(inspect.type_info(kind), type_tag(kind)):
         assert not isinstance(info, inspect.FloatType | inspect.AnyType), place
@@ -85,7 +86,6 @@ def test_an_unbounded_integer_would_be_noticed() -> None:
 
 
 @pytest.mark.parametrize("kind", TYPES, ids=type_tag)
-@pytest.mark.slow
 def test_every_part_refuses_unknown_fields(kind: type[Value]) -> None:
     for place, info in every_type(inspect.type_info(kind), type_tag(kind)):
         if isinstance(info, inspect.StructType):
@@ -96,7 +96,6 @@ def test_every_part_refuses_unknown_fields(kind: type[Value]) -> None:
 # Weapons
 
 
-@pytest.mark.slow
 def test_every_tag_is_refused() -> None:
     for tag in range(1 << 16):
         with suppress(MalformedBytes):
@@ -125,7 +124,6 @@ def test_a_cycle_is_refused() -> None:
         decode(data, JobIds)
 
 
-@pytest.mark.slow
 def test_keys_with_equal_hashes_take_no_time() -> None:
     """Python's integers hash modulo 2^61 - 1; as map keys, multiples of it would cost the square of their number."""
     modulus = (1 << 61) - 1
@@ -156,7 +154,6 @@ def test_promised_sizes_take_no_memory(major: int) -> None:
 
 
 @pytest.mark.parametrize("entry", [b"\xf6", b"\x60", b"\x80", b"\xa0"], ids=bytes.hex)
-@pytest.mark.slow
 def test_large_lists_of_nothing_are_refused_in_time(entry: bytes) -> None:
     """A tiny item takes up to eighty times its size once it is read."""
     data = list_of_nothing(entry)
@@ -167,7 +164,6 @@ def test_large_lists_of_nothing_are_refused_in_time(entry: bytes) -> None:
     assert (caught.value.field, caught.value.limit) == ("encoding", f"{ITEMS_MAX} items")
 
 
-@pytest.mark.slow
 def test_large_lists_of_nothing_take_no_memory() -> None:
     data = list_of_nothing(b"\x80")
     tracemalloc.start()
@@ -201,7 +197,6 @@ def test_many_small_items_that_belong_there_are_read() -> None:
 # Sizes and texts
 
 
-@pytest.mark.slow
 def test_a_value_above_its_size_is_neither_written_nor_read() -> None:
     fits = Output(status="success", exit_code=0, stdout=b"\0", files=())
     room = Output.size_max - len(encode(fits)) - 3
@@ -274,7 +269,6 @@ def test_a_noun_is_found_without_knowing_the_type() -> None:
 
 
 @given(st.sampled_from(ENCODED), st.data())
-@pytest.mark.slow
 def test_altered_bytes_are_another_value_or_none(of: tuple[type[Value], bytes], data: st.DataObject) -> None:
     kind, valid = of
     mutated = data.draw(alterations(valid))
@@ -314,7 +308,6 @@ ANYTHING = st.recursive(
 
 
 @given(st.sampled_from(ENCODED), ANYTHING, st.data())
-@pytest.mark.slow
 def test_well_formed_bytes_with_anything_anywhere(
     of: tuple[type[Value], bytes], any_: Any, data: st.DataObject
 ) -> None:
@@ -329,7 +322,6 @@ def test_well_formed_bytes_with_anything_anywhere(
         assert value_digest(value) != value_digest(decode(valid, kind))
 
 
-@pytest.mark.slow
 def test_a_value_of_one_type_is_none_of_another() -> None:
     dice = Random(FRESH)
     for kind, data in ENCODED:

@@ -19,6 +19,9 @@ from quorate.model.decoding import OTHERWISE, map_reader
 from quorate.model.identity import Suite
 from quorate.model.units import Bytes32, Word
 
+pytestmark = pytest.mark.slow
+
+
 TYPES = value_types()
 NOTHING = object()
 
@@ -90,7 +93,6 @@ def read_the_long_way(data: bytes, kind: type[Value]) -> object:
 
 
 @pytest.mark.parametrize("kind", TYPES, ids=type_tag)
-@pytest.mark.slow
 def test_every_sample_is_read_at_the_first_attempt(kind: type[Value]) -> None:
     for value in samples(kind).values():
         found = read(encode(value), kind)
@@ -109,7 +111,6 @@ def test_whatever_a_field_may_hold_is_read(value: Sample) -> None:
 
 
 @pytest.mark.parametrize("kind", TYPES, ids=type_tag)
-@pytest.mark.slow
 def test_bytes_that_are_cut_short_or_too_long_are_not_read(kind: type[Value]) -> None:
     data = encode(samples(kind)["full"])
     assert all(read(data[:size], kind) is NOTHING for size in range(min(len(data), 2000)))
@@ -128,7 +129,6 @@ def test_altered_bytes_are_read_alike_on_both_ways(of: tuple[type[Value], bytes]
 
 
 @given(SAMPLES.map(encode), st.data())
-@pytest.mark.slow
 def test_any_item_anywhere_is_read_alike_on_both_ways(valid: bytes, data: st.DataObject) -> None:
     """Items of every kind, in their shortest form and in longer ones."""
     span = data.draw(st.sampled_from(sorted(Anatomy(valid).items.values())))
@@ -194,7 +194,6 @@ def test_a_promised_number_of_entries_takes_no_memory() -> None:
 
 
 @pytest.mark.parametrize("kind", TYPES, ids=type_tag)
-@pytest.mark.slow
 def test_no_type_nests_deeper_than_is_decoded(kind: type[Value]) -> None:
     """The reader does not count depth: it goes where the types go."""
     deepest = max(path.count(".") + path.count("[") for path, _ in every_type(inspect.type_info(kind), "value"))

@@ -14,6 +14,9 @@ from hypothesis import strategies as st
 from quorate.model.codec import Part, Value, encode
 from quorate.model.encoding import map_encoder
 
+pytestmark = pytest.mark.slow
+
+
 SIGNED_64 = st.integers(min_value=-(2**63), max_value=2**63 - 1)
 
 

@@ -48,6 +48,7 @@ def refusal(value: Value, **changes: Any) -> tuple[str, str]:
 # Resources
 
 
+@pytest.mark.slow
 @given(st.fixed_dictionaries({name: st.integers(1, AMOUNT_MAX) for name in JobLimits.__struct_fields__}))
 def test_positive_limits_make_the_round_trip(amounts: dict[str, int]) -> None:
     core = msgspec.structs.replace(PUBLIC, limits=JobLimits(**amounts))  # type: ignore[arg-type]
@@ -63,6 +64,7 @@ def test_a_limit_below_one_is_refused_by_name(name: str, amount: int) -> None:
     assert caught.value.fix
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", JobLimits.__struct_fields__)
 @pytest.mark.parametrize("amount", [0, -1, AMOUNT_MAX + 1, (1 << 64) - 1, "1", None, True, [1], b"\1"])
 def test_a_limit_that_is_no_positive_amount_does_not_arrive(name: str, amount: Any) -> None:
@@ -70,6 +72,7 @@ def test_a_limit_that_is_no_positive_amount_does_not_arrive(name: str, amount: A
     assert field in (name, f"limits.{name}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("amount", [0, -1, AMOUNT_MAX + 1])
 @pytest.mark.parametrize("name", [name for name in Timeouts.__struct_fields__ if name != "prove_ms"])
 def test_a_clock_of_no_time_is_refused_by_name(name: str, amount: int) -> None:
@@ -77,12 +80,14 @@ def test_a_clock_of_no_time_is_refused_by_name(name: str, amount: int) -> None:
     assert field in (name, f"timeouts.{name}")
 
 
+@pytest.mark.slow
 @given(st.fixed_dictionaries({name: st.integers(low, high) for name, (low, high) in RANGES.items()}))
 def test_resources_make_the_round_trip(amounts: dict[str, int]) -> None:
     core = msgspec.structs.replace(PUBLIC, resources=Resources(**amounts))
     assert decode(encode(core), JobCore).resources == Resources(**amounts)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", RANGES)
 @pytest.mark.parametrize("amount", [-1, AMOUNT_MAX + 1, (1 << 64) - 1, "1", None, True, [1]])
 def test_resources_that_are_no_amount_do_not_arrive(name: str, amount: Any) -> None:
@@ -102,6 +107,7 @@ def test_resources_out_of_range_are_refused_by_name(name: str) -> None:
         assert (caught.value.field, caught.value.limit) == (name, f"{low} to {high}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", RANGES)
 @pytest.mark.parametrize("amount", [0, -1, AMOUNT_MAX + 1, 1.5, True, "2"])
 def test_what_is_asked_for_is_a_positive_amount(name: str, amount: Any) -> None:
@@ -116,6 +122,7 @@ def test_what_is_not_asked_for_is_plain() -> None:
     assert asked({"cpu_cores": 4, "gpu_units": None}) == msgspec.structs.replace(PLAIN, cpu_cores=4)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: type(kind).__name__)
 def test_a_gpu_for_a_program_that_cannot_reach_one_is_refused(kind: ProgramKind) -> None:
     for units in (2 if kind.word == "function" else 1, GPU_UNITS_MAX):
@@ -150,6 +157,7 @@ def test_defaults_lie_within_the_full_tier() -> None:
     assert TIER_LIMITS["light"] == (16 * MIB, 10**8, 5_000)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "field"),
     [
@@ -217,6 +225,7 @@ def test_a_proof_out_of_range_does_not_arrive(change: dict[str, Any], field: str
     assert refusal(PUBLIC, **{f"proof__{name}": item for name, item in change.items()})[1] == field
 
 
+@pytest.mark.slow
 @given(st.integers(1, COHORT_MAX))
 def test_two_thirds_and_the_default_are_thresholds_of_every_cohort(replicas: int) -> None:
     for threshold in (0, -(-7 * replicas // 10), replicas, max(-(-2 * replicas // 3), replicas // 2 + 1)):

@@ -15,6 +15,9 @@ from quorate.model.json_form import from_json, to_json
 from quorate.model.submission import Await
 from quorate.model.views import HeldData, NetworkView, Ready
 
+pytestmark = pytest.mark.slow
+
+
 GOOD = {"type": type_tag(Await), "jobs": ["ab" * 32], "wait_ms": "5", "final": True, "results": False}
 
 

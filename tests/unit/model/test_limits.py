@@ -11,6 +11,9 @@ from tests.support.value_types import is_of_today, value_types
 
 from quorate.model.codec import Part
 
+pytestmark = pytest.mark.slow
+
+
 CONTENTS = frozenset({
     "ArrayInput", "ArrayLog", "CallArgument", "CallOutcome", "CallWorld", "DeployOrder", "ElementOutcome",
     "JobKeyFile", "JobSecrets", "Log", "Output", "RunFile", "RunInput", "StateChange", "Submission",

@@ -10,6 +10,8 @@ from quorate.errors import InvalidField
 from quorate.model.job import JobCore
 from quorate.model.media_types import is_of_media, require_media
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("text", ["", "text/csv", "application/json", "application/vnd.example+json", "image/svg+xml"])
 def test_media_types_are_taken(text: str) -> None:

@@ -20,6 +20,9 @@ from quorate.api.graphql.schema import schema_text
 from quorate.api.openapi import document
 from quorate.model.codec import Value
 
+pytestmark = pytest.mark.slow
+
+
 PUBLISHED = ROOT / "docs" / "spec" / "values.json"
 VECTORS = sorted((ROOT / "tests" / "vectors" / "values").glob("*.json"))
 
@@ -58,7 +61,6 @@ def test_the_description_is_enough_to_read_and_write_every_vector(codec: Codec) 
             assert codec.encode(value).hex() == vector["bytes"]
 
 
-@pytest.mark.slow
 def test_the_description_is_enough_to_refuse_every_bad_vector(codec: Codec) -> None:
     accepted = []
     for path in VECTORS:

@@ -125,6 +125,7 @@ def test_the_core_leaves_out_what_is_proven_about_it() -> None:
         assert value_digest(other) != value_digest(job), name
 
 
+@pytest.mark.slow
 def test_a_change_to_the_core_changes_the_job_id() -> None:
     job = samples(Job)["full"]
     assert isinstance(job, Job)

@@ -83,6 +83,7 @@ def remove_third_share(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rounds, "fits", lambda *_: True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", LIARS)
 def test_every_liar_stops_both_honest_parties_from_every_place(name: str) -> None:
     found_by = "product" if name in ("additive_error", "trap_a", "trap_b") else "opening"
@@ -97,6 +98,7 @@ def test_a_consistent_additive_error(monkeypatch: pytest.MonkeyPatch) -> None:
     assert outputs_of(PRODUCT, ends_of(PRODUCT, [X, Y], liar)) == [[2101, -320, -45]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("operation", ["multiply", "dot", "matmul"])
 @pytest.mark.parametrize("errors", [[1, -1], [PRIMES[0]], [0] * 46 + [PRIMES[1]]], ids=["cancel", "second", "first"])
 def test_errors_that_cancel_or_touch_only_one_prime(operation: str, errors: list[int]) -> None:
@@ -235,6 +237,7 @@ def test_a_wrong_share_of_the_result(plan: Plan, right: np.ndarray, monkeypatch:
     assert dealer.join(plan, SEED, results | {2: liars.wrong_result(results[2])}).outputs[0][0] == right[0] - 1
 
 
+@pytest.mark.slow
 def test_shares_of_the_client_that_do_not_fit(monkeypatch: pytest.MonkeyPatch) -> None:
     plan = plan_of([signed(12, 1100)], ("multiply", (0, 0)))
     first, second, third = dealer.deal(plan, inputs_for(plan), SEED)
@@ -249,6 +252,7 @@ def test_shares_of_the_client_that_do_not_fit(monkeypatch: pytest.MonkeyPatch) -
     assert ending(first, moved(second, [1]), third) == {"opening"}  # as if a party had lied
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("spoil", [lambda m: m[:-1], lambda m: m + bytes(8), lambda m: b"\xff" * len(m)])
 @pytest.mark.parametrize("number", [0, 2])
 def test_a_malformed_message(spoil: Callable[[bytes], bytes], number: int) -> None:
@@ -270,6 +274,7 @@ def test_a_lie_in_any_round_stops_the_party_that_gets_it() -> None:
                 assert end.reason in (["product"] if letter == "p" else ["opening", "shares"]), number
 
 
+@pytest.mark.slow
 def test_mypy_refuses_to_open_a_product_before_its_check(tmp_path: Path) -> None:
     program = """from quorate.mpc.cheat_detection import check
 from quorate.mpc.rounds import Factors, Peers

@@ -37,6 +37,7 @@ def drawn(*shape: int) -> np.ndarray:
     return field.to_naturals(Noise(SEED, str(shape)).residues(2, int(np.prod(shape)))).reshape(shape)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("kernels")
 def test_products_and_sums_of_edges_and_random_numbers() -> None:
     x = np.array([*EDGES, *drawn(80)], object)
@@ -48,6 +49,7 @@ def test_products_and_sums_of_edges_and_random_numbers() -> None:
             assert np.array_equal(field.combine(*[(factor, lanes(x))] * count, plus=-1), lanes(count * factor * x - 1))
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("kernels")
 @pytest.mark.parametrize("sizes", [(1, 1, 1), (2, 64, 3), (3, 129, 1), (2, 2048, 2), (1, 4099, 2), (130, 2, 131)])
 def test_matrix_products_are_exact_with_the_largest_elements(sizes: tuple[int, int, int]) -> None:
@@ -56,6 +58,7 @@ def test_matrix_products_are_exact_with_the_largest_elements(sizes: tuple[int, i
         assert np.array_equal(field.matmul(lanes(left), lanes(right)), lanes(left @ right))
 
 
+@pytest.mark.slow
 def test_parties_give_the_same_bytes_with_and_without_numba(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(field, "_kernels", numpy_kernels)
     plan = plan_of([signed(30, 9, 9)] * 2, ("matmul", (0, 1)), ("shift", (2,), 7), ("maximum", (3, 0)))
@@ -64,6 +67,7 @@ def test_parties_give_the_same_bytes_with_and_without_numba(monkeypatch: pytest.
     assert ends_of(plan, inputs_for(plan)) == plain
 
 
+@pytest.mark.slow
 def test_a_party_needs_no_numba() -> None:
     program = """
 import sys

@@ -58,6 +58,7 @@ def test_every_operation_alone_and_all_together(bits: int, primes: int) -> None:
     assert agrees(whole)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [999, 1001, 1048, 1049, 20_001])
 def test_products_around_the_sizes_of_blocks_and_folds(count: int) -> None:
     assert agrees(plan_of([signed(40, count)] * 2, ("multiply", (0, 1))))
@@ -73,6 +74,7 @@ def test_a_sign_is_exact_at_the_ends_of_its_range(bits: int) -> None:
     assert computed(plan, [x]) == [(x < 0).tolist()]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("bits", "dropped"), [(2, 1), (8, 3), (40, 16), (64, 1), (64, 68)])
 def test_a_shift_is_at_most_three_too_large(bits: int, dropped: int) -> None:
     plan = plan_of([signed(bits, 500)], ("shift", (0,), dropped))

@@ -13,6 +13,9 @@ from quorate.mpc.local_parties import run_three
 from quorate.mpc.plans.checker import check
 from quorate.mpc.sharing import split, value_at
 
+pytestmark = pytest.mark.slow
+
+
 COUNT = 600
 CHI_SQUARE_MAX = 56.5
 """With 16 bins, chance exceeds this once in a million tests."""
@@ -47,7 +50,6 @@ def largest_chi_square(bits: int) -> float:
 
 
 @pytest.mark.parametrize("bits", [4, 12])
-@pytest.mark.slow
 def test_the_views_for_two_inputs_pass_a_chi_square_test(bits: int) -> None:
     assert largest_chi_square(bits) < CHI_SQUARE_MAX
 

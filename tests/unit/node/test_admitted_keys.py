@@ -19,6 +19,9 @@ from quorate.node.membership import CHANGE
 from quorate.node.node import Node
 from quorate.ports import Row
 
+pytestmark = pytest.mark.slow
+
+
 TOWN = Town(providers=1)
 FIRST = joined(TOWN.network, 1)
 

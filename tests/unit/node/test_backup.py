@@ -92,6 +92,7 @@ def test_a_backup_has_everything_of_its_node_and_is_private(home: Path) -> None:
         backup_of(home)
 
 
+@pytest.mark.slow
 def test_a_refused_family_of_enclaves_stays_refused_after_a_restore(home: Path) -> None:
     new, prepared = home.with_name("new"), home.with_name("prepared")
     (home / "enclaves.toml").write_text('refuse = ["sim-enclave"]')
@@ -102,6 +103,7 @@ def test_a_refused_family_of_enclaves_stays_refused_after_a_restore(home: Path) 
         assert kept in (place / "enclaves.toml").read_text()
 
 
+@pytest.mark.slow
 def test_what_has_survived_stays_and_the_rest_is_added(home: Path) -> None:
     new = home.with_name("new")
     for name in ("policies.jsonl", "credentials/cd.held", "agents/main/log.key"):
@@ -112,6 +114,7 @@ def test_what_has_survived_stays_and_the_rest_is_added(home: Path) -> None:
     assert not (new / "agents" / "main" / "anchors").exists()  # they would not fit the agent that is there
 
 
+@pytest.mark.slow
 def test_a_folder_on_another_disk_is_kept(home: Path) -> None:
     (home / "node" / "blobs").rename(other := home.with_name("disk"))
     (home / "node" / "blobs").symlink_to(other)
@@ -120,6 +123,7 @@ def test_a_folder_on_another_disk_is_kept(home: Path) -> None:
     assert [path.name for path in home.with_name("new").glob("node/blobs/*/*")] == ["c" * 62]
 
 
+@pytest.mark.slow
 def test_the_backup_of_a_later_release_is_refused_by_name(home: Path) -> None:
     with zipfile.ZipFile(file := home.with_name("backup"), "w", zipfile.ZIP_DEFLATED) as archive:
         archive.writestr("format", "format 4\nrelease 0.9.1\n")
@@ -128,6 +132,7 @@ def test_the_backup_of_a_later_release_is_refused_by_name(home: Path) -> None:
     assert not home.with_name("new").exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [STORE, "agents/main/store.db", "client/witness/ab/store.db", "here/book.sqlite"])
 async def test_a_backup_has_no_part_of_a_save(home: Path, name: str) -> None:
     (home / name).parent.mkdir(exist_ok=True, parents=True)
@@ -167,6 +172,7 @@ def test_a_cut_or_altered_backup_is_refused_or_means_the_same(home: Path) -> Non
             shutil.rmtree(new)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "name",
     [
@@ -180,6 +186,7 @@ def test_a_name_that_is_no_file_of_a_node_is_refused(home: Path, name: str) -> N
     refused(home.with_name("backup"), "is not a file of a node")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("method", "why"), [(zipfile.ZIP_DEFLATED, "compressed"), (zipfile.ZIP_STORED, "digest")])
 def test_an_added_file_is_refused(home: Path, method: int, why: str) -> None:
     with zipfile.ZipFile(file := backup_of(home), "a", method) as archive:
@@ -187,11 +194,13 @@ def test_an_added_file_is_refused(home: Path, method: int, why: str) -> None:
     refused(file, why)
 
 
+@pytest.mark.slow
 def test_a_backup_without_a_key_is_refused(home: Path) -> None:
     (home / "client" / "identity.key").unlink()
     refused(backup_of(home), "is missing client/identity")
 
 
+@pytest.mark.slow
 def test_an_address_of_the_old_machine_must_be_replaced(home: Path) -> None:
     save_config(replace(load_config(home / "node" / "config.json"), listen="192.0.2.1:7700"))
     file, new, address = backup_of(home), home.with_name("new"), unused_address()
@@ -201,12 +210,14 @@ def test_an_address_of_the_old_machine_must_be_replaced(home: Path) -> None:
     assert load_config(new / "node" / "config.json").listen == address
 
 
+@pytest.mark.slow
 def test_without_the_founder_the_owner_must_say_that_the_old_node_is_gone(home: Path) -> None:
     with pytest.raises(NoNetwork, match="--old-node-is-gone"):
         backup.restore_backup(home.with_name("new"), backup_of(home))
     assert not home.with_name("new").exists()
 
 
+@pytest.mark.slow
 def test_the_backup_of_a_validator_has_neither_its_ledger_nor_its_last_vote(home: Path) -> None:
     save_config(replace(load_config(home / "node" / "config.json"), roles=("validator",)))
     for name in ("consensus.key", "consensus.signed"):
@@ -215,6 +226,7 @@ def test_the_backup_of_a_validator_has_neither_its_ledger_nor_its_last_vote(home
         assert {STORE, "node/consensus.signed", "node/consensus.key"} & {*archive.namelist()} == {"node/consensus.key"}
 
 
+@pytest.mark.slow
 def test_a_founder_is_restored_only_beside_its_key_and_its_ledger(home: Path) -> None:
     old, new = home.with_name("founder"), home.with_name("new")
     found(old, unused_address())
@@ -236,6 +248,7 @@ def test_a_founder_is_restored_only_beside_its_key_and_its_ledger(home: Path) ->
     assert restore_backup(new, file).kept_apart == ("authority.key", "sequencer")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_others", [False, True])
 def test_after_a_handover_a_founder_needs_no_sequencer_if_others_have_the_ledger(home: Path, has_others: bool) -> None:
     old, new = home.with_name("founder"), home.with_name("new")
@@ -262,6 +275,7 @@ def test_after_a_handover_a_founder_needs_no_sequencer_if_others_have_the_ledger
     assert (new / STORE).exists() == has_others
 
 
+@pytest.mark.slow
 def test_a_store_that_has_a_ledger_and_a_local_network_are_refused(home: Path) -> None:
     save_config(replace(load_config(home / "node" / "config.json"), roles=("requester", "sequencer")))
     with pytest.raises(PolicyRefused, match="would sign twice"):

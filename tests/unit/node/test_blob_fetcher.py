@@ -122,22 +122,26 @@ def test_a_blob_that_is_larger_than_its_caller_allows_does_not_come() -> None:
     assert not download(Holder(blob=BLOB[: RANGE_BYTES + 1]), size_max=RANGE_BYTES).whole
 
 
+@pytest.mark.slow
 def test_ranges_do_not_wait_for_each_other_and_come_once() -> None:
     holder = Holder()
     assert took_s(holder) < RANGES * ROUND_TRIP_S / 3
     assert holder.sent == len(BLOB)
 
 
+@pytest.mark.slow
 def test_three_holders_are_more_than_twice_as_fast_as_one() -> None:
     assert took_s(Holder(0.5), Holder(0.5), Holder(0.5)) < took_s(Holder(0.5)) / 2
 
 
+@pytest.mark.slow
 def test_the_fastest_holder_sends_the_most_and_the_slow_ones_are_not_waited_for() -> None:
     fast = Holder(0.05)
     assert took_s(Holder(5), Holder(5), fast) < 5
     assert fast.sent > 0.9 * len(BLOB)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("range_s", "wasted"), [(6, 0), (15, 1)])
 def test_a_slow_link_is_not_flooded_with_repeated_questions(range_s: float, wasted: int) -> None:
     holder = Holder(range_s)
@@ -145,6 +149,7 @@ def test_a_slow_link_is_not_flooded_with_repeated_questions(range_s: float, wast
     assert holder.sent == len(BLOB) + wasted * RANGE_BYTES
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("place", [0, 1])
 def test_a_holder_that_stalls_costs_seconds(place: int) -> None:
     holders = [Holder(0.05)]
@@ -162,6 +167,7 @@ def test_a_fast_liar_cannot_spoil_a_download(lie: str, place: int) -> None:
     assert liar.sent > 1
 
 
+@pytest.mark.slow
 def test_nothing_is_stored_if_all_holders_lie() -> None:
     assert not download(Holder(lie=LIES["endless"]), Holder(lie=LIES["other bytes"])).whole
 
@@ -172,18 +178,21 @@ def test_a_download_goes_on_after_a_cut() -> None:
     assert holder.sent == len(BLOB)
 
 
+@pytest.mark.slow
 def test_a_holder_that_stays_away_is_given_up() -> None:
     end = download(Holder(away=(0, NEVER)))
     assert not end.whole
     assert end.took_s < 2 * ABSENCE_S_MAX
 
 
+@pytest.mark.slow
 def test_a_download_goes_on_after_a_restart() -> None:
     holder = Holder()
     assert download(holder, begun=BLOB[:5_000_000]).whole
     assert holder.sent == len(BLOB) - 5_000_000
 
 
+@pytest.mark.slow
 def test_the_only_holder_is_not_blamed_for_what_a_power_cut_damaged() -> None:
     assert download(Holder(), begun=bytes(RANGE_BYTES)).whole
 
@@ -195,6 +204,7 @@ def test_a_package_comes_by_its_sha256_past_a_liar(lie: str) -> None:
     assert download(Holder(lie=LIES[lie]), Holder(0.1), is_package=True).whole
 
 
+@pytest.mark.slow
 def test_a_silent_or_slowing_peer_costs_a_package_bounded_time() -> None:
     def slower(offset: int, part: bytes) -> bytes:
         dripping.range_s = 20 if len(part) > 1 else 9

@@ -13,6 +13,8 @@ from quorate.node.deployment import control
 from quorate.node.deployment.configs import Switches
 from quorate.node.deployment.new_network import create
 
+pytestmark = pytest.mark.slow
+
 
 def prepare(home: Path) -> Path:
     if not (home / "network.cbor").exists():

@@ -34,6 +34,7 @@ def test_a_chosen_port_stays_unless_another_program_has_taken_it() -> None:
     assert len({str(first), moved, kept, twice}) == 4
 
 
+@pytest.mark.slow
 def test_a_chosen_port_is_given_to_nobody_else_before_its_process_starts() -> None:
     chosen = [parse_endpoint(address, "listen") for address in kept_or_free(LOOPBACK, [""] * 200)]
     for _ in range(5_000):
@@ -82,6 +83,7 @@ def test_a_public_main_network_is_refused_with_the_reason(capsys: pytest.Capture
         assert "no public main network or test network: nobody runs one" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_localnet_does_not_purge_what_other_machines_depend_on(home: Path, capsys: pytest.CaptureFixture[str]) -> None:
     found(home, unused_address())
     assert main(["localnet", "down", "--purge"]) != 0
@@ -93,6 +95,7 @@ def test_localnet_does_not_purge_what_other_machines_depend_on(home: Path, capsy
     assert not home.exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("typed", ["yes", "", "no"])
 def test_a_founder_is_asked_before_its_purge(home: Path, monkeypatch: pytest.MonkeyPatch, typed: str) -> None:
     found(home, unused_address())
@@ -105,6 +108,7 @@ def test_a_founder_is_asked_before_its_purge(home: Path, monkeypatch: pytest.Mon
     assert home.exists() == (typed != "yes")
 
 
+@pytest.mark.slow
 def test_install_needs_a_site_and_replaces_no_other_unit(home: Path, tmp_path: Path) -> None:
     unit = tmp_path / "q.service"
     install = ["node", "install", "--to", str(unit)]
@@ -123,6 +127,7 @@ def test_the_gifts_of_many_requesters_do_not_buy_one_of_four_validators_a_third_
     assert 3 * (stake + gifts) < 4 * stake + gifts
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "refusal"), [("provider-1", NameTaken), ("provider 2", InvalidField)])
 def test_local_providers_pass_the_rules_of_admission(home: Path, name: str, refusal: type[Exception]) -> None:
     with pytest.raises(refusal):

@@ -15,6 +15,8 @@ from quorate.node.admission.invitation import Invitation
 from quorate.node.admission.newcomer import join_through
 from quorate.node.deployment.join import JoinSettings, _with_keys
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(("size", "kind"), [(1952, "ml_dsa_65"), (7, "an unknown kind")])
 async def test_a_key_of_another_kind_is_refused_before_the_request(tmp_path: Path, size: int, kind: str) -> None:

@@ -14,6 +14,8 @@ from quorate.node.deployment.configs import Switches
 from quorate.node.deployment.new_network import create
 from quorate.node.roles.ledger.history_settings import DAY_MS
 
+pytestmark = pytest.mark.slow
+
 
 async def test_a_later_start_remembers_the_days_and_a_running_network_refuses_others(tmp_path: Path) -> None:
     create(tmp_path, ["sequencer", "node", "provider-1"])

@@ -28,6 +28,9 @@ from quorate.node.deployment.processes import (
     start_time,
 )
 
+pytestmark = pytest.mark.slow
+
+
 HOLD_LOCK = "import fcntl, sys; fcntl.lockf(one := open(sys.argv[1], 'a'), fcntl.LOCK_EX); print(flush=True); input()"
 OTHER_HOST = ProcessHost("gpu1", "another boot", "pid:[1]")
 

@@ -10,6 +10,8 @@ from quorate.errors import InvalidField
 from quorate.node.config import NodeConfig
 from quorate.node.wiring import build
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("roles", [(), ("juggler",), ("provider", "provider")])
 def test_other_roles_are_refused_before_anything_is_opened(tmp_path: Path, roles: tuple[str, ...]) -> None:

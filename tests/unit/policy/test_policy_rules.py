@@ -34,6 +34,7 @@ def test_a_deny_wins_in_any_order_and_silence_is_a_no() -> None:
     assert decide([policy(ANYTHING)], START) == Decision(True, "togo@1", "anything")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [3, 31])
 def test_the_first_deny_or_else_the_first_allow_is_named(count: int) -> None:
     """So many rules no longer fit into one expression."""
@@ -83,6 +84,7 @@ def test_a_job_whose_members_the_ledger_draws_starts_only_if_any_provider_may_ru
         assert judged(Rulebook(), call, 0, [stays]).start.allowed == is_allowed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "said"),
     [
@@ -108,6 +110,7 @@ def test_a_bad_text_is_refused_by_name(text: bytes, said: str) -> None:
         read_policy(text)
 
 
+@pytest.mark.slow
 def test_a_review_finds_conflicts_idle_rules_and_closed_places() -> None:
     rules = (
         rule("research", allow='job.purpose == "research" && offer.base_micro < 500'),
@@ -145,11 +148,13 @@ def test_a_dry_run_shows_each_place() -> None:
             facts_given([word])
 
 
+@pytest.mark.slow
 def test_a_node_without_a_policy_does_not_load_the_library_for_rules() -> None:
     code = "import sys, quorate.api.handlers, quorate.client.client; sys.exit('cel_expr_python' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rules", "allowed"),
     [

@@ -440,6 +440,7 @@ def the_agreement_was_changed_after_the_escrow(forge: Forge, some: Receipts) -> 
     return with_terms(forge, some["plain"], settle_by_ms=2**40 + 2**40)
 
 
+@pytest.mark.slow
 def test_a_checkpoint_that_an_expired_offer_predates_is_caught(forge: Forge, receipts: Receipts) -> None:
     """The chain binds the escrow to the agreement, so that the requester's node and the ledger must both cheat."""
     late = with_offer(forge, receipts["plain"], expires_ms=1)
@@ -893,6 +894,7 @@ def test_a_simulated_part_that_is_not_named_is_caught_by_step_14() -> None:
     assert (report.outcome, report.step) == ("invalid", 14)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("step", "cheat"), TABLE, ids=[f"{step}-{cheat.__name__}" for step, cheat in TABLE])
 def test_a_forgery_is_caught_by_its_step(forge: Forge, receipts: Receipts, step: int, cheat: Cheat) -> None:
     report = check(cheat(forge, receipts), network=forge.town.network)
@@ -906,6 +908,7 @@ def test_every_step_has_a_forgery() -> None:
     assert {step for step, _ in TABLE} == set(range(len(STEPS)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "part", ["job", "agreement", "roster", "escrow", "rounds", "deliveries", "settlement", "offers"]
 )
@@ -926,6 +929,7 @@ def signed_inside(plain: Any) -> int:
     return sum(signed_inside(item) for item in plain) if isinstance(plain, (list, tuple)) else 0
 
 
+@pytest.mark.slow
 def test_every_signed_statement_is_verified(town: Town, receipts: Receipts) -> None:
     """Step 3 goes through the fields by name: a statement in a field it does not know would be verified by nobody."""
     for receipt in receipts.values():

@@ -17,6 +17,9 @@ from quorate.model.codec import encode
 from quorate.receipt.json_files import readable_json
 from quorate.receipt.verify import from_json
 
+pytestmark = pytest.mark.slow
+
+
 KINDS = ("receipts/plain", "service_receipts/odd_letters", "verified/note", "../0.1.0/receipts/public")
 
 

@@ -10,6 +10,9 @@ from tests.support.published_receipts import Case
 from quorate.errors import OtherVersion
 from quorate.receipt.service import check_service_receipt, encode_service_receipt
 
+pytestmark = pytest.mark.slow
+
+
 CASES = cases()
 
 

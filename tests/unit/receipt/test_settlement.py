@@ -34,6 +34,9 @@ from quorate.receipt.trust_assumptions import trust_list
 from quorate.receipt.verify import ReceiptCheck, check
 from quorate.verify.claims import build_claim
 
+pytestmark = pytest.mark.slow
+
+
 replace = msgspec.structs.replace
 EXACT, BOUNDED = "recomputed to the unit", "within the agreement"
 

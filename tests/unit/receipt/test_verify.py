@@ -36,6 +36,7 @@ def test_the_steps_are_numbered_as_documented() -> None:
     assert listed == [[str(number), name] for number, name in enumerate([*NAMES, "proof"])]  # only proved jobs have it
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", RESULTS + WITHOUT)
 def test_a_receipt_is_valid_however_the_job_ended(town: Town, receipts: dict[str, Receipt], name: str) -> None:
     report = check(receipts[name], network=town.network)
@@ -46,6 +47,7 @@ def test_a_receipt_is_valid_however_the_job_ended(town: Town, receipts: dict[str
     assert report.network == town.network.hex()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", RESULTS + WITHOUT)
 def test_settlements_are_recomputed_to_the_unit(town: Town, receipts: dict[str, Receipt], name: str) -> None:
     report = check(receipts[name], network=town.network)
@@ -78,6 +80,7 @@ def test_colluders_above_the_threshold_get_a_valid_receipt_for_a_wrong_result(to
     check_result(town.receipt(state), wrong)
 
 
+@pytest.mark.slow
 def test_hybrid_signatures_verify() -> None:
     town = Town(providers=4, suite=Suite.ED25519_ML_DSA_65)
     receipt = town.receipt(town.run(town.job(quorum(3), private=True)))
@@ -95,6 +98,7 @@ def test_without_a_network_id_it_is_consistent_and_unauthenticated(town: Town, r
     assert "no network id" in report.line
 
 
+@pytest.mark.slow
 def test_a_made_up_network_is_never_more_than_unauthenticated(town: Town) -> None:
     """Anyone can make a ledger of its own: its receipts agree with themselves, and with no other network's id."""
     made_up = Town(providers=3, suite=Suite.ML_DSA_44)
@@ -180,6 +184,7 @@ def test_the_result_is_checked_against_the_accepted_vote(town: Town, receipts: d
         check_result(receipt, output + b" ", out_key(sealed.secret.content_key))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["plain", "private", "split", "cancelled unwrapped"])
 def test_the_file_of_a_receipt_round_trips(town: Town, receipts: dict[str, Receipt], name: str) -> None:
     data = to_json(receipts[name])

@@ -9,6 +9,8 @@ from types import ModuleType
 import pytest
 from tests.support.repository import ROOT
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def bench(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ModuleType:
@@ -80,7 +82,6 @@ def test_a_goal_is_a_bound_on_the_ratio(bench: ModuleType) -> None:
         ("", "no report"),
     ],
 )
-@pytest.mark.slow
 def test_a_failing_script_is_shown_and_the_others_run(bench: ModuleType, text: str, reason: str) -> None:
     add_script(bench, "a_bad", text)
     add_script(bench, "b_good", reporting())

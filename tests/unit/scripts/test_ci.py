@@ -13,6 +13,9 @@ from pathlib import Path
 import pytest
 from tests.support.repository import ROOT
 
+pytestmark = pytest.mark.slow
+
+
 GOOD = "===== 7 passed in 2.10s ====="
 MAKE = """#!/bin/sh
 [ "${1%-slow}" = test ] || { [ ! -e "$1.faults" ] && exit 0; cat "$1.faults"; exit 2; }

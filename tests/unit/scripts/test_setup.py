@@ -26,6 +26,9 @@ from tests.support.loopback_index import loopback_index
 from tests.support.patience import HUNG_S
 from tests.support.repository import ROOT
 
+pytestmark = pytest.mark.slow
+
+
 HOST_PYTHON = getattr(sys, "_base_executable", sys.executable)  # not the one of the environment the tests run in
 PROJECT = """
 [build-system]
@@ -126,7 +129,6 @@ def lines_of_setup(done: subprocess.CompletedProcess[str]) -> list[str]:
     return [line for line in (done.stdout + done.stderr).splitlines() if line.startswith("setup: ")]
 
 
-@pytest.mark.slow
 def test_setup_makes_the_command_once(checkout: Path) -> None:
     first = make(checkout, "setup")
     assert first.returncode == 0, first.stdout + first.stderr
@@ -143,7 +145,6 @@ def test_setup_makes_the_command_once(checkout: Path) -> None:
 
 
 @pytest.mark.usefixtures("borrowed_pip")
-@pytest.mark.slow
 def test_a_level_holds_the_lower_ones(checkout: Path) -> None:
     script = ["sh", "scripts/setup"]
     done = subprocess.run([*script, "guests"], cwd=checkout, capture_output=True, text=True, timeout=HUNG_S)
@@ -180,7 +181,6 @@ def test_a_moved_or_broken_environment_is_not_kept(checkout: Path, damage: Calla
 
 @pytest.mark.parametrize("damage", DAMAGES if LARGE else [DAMAGES[FRESH % len(DAMAGES)]])
 @pytest.mark.usefixtures("borrowed_pip")
-@pytest.mark.slow
 def test_a_moved_or_broken_environment_is_made_again(checkout: Path, damage: Callable[[Path], Path]) -> None:
     assert make(checkout, "setup").returncode == 0
     folder = damage(checkout)
@@ -191,7 +191,6 @@ def test_a_moved_or_broken_environment_is_made_again(checkout: Path, damage: Cal
 
 
 @pytest.mark.usefixtures("borrowed_pip")
-@pytest.mark.slow
 def test_a_file_with_another_hash_is_refused(checkout: Path) -> None:
     (checkout / "requirements.lock").write_text(f"spoken==1.0 --hash=sha256:{'0' * 64}\n")
     done = make(checkout, "setup")
@@ -202,7 +201,6 @@ def test_a_file_with_another_hash_is_refused(checkout: Path) -> None:
 
 
 @pytest.mark.usefixtures("borrowed_pip")
-@pytest.mark.slow
 def test_an_index_out_of_reach_is_one_line(checkout: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("PIP_NO_INDEX")
     monkeypatch.delenv("PIP_FIND_LINKS")
@@ -214,7 +212,6 @@ def test_an_index_out_of_reach_is_one_line(checkout: Path, monkeypatch: pytest.M
 
 
 @pytest.mark.usefixtures("borrowed_pip")
-@pytest.mark.slow
 def test_a_half_finished_download_is_one_line_and_the_next_try_succeeds(checkout: Path) -> None:
     (wheel,) = checkout.parent.glob("wheels/*.whl")
     with loopback_index() as index:
@@ -337,7 +334,6 @@ def test_a_python_whose_venv_cannot_be_imported_is_told_the_package_in_one_line(
     assert (done.returncode, lines_of_setup(done), done.stderr.count("\n")) == (1, [advice], 1)
 
 
-@pytest.mark.slow
 def test_a_python_without_ensurepip_uses_its_own_pip(checkout: Path, tmp_path: Path) -> None:
     """Debian without python3-venv but with python3-pip: that pip installs into the new environment."""
     program = (

@@ -6,6 +6,8 @@ from pathlib import Path
 import pytest
 from tests.support import typescript
 
+pytestmark = pytest.mark.slow
+
 
 def test_the_sdk_is_built_once_for_each_change(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     source, output = tmp_path / "src/index.ts", tmp_path / "dist/index.js"

@@ -29,6 +29,7 @@ def most(replicas: int) -> int:
     return -(-7 * replicas // 10)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("replicas", range(1, 16))
 def test_half_is_no_quorum(replicas: int) -> None:
     """Two halves could both win."""
@@ -55,6 +56,7 @@ votes_of = st.integers(1, 9).flatmap(
 )
 
 
+@pytest.mark.slow
 @given(votes_of)
 def test_counting_is_what_counting_by_hand_gives(case: tuple[int, dict[int, str | None], int]) -> None:
     size, votes, needed = case
@@ -79,6 +81,7 @@ def test_counting_is_what_counting_by_hand_gives(case: tuple[int, dict[int, str 
         assert found.outcome == ("open" if reachable else "split")
 
 
+@pytest.mark.slow
 @given(votes_of, st.randoms(use_true_random=False))
 def test_the_order_of_arrival_changes_nothing(case: tuple[int, dict[int, str | None], int], any_: object) -> None:
     size, votes, needed = case
@@ -90,6 +93,7 @@ def test_the_order_of_arrival_changes_nothing(case: tuple[int, dict[int, str | N
         assert set(getattr(first, name)) == set(getattr(second, name))
 
 
+@pytest.mark.slow
 @given(votes_of, st.sampled_from(["a", "b", None]))
 def test_an_end_stays_an_end(case: tuple[int, dict[int, str | None], int], choice: str | None) -> None:
     """Whatever comes later, what was accepted stays accepted, and what was split stays split."""
@@ -134,6 +138,7 @@ def test_ties_splits_and_failures(votes: str, size: int, needed: int, outcome: s
     assert len(found.failed) == votes.count("x")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("replicas", range(2, 16))
 def test_most_votes_without_the_threshold_never_win(replicas: int) -> None:
     needed = most(replicas)
@@ -166,6 +171,7 @@ def by_enumeration(pool: int, colluders: int, size: int, needed: int, rounds: in
     return ends(frozenset(range(pool)), rounds)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("pool", "size", "rounds"),
     [
@@ -201,6 +207,7 @@ TABLE = {
 honest have not (a wrong result or none). Worked out independently, and rounded."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("place", range(4))
 @pytest.mark.parametrize(("size", "needed"), TABLE)
 def test_odds_are_those_of_the_published_table(size: int, needed: int, place: int) -> None:
@@ -225,6 +232,7 @@ def test_unanimous_three_in_closed_form() -> None:
         assert found.stall_ppb == -(-(1 - wrong - right) * 10**9 // 1)
 
 
+@pytest.mark.slow
 @given(st.integers(1, 30), st.integers(0, 30), st.integers(1, 9), st.integers(1, 3))
 def test_odds_stay_odds(pool: int, colluders: int, size: int, rounds: int) -> None:
     colluders, needed = min(colluders, pool), most(size)
@@ -238,6 +246,7 @@ def test_odds_stay_odds(pool: int, colluders: int, size: int, rounds: int) -> No
         assert odds(pool, colluders + 1, size, needed, rounds).wrong_ppb >= found.wrong_ppb
 
 
+@pytest.mark.slow
 @given(st.integers(3, 30), st.integers(0, 30), st.sampled_from([3, 5]))
 def test_more_rounds_stall_less_and_err_more(pool: int, colluders: int, size: int) -> None:
     """The price of trying again: another draw is another chance for colluders."""

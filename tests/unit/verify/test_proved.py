@@ -33,6 +33,9 @@ from quorate.verify.stark.network_system import load_network_system
 from quorate.verify.stark.provable_functions import WITHOUT_PROOF
 from quorate.verify.stark.system import ProofSystem, ProofTerms, shipped
 
+pytestmark = pytest.mark.slow
+
+
 deal = cache(ProvedDeal)
 
 
@@ -107,7 +110,6 @@ def test_a_check_has_only_the_fuel_of_the_protocol(monkeypatch: pytest.MonkeyPat
     assert str(check_proved_claim.__wrapped__(shipped(), files, deal().first, true.body)).startswith("proof: ")
 
 
-@pytest.mark.slow
 def test_a_larger_table_earns_nothing() -> None:
     larger, meter = proving(Call("double", (21,), CYCLES_MAX), rows=4096), meter_of(decode(deal().files.job, Job))
     assert not isinstance(finding(larger), str)

@@ -15,6 +15,9 @@ from tests.support.proof_attacks.rich_run import rich_case
 from tests.support.proof_attacks.rules import Column, Form, Sheet, honest_cells, traces_of
 from tests.support.proof_lab import P
 
+pytestmark = pytest.mark.slow
+
+
 Rows = NDArray[np.bool_]
 Where = Callable[[Mapping[str, Column]], Rows]
 TABLES = ("cpu", "sums", "orders", "products", "bits", "access", "memory", "program", "bytes", "hash")
@@ -92,7 +95,6 @@ def test_these_are_all_tables() -> None:
 
 
 @pytest.mark.parametrize("table", TABLES)
-@pytest.mark.slow
 def test_a_changed_cell_passes_only_where_the_list_says(table: str) -> None:
     cells, needed = honest_cells(rich_case(hidden=True))[table], set()
     for name, rows in passing(table).items():

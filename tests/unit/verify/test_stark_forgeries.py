@@ -20,6 +20,9 @@ from quorate.language.host import Context
 from quorate.language.verify import load
 from quorate.verify.stark.system import shipped
 
+pytestmark = pytest.mark.slow
+
+
 HASH_RULES = [
     *(f"hash/cube{turn}_{place}" for turn in range(28) for place in range(1 if 4 <= turn < 24 else 16)),
     *(f"hash/{name}{place}" for name in ("first_chain", "next_chain", "commitment") for place in range(8)),
@@ -61,7 +64,6 @@ def test_without_a_lie_the_liar_fills_the_same_cells_as_the_prover() -> None:
 
 
 @pytest.mark.parametrize("rules", SINGLE, ids="+".join)
-@pytest.mark.slow
 def test_a_false_run_breaks_this_rule_and_no_other(rules: tuple[str, ...]) -> None:
     case, cells = SINGLE[rules].forged(rules)
     assert is_false(SINGLE[rules], case)
@@ -71,7 +73,6 @@ def test_a_false_run_breaks_this_rule_and_no_other(rules: tuple[str, ...]) -> No
 
 
 @pytest.mark.parametrize("rule", HASH_RULES)
-@pytest.mark.slow
 def test_an_input_that_was_not_committed_breaks_this_rule_and_no_other(rule: str) -> None:
     case, cells = commitments.forged(rule)
     assert case.statement.commitment != shipped().commit(case.secrets, case.salt)
@@ -110,7 +111,6 @@ def test_the_same_with_every_rule() -> None:
 
 
 @pytest.mark.parametrize("lie", TOLD)
-@pytest.mark.slow
 def test_the_proof_of_a_lying_tracer_is_refused(lie: str) -> None:
     case, cells = TOLD[lie].forged()
     balance(case, cells)

@@ -28,6 +28,9 @@ from quorate.language.host import Call
 from quorate.model.stark import StarkProof
 from quorate.verify.stark.system import Hidden, ProofTerms, shipped
 
+pytestmark = pytest.mark.slow
+
+
 PROGRAM = assemble("""
 .func at_least(income: int, bar: int) -> 1 locals 2
     LOAD local 0
@@ -172,7 +175,6 @@ def test_a_table_of_the_least_height_gives_no_byte_away() -> None:
     assert min(placed.height for placed in view.layout.tables) >= 2 * (QUERIES + 2 * 5)
 
 
-@pytest.mark.slow
 def test_without_masks_a_sum_confirms_the_right_guess_and_no_other() -> None:
     assert confirmed_guesses(seen(without("masks"), unmasked_layout())) == [INCOME]
 

@@ -68,6 +68,7 @@ def refusal(proof: StarkProof, program: bytes = PROGRAM) -> errors.BadProof:
     return refused.value
 
 
+@pytest.mark.slow
 def test_a_run_is_proved_and_verified() -> None:
     shipped().verify(PROGRAM, good())
     statement = good().statement
@@ -75,6 +76,7 @@ def test_a_run_is_proved_and_verified() -> None:
     assert (statement.purpose, statement.nonce, statement.rows, statement.cycles) == (PURPOSE, NONCE, 256, 14)
 
 
+@pytest.mark.slow
 def test_a_hidden_run_has_the_commitment_that_anybody_with_the_values_computes() -> None:
     shipped().verify(PROGRAM, good(hidden=True))
     statement = good(hidden=True).statement
@@ -168,6 +170,7 @@ def test_a_request_is_read_strictly(fields: list[wire.WireField]) -> None:
         ask(*fields)
 
 
+@pytest.mark.slow
 def test_the_classes_are_those_of_the_statement_and_all_are_sound() -> None:
     found = shipped().soundness()
     assert [one.rows for one in found if not one.hidden] == list(CLASSES)
@@ -184,6 +187,7 @@ def test_a_run_gets_the_least_class_or_the_one_that_is_asked_for() -> None:
         shipped().prove(PROGRAM, CALL, HIDING._replace(rows=262_144))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("n", "hidden", "limit"), [(70_000, (), 262_144), (20_000, ("n",), 65_536), (0, (), 262_144)])
 def test_a_run_that_fits_no_class_is_refused(n: int, hidden: tuple[str, ...], limit: int) -> None:
     with pytest.raises(errors.ProofTooLong, match=f"limit: {limit} rows; .*--proof quorum"):
@@ -202,6 +206,7 @@ def test_wrong_terms_are_refused_by_name() -> None:
             shipped().commit(values, SALT)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("native", [False, True])
 def test_proving_ends_at_its_limits(native: bool) -> None:
     """The native prover takes part where `make prover` has built it."""
@@ -215,6 +220,7 @@ def test_proving_ends_at_its_limits(native: bool) -> None:
         shipped().prove(PROGRAM, CALL, LARGE, ProverLimits(memory_bytes=32 * MIB, native=native))
 
 
+@pytest.mark.slow
 def test_ctrl_c_ends_the_prover() -> None:
     good()  # compiles
     threads, began = threading.active_count(), time.process_time()
@@ -227,6 +233,7 @@ def test_ctrl_c_ends_the_prover() -> None:
     assert time.process_time() - began < 5, "the whole proof takes far longer"
 
 
+@pytest.mark.slow
 def test_the_lab_tells_true_cells_from_false_ones() -> None:
     case = Case.of(PROGRAM, CALL)
     traces = case.traces()

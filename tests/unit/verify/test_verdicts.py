@@ -51,6 +51,7 @@ def openings(*items: Opening) -> dict[NodeId, Opening]:
 # Votes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("status", sorted(VOTABLE))
 def test_deterministic_outcomes_are_votes(status: str) -> None:
     given_openings = openings(*(opening(at, status=status) for at in (1, 2, 3)))
@@ -116,6 +117,7 @@ def test_the_denominator_is_k_however_few_are_listed() -> None:
     assert tally_openings(1, two, openings(opening(1), opening(2)), TWO_OF_THREE, 3).outcome == "accepted"
 
 
+@pytest.mark.slow
 @given(st.lists(st.sampled_from(["right", "wrong", "failure", "silent"]), min_size=3, max_size=3))
 def test_every_member_has_one_place_in_the_tally(kinds: list[str]) -> None:
     made = [

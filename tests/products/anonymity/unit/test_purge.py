@@ -14,6 +14,8 @@ from quorate.model.note import NoteKind
 from quorate.node.deployment.new_network import create
 from quorate.products.anonymity.client.notes.files import NoteFolder, OwnNote
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def home(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> Path:

@@ -34,6 +34,8 @@ from quorate.products.anonymity.client.notes.files import note_folders
 from quorate.products.anonymity.node import holder_access
 from quorate.verify.stark import notes
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def _small_crowd(monkeypatch: pytest.MonkeyPatch) -> None:

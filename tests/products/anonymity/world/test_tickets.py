@@ -41,6 +41,9 @@ from quorate.products.anonymity.client.tickets.client import redemption_of
 from quorate.products.anonymity.client.unspent import unspent_in
 from quorate.products.anonymity.node import holder_access, ticket_issuer
 
+pytestmark = pytest.mark.slow
+
+
 AMOUNT = AMOUNTS_MICRO[0]
 CREDITS = 10 * AMOUNT
 
@@ -59,7 +62,6 @@ async def balance(one: Person) -> int:
 
 
 @pytest.mark.parametrize("validators", [0, 4])
-@pytest.mark.slow
 def test_a_ticket_pays_a_job_and_nothing_that_the_node_hears_names_its_buyer(validators: int) -> None:
     async def story(world: World) -> None:
         ann, _ = await two(world)
@@ -170,7 +172,6 @@ def test_the_owner_sets_the_puzzle_and_can_stop_selling() -> None:
     play(story, providers=0)
 
 
-@pytest.mark.slow
 def test_no_money_is_lost_whenever_client_or_node_die() -> None:
     async def story(world: World) -> None:
         ann, _ = await two(world)
@@ -197,7 +198,6 @@ def test_no_money_is_lost_whenever_client_or_node_die() -> None:
     play(story, providers=0)
 
 
-@pytest.mark.slow
 def test_the_change_of_jobs_buys_new_tickets() -> None:
     async def story(world: World) -> None:
         ann, _ = await two(world)
@@ -213,7 +213,6 @@ def test_the_change_of_jobs_buys_new_tickets() -> None:
     play(story, providers=3)
 
 
-@pytest.mark.slow
 def test_no_changed_ticket_is_paid_or_harms_the_node() -> None:
     async def story(world: World) -> None:
         ann, _ = await two(world)
@@ -299,7 +298,6 @@ def test_holders_cannot_buy_enough_to_keep_others_from_redeeming(monkeypatch: py
     play(story, providers=0)
 
 
-@pytest.mark.slow
 def test_an_order_is_not_old_while_a_late_ledger_could_take_it(monkeypatch: pytest.MonkeyPatch) -> None:
     """The buyer chooses when its order expires, and an old order passes the owner's stop and the quota of holders."""
 

@@ -164,6 +164,7 @@ BAD_EVENTS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("said", BAD_EVENTS)
 def test_a_bad_event_is_refused(said: str) -> None:
     with pytest.raises(BadEvent, match=said):

@@ -12,6 +12,7 @@ from quorate.products.clauses.cli.templates import TEMPLATES, template_files
 from quorate.products.clauses.rules.parser import read_clause
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("template", "description", "answer", "value"),
     [
@@ -43,6 +44,7 @@ def test_each_template_has_fields():
     assert FIELDS.keys() == TEMPLATES.keys()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("template", "description", "answer"),
     [

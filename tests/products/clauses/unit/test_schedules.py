@@ -5,6 +5,8 @@ import pytest
 from quorate.errors import BadText
 from quorate.products.clauses.rules.triggers import require_schedule
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(
     ("line", "words"),

@@ -71,6 +71,7 @@ def test_a_verified_result_starts_the_next_step_and_a_repeat_starts_nothing() ->
     play(story, providers=4)
 
 
+@pytest.mark.slow
 def test_a_step_that_fails_or_says_no_starts_no_other() -> None:
     async def story(world: World) -> None:
         office = await Office(world).start()
@@ -140,6 +141,7 @@ def test_strangers_cost_nothing_durable_and_a_conflict_is_kept_once() -> None:
     play(story, providers=4)
 
 
+@pytest.mark.slow
 def test_open_cases_end_under_their_own_version_and_a_text_never_comes_back() -> None:
     async def story(world: World) -> None:
         office = await Office(world).start()
@@ -234,6 +236,7 @@ class SlowDoor(InnerDoor):
         return await super().ask(verb, question, wait_ms)
 
 
+@pytest.mark.slow
 def test_a_submission_that_arrives_after_its_sender_has_died_is_still_the_job_of_its_key() -> None:
     async def story(world: World) -> None:
         office, door, draft = Office(world), SlowDoor(world.nodes[0]), world.draft(b"abc", private=True)
@@ -247,6 +250,7 @@ def test_a_submission_that_arrives_after_its_sender_has_died_is_still_the_job_of
     play(story, providers=3)
 
 
+@pytest.mark.slow
 def test_a_case_outlasts_its_node() -> None:
     async def story(world: World) -> None:
         office = await Office(world).start()
@@ -289,6 +293,7 @@ def test_a_flood_gets_a_time_to_come_back_and_low_priority_gains_one_a_minute() 
     play(story, providers=4)
 
 
+@pytest.mark.slow
 def test_a_breach_is_an_entry_and_starts_the_late_step_while_the_job_runs_on() -> None:
     late = '[late]\nrun = "reverse.wasm"\ninput = { stdin = "event.data" }\n'
 
@@ -375,6 +380,7 @@ def test_a_forecast_waits_for_its_time_and_its_end_starts_another_clause_once() 
     play(story, providers=4)
 
 
+@pytest.mark.slow
 def test_a_rewind_is_a_new_attempt_with_the_newest_sealed_files() -> None:
     steps = step("first") + step("loss", "stdin", PRIVATE) + step("last", "steps.first")
 

@@ -33,6 +33,7 @@ def demanding(issuer: str, kind: str = "model") -> str:
     )
 
 
+@pytest.mark.slow
 def test_a_program_without_the_demanded_credential_cannot_feed_a_clause() -> None:
     async def story(world: World) -> None:
         office = await Office(world).start()
@@ -79,6 +80,7 @@ def test_a_credential_that_is_revoked_in_mid_case_stops_the_next_step() -> None:
     play(story)
 
 
+@pytest.mark.slow
 def test_a_did_web_sends_events_until_its_key_is_revoked() -> None:
     async def story(world: World) -> None:
         office, web = await Office(world).start(), "did:web:met.example"
@@ -107,6 +109,7 @@ def test_a_did_web_sends_events_until_its_key_is_revoked() -> None:
     play(story)
 
 
+@pytest.mark.slow
 def test_consent_limits_purpose_and_retention_and_the_log_tells_each_use() -> None:
     async def story(world: World) -> None:
         office, data = await Office(world).start(), b"Ama,maize,1200"
@@ -138,6 +141,7 @@ def test_consent_limits_purpose_and_retention_and_the_log_tells_each_use() -> No
     play(story)
 
 
+@pytest.mark.slow
 def test_the_agent_issues_presents_checks_and_revokes() -> None:
     async def story(world: World) -> None:
         office = await Office(world).start()

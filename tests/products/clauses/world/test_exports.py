@@ -168,6 +168,7 @@ def test_one_id_walks_from_the_event_to_the_payment(books: Books) -> None:
     assert books.zips["again"] == books.zips["plain"]
 
 
+@pytest.mark.slow
 def test_a_private_value_is_only_stated_until_its_owner_discloses_it(books: Books) -> None:
     plain, output, whole = (books.verify(books.zips[name]) for name in ("plain", "output", "all"))
     assert stated(output) == ["parcels: input", "parcels: result", "loss: input"]
@@ -180,6 +181,7 @@ def test_a_private_value_is_only_stated_until_its_owner_discloses_it(books: Book
         assert (SECRET in content, SECRET[::-1] in content) == (is_in, is_in)
 
 
+@pytest.mark.slow
 def test_without_both_pins_a_zip_is_not_valid(books: Books) -> None:
     data, other = books.zips["plain"], NoteSigner(books.signer.name, bytes(32))
     assert books.verify(data, log_key="").outcome == books.verify(data, network_id="").outcome == "unauthenticated"
@@ -201,6 +203,7 @@ def test_any_changed_byte_is_named_by_its_file(books: Books) -> None:
         assert (report.outcome, report.line) == ("invalid", f"INVALID: {name}: this file was changed")
 
 
+@pytest.mark.slow
 def test_a_file_that_is_missing_or_added_is_refused_also_if_the_office_signs_that(books: Books) -> None:
     files = {name: content or b"" for name, content in unzipped(books.zips["plain"]).items()}
     for name in ("checkpoint", "manifest.json", "manifest.sig", "statements/1-loss.json"):
@@ -453,6 +456,7 @@ def test_the_first_link_that_fails_is_named(books: Books, line: str, tell: Calla
     assert (report.outcome, report.links[-1].standing, report.owed) == ("invalid", "broken", None)
 
 
+@pytest.mark.slow
 def test_an_entry_that_is_left_out_is_noticed(books: Books) -> None:
     """Only the first approval can go: the ledger has paid with or without that entry."""
     unnoticed = []
@@ -487,6 +491,7 @@ def test_a_credential_in_its_offer_excuses_no_member_that_a_rule_refuses_for_ano
         check(RULES[1])
 
 
+@pytest.mark.slow
 def test_a_witness_learns_whether_the_amount_was_worked_out(books: Books) -> None:
     asked = (liar := Liar(books)).get(log.PaymentAsked)
     liar.cut(log.PaymentApproved)
@@ -525,6 +530,7 @@ def test_every_kind_of_trigger_and_end_is_exported() -> None:
     play(story, providers=4)
 
 
+@pytest.mark.slow
 def test_credentials_are_checked_as_of_the_decision() -> None:
     pytest.importorskip("openvc")
 

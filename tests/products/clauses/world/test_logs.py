@@ -51,6 +51,7 @@ def folder_of(office: Office) -> Path:
     return office.agent_process.tools.folder
 
 
+@pytest.mark.slow
 def test_the_ledger_dates_the_log_and_its_proof_holds_offline() -> None:
     async def story(world: World) -> None:
         office, audit, _ = await office_with_case(world)
@@ -89,6 +90,7 @@ def _files(folder: Path) -> list[Path]:
     return [path for path in folder.rglob("*") if path.is_file()]
 
 
+@pytest.mark.slow
 def test_an_agent_from_an_old_copy_does_not_start_and_a_lost_log_comes_back(tmp_path: Path) -> None:
     async def story(world: World) -> None:
         office = await Office(world).start()
@@ -182,6 +184,7 @@ def test_entries_are_found_by_their_labels_and_one_id_leads_to_its_causes() -> N
     play(story, providers=4)
 
 
+@pytest.mark.slow
 def test_the_check_finds_orphans_lost_files_and_an_edit_on_the_disk() -> None:
     async def story(world: World) -> None:
         office, audit, _ = await office_with_case(world)
@@ -237,6 +240,7 @@ def test_a_step_is_repeated_with_its_clock_until_its_files_are_deleted() -> None
     play(story, providers=4)
 
 
+@pytest.mark.slow
 def test_a_step_is_repeated_after_a_year_in_which_the_nodes_have_forgotten_its_job() -> None:
     async def story(world: World) -> None:
         office, audit, case = await office_with_case(world, f'{ON_RAIN}\nkeep = "2y"')
@@ -256,6 +260,7 @@ def test_a_step_is_repeated_after_a_year_in_which_the_nodes_have_forgotten_its_j
     live(story, providers=4)
 
 
+@pytest.mark.slow
 def test_an_export_of_a_result_that_all_members_have_forged_differs_when_it_is_run_here() -> None:
     exports: list[bytes] = []
 

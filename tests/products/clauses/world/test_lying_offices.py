@@ -22,11 +22,13 @@ from quorate.products.clauses.api.witnesses import WITNESSES
 from quorate.products.clauses.rules import log_entries as told
 from quorate.texts.strict_parsers import time_text
 
+pytestmark = pytest.mark.slow
+
+
 PINNED = step("loss", "stdin", 'private = true\npin = ["stdin"]') + PAY
 SALT = {"stdin.salt": b"s" * 32}
 
 
-@pytest.mark.slow
 def test_the_office_cannot_steer_a_sealed_step(monkeypatch: pytest.MonkeyPatch) -> None:
     async def story(world: World) -> None:
         insured = await Insured(world).begin(10**6, PINNED, sealed=parcels(100) | SALT)
@@ -61,7 +63,6 @@ def test_the_office_cannot_steer_a_sealed_step(monkeypatch: pytest.MonkeyPatch) 
     play(story, **CAST)
 
 
-@pytest.mark.slow
 def test_a_clause_can_keep_its_sealed_inputs_from_witnesses_who_agree_to_that() -> None:
     async def story(world: World) -> None:
         insured = await Insured(world).begin(10**6, PINNED + 'disclose = "outputs"', sealed=parcels(100) | SALT)
@@ -105,7 +106,6 @@ def test_the_fault_of_a_public_step_does_not_quote_an_earlier_private_output() -
     play(story, providers=4)
 
 
-@pytest.mark.slow
 def test_a_transfer_is_an_entry_also_if_its_receipt_comes_after_a_rewind() -> None:
     async def story(world: World) -> None:
         insured = await Insured(world).begin(10**6, SEALED, sealed=parcels(100))

@@ -12,6 +12,9 @@ from tests.support.terminal import Cli, cli_for
 
 from quorate.execute.contract_wasm.declaration import contract_of
 
+pytestmark = pytest.mark.slow
+
+
 EXAMPLE = ROOT / "examples" / "contracts" / "counter.mha"
 
 

@@ -83,6 +83,7 @@ def test_every_shipped_contract_passes_the_tests_beside_it(run: Cli, name: str) 
     assert all(used["returned"] for used in report["cycles"]), "a function that no test has called"
 
 
+@pytest.mark.slow
 def test_a_test_is_one_line_and_a_function_its_cycles(run: Cli, adder: Path) -> None:
     done = run("contract", "test", str(with_tests(adder, GOOD)))
     assert done.code == 0
@@ -93,6 +94,7 @@ def test_a_test_is_one_line_and_a_function_its_cycles(run: Cli, adder: Path) -> 
     assert rows[1] == ["never", "0", "0", "-", "-"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("engine", ["reference", "wasm", "translation"])
 def test_every_engine_counts_the_same_cycles(run: Cli, adder: Path, engine: str) -> None:
     done = run("contract", "test", str(with_tests(adder, GOOD)), "--engine", engine, "--json")
@@ -145,6 +147,7 @@ def test_a_file_that_is_no_file_of_tests_is_refused(run: Cli, adder: Path, text:
     assert done.err.count("\n") == 1
 
 
+@pytest.mark.slow
 def test_a_contract_without_tests_or_that_does_not_compile_is_refused(run: Cli, adder: Path) -> None:
     done = run("contract", "test", str(adder))
     assert done.code == 21
@@ -156,6 +159,7 @@ def test_a_contract_without_tests_or_that_does_not_compile_is_refused(run: Cli, 
     assert run("contract", "test", str(adder)).code == 29
 
 
+@pytest.mark.slow
 def test_tests_import_what_lies_beside_them_and_print_to_the_side(run: Cli, adder: Path) -> None:
     adder.with_name("amounts.py").write_text("FIVE = 5\n")
     text = "from amounts import FIVE\nprint('loaded')\ndef test_it(replica):\n    replica.call('add', FIVE)\n"
@@ -167,6 +171,7 @@ def test_tests_import_what_lies_beside_them_and_print_to_the_side(run: Cli, adde
     assert run("contract", "test", str(adder)).code == 44, "what lay beside an earlier run is not remembered"
 
 
+@pytest.mark.slow
 def test_costs_of_a_contract_and_of_a_call(run: Cli, adder: Path) -> None:
     plain = json.loads(run("contract", "cost", str(adder), "--json").out)
     add, never = plain["functions"]
@@ -181,6 +186,7 @@ def test_costs_of_a_contract_and_of_a_call(run: Cli, adder: Path) -> None:
     assert json.loads(run("contract", "cost", str(built), "--json").out) == plain
 
 
+@pytest.mark.slow
 def test_prices_stand_beside_cycles(run: Cli, adder: Path) -> None:
     words = ("--price-per-mega-cycle", "40", "--price-base", "3")
     done = run("contract", "cost", str(adder), *words)
@@ -200,6 +206,7 @@ def test_prices_of_several_providers() -> None:
     assert prices_of(None, 10**8, tariffs) == [None, None]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("words", "code", "said"),
     [
@@ -224,12 +231,14 @@ def test_a_call_that_does_not_return_has_its_cost_and_exit_code(run: Cli, adder:
     assert "cycles    " in done.out
 
 
+@pytest.mark.slow
 def test_a_call_that_asks_for_its_balance_is_told_it(run: Cli) -> None:
     words = ("contract", "cost", str(source_of("marketplace")), "show", "--arg", "number=0", "--json")
     assert json.loads(run(*words).out)["status"] == "unresolved"
     assert json.loads(run(*words, "--balance", "0").out)["code"] == 1
 
 
+@pytest.mark.slow
 def test_a_run_is_told_who_the_contract_is_and_what_it_has(run: Cli, tmp_path: Path) -> None:
     source = tmp_path / "told.py"
     source.write_text(TOLD)
@@ -253,6 +262,7 @@ def test_every_engine_meets_the_vectors_of_the_checkout(run: Cli) -> None:
     assert all(one["differ"] == 0 and one["vectors"] > 1000 for one in engines)
 
 
+@pytest.mark.slow
 def test_a_vector_that_is_not_met_is_shown(run: Cli, tmp_path: Path) -> None:
     file = json.loads((VECTORS / "moving.json").read_text())
     file["vectors"][3]["expect"]["cycles"] = "999"
@@ -265,6 +275,7 @@ def test_a_vector_that_is_not_met_is_shown(run: Cli, tmp_path: Path) -> None:
         assert done.out.splitlines()[1].split() == [engine, str(len(file["vectors"])), "1"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "said"),
     [

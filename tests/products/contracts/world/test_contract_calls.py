@@ -23,6 +23,9 @@ from quorate.model.units import NodeId
 from quorate.products.contracts.node.handler import _with_deposit
 from quorate.receipt.verify import check
 
+pytestmark = pytest.mark.slow
+
+
 KEEPER = assemble(
     """
 .memory 64

@@ -18,6 +18,8 @@ from quorate.products.models.client.tasks import plan_of
 from quorate.products.models.client.tasks.plan import mono_wav
 from quorate_models.transcripts import Segment, Transcript, parse, render
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def cli(capfd, monkeypatch, tmp_path):
@@ -27,7 +29,6 @@ def cli(capfd, monkeypatch, tmp_path):
     return cli_for(capfd, monkeypatch, tmp_path / "home")
 
 
-@pytest.mark.slow
 def test_transcripts_are_joined_on_the_clock_of_the_sound():
     plan = plan_of(catalogue()["whisper-tiny"], mono_wav([bytes(32000 * 80)], 16000), ["format=json"], 30)
     heard = render(Transcript("en", 999, (Segment(1, 2, " Yes."),)), "json").encode()

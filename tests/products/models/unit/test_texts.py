@@ -15,6 +15,9 @@ from quorate.products.models.client.spool import SpooledParts
 from quorate.products.models.client.tasks import plan, plan_of
 from quorate_models.layout import layout
 
+pytestmark = pytest.mark.slow
+
+
 PAGE = """---
 title: a long title that fills its line to the very end of it
 draft: no

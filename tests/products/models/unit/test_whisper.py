@@ -73,6 +73,7 @@ def test_a_bad_wav_is_refused(cause: str, data: bytes) -> None:
         read_wav(data)
 
 
+@pytest.mark.slow
 def test_sound_is_limited_to_ten_minutes() -> None:
     with pytest.raises(ValueError, match="longer than 10 minutes"):
         read_wav(write_wav(np.zeros(600 * RATE + 1, np.int16)))
@@ -117,6 +118,7 @@ def heard_with_loops(loop: Decoded, frames_max: int, folder) -> tuple:
     return parse(model.call(write_wav(bursts), ("format=json",), {})).segments
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "loop",
     [

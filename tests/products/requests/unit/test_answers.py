@@ -65,6 +65,7 @@ def verify(scene, files, signer="clinic"):
     return scene.outsider("verify", "copy.zip", "--signer", signer)
 
 
+@pytest.mark.slow
 def test_an_answer_is_valid_only_for_its_signers_and_unchanged(scene):
     assert release(scene, "table.csv").code == 0
     files = read_zip("answer.zip")
@@ -89,6 +90,7 @@ def test_an_answer_is_valid_only_for_its_signers_and_unchanged(scene):
         assert verify(scene, changed).code == INVALID
 
 
+@pytest.mark.slow
 def test_the_opening_stays_in_the_private_home(scene):
     facts = json.loads(scene.owner("request", "release", scene.held.id, "table.csv", "--json").out)
     opening = Path(facts["opening"])
@@ -96,6 +98,7 @@ def test_the_opening_stays_in_the_private_home(scene):
     assert [path.name for path in Path().glob("answer*")] == [facts["path"]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["extra.txt", "absent.csv", "log", "model.pkl"])
 def test_only_requested_files_of_an_allowed_type_leave(scene, name):
     assert release(scene, "table.csv", name).code != 0
@@ -116,6 +119,7 @@ def test_files_over_the_limit_are_not_released(scene, monkeypatch):
     assert read_record() == []
 
 
+@pytest.mark.slow
 def test_of_a_failed_run_only_the_log_can_leave(scene):
     scene.held = hold(scene.request, scene.own, OUTPUTS | {"log": b"KeyError\n"}, failure="exit code 1")
     assert "only the log" in release(scene, "table.csv").err
@@ -124,12 +128,14 @@ def test_of_a_failed_run_only_the_log_can_leave(scene):
     assert "FAILED, and gave only its log" in scene.outsider("verify", "answer.zip").out
 
 
+@pytest.mark.slow
 def test_checker_and_analyst_are_told_of_a_formula(scene):
     for name, has_formula in (("small.csv", True), ("table.csv", False)):
         assert ("may run a formula" in release(scene, name, out=f"{name}.zip").out) == has_formula
         assert ("may run a formula" in scene.outsider("verify", f"{name}.zip").out) == has_formula
 
 
+@pytest.mark.slow
 def test_a_refusal_does_not_show_whether_or_how_a_run_ended(scene):
     failed = hold(scene.request, scene.own, {"log": b"KeyError"}, failure="exit code 1")
     Path("request.zip").write_bytes(packed(dict(scene.request.files)))
@@ -142,6 +148,7 @@ def test_a_refusal_does_not_show_whether_or_how_a_run_ended(scene):
     assert verify(scene, read_zip("0.zip")).out.startswith("valid: a refusal")
 
 
+@pytest.mark.slow
 def test_a_release_is_neither_overwritten_nor_taken_back(scene):
     release(scene, "table.csv")
     written = Path("answer.zip").read_bytes()
@@ -151,6 +158,7 @@ def test_a_release_is_neither_overwritten_nor_taken_back(scene):
     assert (Path("answer.zip").read_bytes(), len(read_record())) == (written, 1)
 
 
+@pytest.mark.slow
 def test_two_checkers_must_sign_before_there_is_an_answer(make_scene):
     scene = make_scene(threshold=2)
     command = ("request", "release", "INTERNAL-answer.zip")
@@ -184,6 +192,7 @@ def test_a_file_for_a_secure_sum_has_only_a_salted_digest_and_no_answer(scene):
     assert entry.decision.files[0].sha256 != sha256_of(OUTPUTS["table.csv"])
 
 
+@pytest.mark.slow
 def test_an_auditor_notices_a_missing_or_rewritten_entry(scene):
     scene.owner("request", "refuse", scene.held.id, "Not yet.", "--out", "1.zip")
     release(scene, "table.csv", out="2.zip")
@@ -208,6 +217,7 @@ def test_an_auditor_notices_a_missing_or_rewritten_entry(scene):
     assert codes == [0, INVALID, INVALID, 0]
 
 
+@pytest.mark.slow
 def test_the_reader_of_bundles_points_to_quorate_verify(scene, capfd):
     release(scene, "table.csv")
     scene.owner("request", "list", "--out", "record.zip")
@@ -216,6 +226,7 @@ def test_the_reader_of_bundles_points_to_quorate_verify(scene, capfd):
         assert "use quorate verify" in capfd.readouterr().err
 
 
+@pytest.mark.slow
 def test_only_signed_files_are_copied_into_an_answer(make_scene):
     scene = make_scene(threshold=2)
     internal = Path("INTERNAL-answer.zip")
@@ -243,6 +254,7 @@ def test_a_request_has_only_what_was_signed_and_can_be_shown(scene, tmp_path):
         check_request(files | {f"mock/{name}": data for name, data in mock.items()})
 
 
+@pytest.mark.slow
 def test_no_entry_is_written_that_the_record_could_not_read(scene, monkeypatch):
     text = msgspec.json.decode(scene.request.files["request.json"], type=SignedText)
     padded = add_signature(SignedText(REQUEST_TYPE, text.payload + b" " * SIGNED_BYTES_MAX), KEY)
@@ -253,6 +265,7 @@ def test_no_entry_is_written_that_the_record_could_not_read(scene, monkeypatch):
     assert read_record() == []
 
 
+@pytest.mark.slow
 def test_bytes_cannot_move_from_an_output_into_its_salt(make_scene):
     held = make_scene(threshold=2).held
     path = answers.release_files(held, approve(held, "table.csv"), Path("a.zip"), into="proposal 1").path
@@ -262,6 +275,7 @@ def test_bytes_cannot_move_from_an_output_into_its_salt(make_scene):
         open_answer(path)
 
 
+@pytest.mark.slow
 def test_a_release_needs_its_owner_and_its_own_confirmation(scene):
     release(scene, "table.csv")
     answer = open_answer(Path("answer.zip"))
@@ -278,6 +292,7 @@ def test_the_digests_of_seed_and_outcome_depend_on_the_salt():
     assert len({forms.digest_outcome(opening, False, {"stdout": "0" * 64}) for opening in openings}) == 2
 
 
+@pytest.mark.slow
 def test_a_release_decides_only_its_own_run(scene):
     other = hold(scene.request, scene.own, OUTPUTS)
     release(scene, "table.csv")
@@ -328,6 +343,7 @@ def run_until_killed(step, work):
         os._exit(1)
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 @pytest.mark.parametrize("stage", ["first checker", "second checker", "finish", "refusal"])
 def test_a_kill_at_each_write_releases_nothing_and_a_repeat_finishes(make_scene, monkeypatch, tmp_path, stage):

@@ -22,6 +22,9 @@ from quorate.products.requests.client.record import read_record
 from quorate.products.requests.dashboard import previews
 from quorate.products.requests.dashboard.review import COMMAND, build_review_app
 
+pytestmark = pytest.mark.slow
+
+
 MARKUP = "<script>alert(1)</script>"
 OUTPUTS = {
     "table.csv": f"group,count\n{MARKUP},4711\nb,3\n".encode(),

@@ -7,6 +7,8 @@ import pytest
 from quorate.errors import BadTable
 from quorate.products.requests.client.sites import NUMBERS_BYTES_MAX, parse_numbers
 
+pytestmark = pytest.mark.slow
+
 
 def test_numbers_are_read_exactly_and_row_by_row():
     assert parse_numbers("sums.csv", b"1,-0.10\r\n2.5e3,0\r\n") == [1, Decimal("-0.1"), 2500, 0]

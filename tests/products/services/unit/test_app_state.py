@@ -28,6 +28,8 @@ from quorate.products.services.runtime.file_tree import AppTree
 from quorate.products.services.runtime.runner_interface import AppState
 from quorate.products.services.runtime.state import PieceFile, PieceReader
 
+pytestmark = pytest.mark.slow
+
 
 def meter() -> FuelMeter:
     memory = LinearMemories()

@@ -38,6 +38,7 @@ def watched(until_ms: int, load: int = 0, watch: BillWatch | None = None, since_
     return watch
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "lie",
     [
@@ -111,6 +112,7 @@ def test_a_load_that_rises_and_falls_adds_and_removes_copies_without_swinging(se
     assert counts == [*sorted(counts[:top]), *sorted(counts[top:], reverse=True)]
 
 
+@pytest.mark.slow
 def test_no_steady_load_swings_and_no_burst_or_lull_counts() -> None:
     for tenths in range(0, 100, 3):
         counts = copies_under([8.0] * 12 + [tenths / 10] * 120, seats=1)[12:]

@@ -34,6 +34,9 @@ from quorate.products.services.cli import gateway as command
 from quorate.products.services.node.event_ring import EventRing
 from quorate.products.services.rules.backend import Served, count_in, state_body_limit
 
+pytestmark = pytest.mark.slow
+
+
 SERVICE = Digest(b"\7" * 32)
 
 

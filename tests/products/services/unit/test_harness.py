@@ -21,6 +21,9 @@ from quorate.products.services.runtime.prepared_releases import AppStore
 from quorate.products.services.runtime.runner_interface import AppCall, AppEnd
 from quorate.products.services.runtime.workers import JailedApps
 
+pytestmark = pytest.mark.slow
+
+
 FLASK = """
 import asyncio, json, logging, os, random, secrets, socket, sqlite3, ssl, sys
 from pathlib import Path
@@ -177,7 +180,6 @@ async def flask(runner: JailedApps, flask_app: PackedRelease) -> Service:
     return service
 
 
-@pytest.mark.slow
 async def test_what_the_import_opens_works_on_the_present_state(flask: Service) -> None:
     for number in (1, 2):
         await flask.value(f"add({number}), logging.error({number})")
@@ -187,7 +189,6 @@ async def test_what_the_import_opens_works_on_the_present_state(flask: Service) 
     assert await flask.value("rows()") == "['start', 1, 2, 'start']"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("steps", "expected"),
     [
@@ -207,13 +208,11 @@ async def test_a_request_sees_what_came_before(flask: Service, steps: list, expe
     assert end.reply.body.decode() == expected
 
 
-@pytest.mark.slow
 async def test_only_a_generator_with_a_seed_repeats(flask: Service) -> None:
     for name, count in {"random": 2, "dice": 2, "loaded_dice": 1}.items():
         assert len({float(await flask.value(f"{name}.random()", number)) for number in (1, 2, 1)}) == count
 
 
-@pytest.mark.slow
 async def test_a_visitor_sees_neither_tables_nor_the_text_of_an_error(flask: Service) -> None:
     survey = web_call("GET /_quorate/tables")
     assert (await flask.call(survey)).reply.status == 404
@@ -222,14 +221,12 @@ async def test_a_visitor_sees_neither_tables_nor_the_text_of_an_error(flask: Ser
     assert (b"private" in end.reply.body, b"private" in end.log) == (False, True)
 
 
-@pytest.mark.slow
 async def test_a_connection_of_the_import_does_not_trust_equal_counters(flask: Service) -> None:
     script = "CREATE TABLE t (b, a); INSERT INTO t VALUES (0, 'other')"
     await flask.value(f"sqlite3.connect('b.db').executescript({script!r}), os.rename('b.db', 'a.db')")
     assert await flask.value("rows()") == "['other']"
 
 
-@pytest.mark.slow
 async def test_data_that_the_import_loads_stays_current_and_its_writes_count_once(flask: Service) -> None:
     read = web_call("GET /", b"key, rows()")
     before = await flask.call(read)
@@ -243,7 +240,6 @@ async def test_data_that_the_import_loads_stays_current_and_its_writes_count_onc
     assert await flask.value("secrets.token_hex()", 1) != await flask.value("secrets.token_hex()", 2)
 
 
-@pytest.mark.slow
 async def test_a_request_stops_if_its_data_would_be_lost(flask: Service) -> None:
     state = flask.state
     for expression, why in {
@@ -272,13 +268,11 @@ async def test_a_request_stops_if_its_data_would_be_lost(flask: Service) -> None
     assert (saved.reply.status, b"app.todos, which is forgotten" in saved.log) == (200, True)
 
 
-@pytest.mark.slow
 async def test_the_setting_that_flask_fills_itself_is_no_lost_data(flask: Service) -> None:
     end = await flask.call(web_call("POST /", b"app.config.update(SESSION_COOKIE_DOMAIN=False)"))
     assert (end.reply.status, end.log) == (200, b"")
 
 
-@pytest.mark.slow
 async def test_a_migration_is_a_function_or_a_command_in_the_context_of_the_app(flask: Service) -> None:
     kinds = {"command": "app", "later": "async", "lambda app: add(app.name * 2)": "appapp"}
     for migration, row in (kinds | {"lambda: add(current_app.name) or sys.exit()": "app"}).items():
@@ -287,7 +281,6 @@ async def test_a_migration_is_a_function_or_a_command_in_the_context_of_the_app(
         assert await flask.value("rows()[-1]") == row
 
 
-@pytest.mark.slow
 async def test_a_start_that_fails_says_why_and_changes_nothing(flask: Service) -> None:
     for file, source, why in (
         ("migration", "lambda: add(1) or sys.exit(3)", "SystemExit: 3"),
@@ -304,7 +297,6 @@ async def test_a_start_that_fails_says_why_and_changes_nothing(flask: Service) -
         assert (end.reply.status, end.state) == (500, state)
 
 
-@pytest.mark.slow
 async def test_a_migration_comes_first_if_the_import_needs_it(runner: JailedApps, tmp_path: Path) -> None:
     (tmp_path / "prepare.py").write_text("def run(): open('text', 'a').write('migrated')")
     (tmp_path / "app.py").write_text(
@@ -316,7 +308,6 @@ async def test_a_migration_comes_first_if_the_import_needs_it(runner: JailedApps
     assert await service.value("") == "once migrated"
 
 
-@pytest.mark.slow
 async def test_an_asgi_app_needs_no_thread_and_no_socket(runner: JailedApps, tmp_path: Path) -> None:
     (tmp_path / "app.py").write_text(STARLETTE)
     (tmp_path / "static").mkdir()
@@ -343,7 +334,6 @@ def test_the_seed_of_an_import_is_drawn() -> None:
     assert first["_RELEASE_SEED"] != second["_RELEASE_SEED"]
 
 
-@pytest.mark.slow
 async def test_a_fresh_django_project_has_tables_static_files_and_a_login(runner: JailedApps, tmp_path: Path) -> None:
     await asyncio.to_thread(subprocess.check_call, [sys.executable, "-m", "django", "startproject", "inn", tmp_path])
     options = PackOptions(("DJANGO_SUPERUSER_USERNAME=keeper", "DJANGO_SUPERUSER_PASSWORD=attic"))
@@ -359,7 +349,6 @@ async def test_a_fresh_django_project_has_tables_static_files_and_a_login(runner
         assert (await service.call(web_call("GET /admin/auth/user/", cookie=session))).reply.status == status, login.log
 
 
-@pytest.mark.slow
 async def test_code_for_django_2_renders_without_a_request(flask: Service) -> None:
     shortcuts = "type(sys.implementation)(render=lambda request, page, status: [request, page, status])"
     adapted = f"sys.modules['_quorate_app.adapters'].ADAPTERS['django.shortcuts'](made := {shortcuts}) or made"

@@ -29,6 +29,9 @@ from quorate.products.services.runtime.prepared_releases import AppStore
 from quorate.products.services.runtime.runner_interface import AppState
 from quorate.products.services.runtime.workers import DIED, JailedApps
 
+pytestmark = pytest.mark.slow
+
+
 ENDLESS = 10**11
 
 
@@ -151,7 +154,6 @@ async def test_a_release_that_does_not_start_says_why(runner: JailedApps) -> Non
     assert not runner.lacks(good)
 
 
-@pytest.mark.slow
 async def test_a_large_module_is_compiled_once_and_an_idle_worker_ends(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

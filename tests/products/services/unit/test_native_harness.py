@@ -20,6 +20,9 @@ from quorate.products.services.runtime.native.harness_files import native_harnes
 from quorate.products.services.runtime.runner_interface import AppCall, AppEnd, AppState
 from quorate.products.services.runtime.workers import local_runner
 
+pytestmark = pytest.mark.slow
+
+
 BEGIN_S = 1_798_600_000
 WSGI = """
 import json, os, pathlib, random, secrets, socket, sqlite3, ssl, threading, time, uuid
@@ -223,7 +226,6 @@ def encode_path(expression: str) -> str:
     return "/" + expression.encode().hex()
 
 
-@pytest.mark.slow
 def test_an_import_is_not_stale_however_it_has_read(ordinary: Members) -> None:
     ordinary.ask(encode_path("write('sized')"))
     for change, seen in [
@@ -239,7 +241,6 @@ def test_an_import_is_not_stale_however_it_has_read(ordinary: Members) -> None:
     assert ordinary.ask(encode_path("LOG_END")) == 0
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "work"),
     [
@@ -257,20 +258,17 @@ def test_a_request_waits_for_its_background_work(ordinary: Members, name: str, w
     assert ordinary.ask(encode_path(f"os.path.exists('done-{name}')"))
 
 
-@pytest.mark.slow
 def test_a_late_module_keeps_its_key_but_not_its_generator(ordinary: Members) -> None:
     path = encode_path("[late().KEY, late().generator.random(), late().random.random(), late().secrets.token_hex()]")
     pairs = zip(ordinary.ask(path), ordinary.ask(path), strict=True)
     assert [first == second for first, second in pairs] == [True, False, False, False]
 
 
-@pytest.mark.slow
 def test_what_a_request_leaves_open_is_written(ordinary: Members) -> None:
     ordinary.ask(encode_path("[shelf['list'].append(1), file := open('left', 'w'), file.write('x')]"))
     assert ordinary.ask(encode_path("[shelf['list'], open('left').read()]")) == [[1], "x"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("work", "said"),
     [
@@ -293,7 +291,6 @@ def test_the_harness_has_only_the_syntax_of_python_3_9() -> None:
         ast.parse(source, path, feature_version=(3, 9))
 
 
-@pytest.mark.slow
 def test_members_draw_the_same_numbers_and_requests_never_do(wsgi: Members) -> None:
     first = wsgi.ask("/draw")
     wsgi.run("/draw", 1, is_read=True)
@@ -301,14 +298,12 @@ def test_members_draw_the_same_numbers_and_requests_never_do(wsgi: Members) -> N
     assert len(set(drawn)) == len(drawn)
 
 
-@pytest.mark.slow
 def test_the_clock_is_the_calls_and_ignores_a_racing_thread(wsgi: Members) -> None:
     first, last, of_sqlite, of_file = wsgi.ask("/clock")
     assert first == of_sqlite == of_file == BEGIN_S + wsgi.number
     assert last - first == pytest.approx(0.031, abs=0.001)
 
 
-@pytest.mark.slow
 def test_an_import_writes_once_keeps_its_key_and_is_never_stale(wsgi: Members) -> None:
     key, *rest = wsgi.ask("/show")
     assert rest == ["none", [], 1]
@@ -318,7 +313,6 @@ def test_an_import_writes_once_keeps_its_key_and_is_never_stale(wsgi: Members) -
     assert wsgi.ask("/show") == [key, "new", [["ada"]], 1]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "said"),
     [
@@ -334,7 +328,6 @@ def test_a_request_that_cannot_work_says_why(wsgi: Members, path: str, said: byt
     assert (reply.status, said in reply.body) == (500, True), reply
 
 
-@pytest.mark.slow
 def test_asgi_has_lifespan_threads_timeouts_and_background_tasks(deploy: Callable[[str], Members]) -> None:
     members = deploy(ASGI)
     assert members.ask("/") == [True, False, pytest.approx(0.022, abs=0.002)]
@@ -342,7 +335,6 @@ def test_asgi_has_lifespan_threads_timeouts_and_background_tasks(deploy: Callabl
     assert b"waits for something outside its request" in members.send("/stuck").reply.body
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("source", "said"),
     [
@@ -357,7 +349,6 @@ def test_a_start_that_fails_says_why(deploy: Callable[[str], Members], source: s
     assert (end.reply.status, said in end.log, b"<frozen importlib" in end.log) == (500, True, False), end.log
 
 
-@pytest.mark.slow
 def test_libraries_do_not_take_the_app_for_an_interactive_prompt(tmp_path: Path) -> None:
     (tmp_path / "app.py").write_text("import __main__\nopen(__main__.__file__).close()" + TRIVIAL)
     with native_visible(), asyncio.Runner() as loop:
@@ -370,7 +361,6 @@ def test_libraries_do_not_take_the_app_for_an_interactive_prompt(tmp_path: Path)
     assert end.reply.status == 200, end.log
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("mode", "fault"), [("x", "on a second import, the app failed with FileExistsError"), ("w", "")]
 )

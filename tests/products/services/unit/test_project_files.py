@@ -34,6 +34,9 @@ from quorate.products.services.runtime.project_tree import ProjectTree
 from quorate.products.services.runtime.runner_interface import AppState
 from quorate.products.services.runtime.workers import JailedApps
 
+pytestmark = pytest.mark.slow
+
+
 APP = b"""
 import hashlib, os, sqlite3
 sqlite3.connect("/tmp/seeded").execute("SELECT random()").connection.close()
@@ -195,7 +198,6 @@ def run(tmp_path_factory: pytest.TempPathFactory) -> Iterator:
         loop.run(runner.close())
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", ["delete.db", "wal.db"])
 def test_sqlite_opens_a_shipped_file_by_any_path(run, name: str) -> None:
     paths = (f"file:/app/data/{name}?mode=ro", f"data/{name}", f"/state/data/../data/{name}", f"file:data/{name}")
@@ -204,7 +206,6 @@ def test_sqlite_opens_a_shipped_file_by_any_path(run, name: str) -> None:
     assert run(*reads, write, *reads) == ["(6,)"] * 4 + [""] + ["(10,)"] * 4
 
 
-@pytest.mark.slow
 def test_connections_share_a_database_as_on_a_disk(run) -> None:
     both = "a, b = (sqlite3.connect('data/delete.db') for _ in 'ab')\n"
     insert, count = "a.execute('INSERT INTO t VALUES (4)')\n", "print(*b.execute('SELECT count(*) FROM t'), end='')\n"
@@ -218,7 +219,6 @@ def test_connections_share_a_database_as_on_a_disk(run) -> None:
     assert "the database is locked" in second_writer
 
 
-@pytest.mark.slow
 def test_an_open_transaction_of_any_kind_stays_out_of_the_file(run) -> None:
     opened = "os.kept = a = sqlite3.connect('data/delete.db', autocommit=False)\n"
     write = "a.execute('DELETE FROM t WHERE a = 1'); a.commit(); a.execute('UPDATE t SET a = zeroblob(2000000)')"
@@ -226,20 +226,17 @@ def test_an_open_transaction_of_any_kind_stays_out_of_the_file(run) -> None:
     assert run(opened + write, opened + read) == ["", "(5,) 8192"]
 
 
-@pytest.mark.slow
 def test_sqlite_draws_new_numbers_in_each_request(run) -> None:
     source = "print(*sqlite3.connect('a.db').execute('SELECT random(), hex(randomblob(8))').fetchone())"
     assert len(set(" ".join(run(source, source)).split())) == 4
     assert run(source) == run(source)
 
 
-@pytest.mark.slow
 def test_an_upload_is_never_imported(run) -> None:
     source = "import importlib.util as util, importlib; importlib.invalidate_caches(); print(util.find_spec('upload'))"
     assert run("open('upload.py', 'w').close()", source) == ["", "None"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "call",
     [
@@ -263,7 +260,6 @@ def outcome(run, source: str) -> str:
     )[0]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("password", [b"", "tür".encode(), b"a\0b", b"\xff" * 72, bytes(range(200))])
 def test_bcrypt_equals_the_native_package(run, password: bytes) -> None:
     stored = bcrypt.hashpw(password[:72], b"$2y$05$" + b"e" * 22)
@@ -288,7 +284,6 @@ def test_bcrypt_is_checked_and_paid_before_the_work() -> None:
         fuel(15)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("source", "said"),
     [

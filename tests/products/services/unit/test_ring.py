@@ -69,6 +69,7 @@ async def test_a_key_steers_its_own_snake_and_a_wall_sends_one_back() -> None:
     assert (alan["head"], alan["wait"] > 0) == ([0, 560], True)
 
 
+@pytest.mark.slow
 async def test_a_spark_feeds_a_snake() -> None:
     game = Game()
     key, board = await game.join("Ada"), await game.board_after(WAIT_TICKS)
@@ -79,6 +80,7 @@ async def test_a_spark_feeds_a_snake() -> None:
     assert (snake["points"], len(snake["path"]), spark in board["sparks"]) == (1, 20, False)
 
 
+@pytest.mark.slow
 async def test_who_is_hit_gets_three_points() -> None:
     game = Game()
     ada, alan = [await game.join(name) for name in ("Ada", "Alan")]
@@ -97,6 +99,7 @@ def _towards(snake: Any, aim: list[int]) -> str:
     return "right" if ((complex(*aim) - complex(*snake["head"])) / ahead).imag > 0 else "left"
 
 
+@pytest.mark.slow
 async def test_the_ticks_pause_while_nobody_plays() -> None:
     game = Game()
     assert pauses(await game.tick())
@@ -106,6 +109,7 @@ async def test_the_ticks_pause_while_nobody_plays() -> None:
     assert pauses(await game.tick())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("message", "status"),
     [

@@ -12,6 +12,8 @@ from quorate.errors import UserError
 from quorate.products.services.cli.output import say_line
 from quorate.products.services.client.log_lines import MessageLine
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(
     ("options", "field"),

@@ -31,6 +31,9 @@ from quorate.model.service_slot import (
     Vow,
 )
 
+pytestmark = pytest.mark.slow
+
+
 SEATS: list[Any] = [bytes([number]) * 32 for number in range(4)]
 START = Milestone(0, bytes(32))
 RECORD = made(

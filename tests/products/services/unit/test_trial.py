@@ -33,6 +33,9 @@ from quorate.products.services.rules.slot_execution import ServiceProgram
 from quorate.products.services.rules.trial import Trial
 from quorate.products.services.runtime.runner_interface import AppCall, AppEnd, AppState
 
+pytestmark = pytest.mark.slow
+
+
 FIRST = """create table item(price); insert into item values (1), (2), (3);
 create table guest as with n(id) as (select 1 union select id + 1 from n limit 300)
 select id, iif(id = 300, 0, null) as phone, '' as fax from n; create table alembic_version as select 1 as step;

@@ -20,6 +20,8 @@ from quorate.model.web import header_of
 from quorate.products.services.node.host import replica
 from quorate.products.services.rules.slot_execution import START_UNDONE, UNDONE
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def script(monkeypatch: pytest.MonkeyPatch) -> AppScript:

@@ -13,6 +13,8 @@ from tests.world.world import World
 from quorate import errors
 from quorate.products.services.client.release_builder import NativeChoice, PackOptions, RepackableRelease, packed
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(("protocol", "why"), [(10, "needs protocol 11"), (11, "runtime add native")])
 def test_edition_2_takes_over_unless_the_owner_has_named_edition_3(protocol: int, why: str) -> None:
@@ -30,7 +32,6 @@ def test_edition_2_takes_over_unless_the_owner_has_named_edition_3(protocol: int
     owned(story, protocol=protocol)
 
 
-@pytest.mark.slow
 def test_an_option_of_edition_3_does_not_move_an_existing_service(tmp_path: Path) -> None:
     (tmp_path / "app.py").write_text("def app(environ, start_response): ...")
     app = packed(tmp_path, PackOptions(run_ms=5000), edition=None)

@@ -19,6 +19,9 @@ from tests.world.world import World
 from quorate.products.services.node.host import replica
 from quorate.products.services.rules.slot_execution import UNDONE
 
+pytestmark = pytest.mark.slow
+
+
 STEPS = (
     (b"slot_drafted", 1),
     (b"draft_ran", 0),
@@ -65,7 +68,6 @@ def test_a_write_counts_exactly_if_three_members_reach_the_same_result(script: A
     hosted(story)
 
 
-@pytest.mark.slow
 def test_a_visitor_who_splits_the_vote_on_purpose_harms_no_other_write_and_no_member(script: AppScript) -> None:
     async def story(world: World) -> None:
         visits = await NativeVisits.open(world, script)
@@ -84,7 +86,6 @@ def test_a_visitor_who_splits_the_vote_on_purpose_harms_no_other_write_and_no_me
     hosted(story, providers=5)
 
 
-@pytest.mark.slow
 def test_a_leader_may_die_at_each_step_between_run_and_commit(script: AppScript) -> None:
     async def story(world: World) -> None:
         visits = await NativeVisits.open(world, script)
@@ -100,7 +101,6 @@ def test_a_leader_may_die_at_each_step_between_run_and_commit(script: AppScript)
     hosted(story)
 
 
-@pytest.mark.slow
 def test_all_members_may_restart_at_each_step_though_no_run_can_be_repeated(script: AppScript) -> None:
     async def story(world: World) -> None:
         visits = await NativeVisits.open(world, script)
@@ -165,7 +165,6 @@ def test_a_member_that_joins_later_knows_what_was_undone_and_runs_nothing_again(
 
 
 @pytest.mark.parametrize("seed", seeds(4))
-@pytest.mark.slow
 def test_the_promises_hold_under_splits_kills_losses_cuts_and_a_liar(script: AppScript, seed: int) -> None:
     async def story(world: World) -> None:
         visits = await NativeVisits.open(world, script)

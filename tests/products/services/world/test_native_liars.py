@@ -29,6 +29,8 @@ from quorate.products.services.rules.member_selection import AVOIDED_FOR_MS, CON
 from quorate.products.services.rules.slot_execution import UNDONE, put_end, state_of
 from quorate.products.services.runtime.runner_interface import AppCall, AppEnd
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def script(monkeypatch: pytest.MonkeyPatch) -> AppScript:

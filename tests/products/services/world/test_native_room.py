@@ -26,6 +26,8 @@ from quorate.products.services.node.host import decided_ends, hosted_service, se
 from quorate.products.services.node.host.chunk_store import DraftChunks
 from quorate.products.services.rules import draft_rules
 
+pytestmark = pytest.mark.slow
+
 
 def test_a_draft_ends_at_its_budget_and_the_other_messages_run_later(monkeypatch: pytest.MonkeyPatch) -> None:
     script = AppScript.install(monkeypatch)

@@ -51,6 +51,9 @@ from quorate.products.services.node.proxy.upstream import Upstream
 from quorate.products.services.node.proxy.writes import NOT_AGREED
 from quorate.products.services.rules.backend import Served, mark_of
 
+pytestmark = pytest.mark.slow
+
+
 PROVIDERS = tuple(f"p{number:02}" for number in range(4))
 LIE = sentence(200, "a lie")
 LARGE = Random(1).randbytes(700_000)
@@ -190,7 +193,6 @@ def test_a_read_that_is_older_than_the_visitors_write_is_not_taken() -> None:
 
 
 @pytest.mark.parametrize("lie", ["reply", "moment", "signature"])
-@pytest.mark.slow
 def test_a_member_that_lies_in_reads_is_found_and_avoided(lie: str) -> None:
     def forged(forger: Forger, said: Value) -> Value | None:
         if not isinstance(said, ReadServed):
@@ -435,7 +437,6 @@ async def follow(served: Served, times: dict[int, float], last: int) -> None:
 
 
 @pytest.mark.parametrize("lost_per_mille", [0, 100])
-@pytest.mark.slow
 def test_a_stream_has_every_event_in_order_over_a_takeover_and_beside_a_liar(lost_per_mille: int) -> None:
     def forged(forger: Forger, said: Value) -> Value | None:
         if not isinstance(said, EventsShown):

@@ -26,6 +26,8 @@ from quorate.products.services.node.host.service_host import ServiceHost
 from quorate.products.services.node.record_cache import ServiceRecords
 from quorate.products.services.rules.inter_service_messages import letter_message, named_letter
 
+pytestmark = pytest.mark.slow
+
 
 def lead_by_hand(service: WorldService, *messages: ServiceMessage) -> None:
     """The leader tells the others this slot, and does not check it."""

@@ -28,6 +28,8 @@ from quorate.products.services.node.host.hosted_service import HostedService
 from quorate.products.services.node.host.service_host import ServiceHost
 from quorate.products.services.node.record_cache import ServiceRecords
 
+pytestmark = pytest.mark.slow
+
 
 def on_disk(computer: Computer) -> bytes:
     return b"".join(row.key + row.value for row in computer.backup() if row.value)
@@ -83,7 +85,6 @@ async def next_term(service: WorldService) -> None:
 
 
 @pytest.mark.parametrize("leads", [True, False], ids=["leader", "follower"])
-@pytest.mark.slow
 def test_a_restored_member_signs_only_from_the_next_term_on(leads: bool) -> None:
     async def story(world: World) -> None:
         service = await opened(world)
@@ -189,7 +190,6 @@ def test_a_member_that_catches_up_takes_no_false_history(monkeypatch: pytest.Mon
 
 
 @pytest.mark.parametrize("lie", ["bytes", "slots", "history", "invents"])
-@pytest.mark.slow
 def test_a_member_that_catches_up_is_neither_held_nor_filled_by_one_liar(
     monkeypatch: pytest.MonkeyPatch, lie: str
 ) -> None:

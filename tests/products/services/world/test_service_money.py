@@ -25,6 +25,9 @@ from quorate.products.services.node.host.billing import ServiceBills
 from quorate.products.services.node.host.service_host import ServiceHost
 from quorate.products.services.rules import billing
 
+pytestmark = pytest.mark.slow
+
+
 MINUTE_MICRO = HOSTING_MICRO[0]
 
 
@@ -71,7 +74,6 @@ def test_a_lying_leader_gets_no_more_than_the_others_and_the_last_bill_brings_th
     play(story, providers=4, hosts=True, longest_s=1_000)
 
 
-@pytest.mark.slow
 def test_a_member_that_was_away_is_not_paid_and_one_with_a_seat_cannot_leave(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(billing, "BILL_MS", 360_000)
 

@@ -52,6 +52,9 @@ from quorate.products.services.node.host.service_host import ServiceHost
 from quorate.products.services.runtime.runner_interface import AppEnd
 from quorate.receipt.service import check_service_receipt, encode_service_receipt
 
+pytestmark = pytest.mark.slow
+
+
 ONE, TWO, BROKEN = world_app(), world_app({"app.wasm": b"two"}), world_app(label="broken")
 DAY = HostingWish(days=3, spend_day_micro=1_000_000)
 
@@ -392,7 +395,6 @@ def lie(computer: Any) -> None:
         questions.add(kind, answer)
 
 
-@pytest.mark.slow
 def test_a_replay_gives_the_state_after_a_message_whatever_one_member_says(tmp_path: Path) -> None:
     async def story(world: World) -> None:
         services = await book(world, b"a", b"fail")

@@ -32,6 +32,9 @@ from quorate.products.services.rules.sealed_calls import answer_in, sealed_call
 from quorate.products.services.rules.slot_execution import UNDONE_HEADER
 from quorate.products.services.runtime.runner_interface import AppEnd
 
+pytestmark = pytest.mark.slow
+
+
 _USUAL_END = WorldApp.end
 
 
@@ -161,7 +164,6 @@ def test_protocol_10_explains_the_missing_figures_and_searches_the_whole_log() -
         owned(story, protocol=10)
 
 
-@pytest.mark.slow
 def test_the_client_library_of_prometheus_reads_the_metrics_and_visitors_add_no_label() -> None:
     parser = pytest.importorskip("prometheus_client.parser", reason="needs make guests")
 

@@ -34,6 +34,9 @@ from quorate.products.services.rules import billing
 from quorate.products.services.rules.gateway_signatures import OTHER_GATEWAY, UNSIGNED, signed_visit
 from quorate.receipt.service import check_service_receipt, encode_service_receipt
 
+pytestmark = pytest.mark.slow
+
+
 ALONE = HostingWish(members=1, days=1)
 
 

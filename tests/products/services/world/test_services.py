@@ -28,6 +28,9 @@ from quorate.products.services.node.member_calls import MemberCalls
 from quorate.products.services.rules.inter_service_messages import letter_message, named_letter
 from quorate.products.services.rules.sealed_calls import answer_in, sealed_call
 
+pytestmark = pytest.mark.slow
+
+
 PROVIDERS = tuple(f"p{number:02}" for number in range(5))
 
 
@@ -91,7 +94,6 @@ def test_the_same_message_twice_has_one_effect_and_one_answer_also_under_the_nex
 
 
 @pytest.mark.parametrize("slept_s", [0, 100])
-@pytest.mark.slow
 def test_the_next_answer_comes_within_two_seconds_after_the_leader_is_killed(slept_s: int) -> None:
     async def story(world: World) -> None:
         service = await opened(world)
@@ -244,7 +246,6 @@ def test_the_key_alone_does_not_let_a_node_ask() -> None:
     hosted(story)
 
 
-@pytest.mark.slow
 def test_ticks_keep_their_pace_go_on_under_the_next_leader_and_can_be_paused() -> None:
     async def story(world: World) -> None:
         service = await opened(world, every_ms=50)
@@ -339,7 +340,6 @@ def test_a_leader_that_drains_hands_over() -> None:
     hosted(story, providers=5)
 
 
-@pytest.mark.slow
 def test_no_disk_holds_a_message_or_the_state_in_the_clear_and_old_pieces_go(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(replica, "SWEEP_BYTES_MIN", 1_000)
     monkeypatch.setattr(replica, "RECENT_HEADS", 2)
@@ -374,7 +374,6 @@ def test_a_leader_that_signs_two_slots_for_one_place_loses_its_seat_and_its_bond
 
 
 @pytest.mark.parametrize("way", ["ignores", "forges_order", "repeats", "silence"])
-@pytest.mark.slow
 def test_a_leader_that_ignores_a_visitor_or_forges_a_message_is_replaced(way: str) -> None:
     async def story(world: World) -> None:
         service = await opened(world)
@@ -392,7 +391,6 @@ def test_a_leader_that_ignores_a_visitor_or_forges_a_message_is_replaced(way: st
     with_liar(story)
 
 
-@pytest.mark.slow
 def test_a_leader_that_fills_its_slots_cannot_leave_out_a_message_that_was_sent_once() -> None:
     async def story(world: World) -> None:
         service = await opened(world)
@@ -438,7 +436,6 @@ def test_a_member_that_has_reached_another_result_takes_the_agreed_state() -> No
 
 
 @pytest.mark.parametrize("seed", seeds(2))
-@pytest.mark.slow
 def test_no_answer_is_lost_or_doubled_under_kills_losses_cuts_and_a_liar(seed: int) -> None:
     """QUORATE_LONG=20 makes it 10,000 messages and 200 kills for each seed."""
     each, kills = sample(10, large=20), []

@@ -25,6 +25,9 @@ from quorate.products.services.client.services import Services
 from quorate.products.services.node.host.service_host import ServiceHost
 from quorate.products.services.runtime.runner_interface import AppCall, AppEnd, AppState
 
+pytestmark = pytest.mark.slow
+
+
 SLOW_S = 45
 """Longer than one call to each of the four members."""
 

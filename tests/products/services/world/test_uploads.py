@@ -31,6 +31,9 @@ from quorate.products.services.rules import upload_rules
 from quorate.products.services.rules.backend import Served
 from quorate.products.services.rules.gateway_signatures import signed_visit
 
+pytestmark = pytest.mark.slow
+
+
 LIMIT_BYTES = 4 * MIB
 PHOTO = Random(1).randbytes(MIB + 1)
 PROVIDERS = tuple(f"p{number:02}" for number in range(4))

@@ -76,6 +76,7 @@ def test_refusals_come_before_the_network_is_asked(command: str, said: str, caps
     assert said in line
 
 
+@pytest.mark.slow
 def test_each_option_of_a_job_changes_the_draft_or_is_refused_by_name() -> None:
     usual = call_of(OPTIONS, ["risk.py"]).draft
     texts = {"operators": "a,b,c", "allow": ("own-sequencer",), "region": ("eu",), "no_ray": True, "places": ("1",)}
@@ -91,6 +92,7 @@ def test_each_option_of_a_job_changes_the_draft_or_is_refused_by_name() -> None:
                 call_of(options, ["risk.py"])
 
 
+@pytest.mark.slow
 def test_the_options_of_the_decorator_hold_unless_the_command_gives_others(tmp_path: Path) -> None:
     def script(name: str, stated: str) -> list[str]:
         (tmp_path / name).write_text(Path("risk.py").read_text().replace("@qs.program", f"@qs.program({stated})"))
@@ -104,6 +106,7 @@ def test_the_options_of_the_decorator_hold_unless_the_command_gives_others(tmp_p
         call_of(OPTIONS, script("other.py", "home='elsewhere'"))
 
 
+@pytest.mark.slow
 def test_a_plan_holds_public_arguments_but_no_secret_ones_and_no_names() -> None:
     for option, count in (("arg", 2), ("secret", 1)):
         given = [{"arg": (), option: (f"weights={weights}",)} for weights in ("0.2,-0.5", "0.7,-0.3")]
@@ -119,6 +122,7 @@ def test_no_job_is_on_shares_unless_it_says_so() -> None:
         assert (draft.tier.name, draft.privacy, draft.demands.operators) == (name, (), ("a", "b"))
 
 
+@pytest.mark.slow
 def test_the_lines_of_a_script_that_use_its_function_are_not_run(tmp_path: Path, capsys: Captured) -> None:
     ending = "LIMIT = 100\ndef main():\n    return risk.run(qs.table('clients.csv'), [1, 2])\nx = main()\nprint(x)\n"
     (tmp_path / "own.py").write_text(Path("risk.py").read_text().replace("> 100", "> LIMIT") + ending)
@@ -126,6 +130,7 @@ def test_the_lines_of_a_script_that_use_its_function_are_not_run(tmp_path: Path,
     assert capsys.readouterr().out == "mean   84.97265\nabove  52\n"
 
 
+@pytest.mark.slow
 def test_without_the_extra_each_function_names_it_and_the_list_works() -> None:
     commands = [RISK.split(), *(function["example"].split()[1:] for function in FUNCTIONS)]
     script = (

@@ -31,6 +31,7 @@ def by_three(program: Any, *arguments: Any) -> Any:
     return list(value.values()) if isinstance(value, dict) else value
 
 
+@pytest.mark.slow
 def test_statistics_equal_those_of_numpy() -> None:
     assert by_three(library.mean, TABLE["cost"]) == pytest.approx(COST.mean(), 1e-12)
     assert by_three(library.variance, TABLE["cost"]) == pytest.approx(COST.var(), 1e-12)

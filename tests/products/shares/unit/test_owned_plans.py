@@ -10,6 +10,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+pytestmark = pytest.mark.slow
+
+
 pytest.importorskip("numpy", reason="needs the extra [shares]")
 
 import numpy as np

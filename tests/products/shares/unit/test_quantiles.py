@@ -24,6 +24,7 @@ def test_ties_signs_and_the_ends_of_the_range(values: list[float]) -> None:
     assert list(found.values()) == pytest.approx(np.quantile(np.array(values, float), LEVELS), 1e-12)
 
 
+@pytest.mark.slow
 def test_axes_and_shapes_are_those_of_numpy() -> None:
     cube = np.random.default_rng(5).integers(-7, 8, (3, 4, 5))
     for function in (
@@ -36,6 +37,7 @@ def test_axes_and_shapes_are_those_of_numpy() -> None:
         np.testing.assert_allclose(qs.program(function).preview(cube), function(cube), 1e-12, strict=True)
 
 
+@pytest.mark.slow
 def test_three_parties_open_the_median_and_not_its_neighbours() -> None:
     one, other = (qs.library.median.trace(qs.secret(x, range=(0, 7))) for x in ([6, 0, 7, 1], [3, 3, 4, 5]))
     assert one.plan == other.plan

@@ -13,6 +13,9 @@ from typing import Any
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
+
 np = pytest.importorskip("numpy", reason="needs the extra shares")
 pa = pytest.importorskip("pyarrow", reason="needs the extra shares")
 

@@ -33,6 +33,7 @@ def add_up(content: str, **options: Any) -> float:
     return float(table("t.csv", **options)["v"].values.sum())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("content", "options", "right"),
     [
@@ -67,6 +68,7 @@ def test_a_table_in_memory_counts_its_rows_from_zero() -> None:
     assert found["v"].values.tolist() == [20]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "said"),
     [
@@ -86,12 +88,14 @@ def test_what_does_not_exist_is_refused(options: dict[str, Any], said: str) -> N
         add_up(SHOPS, **options)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cell", ["3 k", "3 CR", "3 kg", "3 (m)"])
 def test_a_factor_or_a_unit_is_no_footnote(cell: str) -> None:
     with pytest.raises(BadTable, match="row 3"):
         add_up(f"k,v\na,10\nb,{cell}\n", footnotes="ignore")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("content", "sums"),
     [
@@ -142,6 +146,7 @@ def test_a_script_keeps_its_own_options_of_these_names() -> None:
     assert divided(on_shares) == on_shares
 
 
+@pytest.mark.slow
 def test_a_terminal_is_asked(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     Path("t.csv").write_text("k,v\na,10\nb,7386(4)\nc,\nd,5\n")
     keyboard, terminal = os.openpty()

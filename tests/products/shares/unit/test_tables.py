@@ -27,6 +27,7 @@ def is_as_plain(found: DataTable) -> bool:
     return numbers == [([61, 7], 0), ([120050, -25], 2)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "content",
     [
@@ -44,6 +45,7 @@ def test_csv_is_read_as_spreadsheets_and_windows_save_it(tmp_path: Path, content
     assert found.texts("name")[0] == "Zoë"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("content", "said"),
     [
@@ -78,12 +80,14 @@ def test_the_decimal_mark_is_stated_or_shown_by_another_cell(tmp_path: Path) -> 
     assert read(tmp_path, "b\n1,5\n", decimal=",")["b"].values == [1.5]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cell", ["-", ".", "1-2", "--1", "1.2.3", "1 2", '"1\n2"', "1_0", "1:"])
 def test_what_only_looks_like_a_number_is_refused(tmp_path: Path, cell: str) -> None:
     with pytest.raises(BadTable, match=r"row 3 of t.csv, column b: .* is not a number"):
         read(tmp_path, f"a,b\n1,2\n3,{cell}\n", "b")
 
 
+@pytest.mark.slow
 def test_random_decimals_are_read_exactly(tmp_path: Path) -> None:
     draw = np.random.default_rng(1)
     whole = (draw.integers(-(10**12), 10**12, 500) // 10 ** draw.integers(0, 12, 500)).tolist()

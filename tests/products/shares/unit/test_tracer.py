@@ -9,6 +9,9 @@ from typing import Any
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
+
 pytest.importorskip("numpy", reason="needs the extra [shares]")
 
 import numpy as np
@@ -158,7 +161,6 @@ def test_a_difference_of_large_sums_loses_nothing() -> None:
     assert found == (1.25, 1.25, sum((10**15 + n) ** 2 for n in range(4)))
 
 
-@pytest.mark.slow
 def test_a_long_loop_rounds_by_itself_and_stays_within_its_places() -> None:
     def train(x, y):
         return qs.repeat(8, lambda w: w + x.T @ (y - qs.clip(x @ w / 4 + 0.5, 0, 1)) * 0.7 / len(x), np.zeros(3))
@@ -179,7 +181,6 @@ def test_a_small_weight_of_a_large_number_keeps_its_precision() -> None:
     assert abs(by_three(qs.program(function).trace(x)) - function(x)) < 1e-4
 
 
-@pytest.mark.slow
 def test_what_comes_from_pandas_is_secret_and_gets_the_stated_places() -> None:
     frame = pytest.importorskip("pandas").DataFrame({"n": [1, 2], "part": [1 / 3, 2 / 3]})
     program = qs.program(lambda t: [(frame.n * t.n.values).sum(), qs.sum(t * 3, 1)[0]])

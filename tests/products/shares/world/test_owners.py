@@ -74,6 +74,7 @@ async def joined_study(world: World) -> Round:
     return made
 
 
+@pytest.mark.slow
 def test_rows_are_matched_by_key_and_quote_and_receipt_name_the_owners() -> None:
     async def story(world: World) -> None:
         made = await joined_study(world)
@@ -122,6 +123,7 @@ def test_ten_clients_average_and_three_drop_out_at_three_moments() -> None:
     played(story)
 
 
+@pytest.mark.slow
 def test_too_few_owners_end_the_wait_and_a_withdrawal_ends_the_job() -> None:
     async def story(world: World) -> None:
         made = await joined_average(world, 3, 3)
@@ -137,6 +139,7 @@ def test_too_few_owners_end_the_wait_and_a_withdrawal_ends_the_job() -> None:
     played(story)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("table", "error"),
     [
@@ -177,6 +180,7 @@ def gives(monkeypatch: pytest.MonkeyPatch, numbers: list[int]) -> None:
     monkeypatch.setattr(join, "numbers_of", lambda *_: OwnNumbers([np.array(numbers)], bytes(32), []))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("lie", "error"), [("shape", errors.OwnerShape), ("range", errors.OwnerRange), ("shares", errors.SessionFailed)]
 )
@@ -320,6 +324,7 @@ async def left_for_the_proposer(made: Round, job: str) -> tuple[list[bytes], lis
     return list(results.values()), list(logs.values())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("subsets", [[NAMES[:2]] * 3, [NAMES[:4], NAMES[:4], NAMES[:3]]], ids=["too few", "different"])
 def test_operators_refuse_too_few_owners_and_different_ones(subsets: list[list[str]]) -> None:
     async def story(world: World) -> None:
@@ -359,6 +364,7 @@ def test_places_that_got_other_owners_share_no_seed_and_keys_open_in_one_agreeme
     played(story)
 
 
+@pytest.mark.slow
 def test_after_a_lie_of_one_operator_the_proposer_gets_no_share_and_no_digest_of_a_message() -> None:
     async def story(world: World) -> None:
         made = await joined_study(world)
@@ -424,6 +430,7 @@ def test_no_changed_byte_of_a_file_is_taken_or_ends_a_process() -> None:
 # Training
 
 
+@pytest.mark.slow
 def test_noise_has_the_size_that_epsilon_asks_for_and_the_account_refuses() -> None:
     async def story(world: World) -> None:
         made = await Round(world).of_average(4, 4, 1000, clip=1, epsilon=8)
@@ -464,6 +471,7 @@ def test_three_owners_train_nearly_the_pooled_model(model: str) -> None:
     played(story)
 
 
+@pytest.mark.slow
 def test_the_same_cells_with_another_decimal_mark_are_other_numbers(tmp_path: Path) -> None:
     (path := tmp_path / "own.csv").write_text("id;y\n" + "".join(f"{key};1.000\n" for key in RIGHT["id"]))
 

@@ -85,6 +85,7 @@ async def honest_faults(world: World, job: str) -> list[str]:
     return sorted(one.fault for at, one in records_of(evidence.logs).items() if evidence.operators[at - 1] != ROGUE)
 
 
+@pytest.mark.slow
 def test_more_sessions_than_slots_do_not_wait_for_each_other() -> None:
     async def story(world: World) -> None:
         client, draft = world.customers[0], draft_of(plan_of(PRODUCT), [X, Y])
@@ -99,6 +100,7 @@ def test_more_sessions_than_slots_do_not_wait_for_each_other() -> None:
     played(story, providers=4)
 
 
+@pytest.mark.slow
 def test_parties_and_other_guests_share_the_memory_of_the_offer() -> None:
     async def story(world: World) -> None:
         client, now_s, guest = world.customers[0], asyncio.get_running_loop().time, world.draft(b"long 4")
@@ -123,6 +125,7 @@ def test_parties_and_other_guests_share_the_memory_of_the_offer() -> None:
     played(story)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("lie", "finding"), [("different_shares", "pair"), ("masked_opening", "liar")])
 def test_no_forged_record_clears_the_liar(lie: str, finding: str) -> None:
     async def story(world: World) -> None:
@@ -152,6 +155,7 @@ def test_no_forged_record_clears_the_liar(lie: str, finding: str) -> None:
     played(story)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", FRAME_FAULTS)
 def test_a_damaged_frame_ends_the_session_for_all(fault: str) -> None:
     async def story(world: World) -> None:
@@ -164,6 +168,7 @@ def test_a_damaged_frame_ends_the_session_for_all(fault: str) -> None:
     played(story)
 
 
+@pytest.mark.slow
 def test_a_lost_frame_begins_a_new_attempt_three_times_at_most() -> None:
     async def story(world: World) -> None:
         meddle(world, losing(3, attempts=2), "p01")
@@ -201,6 +206,7 @@ def test_a_party_that_does_not_take_part_is_given_up(way: str, monkeypatch: pyte
     played(story)
 
 
+@pytest.mark.slow
 def test_a_party_with_another_plan_is_refused_at_its_greeting(monkeypatch: pytest.MonkeyPatch) -> None:
     async def story(world: World) -> None:
         def greet(trio: Trio, peer: int, greeting: Any) -> bytes:
@@ -216,6 +222,7 @@ def test_a_party_with_another_plan_is_refused_at_its_greeting(monkeypatch: pytes
     played(story)
 
 
+@pytest.mark.slow
 def test_nobody_is_blamed_for_shares_that_do_not_fit_together(monkeypatch: pytest.MonkeyPatch) -> None:
     def crooked(*given: Any) -> tuple[bytes, ...]:
         first, second, third = real(*given)
@@ -232,6 +239,7 @@ def test_nobody_is_blamed_for_shares_that_do_not_fit_together(monkeypatch: pytes
     played(story)
 
 
+@pytest.mark.slow
 def test_a_provider_whose_party_cannot_run_withdraws_the_tier() -> None:
     async def story(world: World) -> None:
         role = world.computers["p00"].role
@@ -292,6 +300,7 @@ def test_a_provider_is_killed(moment: str | int) -> None:
     played(story)
 
 
+@pytest.mark.slow
 def test_a_provider_that_is_back_in_time_takes_part_in_a_new_attempt() -> None:
     async def story(world: World) -> None:
         running = asyncio.create_task(world.customers[0].run(small_job(), attempts=1))
@@ -303,6 +312,7 @@ def test_a_provider_that_is_back_in_time_takes_part_in_a_new_attempt() -> None:
     played(story)
 
 
+@pytest.mark.slow
 def test_frames_of_an_earlier_attempt_are_dropped_or_end_the_session() -> None:
     def replaying(attempt: int, old: list[bytes], frame: bytes) -> list[bytes]:
         if number_of(frame) != 0:

@@ -66,6 +66,7 @@ def delivers_after(world: World, name: str, seconds: float) -> None:
     role._deliver_result = slowly
 
 
+@pytest.mark.slow
 def test_quote_result_and_payment_agree() -> None:
     async def story(world: World) -> None:
         client, cost = world.customers[0], cost_of(check_plan(PLAN))
@@ -99,6 +100,7 @@ def test_the_odds_of_ten_colluders_among_a_hundred() -> None:
     )
 
 
+@pytest.mark.slow
 def test_three_neighbourhoods_or_nothing_is_sent() -> None:
     async def story(world: World) -> None:
         client = world.customers[0]
@@ -132,6 +134,7 @@ def test_a_job_on_shares_never_gets_anything_weaker() -> None:
     play(story, providers=3, shares=False)
 
 
+@pytest.mark.slow
 def test_an_offer_without_the_tier_does_not_fit(receipt: Receipt) -> None:
     exam = ParsedReceipt(receipt)
     offer = next(iter(exam.offers.values()))
@@ -152,6 +155,7 @@ def test_wrong_options_are_refused(options: dict[str, Any], why: str) -> None:
         product(**options)
 
 
+@pytest.mark.slow
 def test_a_wrong_share_that_comes_early_is_left_out_and_remembered() -> None:
     async def story(world: World) -> None:
         client = world.customers[0]
@@ -166,6 +170,7 @@ def test_a_wrong_share_that_comes_early_is_left_out_and_remembered() -> None:
     play(story, providers=4, shares=True)
 
 
+@pytest.mark.slow
 def test_a_node_cannot_have_an_honest_operator_shunned() -> None:
     async def story(world: World) -> None:
         client = world.customers[0]
@@ -218,6 +223,7 @@ def test_a_forced_settlement_needs_two_posted_results(posting: int, reason: str)
     assert earned(world, jobs[0]) == [reason] * 3
 
 
+@pytest.mark.slow
 def test_a_failed_session_costs_attempt_fees_and_is_tried_again_with_fresh_shares() -> None:
     async def story(world: World) -> None:
         client, jobs, parties = world.customers[0], list[str](), world.computers["p00"].role.plugin(PartyHost).workers
@@ -236,6 +242,7 @@ def test_a_failed_session_costs_attempt_fees_and_is_tried_again_with_fresh_share
     play(story, providers=3, shares=True)
 
 
+@pytest.mark.slow
 def test_a_refusal_stops_the_other_two_at_once() -> None:
     async def story(world: World) -> None:
         client = world.customers[0]
@@ -246,6 +253,7 @@ def test_a_refusal_stops_the_other_two_at_once() -> None:
     play(story, providers=3, shares=True, members={"refusal": 1})
 
 
+@pytest.mark.slow
 def test_a_member_gets_its_own_part_and_the_node_keeps_all_for_a_month() -> None:
     async def story(world: World) -> None:
         client = world.customers[0]
@@ -320,6 +328,7 @@ FORGERIES: dict[str, tuple[str, Callable[[Receipt], dict[str, Any]]]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", FORGERIES)
 def test_a_forged_receipt_is_refused(receipt: Receipt, name: str) -> None:
     step, changes = FORGERIES[name]

@@ -129,6 +129,7 @@ def test_a_job_that_needs_nothing_asks_no_channel(project, tmp_path):
     assert project.lock(python="3.13", python_constraints={"pandas": "1.0.1"}) == CondaLock()
 
 
+@pytest.mark.slow
 def test_a_second_use_needs_neither_channel_nor_rattler(project, tmp_path):
     first = project.lock("library(dplyr)")
     shutil.rmtree(tmp_path / "channel")
@@ -140,6 +141,7 @@ def test_a_second_use_needs_neither_channel_nor_rattler(project, tmp_path):
     assert subprocess.check_output([sys.executable, "-c", code], text=True) == f"{first.packages} False\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("asked", "chosen"), [("3.8", "3.8.20"), ("3.8.6", "3.8.6"), ("", "3.13.1")])
 def test_takes_the_last_python_that_fits_and_that_a_job_can_run(project, asked, chosen):
     assert project.lock_python(python=asked).python == chosen
@@ -203,6 +205,7 @@ def test_a_pin_gives_way_only_on_request_and_then_to_the_nearest_version(project
     assert lock.warnings == (f"environment.yml: with --nearest-versions, {changes}",)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("specs", "cause"),
     [
@@ -282,6 +285,7 @@ def test_a_date_chooses_the_last_build_of_its_r_and_bounds_all_packages(project)
     assert lock.warnings == ("conda-forge has no versions of 2019-09-01 that fit, so these are later: MASS 7.3-54",)
 
 
+@pytest.mark.slow
 def test_a_date_leaves_pins_alone(project):
     project.declare("pandas=1.5.3")
     assert project.lock_python(as_of="2020-03-01").distributions == {"pandas": "1.5.3"}
@@ -289,6 +293,7 @@ def test_a_date_leaves_pins_alone(project):
     assert project.lock_python(as_of="2020-03-01").distributions == {"pandas": "1.0.1"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("year", "is_suggested"), [(2020, True), (2026, False)])
 def test_suggests_a_date_only_if_it_would_choose_differently(project, monkeypatch, year, is_suggested):
     monkeypatch.setattr(summary, "last_commit_time", lambda folder: datetime(year, 1, 1, tzinfo=UTC))
@@ -328,6 +333,7 @@ def test_a_package_of_github_is_never_replaced_by_its_release(project):
         project.lock("library(dplyr)", nearest=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("files", "line"),
     [
@@ -362,6 +368,7 @@ def test_the_active_environment_gives_the_versions_of_what_is_used(project, tmp_
     assert versions_of(lock)["r-rlang"] == "0.4.0"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "code", "error", "cause"),
     [
@@ -386,6 +393,7 @@ def test_a_shell_job_gets_the_usual_tools_and_only_well_known_programs(project):
         project.lock(programs=frozenset({"gfortran"}))
 
 
+@pytest.mark.slow
 def test_an_old_file_is_downloaded_for_its_sha256(project, served):
     write_channel(served, [record("python", "3.6.0", sha256=None)])
     file = served / "linux-64" / "python-3.6.0-0.tar.bz2"
@@ -406,6 +414,7 @@ def lock_notebook(project, *cells, version, **options):
     return project.lock(r_files={"a.ipynb": r_notebook(*cells, version=version).encode()}, **options)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("code", "version", "as_of", "chosen", "is_warned"),
     [

@@ -15,6 +15,8 @@ from quorate.errors import InvalidField
 from quorate.model.environment_lock import CondaPackage, EnvironmentLock
 from quorate.node.roles.provider.wheels import _refusal
 
+pytestmark = pytest.mark.slow
+
 
 def test_a_long_word_in_a_shell_script_is_passed_over():
     script = f"Rscript -e '{'a.' * 100_000}; aa::f()'"

@@ -6,6 +6,8 @@ from quorate.client.drafting.python.script import Script, packed_script
 from quorate.client.drafting.python.unsupported_calls import advice_for
 from quorate.errors import BadScript, MissingPackage
 
+pytestmark = pytest.mark.slow
+
 
 def log_of(line, error):
     return f'Traceback (most recent call last):\n  File "job.py", line 1, in <module>\n    {line}\n{error}\n'.encode()

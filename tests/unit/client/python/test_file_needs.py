@@ -13,6 +13,9 @@ from quorate.client.drafting.steps.step_files import settle_files
 from quorate.errors import InvalidField, TooLarge, UnsentFiles
 from quorate.model.workspace import FILES_MAX
 
+pytestmark = pytest.mark.slow
+
+
 FILES = ("a.csv", "b.csv", "notes.txt", "set.ini", "shop.db", "sales/jan.csv", "sales/feb.csv", "sales/old/dec.csv")
 IMPORTS = "import argparse, configparser, glob, json, os, sqlite3, sys\nfrom pathlib import Path\n"
 MONTHS = "sales/feb.csv sales/jan.csv"
@@ -148,7 +151,6 @@ def test_a_public_job_gets_a_file_of_keys_only_by_its_name_or_a_yes(given):
     assert request_for("open('.env')", public=True, files=[".env"]).files == [".env"]
 
 
-@pytest.mark.slow
 def test_large_files_are_taken_and_too_many_are_refused():
     os.truncate("sales/jan.csv", 50 * 10**9)
     assert taken("glob.glob('sales/*.csv')") == MONTHS

@@ -16,7 +16,7 @@ from quorate.client.drafting.python.packages.known import imported_on_demand
 from quorate.client.drafting.python.unsupported_calls import advice_for
 from quorate.errors import InvalidField, MissingPackage, WorldError
 
-pytestmark = pytest.mark.usefixtures("isolated_project")
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("isolated_project")]
 FAST = f"fast-1.0-{OURS}.whl"
 LOCKS = {
     "requirements.txt": "fast==1.0 \\\n    --hash=sha256:HASH\n",
@@ -44,7 +44,6 @@ def test_versions_and_hashes_of_a_lock_hold(name) -> None:
         Locked("import fast")
 
 
-@pytest.mark.slow
 def test_a_lock_stays_without_uv_and_without_its_index(monkeypatch) -> None:
     with loopback_index() as index:
         published = index.publish("rare")

@@ -16,7 +16,7 @@ from quorate.client.drafting.version_options import UnmetPin, VersionOptions
 from quorate.execute.runtimes.published import published
 from quorate.products.services.client.app_requirements import project_of
 
-pytestmark = pytest.mark.usefixtures("isolated_project")
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("isolated_project")]
 POETRY = "[tool.poetry.dependencies]\n"
 FOR_EACH_PYTHON = 'fast = [{version = "0.9", python = "<3.8"}, {version = "1.0", python = "~3.8 || >=3.10"}]'
 

@@ -20,7 +20,7 @@ from quorate.client.notes import ImportantNote
 from quorate.execute.native import host_requirements
 from quorate.execute.starter_packing import STARTER
 
-pytestmark = pytest.mark.usefixtures("isolated_project")
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("isolated_project")]
 RENV = '{"R": {"Version": "4.1.3"}, "Packages": {}}'
 DRIVER = "import subprocess; subprocess.run(['python', 'sub/b.py'])"
 

@@ -14,6 +14,8 @@ from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.run_record_check import RunRecord
 from quorate.errors import BadScript, MissingPackage, UnsentFiles, UserError
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def _own_folder(tmp_path, monkeypatch) -> None:

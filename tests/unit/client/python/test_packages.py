@@ -17,6 +17,9 @@ from quorate.client.drafting.python.script import packed_script, script_at
 from quorate.errors import MissingPackage
 from quorate.execute.runtimes.published import runtime_named
 
+pytestmark = pytest.mark.slow
+
+
 PANDAS = runtime_named("python").packages["pandas"]
 NATIVE = f"py3-none-linux_{os.uname().machine}"
 
@@ -48,7 +51,6 @@ def forbid_pip(monkeypatch) -> None:
     monkeypatch.setattr(subprocess, "run", lambda *words, **_: pytest.fail(f"started {words}"))
 
 
-@pytest.mark.slow
 def test_the_resolver_goes_back_on_a_choice_and_a_second_run_needs_no_pip(monkeypatch) -> None:
     for version in ("1.0", "2.0"):
         wheel("lower", {"lower.py": ""}, version=version)
@@ -60,7 +62,6 @@ def test_the_resolver_goes_back_on_a_choice_and_a_second_run_needs_no_pip(monkey
     assert Packed(text).packages == ["lower-1.0", "upper-1.0"]
 
 
-@pytest.mark.slow
 def test_a_conflict_names_who_wants_what() -> None:
     wheel("lower", {"lower.py": ""}, version="2.0")
     wheel("upper", {"upper.py": ""}, ["lower<2"])
@@ -68,7 +69,6 @@ def test_a_conflict_names_who_wants_what() -> None:
         Packed(needing("lower==2.0", "upper==1.0"), "python")
 
 
-@pytest.mark.slow
 def test_an_older_version_serves_if_the_newest_needs_a_compiled_package() -> None:
     wheel("fast", {"fast.so": ""}, tag=NATIVE)
     wheel("tool", {"tool.py": ""}, ["fast"], version="1.1")
@@ -76,7 +76,6 @@ def test_an_older_version_serves_if_the_newest_needs_a_compiled_package() -> Non
     assert Packed(needing("tool"), "python").packages == ["tool-1.0"]
 
 
-@pytest.mark.slow
 def test_a_package_with_a_compiled_half_is_not_replaced_by_an_old_version() -> None:
     wheel("model_core", {"model_core.so": ""}, tag=NATIVE)
     wheel("model", {"model.py": ""}, ["model-core==1.0"], version="2.0")
@@ -85,7 +84,6 @@ def test_a_package_with_a_compiled_half_is_not_replaced_by_an_old_version() -> N
         Packed(needing("model"), "python")
 
 
-@pytest.mark.slow
 def test_a_package_for_newer_pythons_chooses_the_runtime() -> None:
     files = {"late-1.0.data/platlib/late.py": "", "late.pth": "inner\n", "inner/early.py": ""}
     wheel("late", files, pythons=">=3.14")
@@ -93,7 +91,6 @@ def test_a_package_for_newer_pythons_chooses_the_runtime() -> None:
     assert (packed.runtimes, {"late.py", "early.py"} < packed.files) == (["python"], True)
 
 
-@pytest.mark.slow
 def test_a_package_that_was_missing_is_asked_for_again() -> None:
     with pytest.raises(MissingPackage, match="pip did not find soon"):
         Packed(needing("soon"), "python")

@@ -100,6 +100,7 @@ def source_archive(name: str, files: dict[str, str]) -> Path:
     return path
 
 
+@pytest.mark.slow
 def test_all_that_the_project_requires_is_installed_but_no_group() -> None:
     for name in ("plugin", "linter"):
         wheel(name, {}, tag=OURS)
@@ -142,6 +143,7 @@ dependencies = ["plugin>=1", "upper==1.0"]
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "text"), [("uv.lock", UV_LOCK), ("poetry.lock", POETRY_LOCK), ("pdm.lock", PDM_LOCK)])
 def test_a_lock_gives_what_the_requirements_need_and_no_more(name, text) -> None:
     for package in ("upper", "plugin", "linter"):
@@ -153,6 +155,7 @@ def test_a_lock_gives_what_the_requirements_need_and_no_more(name, text) -> None
     assert Locked("import upper").wheels == ["fast 1.0", "plugin 1.0", "upper 1.0"]
 
 
+@pytest.mark.slow
 def test_of_poetrys_versions_for_several_pythons_the_needed_one_counts() -> None:
     wheel("upper", {}, tag=OURS)
     needs = 'fast = [{version = ">=2", python = "<3.10"}, {version = "<2", markers = "python_version >= \'3.10\'"}]\n'
@@ -166,6 +169,7 @@ def test_of_poetrys_versions_for_several_pythons_the_needed_one_counts() -> None
         Locked("import upper")
 
 
+@pytest.mark.slow
 def test_the_member_of_a_workspace_uses_the_lock_above_it() -> None:
     write({"pyproject.toml": '[tool.uv.workspace]\nmembers = ["jobs/*"]'})
     write({"jobs/a/pyproject.toml": '[project]\nname = "a"\ndependencies = ["fast"]'})
@@ -173,6 +177,7 @@ def test_the_member_of_a_workspace_uses_the_lock_above_it() -> None:
     assert Locked("import fast", "jobs/a/job.py").line == "3.13 with fast 1.0, from uv.lock"
 
 
+@pytest.mark.slow
 def test_a_pin_that_cannot_be_met_stops_or_takes_the_nearest_version() -> None:
     write({"requirements.txt": "fast==0.9\ngone==1", ".python-version": "3.13"})
     with pytest.raises(UnmetPin, match=r"requirements\.txt: fast==0\.9 has no wheel .*--nearest-versions"):
@@ -183,6 +188,7 @@ def test_a_pin_that_cannot_be_met_stops_or_takes_the_nearest_version() -> None:
     assert "the job leaves out gone==1, because" in locked.warnings
 
 
+@pytest.mark.slow
 def test_a_frozen_list_keeps_pins_that_contradict_each_other() -> None:
     wheel("upper", {}, ["fast<2"], tag=OURS)
     write({"requirements.txt": "upper==1.0\nfast==2.0\npywin32==227"})
@@ -202,6 +208,7 @@ def test_files_that_disagree_on_a_package_stop_and_unread_ones_are_named() -> No
     assert "not read: requirements.txt, requirements/dev.txt;" in locked.warnings
 
 
+@pytest.mark.slow
 def test_a_list_with_hashes_allows_no_file_without_one() -> None:
     wheel("upper", {}, ["fast"], tag=OURS)
     write({"requirements.txt": f"upper==1.0 --hash=sha256:{hash_of(f'wheels/upper-1.0-{OURS}.whl')}"})
@@ -217,6 +224,7 @@ def test_a_lock_for_another_platform_does_not_accept_the_linux_wheel() -> None:
         Locked("import fast")
 
 
+@pytest.mark.slow
 def test_a_private_index_serves_its_package_with_the_password_of_its_name(index, monkeypatch) -> None:
     ours = private_wheel("rates", {"rates.py": "ours"})
     wheel("rates", {"rates.py": "a stranger's"})
@@ -234,6 +242,7 @@ def test_a_private_index_serves_its_package_with_the_password_of_its_name(index,
     assert not any("made-up" in path.read_text() for path in kept)
 
 
+@pytest.mark.slow
 def test_a_lock_names_the_file_where_the_index_has_a_strangers() -> None:
     ours = private_wheel("rates", {"rates.py": "ours"})
     wheel("rates", {"rates.py": "a stranger's"})
@@ -250,6 +259,7 @@ def test_webassembly_runs_no_wheel_with_another_hash() -> None:
         packed_script(script_at("job.py"), "", (), print)
 
 
+@pytest.mark.slow
 def test_a_download_is_checked_if_the_index_states_no_hash(index) -> None:
     """The wheel that is made of a source archive has no known hash, so no later check can notice the wrong bytes."""
     path = source_archive("rates", {"rates.py": "", "setup.py": ""})
@@ -261,12 +271,14 @@ def test_a_download_is_checked_if_the_index_states_no_hash(index) -> None:
     assert Locked("import rates").result.versions["rates"] == "1.0"
 
 
+@pytest.mark.slow
 def test_an_extra_index_offers_its_newest_version_as_for_pip(index) -> None:
     private_wheel("fast", {"fast.py": ""}, version="0.1")
     write({"requirements.txt": f"--extra-index-url {index.private.replace('//', f'//{PASSWORD}@')}\nfast"})
     assert Locked("import fast").wheels == ["fast 2.0"]
 
 
+@pytest.mark.slow
 def test_an_installed_compiled_package_is_compared_with_the_indexs(index) -> None:
     digest = base64.urlsafe_b64encode(hashlib.sha256(b"ours").digest()).decode().rstrip("=")
     install("acme", {"acme/__init__.py": "ours", "acme/c.so": ""})
@@ -278,6 +290,7 @@ def test_an_installed_compiled_package_is_compared_with_the_indexs(index) -> Non
     assert Locked("import acme").wheels == ["acme 1.0"]
 
 
+@pytest.mark.slow
 def test_the_installed_optional_dependencies_of_an_import_come_along() -> None:
     for name in ("pandas", "bottleneck", "fast", "pytest", "unrelated"):
         wheel(name, {}, tag=OURS)
@@ -285,6 +298,7 @@ def test_the_installed_optional_dependencies_of_an_import_come_along() -> None:
     assert Locked("import pandas").wheels == ["bottleneck 1.0", "fast 1.0", "pandas 1.0"]
 
 
+@pytest.mark.slow
 def test_a_lock_gets_no_pyarrow_from_the_users_python() -> None:
     for name in ("pandas", "pyarrow"):
         wheel(name, {}, tag=OURS)
@@ -309,6 +323,7 @@ def test_the_date_limits_only_what_is_not_pinned(index) -> None:
     assert Locked("import fast", as_of=datetime(2025, 6, 1, tzinfo=UTC)).wheels == ["fast 1.0", "plugin 1.0"]
 
 
+@pytest.mark.slow
 def test_the_date_is_suggested_if_the_last_commit_is_older_than_a_package(index) -> None:
     write({"requirements.txt": "fast"})
     git = ["git", "-c", "user.name=a", "-c", "user.email=a@example.org", "-c", "commit.gpgsign=false"]
@@ -319,6 +334,7 @@ def test_the_date_is_suggested_if_the_last_commit_is_older_than_a_package(index)
         assert ("--as-of commit" in Locked("import fast").notes) == is_suggested
 
 
+@pytest.mark.slow
 def test_a_yanked_file_is_named_also_in_a_kept_lock(index, monkeypatch) -> None:
     assert not Locked(needing("fast")).warnings
     index.about[f"fast-2.0-{OURS}.whl"] = {"yanked": "wrong totals"}
@@ -327,16 +343,19 @@ def test_a_yanked_file_is_named_also_in_a_kept_lock(index, monkeypatch) -> None:
         assert Locked(needing(line)).warnings == "fast 2.0 was yanked from the index: wrong totals"
 
 
+@pytest.mark.slow
 def test_a_package_may_need_the_patch_release_of_the_root() -> None:
     wheel("recent", {}, tag=OURS, pythons=">=3.13.2")
     assert Locked(needing("recent")).wheels == ["recent 1.0"]
 
 
+@pytest.mark.slow
 def test_a_wheel_with_metadata_that_uv_refuses_is_locked(index) -> None:
     wheel("old", {}, ["fast (>=1k)"], tag=OURS)
     assert Locked(needing("old")).wheels == ["fast 2.0", "old 1.0"]
 
 
+@pytest.mark.slow
 def test_a_pure_source_archive_is_unpacked_without_running_it(index, monkeypatch) -> None:
     recipe = f"open({os.path.abspath('built')!r}, 'w')"
     source_archive("plain", {"plain.py": "", "setup.py": recipe, "plain.egg-info/requires.txt": "fast<2"})
@@ -362,6 +381,7 @@ def build_gives(monkeypatch, name: str, needs: str = "") -> None:
     monkeypatch.setattr(source_archives, "_built_files", lambda _, build, *rest: files if build.name == name else None)
 
 
+@pytest.mark.slow
 def test_computed_needs_come_from_a_build(index, monkeypatch) -> None:
     source_archive("plain", {"plain.py": "", "setup.py": COMPUTED, "plain.egg-info/requires.txt": "absent"})
     build_gives(monkeypatch, "plain", "Requires-Dist: fast<2\n")
@@ -369,6 +389,7 @@ def test_computed_needs_come_from_a_build(index, monkeypatch) -> None:
     assert (locked.wheels, locked.warnings) == (["fast 1.0"], "")
 
 
+@pytest.mark.slow
 def test_computed_needs_that_no_build_confirms_are_reported_each_time(monkeypatch) -> None:
     source_archive("plain", {"plain.py": "", "setup.py": COMPUTED, "plain.egg-info/requires.txt": "fast"})
     build_gives(monkeypatch, "other")
@@ -378,6 +399,7 @@ def test_computed_needs_that_no_build_confirms_are_reported_each_time(monkeypatc
         assert "the setup.py of plain 1.0 computes what it needs" in locked.warnings
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("script", "about", "is_reliable"),
     [
@@ -397,6 +419,7 @@ def test_stored_needs_are_reliable_only_if_no_build_can_change_them(script, abou
     assert has_reliable_needs({"setup.py": script.encode(), "PKG-INFO": about.encode()}) == is_reliable
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "warning"),
     [
@@ -412,6 +435,7 @@ def test_a_fallback_to_pure_python_comes_after_conda_forge_and_is_reported(monke
         assert warning in Locked(needing("upper==1.0")).warnings
 
 
+@pytest.mark.slow
 def test_a_needed_package_without_a_wheel_is_named_with_its_version_and_its_user() -> None:
     source_archive("rare", {"part.c": "", "setup.py": "setup(ext_modules=[])"})
     wheel("upper", {}, ["rare==1.0"], tag=OURS)
@@ -419,6 +443,7 @@ def test_a_needed_package_without_a_wheel_is_named_with_its_version_and_its_user
         Locked(needing("upper==1.0"))
 
 
+@pytest.mark.slow
 def test_a_source_archive_with_another_hash_is_refused() -> None:
     source_archive("plain", {"plain.py": ""})
     write({"requirements.txt": f"plain==1.0 --hash=sha256:{'0' * 64}"})
@@ -426,6 +451,7 @@ def test_a_source_archive_with_another_hash_is_refused() -> None:
         Locked("import plain")
 
 
+@pytest.mark.slow
 def test_a_compiled_source_archive_comes_from_conda_forge_or_stops() -> None:
     for name in ("compiled", "rare"):
         source_archive(name, {"part.c": "", "setup.py": "setup(ext_modules=[])"})
@@ -436,6 +462,7 @@ def test_a_compiled_source_archive_comes_from_conda_forge_or_stops() -> None:
         Locked(needing("rare==1.0"))
 
 
+@pytest.mark.slow
 def test_conda_forge_takes_the_place_of_a_hashed_archive_only_with_the_option() -> None:
     archive = source_archive("compiled", {"part.c": "", "setup.py": "setup(ext_modules=[])"})
     write({"requirements.txt": f"compiled==1.0 --hash=sha256:{hashlib.sha256(archive.read_bytes()).hexdigest()}"})
@@ -457,6 +484,7 @@ WHOLE = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_installed", [False, True])
 def test_an_own_pure_package_travels_whole(is_installed) -> None:
     make, text = (install, "import tax") if is_installed else (wheel, needing("tax"))

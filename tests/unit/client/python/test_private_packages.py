@@ -13,7 +13,7 @@ from quorate.client.drafting.python.native.private_packages import VARIABLE, req
 from quorate.client.drafting.request import RunRequest
 from quorate.errors import PolicyRefused
 
-pytestmark = pytest.mark.usefixtures("isolated_project")
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("isolated_project")]
 
 
 @pytest.fixture

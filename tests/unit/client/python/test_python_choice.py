@@ -45,11 +45,13 @@ def test_a_file_of_the_project_names_the_python(name, text, python, line) -> Non
     assert (locked.python, locked.line) == (python, line)
 
 
+@pytest.mark.slow
 def test_pins_choose_a_python_for_which_they_have_wheels() -> None:
     write({"requirements.txt": "fast==0.9"})
     assert Locked("import fast").line == "3.11 with fast 0.9, from requirements.txt"
 
 
+@pytest.mark.slow
 def test_a_notebook_comes_after_pins_and_before_the_date() -> None:
     wheel("ipython", {"IPython.so": ""})
     as_of = datetime(2020, 6, 1, tzinfo=UTC)
@@ -60,6 +62,7 @@ def test_a_notebook_comes_after_pins_and_before_the_date() -> None:
     assert (locked.python, locked.wheels) == ("3.11", ["fast 0.9", "ipython 1.0"])
 
 
+@pytest.mark.slow
 def test_a_notebook_from_before_the_oldest_python_gets_that_with_a_warning() -> None:
     wheel("ipython", {"IPython.so": ""})
     locked = Locked(notebook("3.4.3"), "a.ipynb")
@@ -67,6 +70,7 @@ def test_a_notebook_from_before_the_oldest_python_gets_that_with_a_warning() -> 
     assert "the job runs on Python 3.6, not on 3.4 as a.ipynb specifies" in locked.warnings
 
 
+@pytest.mark.slow
 def test_the_projects_environment_counts_if_the_script_imports_from_it() -> None:
     install("fast", {"fast.so": ""}, version="0.9")
     write({".venv/pyvenv.cfg": "version_info = 3.11.4\n"})
@@ -99,11 +103,13 @@ def test_files_that_disagree_stop_until_one_is_chosen() -> None:
     assert "not read: .python-version" in locked.warnings
 
 
+@pytest.mark.slow
 def test_a_block_keeps_the_project_out() -> None:
     write({".python-version": "3.8", "requirements.txt": "fast==0.9"})
     assert Locked(needing("fast")).line == "3.13 with fast 2.0; native"
 
 
+@pytest.mark.slow
 def test_a_shell_job_gets_the_projects_python_only_if_it_starts_one() -> None:
     write({"requirements.txt": "fast==0.9"})
     plain, with_python = (JobNeeds(Path.cwd(), programs=frozenset({name})) for name in ("awk", "python3"))
@@ -111,6 +117,7 @@ def test_a_shell_job_gets_the_projects_python_only_if_it_starts_one() -> None:
     assert dict(lock_packages(with_python, print).versions) == {"bash": "5", "python": "3.11.9", "fast": "0.9"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("files", "said"),
     [

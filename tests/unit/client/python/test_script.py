@@ -15,6 +15,8 @@ from quorate.client.drafting.python.script import packed_script, script_at
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.errors import BadScript, InvalidField, MissingPackage, WorldError
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def _own_folder(tmp_path, monkeypatch) -> None:
@@ -96,7 +98,6 @@ def test_the_modules_that_a_script_imports_travel_and_are_checked() -> None:
         packed("from kit import a")
 
 
-@pytest.mark.slow
 def test_pure_packages_travel_with_what_they_need_and_are_fetched_once() -> None:
     needs = ["inner; extra == 'more'", "absent; sys_platform == 'linux'", "absent; extra == 'test'"]
     wheel("outer", {"outer.py": ""}, needs)
@@ -124,7 +125,6 @@ def test_an_environment_without_pip_borrows_one(tmp_path, monkeypatch) -> None:
         packed(needing("any"), "python")
 
 
-@pytest.mark.slow
 def test_a_compiled_package_is_refused_by_name() -> None:
     wheel("fast", {"fast.so": ""}, tag=f"py3-none-linux_{os.uname().machine}")
     with pytest.raises(MissingPackage, match="fast is compiled"):

@@ -16,6 +16,9 @@ from quorate.client.drafting.python.packages.resolution import Supply, resolved
 from quorate.client.drafting.python.packages.wheels import Index, _only_source
 from quorate.execute.runtimes.published import runtime_named
 
+pytestmark = pytest.mark.slow
+
+
 ABOUT = "Metadata-Version: 1.1\nName: Old-Inn\nVersion: 1.0\n"
 EGG = "src/Old_Inn.egg-info"
 

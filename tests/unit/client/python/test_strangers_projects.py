@@ -23,7 +23,7 @@ from quorate.client.drafting.version_options import UnmetPin
 from quorate.errors import InvalidField, MissingPackage, WorldError
 from quorate.execute.packages.pip import run_pip
 
-pytestmark = pytest.mark.usefixtures("isolated_project")
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("isolated_project")]
 INDEX = "http://127.0.0.1:9"
 PIP_NO_BINARY = '[pip]\nno-binary = ["srcpkg"]'
 
@@ -78,7 +78,6 @@ def test_a_requirement_cannot_be_an_option(line) -> None:
         ask(line)
 
 
-@pytest.mark.slow
 def test_a_list_in_the_settings_of_pip_starts_no_build(trace, monkeypatch) -> None:
     write({"more.txt": "--no-binary srcpkg"})
     monkeypatch.setenv("PIP_CONSTRAINT", "more.txt")

@@ -61,6 +61,7 @@ def sent_with(program, **request):
     return " ".join(path for path in paths if not path.startswith(PACKAGES) and path != program)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "text", "files"),
     [
@@ -98,6 +99,7 @@ def test_names_are_followed_from_script_to_script(asked):
     assert {"python", "Rscript"} <= needs.programs
 
 
+@pytest.mark.slow
 def test_a_driver_gets_the_packages_of_the_scripts_that_it_names_and_of_no_others(asked):
     write(
         {
@@ -185,6 +187,7 @@ def test_a_job_carries_settings_and_no_starter():
     assert STARTER not in [file.path for file in decode(draft.input, RunInput).workspace.files]
 
 
+@pytest.mark.slow
 def test_the_seed_follows_from_the_files_and_the_option_but_not_from_the_folder(monkeypatch):
     def seed(**request):
         return settings_of(workspace_of("job.py", **request)).seed
@@ -250,6 +253,7 @@ def test_a_step_gets_the_options_that_quorate_does_not_know(typed, words):
     assert divided(typed.split()) == words.split()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("line", "programs"), [("!mkdir -p out", None), ("!ls | awk 1", {"ls", "awk"})])
 def test_a_notebook_gets_conda_programs_only_if_a_shell_line_needs_them(asked, line, programs):
     cell = {"cell_type": "code", "metadata": {}, "source": line, "outputs": [], "execution_count": None}
@@ -258,6 +262,7 @@ def test_a_notebook_gets_conda_programs_only_if_a_shell_line_needs_them(asked, l
     assert asked[0].programs == programs
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("source", "is_used"), [("'''We make sure.'''", False), ("run(['make', 'all'])", True)])
 def test_a_sent_makefile_counts_only_if_a_step_starts_make(asked, source, is_used):
     write({"job.py": source, "Makefile": "all:\n\tjq . a.json"})

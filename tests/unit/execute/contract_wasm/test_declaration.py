@@ -83,6 +83,7 @@ def test_declaring_again_replaces_and_changes_nothing_else() -> None:
     assert declare(second, declaration()) == first
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("item", "name"),
     [
@@ -217,6 +218,7 @@ def test_functions_in_another_order_are_refused() -> None:
 TAKING = '(memory (export "memory") 1) (func (export "run") (param i32 i32))'
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("place", "said"),
     [

@@ -104,6 +104,7 @@ def test_unreachable_is_an_abort_with_the_code_that_was_left() -> None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("trap", [trap for trap in Trap if trap not in (Trap.NONE, Trap.OUT_OF_CYCLES)])
 def test_a_contract_names_the_trap_that_it_ends_with(trap: Trap) -> None:
     outcome = call(one(ending(trap, 9)))
@@ -111,6 +112,7 @@ def test_a_contract_names_the_trap_that_it_ends_with(trap: Trap) -> None:
     assert outcome.cycles < 20
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end", [Trap.OUT_OF_CYCLES, max(Trap) + 1, 254, 256, -1])
 def test_a_contract_cannot_say_that_cycles_ran_out_nor_name_what_is_no_trap(end: int) -> None:
     outcome = call(one(ending(end, 3)))
@@ -167,6 +169,7 @@ def test_emitted_bytes_have_the_price_the_range_and_the_limit_of_emit() -> None:
 # ---- traps of WebAssembly itself
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("code", "trap"),
     [
@@ -216,6 +219,7 @@ def test_an_endless_loop_stops_at_the_limit_of_the_call_and_of_the_contract() ->
     assert call(one("(loop (br 0))", max_cycles=50), cycles=CELL_MAX).cycles == 50
 
 
+@pytest.mark.slow
 def test_every_limit_below_what_a_run_takes_stops_it() -> None:
     code = f"{SAVE} (drop (call $epoch)) (call $hash (i32.const 0) (i32.const 8) (i32.const 64))"
     needed = call(one(code)).cycles

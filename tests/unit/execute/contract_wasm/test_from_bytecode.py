@@ -157,6 +157,7 @@ def test_a_difference_would_show() -> None:
     assert pair.states[0].key != pair.states[1].key
 
 
+@pytest.mark.slow
 def test_both_forms_declare_the_same_functions_and_state() -> None:
     pair = Pair(BANK)
     first, second = bytecode_contract_of(pair.binary), contract_of(pair.module)
@@ -171,6 +172,7 @@ def test_both_forms_declare_the_same_functions_and_state() -> None:
     assert first.program != second.program
 
 
+@pytest.mark.slow
 def test_either_form_says_what_it_is() -> None:
     pair = Pair(BANK)
     assert contract_declaration.contract_of(pair.binary) == bytecode_contract_of(pair.binary)
@@ -181,6 +183,7 @@ def test_either_form_says_what_it_is() -> None:
         contract_declaration.contract_of(b"MHR")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["LOOP", "SIEVE", "RECURSION", "TABLE", "HASH_CHAIN"])
 def test_a_program_costs_up_to_half_more_fuel_than_cycles(name: str) -> None:
     program = getattr(test_cycles, name)
@@ -190,6 +193,7 @@ def test_a_program_costs_up_to_half_more_fuel_than_cycles(name: str) -> None:
     assert 1.0 <= found.cycles / expected.cycles <= 1.5
 
 
+@pytest.mark.slow
 def test_only_what_a_contract_uses_is_imported() -> None:
     names = {item.name for item in inspect(Pair(NAMING).module).imports}
     assert names == set(IMPORTS) - {"mehr_balance", "mehr_transfer", "mehr_log", "mehr_hash"}
@@ -197,6 +201,7 @@ def test_only_what_a_contract_uses_is_imported() -> None:
     assert inspect(contract_module(plain)).imports == ()
 
 
+@pytest.mark.slow
 def test_the_module_is_a_function_of_the_contract() -> None:
     assert Pair(BANK).module == Pair(BANK).module
 
@@ -227,6 +232,7 @@ def test_a_function_named_like_the_memory_is_refused() -> None:
         contract_module(load(assemble(".memory 8\n.func memory() -> 0\n    RET\n")))
 
 
+@pytest.mark.slow
 def test_arguments_lie_where_the_binary_puts_them() -> None:
     pair = Pair(BANK)
     interface = interface_of(pair.module)
@@ -266,6 +272,7 @@ again:
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("function", "arguments", "trap"),
     [

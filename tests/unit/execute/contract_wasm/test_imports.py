@@ -145,6 +145,7 @@ CALL_FUEL = 1
 dropped."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "values", "price"), PRICED)
 def test_an_import_costs_what_its_opcode_costs_and_not_a_unit_less(
     name: str, values: tuple[int, ...], price: int

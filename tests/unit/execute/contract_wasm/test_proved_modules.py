@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import pytest
 from msgspec.structs import replace
 from tests.support.i32_modules import agreed, wasm
 
 import quorate.proofs as qp
 from quorate.model.codec import decode, encode
 from quorate.model.stark import StarkProof
+
+pytestmark = pytest.mark.slow
+
 
 MIXER = """(module (memory 17) (global $top (mut i32) (i32.const 1048576)) (data (i32.const 1048576) "proof")
   (func (export "mix") (param $seed i32) (param $at i32) (result i32)

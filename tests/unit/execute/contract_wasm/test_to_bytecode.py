@@ -29,6 +29,7 @@ def parameters_of(data: bytes, function: str = "f") -> list[str]:
     return [parameter.name for parameter in load(translate(data, function)).binary.exports[0].parameters]
 
 
+@pytest.mark.slow
 def test_the_translation_never_changes():
     """A proof names the address of the translation. If this fails, proofs of modules that people hold fail too."""
     every = " ".join(f"local.get 0 {name}" for name in BINARY) + " " + " ".join(UNARY)
@@ -111,6 +112,7 @@ REFUSED = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("named", REFUSED)
 def test_anything_else_is_refused_by_name(named):
     with pytest.raises(NotProvable, match=re.escape(named) + ".*--proof quorum"):
@@ -152,12 +154,14 @@ TOO_MUCH = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("named", TOO_MUCH)
 def test_what_a_contract_has_no_room_for_is_refused_by_name(named):
     with pytest.raises(NotProvable, match=named):
         translate(TOO_MUCH[named](), "f")
 
 
+@pytest.mark.slow
 def test_deep_nesting_needs_no_recursion():
     assert agreed(
         module("(result i32) " + "block loop " * 2000 + "br 3999 " + "end " * 4000 + "i32.const 5"), [()]
@@ -180,6 +184,7 @@ def test_what_is_no_valid_module_or_no_export_is_refused():
             translate(data, function)
 
 
+@pytest.mark.slow
 def test_a_damaged_module_is_refused_or_gives_a_valid_contract():
     draw, whole, translated = random.Random(FRESH), wasm(RandomModule(3).text()), 0
     for _ in range(100 * LONG):

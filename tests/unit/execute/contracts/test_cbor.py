@@ -45,6 +45,7 @@ def contract() -> Contracted:
     return Contracted(SOURCE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("edge", [0, 23, 24, 255, 256, 65535, 65536, 2**32 - 1, 2**32, CELL_MAX])
 def test_numbers_of_every_width(contract: Contracted, edge: int) -> None:
     for value in (edge, ~edge):
@@ -54,6 +55,7 @@ def test_numbers_of_every_width(contract: Contracted, edge: int) -> None:
         assert contract.value("number", data) == value
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [0, 1, 23, 24, 255, 256, 2000])
 def test_strings_of_every_width(contract: Contracted, size: int) -> None:
     data = b"q" * size
@@ -122,6 +124,7 @@ def is_deterministic(data: bytes) -> bool:
         return isinstance(error.__cause__, UnicodeDecodeError)
 
 
+@pytest.mark.slow
 def test_random_items_pass_and_damaged_ones_never_hang(contract: Contracted) -> None:
     chance = random.Random(8949)
     for _ in range(300):

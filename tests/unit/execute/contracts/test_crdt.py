@@ -181,6 +181,7 @@ def test_a_merge_that_is_not_commutative_is_noticed(engine: CallEngine) -> None:
     assert replica.call("laws", REGISTER, one, one, one).emitted == one
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["GCounter", "GSet"])
 def test_random_histories_are_compared(engine: CallEngine, compiled: CompiledContract, name: str) -> None:
     kind, chance, replica = KINDS[name], random.Random(name), Replica(compiled, engine)
@@ -201,6 +202,7 @@ def order(one: dict[bytes, int], other: dict[bytes, int]) -> int:
     return less + 2 * more
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("one", "other", "says"),
     [

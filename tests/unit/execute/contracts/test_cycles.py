@@ -14,6 +14,9 @@ from quorate.language.reference import run
 from quorate.language.state import ContractState
 from quorate.language.verify import load
 
+pytestmark = pytest.mark.slow
+
+
 RATIO_MAX = 1.25
 
 

@@ -16,6 +16,9 @@ from quorate.language import abort_texts
 from quorate.language.host import CallStatus, Context
 from quorate.language.opcodes import CELL_MAX, CELL_MIN
 
+pytestmark = pytest.mark.slow
+
+
 HEAD = """
 from __future__ import annotations
 from typing import Final

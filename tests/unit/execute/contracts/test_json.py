@@ -76,6 +76,7 @@ def test_random_texts_are_read_changed_and_cut(contract: Contracted) -> None:
         assert json.loads(contract.ok("delete", data, text(path)).emitted) == cut
 
 
+@pytest.mark.slow
 def test_a_new_key_is_set(contract: Contracted) -> None:
     assert contract.ok("put", b'{"a": 1}', b"b", b"2").emitted == b'{"a": 1,"b":2}'
     assert contract.ok("put", b'{"a": {}}', b"a/b", b"2").emitted == b'{"a": {"b":2}}'
@@ -111,6 +112,7 @@ def test_what_is_not_json_without_floats_traps(contract: Contracted, data: bytes
     assert (outcome.trap, outcome.code) == (Trap.ABORTED, code)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("function", "arguments", "code"),
     [

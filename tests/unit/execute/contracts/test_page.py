@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import pytest
 from tests.support.builtin_table import PAGE, with_table
+
+pytestmark = pytest.mark.slow
 
 
 def test_the_table_of_builtins_is_that_of_the_code() -> None:

@@ -16,6 +16,9 @@ from quorate.language.compiler.scope import NOT_NATURAL
 from quorate.language.host import CallStatus
 from quorate.language.opcodes import Trap
 
+pytestmark = pytest.mark.slow
+
+
 HEAD = "from mhr import abort, buffer, digest, emit, export, i64, nat, state, stored, u8, view\n"
 ROOM = "BUF = buffer(40); total: int = stored(b'total', 7)\n"
 
@@ -127,7 +130,6 @@ def test_too_deep_is_refused() -> None:
 
 
 @pytest.mark.parametrize("seed", range(4))
-@pytest.mark.slow
 def test_damaged_sources_are_compiled_or_refused(seed: int) -> None:
     """A word taken out, doubled or moved: a contract that loads, or a CompileError; nothing else."""
     source = inside("x = n % 7", "for i in range(x):", "    x += u8(i) if i < 3 and d else i64(8)", "return x ^ d[-1]")

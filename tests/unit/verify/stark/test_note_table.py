@@ -20,6 +20,9 @@ from quorate.verify.stark import notes
 from quorate.verify.stark.system import shipped
 from quorate.verify.stark.wire import WireRefusal
 
+pytestmark = pytest.mark.slow
+
+
 PAGE = (ROOT / "docs/spec/note-table.txt").read_text()
 TABLE = table_in(PAGE.strip())
 RULES = {rule.name: rule for rule in TABLE.constraints}
@@ -108,7 +111,6 @@ def test_the_page_has_the_rules_of_the_shipped_file_and_these_have_100_bits() ->
     assert broken(*forged()) == []
 
 
-@pytest.mark.slow
 def test_every_rule_is_needed() -> None:
     cubes = Random(FRESH).sample(CUBES, min(len(CUBES), sample(8, large=len(CUBES))))
     for rule in [name for name in RULES if name not in CUBES] + cubes:

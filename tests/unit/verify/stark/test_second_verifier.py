@@ -32,6 +32,9 @@ from quorate.verify.stark.statements import build_argument, require_canonical, r
 from quorate.verify.stark.system import shipped
 from quorate.verify.stark.wire import WireRefusal
 
+pytestmark = pytest.mark.slow
+
+
 SOURCE = """
 .memory 64
 .func share(total: int, parts: int, note: bytes) -> 1
@@ -86,7 +89,6 @@ def assert_same_setup(case: Case) -> None:
 
 
 @both_kinds
-@pytest.mark.slow
 def test_a_good_proof_holds_and_a_change_in_any_region_does_not(hidden: bool) -> None:
     case, proof = specimen(hidden)
     assert verdict(case.program, proof) is None
@@ -209,7 +211,6 @@ def bad_proof(case: Case, proof: StarkProof, random: Random) -> StarkProof:
 
 
 @pytest.mark.parametrize("batch", range(LONG))
-@pytest.mark.slow
 def test_a_batch_of_10_good_and_100_bad_proofs(batch: int) -> None:
     """One good proof is hidden. Two bad ones are proofs of false traces, and every fifth batch hides one of those."""
     random = Random(batch)

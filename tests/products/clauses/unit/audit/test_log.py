@@ -26,6 +26,7 @@ def log_of(entries: list[bytes]) -> tuple[AuditLog, MemoryFolder]:
     return log, folder
 
 
+@pytest.mark.slow
 def test_every_entry_and_every_earlier_size_has_a_proof() -> None:
     log, _ = log_of(ENTRIES[:34])
     other, _ = log_of([b"another", *ENTRIES[1:34]])
@@ -63,6 +64,7 @@ def test_a_repeated_batch_adds_nothing_and_another_history_is_refused() -> None:
     assert list(log.entries(250, 260)) == ENTRIES[250:260]
 
 
+@pytest.mark.slow
 def test_a_power_cut_at_any_write_leaves_the_old_log_or_the_new_one() -> None:
     sizes = set()
     for changes in range(12):

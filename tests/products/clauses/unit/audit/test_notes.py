@@ -11,6 +11,9 @@ from quorate.products.clauses.audit.signed_checkpoints import (
     with_cosignatures,
 )
 
+pytestmark = pytest.mark.slow
+
+
 LOG = NoteSigner("office.example/log", b"\7" * 32)
 WITNESS = NoteSigner("red-cross.example", b"\1" * 32, witness=True)
 HEAD = TreeHead(LOG.name, 12, bytes(range(32)))

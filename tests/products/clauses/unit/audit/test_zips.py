@@ -24,6 +24,9 @@ from quorate.products.clauses.audit.signed_checkpoints import NoteSigner
 from quorate.products.clauses.audit.zips import unzipped, zipped
 from quorate.products.clauses.rules.log_entries import file_name
 
+pytestmark = pytest.mark.slow
+
+
 FILES = {"checkpoint": b"a note", "files/ab": b"content " * 20}
 
 
