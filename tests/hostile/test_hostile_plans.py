@@ -9,9 +9,6 @@ from contextlib import suppress
 
 import pytest
 
-pytestmark = pytest.mark.slow
-
-
 pytest.importorskip("numpy", reason="needs the extra [shares]")
 
 import numpy as np
@@ -25,6 +22,9 @@ from quorate.model.mpc_plan import OPERATIONS, STEPS_MAX, Plan, PlanConstant, Pl
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.cost import cost_of
 from quorate.mpc.plans.reference import evaluate
+
+pytestmark = pytest.mark.slow
+
 
 X, HUGE = [signed(8, 2, 3)], 2**63 - 1
 SQUARE = plan_of(X, ("multiply", (0, 0)))

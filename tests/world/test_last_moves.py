@@ -11,9 +11,6 @@ import pytest
 
 from quorate.products.shares.node.engine import PartyHost
 
-pytestmark = pytest.mark.slow
-
-
 pytest.importorskip("numpy", reason="shares need the extra [shares]")
 
 from msgspec.structs import replace
@@ -39,6 +36,9 @@ from quorate.mpc.plans.cost import cost_of
 from quorate.privacy.tiers.sealed import output_info
 from quorate.privacy.tiers.shares import tier
 from quorate.products.shares.client.drafts import draft_of
+
+pytestmark = pytest.mark.slow
+
 
 COST = cost_of(check(PLAN))
 SUM = replace(PLAN, steps=(PlanStep("sum", (0,), (0,)),))

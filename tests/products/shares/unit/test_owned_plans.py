@@ -10,9 +10,6 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-pytestmark = pytest.mark.slow
-
-
 pytest.importorskip("numpy", reason="needs the extra [shares]")
 
 import numpy as np
@@ -32,6 +29,9 @@ from quorate.products.shares.client.owners.noise import epsilon_of_all
 from quorate.products.shares.client.owners.proposal_folder import ProposalFolder, put, signed_by
 from quorate.products.shares.client.owners.proposal_summary import ProposedWork
 from quorate.products.shares.client.owners.propose import AverageTerms, Proposed, average_of, study_of
+
+pytestmark = pytest.mark.slow
+
 
 ROWS, NETWORK = 40, bytes(32)
 PROPOSER = Identity.generate(Suite.ED25519, Random(1).randbytes)

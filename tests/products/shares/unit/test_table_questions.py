@@ -8,15 +8,15 @@ from typing import Any
 
 import pytest
 
-pytestmark = pytest.mark.slow
-
-
 pytest.importorskip("numpy", reason="needs the extra shares")
 pytest.importorskip("pyarrow", reason="needs the extra shares")
 
 from quorate.client.tables import table
 from quorate.client.tables.doubts import UnclearTable
 from quorate.errors import BadTable
+
+pytestmark = pytest.mark.slow
+
 
 Add = Callable[..., Any]
 

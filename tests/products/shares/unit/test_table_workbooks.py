@@ -9,9 +9,6 @@ from typing import Any
 
 import pytest
 
-pytestmark = pytest.mark.slow
-
-
 pytest.importorskip("numpy", reason="needs the extra shares")
 pytest.importorskip("pyarrow", reason="needs the extra shares")
 
@@ -21,6 +18,9 @@ from quorate.client.tables import table
 from quorate.client.tables.doubts import UnclearTable
 from quorate.client.tables.workbook_facts import classify_formula
 from quorate.errors import InvalidField
+
+pytestmark = pytest.mark.slow
+
 
 ROWS = [("key", "v"), ("a", 310), ("b", 140), ("c", 75), ("d", 22)]
 

@@ -9,9 +9,6 @@ from typing import Any
 
 import pytest
 
-pytestmark = pytest.mark.slow
-
-
 pytest.importorskip("numpy", reason="needs the extra [shares]")
 
 import numpy as np
@@ -23,6 +20,9 @@ from quorate.model.codec import encode
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.cost import cost_of
 from quorate.mpc.plans.reference import evaluate
+
+pytestmark = pytest.mark.slow
+
 
 COLUMNS = {"income": [900.5, 1000, 300], "debt": [10, 200, 5], "city": ["Ulm", "Rom", "Ulm"], "zip": [2, 1, 1]}
 CLIENTS = qs.table(COLUMNS, categories={"city": ["Rom", "Ulm"], "zip": [1, 2]})
