@@ -13,13 +13,17 @@ Each file belongs to one of three runs of pytest:
 2. Files in a folder `e2e`, or marked `processes`. They often wait, so they run beside the first run.
 3. Files marked `alone`. They hold the machine to a clock, so they run last, one after another.
 
-The quick tests need only one run for the first two groups, because starting pytest is a large part of their time.
+Collecting the quick tests takes half as long as running them, and each process of a run collects all its files. So the
+first two groups of the quick tests are split into two halves instead, which run beside each other.
+
 The markers of a file are read from its text, because collecting all tests in each run would take minutes.
 """
 
 from __future__ import annotations
 
 import compileall
+import functools
+import itertools
 import json
 import os
 import re
@@ -37,13 +41,17 @@ PYTEST = (sys.executable, "-m", "pytest")
 NICE = ("nice", "-n", str(max(0, 5 - os.nice(0))))
 """The priority of a jailed guest. With a higher one the first run would starve the guests of the second."""
 QUICK = "not slow"
+HALF = (*PYTEST, "--numprocesses=2", "--dist=loadfile") if CORES == 4 else PYTEST
+IMPORT_CPU_S = 0.1
+"""What it takes to collect a file of tests."""
 RUNS = {
     # Worksteal keeps the order of a file, so its fixtures are rarely made twice.
     "computing": (*NICE, *PYTEST, f"--numprocesses={CORES}", "--dist=worksteal"),
     # The tests of a file share a network, so each file stays in one process.
     "processes": (*PYTEST, f"--numprocesses={CORES + 1}", "--dist=loadfile", "--no-loadscope-reorder"),
     "alone": PYTEST,
-    "quick": (*PYTEST, f"--numprocesses={CORES}", "--dist=loadfile", "--no-loadscope-reorder"),
+    "first-half": HALF,
+    "second-half": HALF,
 }
 CACHE = ROOT / ".pytest_cache"
 DURATIONS = ROOT / "tests" / "durations.json"
@@ -70,6 +78,15 @@ def files_below(path: Path) -> list[Path]:
     return [path] if path.is_file() else sorted({*path.rglob("test_*.py"), *path.rglob("*_test.py")})
 
 
+@functools.cache
+def read_durations() -> dict[str, dict[str, float]]:
+    return dict(json.loads(DURATIONS.read_text()))
+
+
+def cpu_s_of(file: Path, kind: str) -> float:
+    return read_durations().get(file.as_posix(), {}).get(kind, 0)
+
+
 def list_targets(paths: list[str], selection: str) -> list[tuple[Path, str]]:
     """Return each file that may have selected tests, with its argument for pytest. The longest come first, so that no
     long file is left for the end."""
@@ -80,9 +97,15 @@ def list_targets(paths: list[str], selection: str) -> list[tuple[Path, str]]:
         targets = [target for target in targets if "slow" not in markers_of(target[0])]
     elif selection == "slow":
         targets = [target for target in targets if "mark.slow" in target[0].read_text(encoding="utf-8")]
-    durations = json.loads(DURATIONS.read_text())
-    kind = "quick" if selection == QUICK else "slow"
-    return sorted(targets, key=lambda target: -durations.get(target[0].as_posix(), {}).get(kind, 0))
+    return sorted(targets, key=lambda target: -cpu_s_of(target[0], "slow"))
+
+
+def split_in_half(files: list[Path]) -> dict[Path, str]:
+    """Return the run of each file with quick tests. Neighbours stay together, because they import the same modules."""
+    costs = {file: IMPORT_CPU_S + cpu_s_of(file, "quick") for file in sorted(files) if run_of(file) != "alone"}
+    half = sum(costs.values()) / 2
+    sums = zip(costs, itertools.accumulate(costs.values()), strict=True)
+    return {file: "first-half" if cost <= half else "second-half" for file, cost in sums}
 
 
 def planned(paths: list[str], selection: str) -> dict[str, list[str]]:
@@ -91,10 +114,10 @@ def planned(paths: list[str], selection: str) -> dict[str, list[str]]:
     if "QUORATE_TEST_TIMES" in os.environ:
         plugins += ["-p", "tests.support.cpu_time"]
     commands: dict[str, list[str]] = {}
-    for file, argument in list_targets(paths, selection):
-        run = run_of(file)
-        if selection == QUICK and run != "alone":
-            run = "quick"
+    targets = list_targets(paths, selection)
+    halves = split_in_half([file for file, _ in targets]) if selection == QUICK else {}
+    for file, argument in targets:
+        run = halves.get(file) or run_of(file)
         # Runs that shared a cache would overwrite each other's list of failed tests.
         options = (*plugins, "-o", f"cache_dir={CACHE / run}", "-m", selection)
         commands.setdefault(run, [*RUNS[run], *options]).append(argument)
@@ -104,8 +127,9 @@ def planned(paths: list[str], selection: str) -> dict[str, list[str]]:
 def run_all(commands: dict[str, list[str]], folder: Path) -> int:
     """The worst exit status of the runs. One that could not run ends the whole."""
     os.environ.update(QUORATE_TEST_TOTALS=str(folder / "totals"), QUORATE_TEST_RUNS=str(len(commands)))
-    computing = commands.get("computing") or commands.get("quick", ["true"])
-    processes, alone = (commands.get(run, ["true"]) for run in ("processes", "alone"))
+    computing = commands.get("computing") or commands.get("first-half", ["true"])
+    processes = commands.get("processes") or commands.get("second-half", ["true"])
+    alone = commands.get("alone", ["true"])
     with (folder / "report").open("wb") as report, subprocess.Popen(processes, stdout=report, stderr=report) as beside:
         first = subprocess.run(computing)
         follow(beside, folder / "report")

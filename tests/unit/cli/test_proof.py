@@ -38,6 +38,9 @@ from quorate.texts.signed import SignedText, read_signed, sign
 from quorate.verify.stark.statements import build_argument
 from quorate.verify.stark.system import ProofSystem, shipped
 
+pytestmark = pytest.mark.slow
+
+
 EXAMPLES = ROOT / "examples" / "proofs"
 INVENT = runpy.run_path(str(EXAMPLES / "invent.py"))
 SHOWN = ("--arg", "years=9", "--arg", "bar=700")
@@ -108,7 +111,6 @@ def did_in(key: str) -> str:
     return did_of(issuer_at(key).node_id)
 
 
-@pytest.mark.slow
 def test_a_lender_learns_that_the_score_is_reached_and_no_figure(run: Cli) -> None:
     made = run(*MAKE, "--secret", "income=1234567890123", "--secret", "debts=4000", *SHOWN)
     wrote = r"wrote score.proof, 1,024 rows, [\d,]+ KiB; nobody but this machine saw the hidden values"
@@ -124,7 +126,6 @@ def test_a_lender_learns_that_the_score_is_reached_and_no_figure(run: Cli) -> No
     assert Path("score.proof").stat().st_size == Path("ada.proof").stat().st_size, "other figures, the same size"
 
 
-@pytest.mark.slow
 def test_the_lender_sees_who_vouched(run: Cli) -> None:
     vouching = ("--endorsement", "ada.endorsement", "--about", ABOUT)
     demands = ("--function", "at_least", *SHOWN, "--expect", "1", "--clause", "loan.toml", "--nonce", "first")
@@ -137,7 +138,6 @@ def test_the_lender_sees_who_vouched(run: Cli) -> None:
     assert (unnamed.code, "anybody can sign" in unnamed.out) == (error_codes.UNAUTHENTICATED, True)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("demand", "field"),
     [
@@ -167,7 +167,6 @@ def test_what_differs_is_named(run: Cli, demand: tuple[str, ...], field: str) ->
     assert told["line"].startswith(f"invalid: {field}: ")
 
 
-@pytest.mark.slow
 def test_a_no_is_valid_unless_a_yes_is_demanded(run: Cli) -> None:
     assert run("verify", "low.proof", "--program", "score.py").out.endswith(f"bar=700) = 0\n{BETA}\n")
     assert run("verify", "low.proof", "--program", "score.py", "--expect", "True").code == 12
@@ -188,7 +187,6 @@ def test_a_proof_holds_under_no_other_clause_nonce_or_commitment(run: Cli) -> No
         assert (done.code, done.out.startswith("invalid: proof: ")) == (12, True)
 
 
-@pytest.mark.slow
 def test_an_endorsement_holds_only_for_its_commitment_and_its_words(run: Cli) -> None:
     def differs(endorsement: bytes) -> str:
         return qp.verify(
@@ -205,7 +203,6 @@ def test_an_endorsement_holds_only_for_its_commitment_and_its_words(run: Cli) ->
     assert qp.verify("low.proof", "score.py", qp.Expected(endorsement="ada.endorsement")).differs == "commitment"
 
 
-@pytest.mark.slow
 def test_a_program_that_the_reader_did_not_name_is_never_valid(run: Cli) -> None:
     done = run("verify", "low.proof")
     assert (done.code, done.out.startswith("consistent, unauthenticated: ")) == (error_codes.UNAUTHENTICATED, True)
@@ -220,7 +217,6 @@ def test_a_program_that_the_reader_did_not_name_is_never_valid(run: Cli) -> None
     assert run("verify", "low.proof").out.startswith("invalid: program: ")
 
 
-@pytest.mark.slow
 def test_a_proof_is_known_by_its_bytes(run: Cli) -> None:
     assert is_proof(Path("low.proof").read_bytes())
     Path("low.proof").rename("mail.json")
@@ -234,7 +230,6 @@ def test_who_demands_a_program_of_a_receipt_is_sent_to_its_proof(run: Cli) -> No
     assert "quorate verify job.proof" in done.err
 
 
-@pytest.mark.slow
 def test_a_damaged_file_is_invalid(run: Cli) -> None:
     good, draw = Path("low.proof").read_bytes(), random.Random(1)
     statement = len(good) - len(encode(proof_in("low.proof").statement))
@@ -256,7 +251,6 @@ def test_a_strangers_text_cannot_add_a_line(run: Cli) -> None:
     assert (done.code, done.out.count("\n"), "\x1b" in done.out) == (12, 1, False)
 
 
-@pytest.mark.slow
 def test_another_proof_system_counts_only_if_its_reader_accepts_it(run: Cli) -> None:
     """This one calls every proof valid."""
     from wasmtime import wat2wasm
@@ -304,7 +298,6 @@ def test_without_a_key_file_the_users_identity_vouches(run: Cli, tmp_path: Path)
     assert done.out.endswith(f"wrote bob.endorsement, signed by {did_in('other.key')}\n")
 
 
-@pytest.mark.slow
 def test_a_trap_is_a_proved_result(run: Cli) -> None:
     Path("spin.mha").write_text(".cycles 9\n.func spin() -> 0\nagain:\nJMP again\n")
     made = run("proof", "make", "spin.mha", "spin", "--challenge", "x", "--json")
@@ -313,7 +306,6 @@ def test_a_trap_is_a_proved_result(run: Cli) -> None:
     assert (run(*check, "OUT_OF_CYCLES").code, run(*check, "OVERFLOW").code, run(*check, "0").code) == (0, 12, 12)
 
 
-@pytest.mark.slow
 def test_a_maker_who_lowers_the_limit_does_not_prove_that_the_program_runs_out_of_cycles(run: Cli) -> None:
     assert run(*MAKE, "--arg", "income=1", "--arg", "debts=2", *SHOWN, "--cycles", "9").code == 0
     check = ("verify", "score.proof", "--program", "score.py")
@@ -335,7 +327,6 @@ def test_a_forged_kind_of_argument_is_the_fault_of_the_proof_and_not_of_its_read
     assert (done.code, done.out.startswith("invalid: arguments: the proof is for (name: int)")) == (12, True)
 
 
-@pytest.mark.slow
 def test_the_reader_is_told_that_the_line_cuts_an_argument(run: Cli) -> None:
     Path("tag.mha").write_text(".memory 16\n.func tag(name: bytes) -> 0\nRET\n")
     assert run("proof", "make", "tag.mha", "tag", "--arg", "name=Ada Byron's aunt").code == 0
@@ -344,7 +335,6 @@ def test_the_reader_is_told_that_the_line_cuts_an_argument(run: Cli) -> None:
     assert note not in run(*check, "--arg", "name=Ada Byron's aunt").out
 
 
-@pytest.mark.slow
 def test_a_limit_of_proofs_is_not_passed_off_as_a_trap_of_the_module(run: Cli) -> None:
     deeper = "(if (local.get $n) (then (call $down (i32.sub (local.get $n) (i32.const 1)))))"
     Path("m.wat").write_text(f'(module (func $down (export "down") (param $n i32) {deeper}))')
@@ -353,7 +343,6 @@ def test_a_limit_of_proofs_is_not_passed_off_as_a_trap_of_the_module(run: Cli) -
     assert run("verify", "m.proof", "--program", "m.wat").out.startswith(said)
 
 
-@pytest.mark.slow
 def test_a_webassembly_function_is_proved(run: Cli) -> None:
     body = '(module (func (export "twice") (param $n i32) (result i32) (i32.add (local.get $n) (local.get $n))))'
     Path("m.wat").write_text(body)
@@ -376,7 +365,6 @@ def accuracy_is_proved(cases: int, right: int) -> None:
     assert qp.verify(lie, proof.program, replace(expected, arguments=shown | {"bar": right + 1})).differs == "proof"
 
 
-@pytest.mark.slow
 def test_the_accuracy_of_a_hidden_model_is_proved_and_no_higher_one() -> None:
     accuracy_is_proved(6, 5)
 
@@ -386,7 +374,6 @@ def test_the_accuracy_over_a_hundred_cases_is_proved() -> None:
     accuracy_is_proved(100, 93)
 
 
-@pytest.mark.slow
 def test_ctrl_c_ends_the_prover_and_leaves_no_file(run: Cli) -> None:
     before = sorted(os.listdir())
     command = [sys.executable, "-m", "quorate", *MAKE, *SECRETS, *SHOWN, "--rows", "65536"]
@@ -444,7 +431,6 @@ REFUSALS = [
 
 
 @pytest.mark.parametrize(("words", "kind", "said"), REFUSALS, ids=[f"{at}-{row[2]}" for at, row in enumerate(REFUSALS)])
-@pytest.mark.slow
 def test_a_refusal_writes_nothing_and_shows_no_secret(
     run: Cli, words: tuple[str, ...], kind: type[errors.QuorateError], said: str
 ) -> None:

@@ -75,12 +75,12 @@ def test_every_test_runs_once_and_one_failure_fails_the_whole(tmp_path: Path) ->
     assert "does not list tests/e2e/test_kills.py::test_clock, tests/unit/test_sums.py::test_wrong" in again.stdout
 
 
-def test_the_quick_tests_are_one_run(tmp_path: Path) -> None:
+def test_the_quick_tests_are_two_halves(tmp_path: Path) -> None:
     checkout(tmp_path)
     (tmp_path / "waiting").touch()
     done = run(tmp_path)
     assert done.returncode == 1
-    assert re.fullmatch(r"=+ 1 failed, 5 passed in [\d.]+s( \([\d:]+\))? =+", done.stdout.splitlines()[-1])
+    assert "2 runs together: 5 passed, 1 failed" in done.stdout
 
 
 def test_the_slow_tests_are_all_that_the_quick_run_leaves_out(tmp_path: Path) -> None:

@@ -55,6 +55,9 @@ from quorate.texts.signed import SignedText, read_signed
 from quorate.texts.strict_parsers import time_text
 from quorate.verify.methods import choose_proof
 
+pytestmark = pytest.mark.slow
+
+
 SECRET = b"the parcels of the farmers"
 STEPS = (
     step("mirror")
@@ -156,7 +159,6 @@ def stated(report: CaseCheck) -> list[str]:
     return [link.name for link in report.links if link.standing != "shown"]
 
 
-@pytest.mark.slow
 def test_one_id_walks_from_the_event_to_the_payment(books: Books) -> None:
     report = books.verify(books.zips["plain"])
     assert report.line == "valid: rain -> mirror -> parcels -> loss -> payment; 5 receipts; nothing missing"
@@ -168,7 +170,6 @@ def test_one_id_walks_from_the_event_to_the_payment(books: Books) -> None:
     assert books.zips["again"] == books.zips["plain"]
 
 
-@pytest.mark.slow
 def test_a_private_value_is_only_stated_until_its_owner_discloses_it(books: Books) -> None:
     plain, output, whole = (books.verify(books.zips[name]) for name in ("plain", "output", "all"))
     assert stated(output) == ["parcels: input", "parcels: result", "loss: input"]
@@ -181,7 +182,6 @@ def test_a_private_value_is_only_stated_until_its_owner_discloses_it(books: Book
         assert (SECRET in content, SECRET[::-1] in content) == (is_in, is_in)
 
 
-@pytest.mark.slow
 def test_without_both_pins_a_zip_is_not_valid(books: Books) -> None:
     data, other = books.zips["plain"], NoteSigner(books.signer.name, bytes(32))
     assert books.verify(data, log_key="").outcome == books.verify(data, network_id="").outcome == "unauthenticated"
@@ -192,7 +192,6 @@ def test_without_both_pins_a_zip_is_not_valid(books: Books) -> None:
         books.verify(data, log_key="key")
 
 
-@pytest.mark.slow
 def test_any_changed_byte_is_named_by_its_file(books: Books) -> None:
     files, dice = {name: content for name, content in unzipped(books.zips["all"]).items() if content}, Random(1)
     assert len(files) > 60
@@ -203,7 +202,6 @@ def test_any_changed_byte_is_named_by_its_file(books: Books) -> None:
         assert (report.outcome, report.line) == ("invalid", f"INVALID: {name}: this file was changed")
 
 
-@pytest.mark.slow
 def test_a_file_that_is_missing_or_added_is_refused_also_if_the_office_signs_that(books: Books) -> None:
     files = {name: content or b"" for name, content in unzipped(books.zips["plain"]).items()}
     for name in ("checkpoint", "manifest.json", "manifest.sig", "statements/1-loss.json"):
@@ -448,7 +446,6 @@ LIES: list[tuple[str, Callable[[Liar], object]]] = [
 
 
 @pytest.mark.parametrize(("line", "tell"), LIES, ids=[line for line, _ in LIES])
-@pytest.mark.slow
 def test_the_first_link_that_fails_is_named(books: Books, line: str, tell: Callable[[Liar], object]) -> None:
     tell(liar := Liar(books))
     report = liar.check()
@@ -456,7 +453,6 @@ def test_the_first_link_that_fails_is_named(books: Books, line: str, tell: Calla
     assert (report.outcome, report.links[-1].standing, report.owed) == ("invalid", "broken", None)
 
 
-@pytest.mark.slow
 def test_an_entry_that_is_left_out_is_noticed(books: Books) -> None:
     """Only the first approval can go: the ledger has paid with or without that entry."""
     unnoticed = []
@@ -491,7 +487,6 @@ def test_a_credential_in_its_offer_excuses_no_member_that_a_rule_refuses_for_ano
         check(RULES[1])
 
 
-@pytest.mark.slow
 def test_a_witness_learns_whether_the_amount_was_worked_out(books: Books) -> None:
     asked = (liar := Liar(books)).get(log.PaymentAsked)
     liar.cut(log.PaymentApproved)
@@ -500,7 +495,6 @@ def test_a_witness_learns_whether_the_amount_was_worked_out(books: Books) -> Non
     assert (liar.check().owed, liar.check().is_owed_shown) == (asked, False)
 
 
-@pytest.mark.slow
 def test_every_kind_of_trigger_and_end_is_exported() -> None:
     async def story(world: World) -> None:
         office, client = await Office(world).start(), world.customers[0]
@@ -530,7 +524,6 @@ def test_every_kind_of_trigger_and_end_is_exported() -> None:
     play(story, providers=4)
 
 
-@pytest.mark.slow
 def test_credentials_are_checked_as_of_the_decision() -> None:
     pytest.importorskip("openvc")
 
