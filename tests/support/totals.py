@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-OUTCOMES = ("passed", "failed", "error", "skipped", "deselected", "xfailed", "xpassed")
+OUTCOMES = ("passed", "failed", "error", "skipped", "xfailed", "xpassed")
 _started = time.monotonic()
 
 
