@@ -38,7 +38,7 @@ class Suite(NamedTuple):
 
     def list_always(self) -> list[str]:
         """Return the files and single tests of every run. Ends the program if the settings name a missing one."""
-        chosen = []
+        chosen: list[str] = []
         for name in self.settings["always"]:
             path, _, test = name.partition("::")
             files = [file for file in self.texts if file == path or file.startswith(f"{path}/")]
