@@ -13,6 +13,8 @@ from tests.support.repository import ROOT
 
 SECOND = "1ac817fe"
 """Release 0.2.0."""
+FOURTH = "0d0b96f75"
+"""Release 0.4.0."""
 
 
 def has_commit(commit: str) -> bool:
