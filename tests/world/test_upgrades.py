@@ -1,4 +1,4 @@
-"""A network goes to the newest protocol while its jobs run. `tests/releases/test_rolling.py` has older nodes."""
+"""A network goes to the newest protocol while its jobs run. `tests/e2e/test_rolling_upgrade.py` has older nodes."""
 
 from __future__ import annotations
 
