@@ -60,7 +60,7 @@ os.environ["QUORATE_GATEWAY_PORT"] = "0"
 """Tests run beside each other, and beside the user's own node. Only one of them could have the usual port."""
 ON_ONE_NETWORK = "tests/products/models/e2e/"
 NO_EVIDENCE = "genuine evidence is not in ../shared/evidence"
-MAKES_OWN = ("MAKEFLAGS", "MAKELEVEL", "MFLAGS", "MAKEOVERRIDES")
+MAKES_OWN = ("ARGS", "MAKEFLAGS", "MAKELEVEL", "MFLAGS", "MAKEOVERRIDES")
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
