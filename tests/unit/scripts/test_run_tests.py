@@ -59,7 +59,8 @@ def checkout(folder: Path) -> None:
 def run(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, str(folder / SCRIPT), *arguments]
     plugins = {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTEST_PLUGINS": "xdist.plugin"}  # others only cost time
-    return subprocess.run(command, cwd=folder, env=os.environ | plugins, capture_output=True, text=True, timeout=HUNG_S)
+    variables = {name: value for name, value in os.environ.items() if name != "QUORATE_TEST_TIMES"}
+    return subprocess.run(command, cwd=folder, env=variables | plugins, capture_output=True, text=True, timeout=HUNG_S)
 
 
 def test_every_test_runs_once_and_one_failure_fails_the_whole(tmp_path: Path) -> None:
