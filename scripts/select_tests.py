@@ -23,6 +23,8 @@ from typing import Any, NamedTuple
 
 ROOT = Path(__file__).resolve().parent.parent
 UNMEASURED_CPU_S = 10.0
+UNMEASURED_PROCESSES_CPU_S = 40.0
+"""These are the means of the measured files, without and with real processes."""
 RECENT_S = 3 * 3600
 
 
@@ -34,7 +36,11 @@ class Suite(NamedTuple):
     settings: Mapping[str, Any]
 
     def cost_of(self, files: Iterable[str]) -> float:
-        return sum(self.cpu_s.get(file, UNMEASURED_CPU_S) for file in files)
+        return sum(self.cpu_s[file] if file in self.cpu_s else self._estimate_cost(file) for file in files)
+
+    def _estimate_cost(self, file: str) -> float:
+        has_processes = "/e2e/" in file or "mark.processes" in self.texts[file]
+        return UNMEASURED_PROCESSES_CPU_S if has_processes else UNMEASURED_CPU_S
 
     def list_always(self) -> list[str]:
         """Return the files and single tests of every run. Ends the program if the settings name a missing one."""

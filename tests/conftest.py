@@ -25,7 +25,7 @@ from quorate.execute.runtimes.store import RuntimeStore
 
 IN_CI = os.environ.get("CI", "").lower() == "true"
 MARKERS = (
-    "slow: takes seconds or needs more than `make test` installs, so only `make test-slow` runs it",
+    "slow: is costly, or needs more than `make test` installs, so only `make test-slow` runs it",
     "processes: a file that waits for real processes; every file in a folder `e2e` counts as one",
     "alone: a file that holds the machine to a clock, so nothing runs beside it",
     "fresh: needs the fixtures of its module as no other test has used them, so they are made anew",
