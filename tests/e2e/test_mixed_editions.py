@@ -1,4 +1,4 @@
-"""Providers of the real release 0.4.0 and of today vote together, in the newest native edition that all of them have."""
+"""Providers of the real release 0.4.0 and of today vote together, in the newest edition that all of them have."""
 
 import shutil
 import sys
