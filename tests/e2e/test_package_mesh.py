@@ -26,8 +26,8 @@ from tests.support.policy_texts import ANYTHING, policy_text, rule
 from tests.support.wheels import needing
 
 from quorate import Draft, connect
+from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.builder import Builder
-from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.package_download import from_peers
 from quorate.client.tenant_join import join_tenant
 from quorate.errors import QuorateError

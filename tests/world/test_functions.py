@@ -18,8 +18,8 @@ from quorate import Job
 from quorate.cli.job_draft import draft_of
 from quorate.cli.job_options import JobOptions
 from quorate.cli.market.function import usual_prices
+from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.builder import Builder
-from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.sold_functions import voted_on
 from quorate.crypto.digests import value_digest
 from quorate.errors import ContradictoryOptions, InexactFunction, NoSuchFunction, WrongResult

@@ -13,7 +13,7 @@ from quorate import Job
 from quorate.api import endpoints
 from quorate.client.api_client import ApiClient
 from quorate.client.draft import Draft
-from quorate.client.drafting.defaults import AskedLimits
+from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.errors import CohortTooLarge, UnaffordableJob
 
 pytestmark = pytest.mark.slow

@@ -23,8 +23,9 @@ from quorate.cli.run_summary import FewNotes
 from quorate.cli.usage_errors import WrongUsage
 from quorate.client.array_elements import lines_of
 from quorate.client.draft import Draft
+from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.builder import Builder
-from quorate.client.drafting.defaults import QUORUM, AskedLimits
+from quorate.client.drafting.defaults import QUORUM
 from quorate.client.drafting.input_sources import is_contract
 from quorate.client.drafting.request_to_job import (
     RunRequest,

@@ -39,10 +39,10 @@ from quorate.client.bundles.needed_limits import check_memory, require_room_on_p
 from quorate.client.bundles.recipe_runs import RecipeRun, draft_run, require_bundle_terms, require_known_edition
 from quorate.client.bundles.signing_key import load_signing_key, prepare_signing
 from quorate.client.client import Client
-from quorate.client.drafting.excluded_files import some
 from quorate.client.local_run import arun_here
 from quorate.client.rerun_differences import Difference, describe_numbers, find_differences
 from quorate.client.result_files import save_files
+from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.model.codec import encode
 from quorate.model.trap import RunStatus

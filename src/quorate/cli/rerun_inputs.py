@@ -19,10 +19,9 @@ from quorate.client.bundles.checkouts import (
 )
 from quorate.client.bundles.recipe_runs import RecipeRun
 from quorate.client.bundles.withholding import read_salts, require_withheld_file
-from quorate.client.drafting.excluded_files import some
 from quorate.client.drafting.files import listed, placed
 from quorate.client.drafting.input_sources import content_of
-from quorate.files.file_formatting import printable
+from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import name_of
 from quorate.files.tilde import expanded
 from quorate.model.job import INPUT_BYTES_MAX

@@ -209,8 +209,8 @@ def copy(
 
 
 async def _report(client: Client, original: str, job: str, output: OutputOptions) -> int:
-    from quorate.client.drafting.excluded_files import some
     from quorate.client.run_record_check import RunRecord
+    from quorate.files.file_formatting import some
 
     result = await client.wait(job)
     if not result.ok:

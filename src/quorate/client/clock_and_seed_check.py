@@ -8,9 +8,9 @@ from collections.abc import Collection, Mapping, Sequence
 
 from quorate.client.array_elements import Element
 from quorate.client.draft_origin import Origin
-from quorate.client.drafting.excluded_files import some
 from quorate.client.notes import ImportantNote
 from quorate.errors import BadScript
+from quorate.files.file_formatting import some
 
 NO_SECRET = "the script asked for secret random numbers, but they are no secret: whoever has its seed can compute them"
 _CLOCK = "the script read the clock, which is simulated: durations are not real, and names or seeds from it may repeat"

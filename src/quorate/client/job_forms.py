@@ -15,8 +15,9 @@ from starlette.datastructures import ImmutableMultiDict, UploadFile
 
 from quorate.client.draft import Draft
 from quorate.client.drafting import bytecode
+from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.builder import Builder
-from quorate.client.drafting.defaults import QUORUM, AskedLimits
+from quorate.client.drafting.defaults import QUORUM
 from quorate.client.drafting.input_sources import is_contract
 from quorate.client.drafting.request_to_job import RunRequest, builder_of, refuse_script_options
 from quorate.client.proofs.arguments import named_texts

@@ -18,14 +18,14 @@ from pathlib import Path
 from quorate.client.array_elements import Element
 from quorate.client.clock_and_seed_check import list_notes, require_sound_run
 from quorate.client.draft_origin import OnUnsent, Origin, Unsent, accept_any_run
-from quorate.client.drafting.excluded_files import Sieve, some
+from quorate.client.drafting.excluded_files import Sieve
 from quorate.client.drafting.file_consent import OPTIONS_MAX, missed_modules_fault
 from quorate.client.drafting.network_attempts import describe_attempts, list_attempts, stored_result_error
 from quorate.client.drafting.python.packages.environments import Environment
-from quorate.client.formatting.units import printable
 from quorate.client.large_results import FileContent, LargeContent, list_contents
 from quorate.client.result_files import MayReplace
 from quorate.errors import BadScript, UnsentFiles
+from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import JobFolders, name_of
 from quorate.model.workspace import FILES_MAX
 

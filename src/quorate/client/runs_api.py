@@ -29,7 +29,6 @@ from quorate.api.runs_description import FIELDS, REPEATED, ROUTES, RUNS, UPLOADS
 from quorate.api.server_sent_events import send_until_gone
 from quorate.client.client import Client
 from quorate.client.draft import Draft
-from quorate.client.drafting.excluded_files import some
 from quorate.client.formatting.run_endings import program_error
 from quorate.client.job_forms import Form, draft_of
 from quorate.client.large_results import NodeSource, list_contents, measure_content
@@ -37,6 +36,7 @@ from quorate.client.response_checks import error_without_result
 from quorate.client.results import Result
 from quorate.client.run_record_check import RunRecord
 from quorate.client.user_warnings import describe_refutation
+from quorate.files.file_formatting import some
 from quorate.model import json_form
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.views import JobView

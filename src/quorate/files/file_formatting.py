@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 
 def file_size(count: int) -> str:
     """The size of a user's files, as a file manager shows it: 99 bytes, 3.8 kB, 340 kB, 480 MB."""
@@ -23,3 +25,8 @@ def plural(count: int, noun: str) -> str:
 def printable(text: str) -> str:
     """The text without characters that would steer a terminal. Names of files may come from strangers."""
     return "".join(character if character.isprintable() else "?" for character in text)
+
+
+def some(names: Sequence[str], most: int = 5) -> str:
+    more = f" and {len(names) - most:,} more" if names[most:] else ""
+    return printable(", ".join(names[:most])) + more

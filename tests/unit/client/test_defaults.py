@@ -11,8 +11,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.builder import Builder
-from quorate.client.drafting.defaults import AskedLimits, best_offered, quote_variants, within_caps, within_offers
+from quorate.client.drafting.defaults import best_offered, quote_variants, within_caps, within_offers
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.errors import CohortTooLarge, ContradictoryOptions, InvalidField
 from quorate.model.codec import decode

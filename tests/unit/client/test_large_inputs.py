@@ -9,7 +9,7 @@ from tests.support.scripts import write
 from quorate.client import machine_limits
 from quorate.client.draft import Draft
 from quorate.client.draft_origin import Unsent
-from quorate.client.drafting.defaults import AskedLimits
+from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.drafting.unsent_files import RunAgain
 from quorate.client.machine_limits import with_machine_limits

@@ -24,7 +24,7 @@ from tests.support.runtimes import needs_runtime, runtimes_visible
 from tests.support.wheels import needing, wheel
 
 import quorate
-from quorate.client.drafting.defaults import AskedLimits
+from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.python.unsupported_calls import advice_for
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.functions import call_batch

@@ -10,7 +10,8 @@ from tests.support import guests
 
 from quorate import Job
 from quorate.client.draft import Draft
-from quorate.client.drafting.defaults import QUORUM, AskedLimits
+from quorate.client.drafting.asked_limits import AskedLimits
+from quorate.client.drafting.defaults import QUORUM, fill_limits
 from quorate.client.drafting.offered_limits import raise_to_offers
 from quorate.client.formatting.run_endings import limit_reached
 from quorate.client.large_jobs import add_sealing_time
@@ -29,7 +30,7 @@ def script(**changes: object) -> Draft:
     plain = Job.builder().wasm(guests.ANSWER).public_input(b"").build()
     usual = {
         "program": native_program(NO_PACKAGES)[0],
-        "limits": AskedLimits().filled(1).exact(),
+        "limits": fill_limits(AskedLimits(), 1).exact(),
         "left_open": frozenset(AskedLimits.__struct_fields__),
         "proof": QUORUM,
     }
@@ -63,7 +64,7 @@ def test_named_limits_old_caps_and_other_shapes_hold() -> None:
 
 def test_the_run_clock_allows_for_sealing_large_results() -> None:
     usual = script()
-    limits = AskedLimits(output_bytes=GIB, run_ms=usual.timeouts.run_ms).filled(1).exact()
+    limits = fill_limits(AskedLimits(output_bytes=GIB, run_ms=usual.timeouts.run_ms), 1).exact()
     assert add_sealing_time(script(limits=limits)).timeouts.run_ms == limits.run_ms + estimate_sealing_ms(GIB)
     assert add_sealing_time(usual) == usual
 

@@ -22,15 +22,16 @@ from quorate.bundle.wasm_starter import read_settings
 from quorate.client.array_elements import Element
 from quorate.client.bundles.recipe_runs import RecipeRun
 from quorate.client.draft_origin import Origin
-from quorate.client.drafting.excluded_files import is_of_tool, is_secret, some
-from quorate.client.drafting.input_sources import content_of, python_source
+from quorate.client.drafting.excluded_files import is_of_tool, is_secret
+from quorate.client.drafting.input_sources import content_of
 from quorate.client.drafting.network_attempts import describe_attempts, unreached_error
 from quorate.client.drafting.steps.job_step import command_source
 from quorate.client.run_record_check import RunRecord
 from quorate.errors import InvalidField, PolicyRefused, UnreadableFile, UnsentFiles, UserError
 from quorate.execute.starter_packing import GUEST_PACKAGE
-from quorate.files.file_formatting import printable
+from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import JobFolders, name_of
+from quorate.files.python_source import python_source
 from quorate.guest.starter import SENT_DOWNLOADS
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.workspace import PACKAGES, path_fault

@@ -19,10 +19,9 @@ from quorate.bundle.reader import Bundle, open_bundle
 from quorate.bundle.receipts import is_content_of
 from quorate.client.api_client import ApiClient
 from quorate.client.datasets import blocks_at_node
-from quorate.client.drafting.excluded_files import some
 from quorate.client.large_results import FileContent, FolderSource, LargeContent, ResultFiles
 from quorate.errors import DISK_FULL_CODES, DiskFull, InvalidField, QuorateError, UnknownData, UnreadableFile
-from quorate.files.file_formatting import file_size, printable
+from quorate.files.file_formatting import file_size, printable, some
 from quorate.files.job_paths import name_of
 from quorate.model.dataset import DataSet
 from quorate.model.large_files import LargeFile, LocalFile

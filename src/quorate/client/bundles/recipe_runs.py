@@ -27,8 +27,9 @@ from quorate.bundle.large_folder import StampedFile
 from quorate.bundle.signatures import Signer
 from quorate.bundle.wasm_starter import split_starter, with_seed
 from quorate.client.draft import Draft
+from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.builder import Builder
-from quorate.client.drafting.defaults import FUEL, AskedLimits
+from quorate.client.drafting.defaults import FUEL
 from quorate.client.drafting.seeds import named_seed
 from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField, OtherVersion

@@ -17,13 +17,16 @@ import msgspec
 from quorate.client.array_elements import Given, packed, with_workspace
 from quorate.client.draft import Draft, ModelVote, ResourceLimits, SplitEnds
 from quorate.client.draft_origin import OnUnsent, Origin
+from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.buy_terms import BuyTerms, buy_of
 from quorate.client.drafting.defaults import (
     BUDGET_DEFAULT_MICRO,
     MATCH_MS,
     TRANSFER_MS,
     VERIFY_MS,
-    AskedLimits,
+    choose_budget,
+    fill_limits,
+    fill_model_limits,
     wheels_ms,
 )
 from quorate.client.drafting.input_sources import Source, content_of, module_of
@@ -834,7 +837,7 @@ class Builder:
         timeouts = self._clocks(limits, given.elements)
         if self._asked is not None:
             rest["hold"] = "named" if "budget_micro" in rest else "usual"
-            rest.setdefault("budget_micro", self._asked.budget_micro(limits.fuel * given.elements))
+            rest.setdefault("budget_micro", choose_budget(self._asked, limits.fuel * given.elements))
         wish = self._proof.for_way(rest.get("buy")).for_model(self._model.one_in if self._model else None)
         proof, left_open = wish.decided(program, rest, is_everyday=self._asked is not None)
         if rest.get("lanes") and ("transfer_ms" in self._timeouts or "expires_in_ms" in rest):
@@ -978,11 +981,11 @@ class Builder:
         named = self._asked.named if self._asked else {}
         if self._tier == "none":
             if self._usual and self._limits and self._limits.fuel is None:  # a module's usual fuel lasts a model 2 s
-                timed = AskedLimits(run_ms=self._limits.run_ms).of_model()
+                timed = fill_model_limits(AskedLimits(run_ms=self._limits.run_ms))
                 return msgspec.structs.replace(self._limits, fuel=timed.fuel).exact(elements)
             generous = self._workspace or self._usual or named.get("run_ms", 0) > model.DEFAULT_LIMITS.run_ms
-            asked = self._asked.of_model() if self._asked and self._usual else self._asked
-            usual = asked.filled(elements) if asked and generous else self._usual or ResourceLimits(**named)
+            asked = fill_model_limits(self._asked) if self._asked and self._usual else self._asked
+            usual = fill_limits(asked, elements) if asked and generous else self._usual or ResourceLimits(**named)
             return (self._limits or usual).exact(elements)
         memory, fuel, run = TIER_LIMITS[self._tier]
         most = ResourceLimits(memory_bytes=memory, fuel=fuel, run_ms=run)

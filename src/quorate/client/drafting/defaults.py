@@ -13,6 +13,7 @@ from typing import NamedTuple
 import msgspec
 
 from quorate.client.draft import Draft, ResourceLimits
+from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.errors import CohortTooLarge
 from quorate.execute.engine import RELEASED_ENGINE
 from quorate.execute.kinds import kind_of
@@ -51,40 +52,35 @@ PADDED_LIMITS = {"fuel": 1 << 34, "output_bytes": 64 * KIB}
 """A padded job pays for all of its fuel, and each member sends all of its output."""
 
 
-class AskedLimits(msgspec.Struct, frozen=True, kw_only=True):
-    """The limits that a user named, for each run. None leaves one open."""
+def fill_limits(asked: AskedLimits, elements: int) -> ResourceLimits:
+    """Return the limits that the user has named, with everyday defaults for the others.
 
-    memory_bytes: int | None = None
-    fuel: int | None = None
-    run_ms: int | None = None
-    output_bytes: int | None = None
+    More time brings more fuel, and more fuel brings more time.
+    """
+    ResourceLimits(**asked.named)  # refuses what is no limit
+    usual = {
+        "memory_bytes": MEMORY_BYTES,
+        "fuel": max(FUEL, min(DAY_MS, asked.run_ms or 0) * FUEL_PER_MS_FAST) // elements,
+        "run_ms": min(DAY_MS, max(HOUR_MS, (asked.fuel or 0) * elements // FUEL_PER_MS_SLOW)),
+        "output_bytes": ARRAY_OUTPUT_BYTES_MAX // elements,
+    }
+    return ResourceLimits(**(usual | asked.named))
 
-    @property
-    def named(self) -> dict[str, int]:
-        return {name: amount for name, amount in msgspec.structs.asdict(self).items() if amount is not None}
 
-    def filled(self, elements: int) -> ResourceLimits:
-        """The limits of everyday work. More time brings more fuel, and more fuel brings more time."""
-        ResourceLimits(**self.named)  # refuses what is no limit
-        usual = {
-            "memory_bytes": MEMORY_BYTES,
-            "fuel": max(FUEL, min(DAY_MS, self.run_ms or 0) * FUEL_PER_MS_FAST) // elements,
-            "run_ms": min(DAY_MS, max(HOUR_MS, (self.fuel or 0) * elements // FUEL_PER_MS_SLOW)),
-            "output_bytes": ARRAY_OUTPUT_BYTES_MAX // elements,
-        }
-        return ResourceLimits(**(usual | self.named))
+def fill_model_limits(asked: AskedLimits) -> AskedLimits:
+    """Give the job of a model a short time, and only the fuel for that time.
 
-    def of_model(self) -> AskedLimits:
-        """A model has a short time, and only the fuel for that time. Its one provider reports what it has used and
-        nobody checks that, so the fuel is what a liar can charge."""
-        ResourceLimits(**self.named)  # refuses what is no limit
-        run_ms = self.run_ms or min(DAY_MS, max(DEFAULT_LIMITS.run_ms, (self.fuel or 0) // FUEL_PER_MS_SLOW))
-        return msgspec.structs.replace(self, run_ms=run_ms, fuel=self.fuel or min(DAY_MS, run_ms) * FUEL_PER_CPU_MS)
+    Its one provider reports what it has used and nobody checks that, so the fuel is what a liar can charge.
+    """
+    ResourceLimits(**asked.named)  # refuses what is no limit
+    run_ms = asked.run_ms or min(DAY_MS, max(DEFAULT_LIMITS.run_ms, (asked.fuel or 0) // FUEL_PER_MS_SLOW))
+    return msgspec.structs.replace(asked, run_ms=run_ms, fuel=asked.fuel or min(DAY_MS, run_ms) * FUEL_PER_CPU_MS)
 
-    def budget_micro(self, fuel: int) -> MicroCredits:
-        """The default budget for this much fuel in all."""
-        asked_for = self.fuel is not None or fuel > FUEL
-        return MicroCredits(max(BUDGET_DEFAULT_MICRO, asked_for * fuel // MEGA_FUEL * BUDGET_PER_MEGA_FUEL_MICRO))
+
+def choose_budget(asked: AskedLimits, fuel: int) -> MicroCredits:
+    """Return the default budget for a job that has this much `fuel` in all."""
+    asked_for = asked.fuel is not None or fuel > FUEL
+    return MicroCredits(max(BUDGET_DEFAULT_MICRO, asked_for * fuel // MEGA_FUEL * BUDGET_PER_MEGA_FUEL_MICRO))
 
 
 class Fitted(NamedTuple):

@@ -8,11 +8,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from quorate.client.draft_origin import Unsent
-from quorate.client.drafting.excluded_files import some
 from quorate.client.drafting.network_attempts import SEND_DOWNLOAD, unreached_error
 from quorate.client.drafting.request import RunRequest
 from quorate.client.notes import ImportantNote
 from quorate.errors import UnsentFiles
+from quorate.files.file_formatting import some
 from quorate.guest.starter import SENT_DOWNLOADS
 from quorate.model.job import INPUT_BYTES_MAX
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from quorate.client.notes import ImportantNote
-from quorate.files.file_formatting import printable
+from quorate.files.file_formatting import some
 
 RESULTS_FOLDER = ".quorate-results"
 """Holds the large results of runs on this machine while they last."""
@@ -130,8 +130,3 @@ class Sieve:
             note(ImportantNote(f"left out, as keys, credentials or tool directories: {some(names, 8)}; {way}"))
         if names := sorted(set(self.code_with_passwords)):
             note(ImportantNote(f"including {some(names, 8)}, although a URL there seems to contain a password"))
-
-
-def some(names: Sequence[str], most: int = 5) -> str:
-    more = f" and {len(names) - most:,} more" if names[most:] else ""
-    return printable(", ".join(names[:most])) + more

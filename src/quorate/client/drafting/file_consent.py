@@ -13,10 +13,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
-from quorate.client.drafting.excluded_files import is_secret, some
+from quorate.client.drafting.excluded_files import is_secret
 from quorate.client.drafting.files import AS_ARCHIVE, FoundFile, named_as
 from quorate.errors import TooLarge, UnsentFiles
-from quorate.files.file_formatting import file_size, plural
+from quorate.files.file_formatting import file_size, plural, some
 from quorate.model.workspace import FILES_MAX
 
 if TYPE_CHECKING:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-from codecs import BOM_UTF8
 from pathlib import Path
 from typing import TypeAlias
 
@@ -12,8 +11,8 @@ from quorate.client.drafting.weight_files import refuse_weights
 from quorate.client.wasm_text import module_from_text
 from quorate.errors import InvalidField, MalformedModule
 from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
+from quorate.files.python_source import python_source
 from quorate.files.saved_text import RIGHT_FILE, decode_text, name_of, read_bytes
-from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.text_encodings import as_utf8, plain_bytes
 
 Source: TypeAlias = bytes | bytearray | str | os.PathLike[str]
@@ -45,12 +44,6 @@ def module_of(source: Source, name: str) -> bytes:
     if as_utf8(data).lstrip()[:1] not in (b"(", b";"):
         return data
     return module_from_text(decode_text(data, name_of(given), name, MalformedModule).encode(), name)
-
-
-def python_source(source: bytes | Path) -> bytes:
-    """Only UTF-16 and UTF-32 are converted. Python reads all other forms itself, and obeys a `coding` comment."""
-    data = read_bytes(source, "program", INPUT_BYTES_MAX, "move its data into files, or clear a notebook's outputs")
-    return data if data.startswith(BOM_UTF8) else as_utf8(data)
 
 
 def _path(source: Source) -> bytes | bytearray | os.PathLike[str]:

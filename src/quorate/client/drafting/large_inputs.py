@@ -10,12 +10,12 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.client.drafting import files
-from quorate.client.drafting.excluded_files import Sieve, some
+from quorate.client.drafting.excluded_files import Sieve
 from quorate.client.drafting.request import RunRequest
 from quorate.client.drafting.steps.named_files import is_code
 from quorate.client.keyring import keyring_of
 from quorate.errors import ContradictoryOptions, InvalidField, TooLarge, UnreadableFile
-from quorate.files.file_formatting import file_size
+from quorate.files.file_formatting import file_size, some
 from quorate.files.job_paths import name_of
 from quorate.model.dataset import DataSet
 from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX, LocalFile, select_large_paths

@@ -6,8 +6,8 @@ import re
 from collections.abc import Callable, Sequence
 
 from quorate.client.draft_origin import Unsent
-from quorate.client.drafting.excluded_files import some
 from quorate.errors import UnsentFiles
+from quorate.files.file_formatting import some
 
 PLAIN_URL = re.compile(r"https?://[\w.:\[\]-]{1,260}([/?][!\"$-~]{0,2000})?", re.ASCII)
 """An address without a user, a password or a fragment."""

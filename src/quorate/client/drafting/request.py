@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
-from quorate.client.drafting.defaults import AskedLimits
+from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.files import Named
 from quorate.client.drafting.version_options import VersionOptions
 from quorate.model.dataset import DataSet

@@ -20,9 +20,9 @@ import msgspec
 
 from quorate.client.draft_origin import SeedKind
 from quorate.client.drafting.builder import Builder
-from quorate.client.drafting.excluded_files import Sieve, some
+from quorate.client.drafting.excluded_files import Sieve
 from quorate.client.drafting.files import Named, gathered, listed, placed, read_files
-from quorate.client.drafting.input_sources import module_of, python_source
+from quorate.client.drafting.input_sources import module_of
 from quorate.client.drafting.large_inputs import GivenData, find_data, require_native, require_usable, split_large
 from quorate.client.drafting.python.entry_points import is_python, script_of, start_of
 from quorate.client.drafting.python.host_settings import JobSurroundings, own_code, with_seed_part, world_parts
@@ -57,7 +57,9 @@ from quorate.errors import BadScript, ContradictoryOptions, InvalidField, NotWas
 from quorate.execute.functions.task import NAME
 from quorate.execute.runtimes.published import PublishedRuntime, published
 from quorate.execute.starter_packing import STARTER
+from quorate.files.file_formatting import some
 from quorate.files.job_paths import JobFolders
+from quorate.files.python_source import python_source
 from quorate.model.run_settings import STEPS_MAX, StepKind
 from quorate.model.workspace import RunFile, Workspace, path_fault
 

@@ -11,7 +11,6 @@ from pathlib import Path
 
 from quorate.client.draft_origin import Origin, Unsent
 from quorate.client.drafting.downloads import with_downloads
-from quorate.client.drafting.excluded_files import some
 from quorate.client.drafting.file_consent import Need, missed_modules_fault, with_needs
 from quorate.client.drafting.files import listed, named_as, placed
 from quorate.client.drafting.large_inputs import GivenData
@@ -20,6 +19,7 @@ from quorate.client.drafting.python.packages.environments import environments
 from quorate.client.drafting.request import RunRequest
 from quorate.client.drafting.steps.job_step import JobStep, kind_of_file
 from quorate.client.drafting.steps.step_files import needs_of_found_scripts
+from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.model.workspace import PACKAGES, Workspace
 

@@ -9,8 +9,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.client.drafting.excluded_files import some
 from quorate.errors import InvalidField, MissingPackage, UnreadableFile
+from quorate.files.file_formatting import some
 
 GIT_S = 10
 YEARS = (2000, 2999)

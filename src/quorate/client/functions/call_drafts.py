@@ -12,8 +12,9 @@ import msgspec
 from quorate.client.array_elements import packed, with_workspace
 from quorate.client.blocking import Quorate
 from quorate.client.draft import Draft
+from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.builder import ARRAY_RUN_MS, Builder
-from quorate.client.drafting.defaults import AskedLimits, enough_operators
+from quorate.client.drafting.defaults import enough_operators
 from quorate.client.drafting.lane_choice import open_lanes, packed_draft
 from quorate.client.drafting.python.file_needs import searched_calls
 from quorate.client.functions.options import FunctionOptions

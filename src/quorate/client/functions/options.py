@@ -9,8 +9,8 @@ from typing import Annotated, TypedDict
 
 import msgspec
 
+from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.builder import Builder
-from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.request_to_job import RunRequest
 from quorate.client.drafting.version_options import version_options
 from quorate.client.keyring import keyring_of

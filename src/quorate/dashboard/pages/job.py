@@ -7,10 +7,10 @@ import contextlib
 
 from quorate import errors
 from quorate.client.client import Client
-from quorate.client.drafting.excluded_files import some
 from quorate.client.formatting.units import short
 from quorate.dashboard import job_labels, results
 from quorate.dashboard.page import Download, Headline, Page, PageRequest, done, if_allowed, sentence
+from quorate.files.file_formatting import some
 from quorate.files.proof_files import PROOF_SUFFIX
 from quorate.model.grant import DID, did_of
 from quorate.model.model_split import split_lines

@@ -5,8 +5,8 @@ import json
 
 import pytest
 
+from quorate.client.drafting.import_reach import Reach
 from quorate.client.drafting.python.notebooks import Notebook
-from quorate.client.drafting.python.source_analysis import Reach
 
 
 def notebook_with(*sources, **metadata):

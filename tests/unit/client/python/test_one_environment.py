@@ -10,8 +10,8 @@ from tests.support.locking import isolated_project  # noqa: F401
 from tests.support.scripts import write
 from tests.support.wheels import install, needing
 
+from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.conda import locking
-from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.lane_choice import LaneChoice, LanePlace
 from quorate.client.drafting.python.script import packed_script, script_at
 from quorate.client.drafting.request_to_job import RunRequest, builder_of

@@ -25,9 +25,9 @@ from quorate.client.drafting.conda.requirement import (
 )
 from quorate.client.drafting.conda.stored_answers import answer_question
 from quorate.client.drafting.conda.summary import describe_interpreter, format_day, suggest_date
-from quorate.client.drafting.excluded_files import some
 from quorate.client.drafting.version_options import UnmetPin, VersionOptions
 from quorate.errors import BadScript
+from quorate.files.file_formatting import some
 
 __all__ = ["CondaLock", "CondaNeeds", "lock_conda"]
 

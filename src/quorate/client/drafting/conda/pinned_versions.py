@@ -10,9 +10,9 @@ from quorate.client.drafting.conda.channel import Build
 from quorate.client.drafting.conda.requirement import CONTAINER_FIX, PYTHON, R_BASE, Requirement
 from quorate.client.drafting.conda.search import OLDEST_R, SUPPORTED, Search, Wish
 from quorate.client.drafting.conda.system_packages import is_system_package
-from quorate.client.drafting.excluded_files import some
 from quorate.client.drafting.version_options import UnmetPin
 from quorate.errors import MissingPackage
+from quorate.files.file_formatting import some
 from quorate.model.environment_lock import PYTHON_VERSIONS
 
 ALTERNATIVES_MAX = 12

@@ -10,9 +10,9 @@ from quorate.client.drafting.conda.r_declarations import RDeclarations
 from quorate.client.drafting.conda.r_knowledge import BIOCONDUCTOR_PACKAGES
 from quorate.client.drafting.conda.r_usage import RUsage
 from quorate.client.drafting.conda.requirement import CONTAINER_FIX, R_BASE, Need, Requirement, r_requirement
-from quorate.client.drafting.excluded_files import some
 from quorate.client.drafting.version_options import UnmetPin
 from quorate.errors import BadScript, MissingPackage
+from quorate.files.file_formatting import some
 
 
 def r_requirements(usage: RUsage, declared: RDeclarations) -> Iterator[Requirement]:

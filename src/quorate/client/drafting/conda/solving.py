@@ -14,9 +14,9 @@ from quorate.client.drafting.conda.requirement import PYTHON, R_BASE, Requiremen
 from quorate.client.drafting.conda.search import Search, Wish
 from quorate.client.drafting.conda.summary import format_day
 from quorate.client.drafting.conda.system_packages import is_compiler, is_system_package, without_system_packages
-from quorate.client.drafting.excluded_files import some
 from quorate.client.drafting.version_options import UnmetPin
 from quorate.errors import InvalidField
+from quorate.files.file_formatting import some
 
 _WITH_PYTHON_BINDINGS = ("glib", "glib-tools", "nlopt", "util-linux")
 """These libraries need Python only for their bindings and tools. They would add a whole Python to many R jobs."""

@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 
 from quorate.client.drafting.conda.requirement import Requirement
-from quorate.client.drafting.excluded_files import some
+from quorate.files.file_formatting import some
 
 EXPORT_LIBRARIES_MIN = 3
 SHELL_TOOLS = ("diffutils", "findutils", "gawk", "make", "tar", "which")

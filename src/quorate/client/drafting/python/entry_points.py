@@ -9,13 +9,14 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from quorate.client.drafting.files import Named, placed
-from quorate.client.drafting.input_sources import python_source
+from quorate.client.drafting.import_reach import Reach
 from quorate.client.drafting.python.import_paths import ImportFolders, layout_of, modules_below, package_root
 from quorate.client.drafting.python.local_modules import OwnModules, is_provided
 from quorate.client.drafting.python.script import MODULE, Script, script_at
-from quorate.client.drafting.python.source_analysis import PythonFile, Reach, parsed
+from quorate.client.drafting.python.source_analysis import PythonFile
 from quorate.client.drafting.python.starter import Start
 from quorate.errors import BadScript, InvalidField
+from quorate.files.python_source import parsed, python_source
 from quorate.model.text_encodings import plain_bytes
 
 NOTEBOOK = ".ipynb"

@@ -15,7 +15,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from quorate.client.drafting.excluded_files import Sieve, is_secret, some
+from quorate.client.drafting.excluded_files import Sieve, is_secret
 from quorate.client.drafting.file_consent import OPTIONS_MAX, Need, common_name, too_many
 from quorate.client.drafting.files import FoundFile, Named, listed, named_as, placed
 from quorate.client.drafting.python.abstract_interpreter import Scene, file_uses
@@ -26,6 +26,7 @@ from quorate.client.drafting.python.script import Script
 from quorate.client.drafting.python.working_folder import usual_folders
 from quorate.client.drafting.request import RunRequest
 from quorate.errors import BadScript, UnsentFiles
+from quorate.files.file_formatting import some
 from quorate.files.job_paths import OUTSIDE
 from quorate.guest.calling import FUNCTION
 from quorate.guest.values import unpack

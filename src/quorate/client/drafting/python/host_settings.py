@@ -11,12 +11,12 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from quorate.client.drafting.excluded_files import some
 from quorate.client.drafting.files import listed
 from quorate.client.drafting.python.time_zone import LOCAL_FILE, utc_zone, zone_of
 from quorate.client.drafting.python.working_folder import root_names
 from quorate.client.drafting.request import RunRequest
 from quorate.errors import BadScript, InvalidField
+from quorate.files.file_formatting import some
 from quorate.files.job_paths import JobFolders
 from quorate.model.workspace import PACKAGES, RunFile
 

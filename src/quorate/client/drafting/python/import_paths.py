@@ -3,17 +3,12 @@
 from __future__ import annotations
 
 import os
-import shlex
-from collections import deque
-from collections.abc import Iterable, Iterator
-from contextlib import suppress
+from collections.abc import Iterator
 from fnmatch import fnmatchcase
-from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
 _PROJECT_MARKS = ("pyproject.toml", "setup.py", "setup.cfg", "requirements.txt", ".git")
-_SEARCHED_FOLDERS_MAX, _SEARCHED_NAMES_MAX = 300, 2000
 
 
 class ImportFolders(NamedTuple):
@@ -71,38 +66,3 @@ def modules_below(folder: Path, pattern: str, *, only_packages: bool = True) -> 
         )
         found = (name for name in sorted(names) if fnmatchcase(name, pattern) or (only_packages and name == mark))
         yield from (path for name in found if not (path := Path(inner, name)).is_symlink())
-
-
-def advice_on_own(module: str, near: Iterable[Path] = ()) -> str:
-    """The fix for a missing module if a file or folder of the user has its name, and otherwise empty. A package of that
-    name in an index would be a stranger's."""
-    here = Path.cwd()
-    for folder in _folders_below([*near, here, here.parent]):
-        file, package = folder / f"{module}.py", folder / module
-        if os.path.isfile(file) or (os.path.isdir(package) and any(package.glob("*.py"))):
-            option, own = ("--file", file) if os.path.isfile(file) else ("--dir", package)
-            shown = os.path.relpath(own)
-            named = shlex.quote(shown if folder == here else f"{own.name}={shown}")
-            if option == "--file" and folder != here and folder.is_relative_to(here):
-                return f"{shown} is your own: put PYTHONPATH={shlex.quote(os.path.dirname(shown))} before the command"
-            return f"{shown} is your own: add {option} {named}"
-    return f"{module} is your own directory: add --dir {module}" if os.path.isdir(module) else ""
-
-
-def _folders_below(starts: list[Path]) -> Iterator[Path]:
-    """Some hundred of each, the nearest first. Below the last one, only its own folders count."""
-    for start in dict.fromkeys(starts):
-        due = deque([start])
-        for _ in range(_SEARCHED_FOLDERS_MAX):
-            if not due:
-                break
-            yield (folder := due.popleft())
-            if (start != starts[-1] or folder == start) and not os.path.isfile(folder / "pyvenv.cfg"):
-                due += _folders_in(folder)
-
-
-def _folders_in(folder: Path) -> list[Path]:
-    with suppress(OSError), os.scandir(folder) as entries:
-        names = (one.name for one in islice(entries, _SEARCHED_NAMES_MAX) if one.is_dir(follow_symlinks=False))
-        return [folder / name for name in sorted(names) if name[0] != "." and not name.endswith("-packages")]
-    return []

@@ -18,13 +18,14 @@ from importlib.machinery import FrozenImporter
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.client.drafting.input_sources import python_source
+from quorate.client.drafting.import_reach import Reach
 from quorate.client.drafting.python.computed_names import ANY, ComputedNames
 from quorate.client.drafting.python.import_paths import ImportFolders, modules_below, package_root
 from quorate.client.drafting.python.packages.known import PACKAGE_OF
-from quorate.client.drafting.python.source_analysis import PythonFile, Reach, syntax_of
+from quorate.client.drafting.python.source_analysis import PythonFile
 from quorate.errors import BadScript, TooLarge
 from quorate.execute.runtimes.published import published
+from quorate.files.python_source import python_source, syntax_of
 from quorate.model.workspace import FILES_MAX, path_fault
 
 _BY_NAME = ("importlib.import_module", "__import__", "runpy.run_module", "importlib.util.find_spec", "pydoc.locate")

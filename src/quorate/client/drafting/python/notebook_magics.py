@@ -12,10 +12,11 @@ import shlex
 import textwrap
 
 from quorate.client.drafting.conda.python_names import pypi_name
+from quorate.client.drafting.import_reach import Reach
 from quorate.client.drafting.python.packages.known import WELL_KNOWN
 from quorate.client.drafting.python.preflight_checks import ScriptFault
-from quorate.client.drafting.python.source_analysis import Reach, Syntax, syntax_of
 from quorate.errors import BadScript
+from quorate.files.python_source import Syntax, syntax_of
 
 _AUTOMAGICS = "cat|cd|cp|env|load_ext|ls|matplotlib|mkdir|mv|pylab|rm|run|time|timeit"
 """In a cell of one line, IPython accepts a magic without its `%`."""

@@ -11,10 +11,11 @@ from typing import Any
 
 import nbformat
 
+from quorate.client.drafting.import_reach import Reach
 from quorate.client.drafting.python.notebook_magics import CellTranslator
 from quorate.client.drafting.python.preflight_checks import ScriptFault
-from quorate.client.drafting.python.source_analysis import Reach, Syntax
 from quorate.errors import BadScript
+from quorate.files.python_source import Syntax
 from quorate.files.saved_text import decode_text
 
 _PROVIDED = re.compile(r"IPython(\.(core\.)?display(\.\w+)?|\.get_ipython)?")

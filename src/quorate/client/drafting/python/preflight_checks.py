@@ -8,8 +8,9 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
+from quorate.client.drafting.import_reach import Reach
 from quorate.client.drafting.python import unsupported_calls
-from quorate.client.drafting.python.source_analysis import PythonFile, Reach
+from quorate.client.drafting.python.source_analysis import PythonFile
 from quorate.errors import BadScript, MissingPackage, UserError
 
 _JPEG_NAME = re.compile(r"(?i)(.*\.)?jpe?g")

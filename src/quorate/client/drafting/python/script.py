@@ -13,13 +13,14 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from quorate import guest
 from quorate.client.drafting.files import Named, placed
-from quorate.client.drafting.input_sources import python_source
-from quorate.client.drafting.python.import_paths import ImportFolders, advice_on_own, layout_of
+from quorate.client.drafting.import_reach import Reach
+from quorate.client.drafting.python.import_paths import ImportFolders, layout_of
 from quorate.client.drafting.python.local_modules import OwnModule, OwnModules
 from quorate.client.drafting.python.packages.choice import editable_places, package_of, packages_for
 from quorate.client.drafting.python.packages.environments import activated_python
 from quorate.client.drafting.python.packages.importing_script import Importer
 from quorate.client.drafting.python.packages.known import PACKAGE_OF
+from quorate.client.drafting.python.packages.own_modules import advice_on_own
 from quorate.client.drafting.python.packages.pin_checks import PinChecks
 from quorate.client.drafting.python.packages.project import normalised
 from quorate.client.drafting.python.packages.project_files import ProjectFiles
@@ -27,11 +28,12 @@ from quorate.client.drafting.python.packages.python_requests import PythonReques
 from quorate.client.drafting.python.packages.required_packages import find_required, may_import
 from quorate.client.drafting.python.packages.unread_files import JobLanguages, describe_unread
 from quorate.client.drafting.python.preflight_checks import ImportedModule, ScriptFault, native_problems_in, problems_in
-from quorate.client.drafting.python.source_analysis import PythonFile, Reach, syntax_of
+from quorate.client.drafting.python.source_analysis import PythonFile
 from quorate.client.drafting.version_options import VersionOptions
 from quorate.client.notes import ImportantNote
 from quorate.errors import BadScript, MissingPackage
 from quorate.execute.runtimes.published import PublishedRuntime, published, runtime_named
+from quorate.files.python_source import python_source, syntax_of
 from quorate.model.workspace import PACKAGES, path_fault
 
 if TYPE_CHECKING:

@@ -7,7 +7,7 @@ import re
 import sys
 from typing import NamedTuple
 
-from quorate.client.drafting.python.import_paths import advice_on_own
+from quorate.client.drafting.python.packages.own_modules import advice_on_own
 from quorate.execute.runtimes.published import published
 
 

@@ -11,7 +11,7 @@ import re
 import shutil
 from collections.abc import Collection, Iterator
 
-from quorate.client.drafting.excluded_files import some
+from quorate.files.file_formatting import some
 
 _OF_EVERY_SHELL = frozenset(("HOME", "PATH", "PWD", "OLDPWD", "SHELL", "SHLVL", "TMPDIR", "TZ", "LANG", "LC_ALL", "_"))
 """A job has its own values of these, or its shell sets them."""

@@ -8,9 +8,9 @@ from functools import lru_cache
 from pathlib import Path
 
 from quorate.client.draft import Draft
+from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.contract_calls import function_named
-from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.input_sources import module_of
 from quorate.client.drafting.python.script import Script, packed_script
 from quorate.client.drafting.wasm_programs import is_command

@@ -10,8 +10,9 @@ from pathlib import Path
 from quorate import errors
 from quorate.cli import confirmation, foreground, render
 from quorate.client.client import Client, aconnect
+from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.builder import Builder
-from quorate.client.drafting.defaults import SMALL_QUORUM, AskedLimits
+from quorate.client.drafting.defaults import SMALL_QUORUM
 from quorate.client.formatting.run_endings import program_error
 from quorate.execute.functions.catalogue import CatalogueModel, models_of
 from quorate.execute.functions.model_build import catalogue_build

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 
-from quorate.client.drafting.input_sources import python_source
 from quorate.client.signed_text_files import FILE_BYTES_MAX
+from quorate.files.python_source import python_source
 from quorate.files.saved_text import read_bytes
 from quorate.model.text_encodings import plain_bytes
 from quorate.products.clauses.rules.clause import SALT, Clause

@@ -11,8 +11,8 @@ import msgspec
 
 from quorate import errors
 from quorate.client.draft import Draft
+from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.builder import Builder
-from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.formatting.units import printable
 from quorate.client.local_run import run_here
 from quorate.market.amount_formatting import in_credits

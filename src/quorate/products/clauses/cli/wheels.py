@@ -5,13 +5,14 @@ from __future__ import annotations
 from pathlib import Path
 
 from quorate.cli import render
-from quorate.client.drafting.input_sources import content_of, python_source
+from quorate.client.drafting.input_sources import content_of
 from quorate.client.drafting.python.native.job_packages import JobNeeds
 from quorate.client.drafting.python.native.packing import lock_packages
 from quorate.client.drafting.python.script import ReadScript, Script, packed_for, read_script
 from quorate.client.signed_text_files import FILE_BYTES_MAX
 from quorate.errors import BadText, MissingPackage
 from quorate.execute.native.rootfs import PYTHON_VERSION
+from quorate.files.python_source import python_source
 from quorate.model.wheel_lock import WheelLock
 from quorate.model.workspace import PACKAGES
 from quorate.products.clauses.cli.named_files import named_file

@@ -20,7 +20,8 @@ from typing import TYPE_CHECKING
 from quorate import errors
 from quorate.api.error_codes import error_named
 from quorate.client.draft import Draft
-from quorate.client.drafting.defaults import AskedLimits, Fitted
+from quorate.client.drafting.asked_limits import AskedLimits
+from quorate.client.drafting.defaults import Fitted
 from quorate.client.formatting.run_endings import more_time, program_error
 from quorate.client.results import Result
 from quorate.market.amount_formatting import in_credits

@@ -6,8 +6,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
 from quorate.client.draft import Draft
+from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.builder import Builder
-from quorate.client.drafting.defaults import AskedLimits
+from quorate.client.drafting.defaults import choose_budget
 from quorate.errors import ContradictoryOptions
 from quorate.model.demands import OTHER_BUILD
 from quorate.model.units import DAY_MS
@@ -73,4 +74,4 @@ def draft_of(plan: Plan, piece: Piece, terms: Terms, budget_micro: int | None = 
         )
     if draft.hold == "named":
         return draft
-    return replace(draft, budget_micro=AskedLimits(fuel=draft.limits.fuel).budget_micro(draft.limits.fuel))
+    return replace(draft, budget_micro=choose_budget(AskedLimits(fuel=draft.limits.fuel), draft.limits.fuel))

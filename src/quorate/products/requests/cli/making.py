@@ -27,8 +27,8 @@ from quorate.cli.run_summary import holding_notes
 from quorate.client.bundles.making import require_free_place
 from quorate.client.bundles.signing_key import load_signing_key
 from quorate.client.draft import Draft
-from quorate.client.drafting.excluded_files import some
 from quorate.client.local_run import RanHere
+from quorate.files.file_formatting import some
 from quorate.model.units import HOUR_MS
 from quorate.products.requests.client.admission import list_unknown_wheels, require_equal_tables, require_only_mocks
 from quorate.products.requests.client.output_checks import check_unread

@@ -17,9 +17,9 @@ from quorate.cli.help_pages import epilogue
 from quorate.cli.job_draft import limits_of
 from quorate.cli.job_options import JobOptions
 from quorate.cli.result_output import destination
-from quorate.client.drafting.excluded_files import some
 from quorate.client.result_files import save_files
 from quorate.client.wall_clock import now_ms
+from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.files.private import make_private_folder, replace_file
 from quorate.model.units import HOUR_MS

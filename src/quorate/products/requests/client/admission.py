@@ -12,7 +12,6 @@ from quorate.bundle.format import NativeRuntime, Recipe
 from quorate.bundle.job_values import build_lock
 from quorate.bundle.large_folder import StampedFile, stamp_file
 from quorate.client.bundles.checkouts import find_job_path
-from quorate.client.drafting.excluded_files import some
 from quorate.client.drafting.python.native.declared_packages import evaluate_marker
 from quorate.client.drafting.python.packages.known import LESS_USED, WELL_KNOWN
 from quorate.client.drafting.python.packages.package import described, name_of
@@ -20,7 +19,7 @@ from quorate.client.drafting.python.packages.project import normalised
 from quorate.client.drafting.steps.entered_environments import FACTS_FILE
 from quorate.errors import PolicyRefused, StaleText, UnknownData, WrongKey
 from quorate.execute.native.store import NativeStore
-from quorate.files.file_formatting import printable
+from quorate.files.file_formatting import printable, some
 from quorate.guest.starter import SENT_DOWNLOADS
 from quorate.model.workspace import PACKAGES
 from quorate.products.requests.client.published import OwnDescription, digest_salted, list_published

@@ -17,12 +17,11 @@ from packaging.requirements import Requirement
 from packaging.specifiers import Specifier
 from packaging.version import Version
 
-from quorate.client.drafting.excluded_files import some
-from quorate.client.drafting.python.packages.collector import PackageGathering, require_room
+from quorate.client.drafting.python.packages.collector import PackageGathering
 from quorate.client.drafting.python.packages.importing_script import Importer
 from quorate.client.drafting.python.packages.installed import installed
 from quorate.client.drafting.python.packages.known import PACKAGE_OF
-from quorate.client.drafting.python.packages.package import Package, allows, applies
+from quorate.client.drafting.python.packages.package import Package, allows, applies, require_room
 from quorate.client.drafting.python.packages.project import Project, normalised
 from quorate.client.drafting.python.packages.project_files import ProjectFiles
 from quorate.client.drafting.python.packages.resolution import Supply, resolved
@@ -31,6 +30,7 @@ from quorate.client.drafting.version_options import VersionOptions
 from quorate.client.notes import ProgressNote
 from quorate.errors import MissingPackage, TooLarge
 from quorate.execute.runtimes.published import PublishedRuntime
+from quorate.files.file_formatting import some
 from quorate.products.services.client.editions import HOW_TO_GO_NATIVE, HOW_TO_MOVE, NeedsNative
 from quorate.products.services.client.harness_files import HARNESS_PACKAGE, bcrypt_files
 

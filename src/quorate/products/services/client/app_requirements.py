@@ -16,8 +16,8 @@ from quorate.client.drafting.python.packages.importing_script import Importer
 from quorate.client.drafting.python.packages.inline_metadata import declared
 from quorate.client.drafting.python.packages.package import name_of
 from quorate.client.drafting.python.packages.project import Project, folders_above, normalised
-from quorate.client.drafting.python.source_analysis import parsed
 from quorate.errors import BadScript
+from quorate.files.python_source import parsed
 
 _LISTS = (
     *("requirements.txt", "Requirements.txt", "requirement.txt", "requirements.in", "requirements"),

@@ -9,15 +9,15 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.client.drafting.input_sources import python_source
+from quorate.client.drafting.import_reach import Reach
 from quorate.client.drafting.python.import_paths import ImportFolders, modules_below
 from quorate.client.drafting.python.packages.importing_script import Importer
 from quorate.client.drafting.python.preflight_checks import ImportedModule, ScriptFault
 from quorate.client.drafting.python.script import Script, ScriptSources, report_faults
-from quorate.client.drafting.python.source_analysis import Reach
 from quorate.client.notes import ProgressNote
 from quorate.errors import BadScript, MissingPackage, TooLarge, UnreadableFile
 from quorate.execute.runtimes.published import PublishedRuntime
+from quorate.files.python_source import python_source
 from quorate.model.service_release import EDITION
 from quorate.model.workspace import PACKAGES
 from quorate.products.services.client.app_packages import KNOWN, AppPackages

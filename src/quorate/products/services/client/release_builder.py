@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Self, cast
 
 from msgspec.structs import replace
 
-from quorate.client.drafting.excluded_files import PRIVATE_KEY, Sieve, has_secret_name, is_of_tool, some
+from quorate.client.drafting.excluded_files import PRIVATE_KEY, Sieve, has_secret_name, is_of_tool
 from quorate.client.drafting.files import Named, gathered, placed
 from quorate.client.drafting.input_sources import content_of, module_of
 from quorate.client.drafting.toolchains import built
@@ -31,6 +31,7 @@ from quorate.execute.runtimes.published import runtime_named
 from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
 from quorate.execute.wasm.compile_limits import inspect
 from quorate.execute.wasm.import_policy import check_program
+from quorate.files.file_formatting import some
 from quorate.hosting.merkle_dag import HeldPieces, put_folder, put_release
 from quorate.model.codec import decode, encode
 from quorate.model.program import NATIVE

@@ -12,10 +12,10 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from urllib.parse import unquote
 
-from quorate.client.drafting.excluded_files import PRIVATE_KEY, has_secret_name, some
+from quorate.client.drafting.excluded_files import PRIVATE_KEY, has_secret_name
 from quorate.client.drafting.input_sources import content_of
 from quorate.errors import InvalidField
-from quorate.files.file_formatting import printable
+from quorate.files.file_formatting import printable, some
 from quorate.model.units import MIB
 from quorate.model.workspace import PACKAGES, path_fault
 from quorate.products.services.client.app_files import SQLITE

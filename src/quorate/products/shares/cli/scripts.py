@@ -15,9 +15,9 @@ import types
 from collections.abc import Iterator
 from pathlib import Path
 
-from quorate.client.drafting.input_sources import python_source
 from quorate.client.tables.doubts import UnclearTable
 from quorate.errors import BadScript, BadTable, InvalidField, QuorateError
+from quorate.files.python_source import python_source
 from quorate.products.shares.client.program import SharesProgram
 
 MODULE = "__shares__"

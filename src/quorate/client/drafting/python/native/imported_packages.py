@@ -18,15 +18,15 @@ import msgspec
 from packaging.requirements import Requirement
 from packaging.version import Version
 
-from quorate.client.drafting.python.import_paths import advice_on_own
+from quorate.client.drafting.import_reach import Reach
 from quorate.client.drafting.python.native.declared_packages import DeclaredPackages
 from quorate.client.drafting.python.packages.environments import Environment, is_from_index, text_of
 from quorate.client.drafting.python.packages.installed import files_below, installed, owners_of, with_files
 from quorate.client.drafting.python.packages.known import EDITIONS, HEADLESS, LESS_USED, PACKAGE_OF, WELL_KNOWN
+from quorate.client.drafting.python.packages.own_modules import advice_on_own
 from quorate.client.drafting.python.packages.package import Package, described, name_of
 from quorate.client.drafting.python.packages.project import normalised
 from quorate.client.drafting.python.packages.project_files import NEAREST
-from quorate.client.drafting.python.source_analysis import Reach
 from quorate.client.drafting.version_options import UnmetPin
 from quorate.errors import MissingPackage
 from quorate.model.units import MIB

@@ -17,7 +17,6 @@ from packaging.version import InvalidVersion, Version
 
 from quorate.client.drafting.conda.needs import CondaLock
 from quorate.client.drafting.conda.python_names import pypi_name
-from quorate.client.drafting.excluded_files import some
 from quorate.client.drafting.python.native.catalog import Catalog, IndexFile, Release
 from quorate.client.drafting.python.native.declared_packages import Hashes
 from quorate.client.drafting.python.native.imported_packages import WantedPackages, is_wheel
@@ -45,6 +44,7 @@ from quorate.client.drafting.python.packages.lock_files import hashes_in
 from quorate.client.drafting.python.packages.project_files import NEAREST
 from quorate.client.drafting.version_options import UnmetPin
 from quorate.errors import MissingPackage
+from quorate.files.file_formatting import some
 
 VERSIONS_MAX = 3
 """So many versions of one package are supplied at most."""

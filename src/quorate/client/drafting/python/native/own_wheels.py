@@ -16,22 +16,21 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from quorate.client.drafting.excluded_files import some
-from quorate.client.drafting.input_sources import content_of
 from quorate.client.drafting.python.native.catalog import Catalog
 from quorate.client.drafting.python.native.imported_packages import CARRIED_BYTES_MAX, WantedPackages
 from quorate.client.drafting.python.native.source_archives import write_wheel
 from quorate.client.drafting.python.native.uv import FoundWheel, local_wheel
-from quorate.client.drafting.python.packages.collector import require_room, taken_line
 from quorate.client.drafting.python.packages.environments import text_of
 from quorate.client.drafting.python.packages.known import WELL_KNOWN
-from quorate.client.drafting.python.packages.package import Package
+from quorate.client.drafting.python.packages.package import Package, require_room, taken_line
 from quorate.client.drafting.version_options import UnmetPin
 from quorate.client.notes import ImportantNote
 from quorate.crypto.digests import blob_digest
 from quorate.errors import UnreadableFile
 from quorate.execute.wasm.code_cache import cache_folder
 from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
+from quorate.files.file_formatting import some
+from quorate.files.saved_text import RIGHT_FILE, read_bytes
 from quorate.model.program import DEPENDENCIES_MAX
 from quorate.model.workspace import PACKAGES, path_fault
 
@@ -81,7 +80,7 @@ def send_wheels(local: list[FoundWheel], warn: Callable[[str], None]) -> list[by
             with ThreadPoolExecutor(1) as thread:  # this one may run a loop already
                 thread.submit(asyncio.run, files.add(found.wheel, Path(found.path))).result()
         if len(sent) < DEPENDENCIES_MAX and sum(map(len, sent)) + found.wheel.size_bytes <= GUARD.module_bytes:
-            sent.append(content_of(Path(found.path), "dependencies", GUARD.module_bytes))
+            sent.append(read_bytes(Path(found.path), "dependencies", GUARD.module_bytes, RIGHT_FILE))
     names = some([found.wheel.package for found in local])
     warn(f"taking the wheels of {names} from this machine; wheels are not sealed")
     return sorted(sent, key=blob_digest)

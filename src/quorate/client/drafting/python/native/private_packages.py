@@ -11,12 +11,12 @@ import os
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
-from quorate.client.drafting.excluded_files import some
 from quorate.client.drafting.python.native.uv import FoundWheel, local_wheel
 from quorate.client.drafting.python.packages.known import WELL_KNOWN
 from quorate.client.drafting.python.packages.project import normalised
 from quorate.client.notes import ImportantNote
 from quorate.errors import PolicyRefused
+from quorate.files.file_formatting import some
 
 if TYPE_CHECKING:
     from quorate.client.drafting.python.native.catalog import Catalog

@@ -7,14 +7,14 @@ import sys
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
-from quorate.client.drafting.python.import_paths import advice_on_own
+from quorate.client.drafting.import_reach import Reach
 from quorate.client.drafting.python.native.imported_packages import WantedPackages
 from quorate.client.drafting.python.native.job_packages import JobNeeds
 from quorate.client.drafting.python.native.uv import minor_of
 from quorate.client.drafting.python.packages.known import PACKAGE_OF, WITH_PANDAS, imported_on_demand
+from quorate.client.drafting.python.packages.own_modules import advice_on_own
 from quorate.client.drafting.python.preflight_checks import ImportedModule, ScriptFault
 from quorate.client.drafting.python.script import ReadScript
-from quorate.client.drafting.python.source_analysis import Reach
 from quorate.errors import MissingPackage
 from quorate.model.environment_lock import PYTHON_VERSIONS
 

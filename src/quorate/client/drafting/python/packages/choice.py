@@ -11,12 +11,12 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
+from quorate.client.drafting.import_reach import Reach
 from quorate.client.drafting.python.packages.environments import own_places, text_of
 from quorate.client.drafting.python.packages.importing_script import Importer
 from quorate.client.drafting.python.packages.known import PACKAGE_OF
 from quorate.client.drafting.python.packages.project import COMPILED, Project, nearest_project, normalised
 from quorate.client.drafting.python.preflight_checks import ImportedModule, ScriptFault
-from quorate.client.drafting.python.source_analysis import Reach
 from quorate.execute.runtimes.published import PublishedRuntime, published
 
 if TYPE_CHECKING:

@@ -15,27 +15,32 @@ from pathlib import Path
 from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
 
-from quorate.client.drafting.python.import_paths import advice_on_own
+from quorate.client.drafting.import_reach import Reach
 from quorate.client.drafting.python.packages.environments import Environment
 from quorate.client.drafting.python.packages.importing_script import Importer
 from quorate.client.drafting.python.packages.inline_metadata import declared
 from quorate.client.drafting.python.packages.installed import files_below, installed, owners_of, with_files, with_needs
-from quorate.client.drafting.python.packages.package import Package, allows, also_fit, applies, name_of
+from quorate.client.drafting.python.packages.own_modules import advice_on_own
+from quorate.client.drafting.python.packages.package import (
+    Package,
+    allows,
+    also_fit,
+    applies,
+    name_of,
+    require_room,
+    taken_line,
+)
 from quorate.client.drafting.python.packages.project import Project, normalised
 from quorate.client.drafting.python.packages.resolution import Supply, resolved
 from quorate.client.drafting.python.packages.wheels import Index
 from quorate.client.drafting.python.preflight_checks import ImportedModule, ScriptFault
-from quorate.client.drafting.python.source_analysis import Reach
 from quorate.client.drafting.python.unsupported_calls import obstacle_named
 from quorate.client.notes import ImportantNote
-from quorate.errors import MissingPackage, TooLarge, UserError, WorldError
+from quorate.errors import MissingPackage, UserError, WorldError
 from quorate.execute.runtimes.published import PublishedRuntime, published
-from quorate.model.job import INPUT_BYTES_MAX
-from quorate.model.workspace import FILES_MAX
 
 TRIES_MAX = 8
 """How many of a project's packages are fetched in search of a module that has the name of none."""
-NAMES_MAX = 4
 _Take = Callable[[PublishedRuntime], dict[str, Package]]
 
 
@@ -266,33 +271,6 @@ class PackageGathering:
         return None
 
 
-def taken_line(packages: Iterable[Package]) -> str:
-    """Names those that are taken from the user's Pythons. It is empty if none is."""
-    taken = [package for package in packages if package.origin]
-    more = f" and {len(taken) - NAMES_MAX} more" if taken[NAMES_MAX:] else ""
-    origins = " and ".join(dict.fromkeys(_short(package.origin) for package in taken))
-    return f"taking {', '.join(map(str, taken[:NAMES_MAX]))}{more} from {origins}" if taken else ""
-
-
 def _excluded(pythons: SpecifierSet, runtime: PublishedRuntime, why: str) -> MissingPackage:
     what = f"{pythons} excludes the runtime {runtime.title}, but {why}"
     return MissingPackage(what, field="requires-python", fix=f"allow {runtime.runtime.version}")
-
-
-def require_room(packages: dict[str, Package]) -> None:
-    for measure, most, unit in ((sum, INPUT_BYTES_MAX, "bytes"), (len, FILES_MAX, "files")):
-        amounts = {str(package): measure(list(package.sizes.values())) for package in packages.values()}
-        if sum(amounts.values()) > most:
-            largest = max(amounts, key=amounts.__getitem__)
-            what = (
-                f"the packages have {sum(amounts.values()):,} {unit}, which is too many; {largest} has "
-                f"{amounts[largest]:,} of them"
-            )
-            limit = f"{most:,} {unit} in a job"
-            raise TooLarge(what, field="dependencies", limit=limit, fix="use a smaller package, or --container")
-
-
-def _short(site: str) -> str:
-    """A virtual environment is known by its own folder."""
-    prefix = next((each for each in Path(site).parents[2:3] if os.path.isfile(each / "pyvenv.cfg")), Path(site))
-    return str(prefix.relative_to(Path.cwd())) if Path.cwd() in prefix.parents else str(prefix)

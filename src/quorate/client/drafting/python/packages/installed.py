@@ -16,9 +16,9 @@ from quorate.client.drafting.python.packages.environments import Environment, te
 from quorate.client.drafting.python.packages.known import ONLY_FASTER
 from quorate.client.drafting.python.packages.package import COMPILED_FIX, Package, described, name_of
 from quorate.client.drafting.python.packages.project import normalised
-from quorate.client.drafting.python.source_analysis import parsed
 from quorate.errors import BadScript, MissingPackage, UnreadableFile
 from quorate.execute.runtimes.published import PublishedRuntime
+from quorate.files.python_source import parsed
 from quorate.model.workspace import path_fault
 
 _LIBRARY = re.compile(r"\.(so(\.\d+)*|pyd|dylib)$")

@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from email.parser import HeaderParser
+from pathlib import Path
 
 from packaging.requirements import InvalidRequirement, Requirement
 from packaging.specifiers import InvalidSpecifier, SpecifierSet
 from packaging.utils import canonicalize_name
 from packaging.version import InvalidVersion
 
+from quorate.errors import TooLarge
 from quorate.execute.runtimes.published import PublishedRuntime
+from quorate.model.job import INPUT_BYTES_MAX
+from quorate.model.workspace import FILES_MAX
 
 COMPILED_FIX = "use a pure Python package or one that the runtime has, or --container"
 
@@ -95,3 +100,33 @@ def also_fit(packages: Iterable[Package], chosen_for: PublishedRuntime, other: P
         if not package.pythons.contains(other.runtime.version):
             return False
     return True
+
+
+NAMES_MAX = 4
+
+
+def taken_line(packages: Iterable[Package]) -> str:
+    """Names those that are taken from the user's Pythons. It is empty if none is."""
+    taken = [package for package in packages if package.origin]
+    more = f" and {len(taken) - NAMES_MAX} more" if taken[NAMES_MAX:] else ""
+    origins = " and ".join(dict.fromkeys(_short(package.origin) for package in taken))
+    return f"taking {', '.join(map(str, taken[:NAMES_MAX]))}{more} from {origins}" if taken else ""
+
+
+def require_room(packages: dict[str, Package]) -> None:
+    for measure, most, unit in ((sum, INPUT_BYTES_MAX, "bytes"), (len, FILES_MAX, "files")):
+        amounts = {str(package): measure(list(package.sizes.values())) for package in packages.values()}
+        if sum(amounts.values()) > most:
+            largest = max(amounts, key=amounts.__getitem__)
+            what = (
+                f"the packages have {sum(amounts.values()):,} {unit}, which is too many; {largest} has "
+                f"{amounts[largest]:,} of them"
+            )
+            limit = f"{most:,} {unit} in a job"
+            raise TooLarge(what, field="dependencies", limit=limit, fix="use a smaller package, or --container")
+
+
+def _short(site: str) -> str:
+    """A virtual environment is known by its own folder."""
+    prefix = next((each for each in Path(site).parents[2:3] if os.path.isfile(each / "pyvenv.cfg")), Path(site))
+    return str(prefix.relative_to(Path.cwd())) if Path.cwd() in prefix.parents else str(prefix)

@@ -6,7 +6,6 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import TYPE_CHECKING
 
-from quorate.client.drafting.excluded_files import some
 from quorate.client.drafting.python.packages.lock_files import hashes_in
 from quorate.client.drafting.python.packages.project import Project, seems_to_limit
 from quorate.client.drafting.python.packages.project_files import COMMAND, NEAREST, ProjectFiles
@@ -15,6 +14,7 @@ from quorate.client.drafting.python.packages.uv_settings import is_public_index
 from quorate.client.drafting.version_options import UnmetPin
 from quorate.client.notes import ImportantNote
 from quorate.execute.runtimes.published import PublishedRuntime
+from quorate.files.file_formatting import some
 
 if TYPE_CHECKING:
     from quorate.client.drafting.python.packages.package import Package

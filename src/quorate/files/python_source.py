@@ -1,0 +1,75 @@
+"""Reads and parses the Python files of users."""
+
+from __future__ import annotations
+
+import ast
+import sys
+import warnings
+from codecs import BOM_UTF8
+from importlib.util import decode_source
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.errors import BadScript
+from quorate.files.saved_text import read_bytes
+from quorate.model.job import INPUT_BYTES_MAX
+from quorate.model.text_encodings import as_utf8
+
+
+def python_source(source: bytes | Path) -> bytes:
+    """Only UTF-16 and UTF-32 are converted. Python reads all other forms itself, and obeys a `coding` comment."""
+    data = read_bytes(source, "program", INPUT_BYTES_MAX, "move its data into files, or clear a notebook's outputs")
+    return data if data.startswith(BOM_UTF8) else as_utf8(data)
+
+
+class Syntax(NamedTuple):
+    """`needs` is a version of Python if the source is too new for this interpreter, and otherwise empty."""
+
+    tree: ast.Module
+    needs: tuple[int, ...] = ()
+
+
+def parsed(path: str, source: bytes) -> ast.Module:
+    """Raises BadScript with the line of a syntax error."""
+    return syntax_of(path, source).tree
+
+
+def syntax_of(path: str, source: bytes | str, flags: int = 0) -> Syntax:
+    """`flags` are those of `compile`. Raises BadScript with the line of a syntax error."""
+    try:
+        with warnings.catch_warnings(action="ignore"):
+            try:
+                return Syntax(_tree(path, source, flags))
+            except SyntaxError as fault:
+                return _newer(path, source, flags, fault)
+    except SyntaxError as fault:
+        place = f"{path}, line {fault.lineno or 1}"
+        raise BadScript(f"syntax error: {fault.msg}", field=place, fix="correct that line") from None
+    except (ValueError, RecursionError, MemoryError) as fault:
+        raise BadScript(
+            f"the file is binary, or too large or too deeply nested for Python to parse: {fault}",
+            field=path,
+            fix="pass a file of Python source code",
+        ) from None
+
+
+def _tree(path: str, source: bytes | str, flags: int) -> ast.Module:
+    compile(source, path, "exec", flags, dont_inherit=True)  # finds more than the parser, such as a stray `return`
+    return ast.parse(source, path)
+
+
+def _newer(path: str, source: bytes | str, flags: int, fault: SyntaxError) -> Syntax:
+    """Raises `fault`, unless newer syntax explains it."""
+    from quorate.client.drafting.python.newer_syntax import OlderText
+
+    try:
+        older = OlderText(source if isinstance(source, str) else decode_source(source))
+        tree = _tree(path, older.text, flags)
+    except SyntaxError as other:
+        raise fault if other.lineno == fault.lineno else other from None
+    except (ValueError, LookupError):  # a `coding` comment may name a codec that makes no text
+        raise fault from None
+    if older.needs <= sys.version_info[:2]:
+        raise fault
+    older.fill(tree)
+    return Syntax(tree, older.needs)
