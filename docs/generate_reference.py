@@ -16,8 +16,8 @@ from cyclopts import App, Group
 from quorate import errors
 from quorate.api.error_codes import listing
 from quorate.cli.command_tree import ROOT_EPILOGUE, app
-from quorate.cli.global_options import EVERYWHERE
 from quorate.cli.help_layout import list_paragraphs, split_epilogue
+from quorate.cli.options.global_options import EVERYWHERE
 
 FOLDER = Path(__file__).parent / "reference"
 SHARED_MIN = 8
@@ -83,20 +83,20 @@ PACKAGE_PAGES = {
     "quorate.products.models.client.terms": "models",
 }
 RETURNED_CLASSES = {
-    "Access": "quorate.client.access",
+    "Access": "quorate.client.teams.access",
     "Answer": "quorate.products.models.client.answers",
     "Audits": "quorate.products.clauses.client.audits",
     "Builder": "quorate.client.drafting.builder",
-    "Channels": "quorate.client.channels",
+    "Channels": "quorate.client.payments.channels",
     "Clauses": "quorate.products.clauses.client.clauses",
     "FunctionCalls": "quorate.client.functions.call_batch",
     "GrantsClient": "quorate.client.grants",
     "JobFunction": "quorate.client.functions.decorator",
     "Models": "quorate.products.models.client.models",
     "Notes": "quorate.products.anonymity.client.notes.client",
-    "Reservations": "quorate.client.reservations",
+    "Reservations": "quorate.client.payments.reservations",
     "Services": "quorate.products.services.client.services",
-    "TeamClient": "quorate.client.team",
+    "TeamClient": "quorate.client.teams.team",
     "Tickets": "quorate.products.anonymity.client.tickets.client",
 }
 """Classes that users get from public functions and never import, with the modules that define them."""

@@ -43,7 +43,7 @@ def main(arguments: list[str]) -> int:
     table = tomllib.loads(SOURCE.read_text(encoding="utf-8"))
     texts = {
         ROOT / "docs" / "status.md": format_page(table),
-        ROOT / "src" / "quorate" / "cli" / "features.json": format_features(table),
+        ROOT / "src" / "quorate" / "cli" / "doctor" / "features.json": format_features(table),
     }
     outdated = [path for path, text in texts.items() if not path.exists() or path.read_text(encoding="utf-8") != text]
     for path in outdated:

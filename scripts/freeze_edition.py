@@ -13,10 +13,10 @@ from pathlib import Path
 import msgspec
 
 from quorate import __version__
-from quorate.client.drafting.python.starter import describe_current_starter
+from quorate.execute.determinism.pinning import FOLDER as PINS
 from quorate.execute.native.editions import OPEN_EDITION, TABLE
-from quorate.execute.pins.pinning import FOLDER as PINS
 from quorate.execute.runtimes import known_starters
+from quorate.scripts.languages.python.starter import describe_current_starter
 
 RECORD = Path(__file__).resolve().parent.parent / "tests" / "releases" / __version__ / "starters.json"
 

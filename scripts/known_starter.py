@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
-from quorate.client.drafting.python.starter import describe_current_starter
 from quorate.execute.runtimes.known_starters import FOLDER
+from quorate.scripts.languages.python.starter import describe_current_starter
 
 UNRELEASED = FOLDER / "unreleased.json"
 

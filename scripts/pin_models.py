@@ -21,7 +21,7 @@ from huggingface_hub import hf_hub_download, model_info
 from msgspec.structs import asdict, replace
 
 from quorate.cli.market.model_download import install_model
-from quorate.client.drafting.python.native.uv import Uv, UvQuestion
+from quorate.environments.wheels.uv import Uv, UvQuestion
 from quorate.errors import BrokenFunction
 from quorate.execute.functions.catalogue import MODELS, WHEELS, PublishedFile, catalogue, conversion_name
 from quorate.execute.functions.worker import probed

@@ -15,7 +15,6 @@ from typing import Any
 
 from quorate.api.error_codes import TABLE
 from quorate.attestation import simulated, snp
-from quorate.client.drafting.python.starter import Start, mention_of, starter_file
 from quorate.errors import QuorateError
 from quorate.execute.kinds import KINDS
 from quorate.execute.runtimes.published import published
@@ -33,6 +32,7 @@ from quorate.privacy.tiers import TIERS
 from quorate.receipt import channel, service
 from quorate.receipt.settlement import PENDING
 from quorate.receipt.verify import UNPINNED
+from quorate.scripts.languages.python.starter import Start, mention_of, starter_file
 
 ROOT = Path(__file__).resolve().parent.parent
 TYPESCRIPT, GO = ROOT / "sdk/typescript/src/generated", ROOT / "sdk/go/values"

@@ -13,12 +13,12 @@ import tempfile
 from importlib.resources import files
 from pathlib import Path
 
+from quorate.execute.determinism.pinning import FOLDER, GLIBC_MIN
 from quorate.execute.native.editions import OPEN_EDITION
-from quorate.execute.pins.pinning import FOLDER, GLIBC_MIN
 
 EXECUTE = FOLDER.parent
 HEADERS = Path(str(files("ziglang"))) / "lib/libc/include"
-SHIM_SOURCES = sorted(f"pins/c/{path.name}" for path in FOLDER.glob("c/*.c") if path.name != "loader.c")
+SHIM_SOURCES = sorted(f"determinism/c/{path.name}" for path in FOLDER.glob("c/*.c") if path.name != "loader.c")
 PINS = ["-O2", "-fPIC", "-fvisibility=hidden", "-fno-strict-aliasing", "-fwrapv", "-Wall", "-Werror"]
 PRELOADED = ["-target", f"x86_64-linux-gnu.{GLIBC_MIN}", "-shared", "-Wl,-Bsymbolic", "-Wno-deprecated-declarations"]
 WITHOUT_LIBC = [
@@ -29,13 +29,13 @@ DT_FLAGS_1 = 0x6FFFFFFB
 DF_1_NOW = 0x01
 DF_1_INITFIRST = 0x20
 BUILDS = {
-    f"pins/shim-{OPEN_EDITION.number}.bin": [*PRELOADED, *PINS, *SHIM_SOURCES],
-    "pins/loader.bin": [
+    f"determinism/shim-{OPEN_EDITION.number}.bin": [*PRELOADED, *PINS, *SHIM_SOURCES],
+    "determinism/loader.bin": [
         *WITHOUT_LIBC,
         *PINS,
         "-Wl,--image-base=0x100000000000",
-        "pins/c/loader.c",
-        "pins/c/processor.c",
+        "determinism/c/loader.c",
+        "determinism/c/processor.c",
     ],
     "sandbox/launcher.bin": [*WITHOUT_LIBC, "-Os", "sandbox/launcher.c"],
 }

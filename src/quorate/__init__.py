@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from quorate.client.functions.decorator import job
     from quorate.client.functions.return_values import FunctionFailed
     from quorate.client.legacy_policy import FirstDemands as Policy
-    from quorate.client.results import Result
+    from quorate.client.results.result import Result
     from quorate.client.split.split_model import Split
     from quorate.errors import JobError, PeerError, QuorateError, UserError, WorldError
     from quorate.guest import progress, save, saved, stopping
@@ -72,7 +72,7 @@ _PLACES = {
     "QuorateError": "quorate.errors",
     "Receipt": "quorate.model.outcome",
     "ResourceLimits": "quorate.client.draft",
-    "Result": "quorate.client.results",
+    "Result": "quorate.client.results.result",
     "Split": "quorate.client.split.split_model",
     "UserError": "quorate.errors",
     "WorldError": "quorate.errors",

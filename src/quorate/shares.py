@@ -20,7 +20,6 @@ try:
 except ImportError:
     raise MissingExtra("numpy", "shares") from None
 
-from quorate.client.tables import DataTable, table
 from quorate.products.shares.client import library
 from quorate.products.shares.client.functions import (
     abs,
@@ -77,6 +76,7 @@ from quorate.products.shares.client.owners.blocking import (
 from quorate.products.shares.client.owners.propose import expect
 from quorate.products.shares.client.program import SharesProgram, program
 from quorate.products.shares.client.tracing.secret import Secret
+from quorate.tables import DataTable, table
 
 __all__ = [
     "DataTable",

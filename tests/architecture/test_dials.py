@@ -37,7 +37,7 @@ NAMES = {*METHODS, *(kind.word for kind in KINDS), *(word for tier in TIERS for 
 }
 COMPARED = ("proof.method", ".privacy_level", "program.kind", "program.profile", "tier.name", "tier.level", "kind.word")
 ASKED = ("job.private", "value.private", ".requires_wasm")
-WASM_OPTIONS = ("client/drafting/wasm_programs.py", "cli/job_draft.py")
+WASM_OPTIONS = ("client/drafting/wasm_programs.py", "cli/jobs/job_draft.py")
 """These choose between the two profiles of a WebAssembly program, which are one kind."""
 
 

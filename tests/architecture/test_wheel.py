@@ -35,7 +35,7 @@ def test_the_whole_package_is_in(names: set[str]) -> None:
     ours = [path for path in repository_files() if SOURCE in path.parents and "__pycache__" not in path.parts]
     missing = [path for path in ours if f"quorate/{path.relative_to(SOURCE).as_posix()}" not in names]
     assert missing == []
-    assert "quorate/cli/features.json" in names
+    assert "quorate/cli/doctor/features.json" in names
 
 
 def test_network_add_sends_all_files_of_the_wheel(names: set[str]) -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.execute import jail, landlock, linux_calls, seccomp
+from quorate.execute import landlock, linux_calls, seccomp, worker_jail
 from quorate.execute.sandbox import namespaces, syscall_filter
 
 pytestmark = pytest.mark.slow
@@ -19,7 +19,7 @@ INCLUDE = Path(pytest.importorskip("ziglang", reason="needs make guests").__file
 HEADERS = "audit capability errno fcntl filter landlock memfd mman mount prctl sched seccomp unistd"
 NAMED_AS_IN_LINUX = {
     name[1:]: number
-    for module in (jail, linux_calls, namespaces)
+    for module in (worker_jail, linux_calls, namespaces)
     for name, number in vars(module).items()
     if re.match(r"_(PR|SECCOMP|MFD|F)_", name)
 }
@@ -51,7 +51,7 @@ NUMBERS = {
     "MS_NOSUID | MS_NODEV": namespaces._NO_SETUID_OR_DEVICES,
     "MS_NOEXEC": namespaces._NO_EXEC,
     "MS_BIND | MS_REC": namespaces._BIND_RECURSIVELY,
-    "_LINUX_CAPABILITY_VERSION_3": jail._CAPABILITY_VERSION_3,
+    "_LINUX_CAPABILITY_VERSION_3": worker_jail._CAPABILITY_VERSION_3,
     "__NR_pidfd_open": linux_calls._PIDFD_OPEN,
     "__NR_pidfd_send_signal": linux_calls._PIDFD_SEND_SIGNAL,
     "__NR_landlock_create_ruleset": landlock._CREATE_RULESET,
@@ -74,7 +74,7 @@ def test_every_number_is_that_of_the_kernel(machine: str, folder: str) -> None:
         *NUMBERS.items(),
         *NAMED_AS_IN_LINUX.items(),
         (f"AUDIT_ARCH_{machine.upper()}", seccomp.MACHINES[machine].audit),
-        *((f"__NR_{name}", number) for name, number in (*calls.items(), *jail._BUILDING_CALLS[machine].items())),
+        *((f"__NR_{name}", number) for name, number in (*calls.items(), *worker_jail._BUILDING_CALLS[machine].items())),
     ]
     left_out = syscall_filter.allowed_calls("x86_64").keys() - calls.keys()
     lines = [

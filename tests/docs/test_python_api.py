@@ -88,9 +88,9 @@ def test_the_lists_of_options_for_secret_shares_agree() -> None:
 
 
 def test_keyword_parameters_cover_the_values_that_they_fill() -> None:
-    from quorate.client.access import Access
     from quorate.client.drafting.builder import Builder
     from quorate.client.drafting.buy_terms import BuyTerms
+    from quorate.client.teams.access import Access
     from quorate.model.access_views import Quotas
     from quorate.model.demands import Timeouts
     from quorate.model.job_labels import LABELS

@@ -11,7 +11,7 @@ from tests.support import guests
 from tests.support.network import QUICK_REFUNDS, Network, is_gone, until
 
 from quorate import Draft, Job, Quorate, ResourceLimits
-from quorate.client.results import Result
+from quorate.client.results.result import Result
 from quorate.errors import InvalidField, JobFailed, RunTimeout
 from quorate.model.codec import decode
 from quorate.model.output import ArrayInput

@@ -17,8 +17,8 @@ from tests.support.scripts import write
 from tests.support.terminal import cli_for
 
 from quorate.bundle.format import sha256_of
-from quorate.cli import bundle_making
-from quorate.client import machine_limits
+from quorate.cli.jobs import bundle_making
+from quorate.client.local import machine_limits
 from quorate.execute.native.editions import OPEN_EDITION
 
 pytestmark = pytest.mark.slow

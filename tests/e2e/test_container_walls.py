@@ -26,10 +26,10 @@ from quorate.execute.containers.packing import oci_archive
 from quorate.execute.containers.rootfs_cache import ImageRoots
 from quorate.execute.containers.task import ContainerTask
 from quorate.execute.engine import Execution, Limits
-from quorate.execute.jail import machine_name
 from quorate.execute.sandbox.command import LAYERS, PROCESSES_MAX
 from quorate.execute.sandbox.selftest import probe_walls
 from quorate.execute.sandbox.supervisors import JailSupervisors
+from quorate.execute.worker_jail import machine_name
 from quorate.model.units import MIB
 from quorate.model.workspace import NO_WORKSPACE, RunFile
 

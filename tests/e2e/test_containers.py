@@ -15,9 +15,9 @@ from tests.support.images import busybox_image, processes_with, require_containe
 from tests.support.network import Network, running, until
 
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
-from quorate.client.sealing import Parties, quoted_core
+from quorate.client.keys.sealing import Parties, quoted_core
 from quorate.errors import NetworkRunning
-from quorate.execute.jail import machine_name
+from quorate.execute.worker_jail import machine_name
 from quorate.node.deployment import localnet
 from quorate.node.deployment.configs import Switches
 from quorate.policy.facts import job_facts

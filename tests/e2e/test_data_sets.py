@@ -22,8 +22,8 @@ from tests.support.runtimes import SHELF, needs_runtime, runtimes_visible
 from quorate import Quorate
 from quorate.client.draft import Draft
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
-from quorate.client.local_run import run_here
-from quorate.client.results import Result
+from quorate.client.local.local_run import run_here
+from quorate.client.results.result import Result
 from quorate.crypto.digests import value_digest
 from quorate.model.dataset import CHUNK_BYTES
 from quorate.node.deployment.configs import Switches

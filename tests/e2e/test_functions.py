@@ -21,7 +21,7 @@ from tests.support.runtimes import needs_runtime, runtimes_visible
 import quorate
 from quorate.api.error_codes import INVALID
 from quorate.client.functions import map_parts
-from quorate.client.run_record_check import NOTES
+from quorate.client.records.run_record_check import NOTES
 
 pytestmark = pytest.mark.slow
 

@@ -24,9 +24,9 @@ from tests.support.sites import answer, homes
 from tests.world.test_proofs_demanded import proved_receipt
 from wasmtime import wat2wasm
 
-from quorate.client.keyring import Keyring
+from quorate.client.keys.keyring import Keyring
 from quorate.client.pseudonyms import new_pseudonym
-from quorate.client.tenant_join import join_tenant
+from quorate.client.teams.tenant_join import join_tenant
 from quorate.execute.contract_wasm.from_bytecode.module import contract_module
 from quorate.language.assembler import assemble
 from quorate.language.verify import load

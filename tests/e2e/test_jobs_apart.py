@@ -13,8 +13,8 @@ from quorate.execute.containers.engine import Containers
 from quorate.execute.containers.packing import layer_of_programs, oci_archive
 from quorate.execute.containers.task import ContainerTask, container_entry
 from quorate.execute.engine import Glimpse, Limits
-from quorate.execute.jail import machine_name
 from quorate.execute.native.engine import NativeScripts
+from quorate.execute.worker_jail import machine_name
 from quorate.model.dataset import DataFile, DataSet
 from quorate.model.units import MIB
 from quorate.model.workspace import NO_WORKSPACE

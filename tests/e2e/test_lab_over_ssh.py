@@ -87,7 +87,7 @@ def test_real_ssh_installs_with_a_key_and_explains_each_refusal(lab: Lab, monkey
     home = lab.get_home(host)
     use_wheels(lab, host)
     monkeypatch.chdir(lab.folder)
-    modules = ["errors.py", "execute/packages/pip_settings.py", "client/drafting/python/packages/uv_settings.py"]
+    modules = ["errors.py", "execute/packages/pip_settings.py", "environments/projects/uv_settings.py"]
     files = {f"quorate/{parent}/__init__.py".replace("./", ""): "" for name in modules for parent in Path(name).parents}
     files |= {f"quorate/{name}": (SOURCE / name).read_text() for name in modules}
     wheels.wheel("quorate", files | {"quorate/__main__.py": "import needed"}, ["needed"])

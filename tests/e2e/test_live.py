@@ -25,8 +25,8 @@ from tests.support.network import Network, children, until
 
 from quorate import Quorate
 from quorate.api.error_codes import TABLE
-from quorate.cli.broken_pipe import UNREAD
-from quorate.cli.live_log import NOT_AGREED
+from quorate.cli.jobs.live_log import NOT_AGREED
+from quorate.cli.terminal.broken_pipe import UNREAD
 from quorate.errors import JobCancelled, MissingKey
 
 pytestmark = pytest.mark.slow

@@ -16,7 +16,7 @@ from tests.support.wheels import install, needing, wheel
 
 import quorate
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
-from quorate.client.local_run import run_here
+from quorate.client.local.local_run import run_here
 from quorate.errors import ContradictoryOptions, IdempotencyConflict, JobCancelled, MissingPackage
 from quorate.execute.native import host_requirements
 from quorate.model.units import HOUR_MS

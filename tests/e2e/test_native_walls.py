@@ -9,7 +9,7 @@ from tests.support.long_mode import sample
 from tests.support.native import run_native
 
 from quorate.client.formatting.run_endings import program_error
-from quorate.client.local_run import LIMITS_MAX
+from quorate.client.local.local_run import LIMITS_MAX
 from quorate.model.units import MIB
 
 pytestmark = pytest.mark.slow

@@ -26,10 +26,9 @@ from tests.support.policy_texts import ANYTHING, policy_text, rule
 from tests.support.wheels import needing
 
 from quorate import Draft, connect
-from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.builder import Builder
 from quorate.client.package_download import from_peers
-from quorate.client.tenant_join import join_tenant
+from quorate.client.teams.tenant_join import join_tenant
 from quorate.errors import QuorateError
 from quorate.execute.native.editions import FIRST_EDITION
 from quorate.execute.native.local_tools import ZSTD_WHEEL
@@ -50,6 +49,7 @@ from quorate.products.clauses.audit.links.job import check_program
 from quorate.products.clauses.rules.parser import read_clause
 from quorate.products.clauses.rules.step_files import step_workspace
 from quorate.receipt.parsed_receipt import ParsedReceipt, StepFailed
+from quorate.scripts.asked_limits import AskedLimits
 
 pytestmark = pytest.mark.slow
 INDEXES: dict[str, LoopbackIndex] = {}

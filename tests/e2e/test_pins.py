@@ -14,11 +14,11 @@ from cryptography.hazmat.primitives.ciphers import Cipher, algorithms
 from tests.support.emulated import IS_EMULATED, emulated
 from tests.support.native import STORE, native_visible, run_native
 
+from quorate.execute.determinism.pinning import FOLDER, GLIBC_MIN, pinned
 from quorate.execute.native import command
 from quorate.execute.native.editions import OPEN_EDITION
 from quorate.execute.native.rootfs import tool_wheels
 from quorate.execute.native.selftest import self_test
-from quorate.execute.pins.pinning import FOLDER, GLIBC_MIN, pinned
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.wheel_lock import WheelLock
 

@@ -21,7 +21,7 @@ from tests.support.runtimes import needs_runtime, runtimes_visible
 from tests.support.terminal import Cli, cli_for
 
 from quorate import Quorate
-from quorate.cli.progress import LiveDisplay
+from quorate.cli.jobs.progress import LiveDisplay
 
 pytestmark = pytest.mark.slow
 

@@ -11,9 +11,9 @@ from tests.support.emulated import emulated
 from tests.support.large_inputs import with_data_set
 from tests.support.native_steps import files_of, record_of, run_steps, run_task, steps_task
 
-from quorate.client.drafting.conda.locking import CondaNeeds, lock_conda
-from quorate.client.drafting.conda.project import CondaProject
-from quorate.client.drafting.version_options import VersionOptions
+from quorate.environments.conda.locking import CondaNeeds, lock_conda
+from quorate.environments.conda.project import CondaProject
+from quorate.environments.version_options import VersionOptions
 from quorate.execute.engine import Execution
 from quorate.model.environment_lock import EnvironmentLock
 from quorate.model.run_settings import FileTime

@@ -8,9 +8,9 @@ from tests.support.emulated import emulated
 from tests.support.native_steps import files_of, record_of, run_steps
 from tests.support.r_notebooks import r_notebook
 
-from quorate.client.drafting.conda.locking import CondaNeeds, lock_conda
-from quorate.client.drafting.conda.project import CondaProject
-from quorate.client.drafting.version_options import VersionOptions
+from quorate.environments.conda.locking import CondaNeeds, lock_conda
+from quorate.environments.conda.project import CondaProject
+from quorate.environments.version_options import VersionOptions
 from quorate.guest.starter import r_notebook as runner
 from quorate.model.environment_lock import EnvironmentLock
 

@@ -9,8 +9,6 @@ import pytest
 from msgspec.structs import replace
 from tests.support.runtimes import needs_runtime, runtime_pool
 
-from quorate.client.drafting.python.script import Script
-from quorate.client.drafting.request import RunRequest
 from quorate.client.drafting.request_to_job import builder_of, python_runnable
 from quorate.execute.engine import Execution, Task
 from quorate.execute.runtimes.install import script_task
@@ -20,6 +18,8 @@ from quorate.guest.starter import RECORD
 from quorate.guest.values import pack, unpack
 from quorate.model.codec import decode
 from quorate.model.workspace import PACKAGES, RunFile, RunInput
+from quorate.scripts.languages.python.script import Script
+from quorate.scripts.request import RunRequest
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]
 

@@ -31,7 +31,7 @@ from tests.world.test_proofs_demanded import proved_receipt
 from wasmtime import wat2wasm
 
 import quorate
-from quorate.client.tenant_join import join_tenant
+from quorate.client.teams.tenant_join import join_tenant
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity, verify
 from quorate.crypto.wrapping import SealKey, unwrap

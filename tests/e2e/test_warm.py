@@ -330,7 +330,7 @@ def test_other_code_has_its_own_which_ends_when_the_code_changes_or_the_home_goe
     env = {"PYTHONPATH": str(tmp_path)}
     ours, other = warmed(home), warmed(home, env=env)
     assert ours != other
-    main = copy / "cli" / "job_draft.py"
+    main = copy / "cli" / "jobs" / "job_draft.py"
     main.write_text(main.read_text().replace(": missing", ": not given"))
     assert "PROGRAM is missing" in ended(started(home, *QUORATE, *NO_PROGRAM, env=env)).stderr
     until(lambda: not start_time(other), WAIT_S)

@@ -18,9 +18,9 @@ from tests.support.long_mode import FRESH, LARGE
 from tests.support.native import STORE, native_visible
 from tests.support.network import Network, running
 
-from quorate.client.drafting.request import RunRequest
 from quorate.client.drafting.request_to_job import builder_of
 from quorate.execute.native.program import lock_of
+from quorate.scripts.request import RunRequest
 
 pytestmark = pytest.mark.slow
 

@@ -7,7 +7,7 @@ from tests.support.meshes import until
 from tests.support.pools import worker_pools
 
 from quorate.crypto.digests import blob_digest
-from quorate.execute import jail
+from quorate.execute import worker_jail
 from quorate.execute.engine import RUN_MS_MAX, Limits, Task
 from quorate.execute.parties.task import PartyTask
 from quorate.execute.parties.workers import JailedParties
@@ -18,7 +18,8 @@ from quorate.model.trap import RunStatus
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.skipif(
-        bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
+        bool(worker_jail.missing(worker_jail.layers())) or not worker_jail.machine_name(),
+        reason="this machine cannot jail workers",
     ),
 ]
 ANSWER = wat_to_wasm('(module (func (export "run") (result i32) i32.const 42))')

@@ -7,7 +7,7 @@ python contract_probe.py PARENT_PID < contract.wasm
 import json
 import sys
 
-from quorate.execute import jail
+from quorate.execute import worker_jail
 from quorate.execute.contract_wasm.engine import ContractEngine, NativeStackOverflow
 from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine
 from quorate.execute.worker import warm_up
@@ -34,5 +34,5 @@ if __name__ == "__main__":
     BASE = WasmtimeEngine()
     ENGINE = ContractEngine()
     warm_up(BASE)
-    HELD = jail.apply(jail.JailPolicy(parent=int(sys.argv[1])))
+    HELD = worker_jail.apply(worker_jail.JailPolicy(parent=int(sys.argv[1])))
     print(json.dumps({"held": HELD, "ends": ends(ENGINE, MODULE)}))

@@ -15,7 +15,7 @@ import subprocess
 import sys
 import threading
 
-from quorate.execute import jail
+from quorate.execute import worker_jail
 
 libc = ctypes.CDLL(None, use_errno=True)
 PARENT = int(sys.argv[1])
@@ -129,7 +129,7 @@ def outcome(attempt):
 
 def main():
     free = sys.argv[2:]
-    held = () if free else jail.apply(jail.JailPolicy(data_bytes=256 * MIB, parent=os.getppid()))
+    held = () if free else worker_jail.apply(worker_jail.JailPolicy(data_bytes=256 * MIB, parent=os.getppid()))
     attempts = {name: outcome(ATTEMPTS[name]) for name in free or ATTEMPTS}
     os.write(1, json.dumps({"layers": held, "uid": os.getuid(), "attempts": attempts}).encode())
     os._exit(0)

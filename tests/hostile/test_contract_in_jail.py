@@ -12,7 +12,7 @@ import pytest
 from tests.hostile.contract_probe import ends
 from tests.support.wasm_contracts import contract, engine
 
-from quorate.execute import jail
+from quorate.execute import worker_jail
 
 pytestmark = pytest.mark.slow
 
@@ -40,7 +40,8 @@ NAMES = ("abort()", "all()", "divide()", "grow()", "outside()", "recurse()", "sp
 
 
 @pytest.mark.skipif(
-    bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
+    bool(worker_jail.missing(worker_jail.layers())) or not worker_jail.machine_name(),
+    reason="this machine cannot jail workers",
 )
 def test_a_contract_ends_in_the_jail_as_it_does_outside() -> None:
     module = contract(CALLS, *NAMES)
@@ -48,7 +49,7 @@ def test_a_contract_ends_in_the_jail_as_it_does_outside() -> None:
     done = subprocess.run(command, input=module, capture_output=True, check=False, timeout=60)
     assert done.returncode == 0, done.stderr.decode()
     told = json.loads(done.stdout)
-    assert not jail.missing(told["held"])
+    assert not worker_jail.missing(told["held"])
     expected = ends(engine(), module)
     assert told["ends"] == expected
     for name, words in {

@@ -12,7 +12,7 @@ import pytest
 import wasmtime
 
 import quorate
-from quorate.execute import jail
+from quorate.execute import worker_jail
 
 PROBE = Path(__file__).with_name("escape_probe.py")
 PLAIN_USER = 65_534
@@ -22,7 +22,8 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.alone,
     pytest.mark.skipif(
-        bool(jail.missing(jail.layers(), ("seccomp", "landlock"))), reason="this kernel lacks seccomp or Landlock"
+        bool(worker_jail.missing(worker_jail.layers(), ("seccomp", "landlock"))),
+        reason="this kernel lacks seccomp or Landlock",
     ),
 ]
 
@@ -80,7 +81,7 @@ def test_every_escape_is_denied(user_of):
     assert done.returncode == 0, done.stderr.decode()
     report = json.loads(done.stdout)
     assert report["uid"] != 0
-    assert report["layers"] == list(jail.layers())
+    assert report["layers"] == list(worker_jail.layers())
     denied = {name: answer for name, answer in report["attempts"].items() if name not in FREE}
     assert len(denied) > 35
     for name, answer in denied.items():
@@ -154,7 +155,7 @@ def test_a_plain_user_runs_guests_too():
     done = plain_user().run(ENDLESS, "500")
     assert done.returncode == 0, done.stderr.decode()
     first, second = done.stdout.decode().splitlines()
-    assert first.split()[1:] == list(jail.layers())
+    assert first.split()[1:] == list(worker_jail.layers())
     assert second == "wall_clock"
 
 

@@ -16,7 +16,7 @@ from tests.support.pools import worker_pools
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import TooLarge, UnsupportedMachine
-from quorate.execute import jail
+from quorate.execute import worker_jail
 from quorate.execute.engine import COMMAND, Limits, Task
 from quorate.execute.wasm import settings, wasmtime_engine
 from quorate.execute.wasm.compile_limits import inspect
@@ -29,7 +29,8 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.alone,
     pytest.mark.skipif(
-        bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
+        bool(worker_jail.missing(worker_jail.layers())) or not worker_jail.machine_name(),
+        reason="this machine cannot jail workers",
     ),
 ]
 

@@ -6,7 +6,7 @@ import time
 import pytest
 
 from quorate.crypto.digests import blob_digest
-from quorate.execute import jail
+from quorate.execute import worker_jail
 from quorate.execute.engine import COMMAND, FULL, LIGHT, Limits, Task
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
@@ -18,7 +18,8 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.alone,
     pytest.mark.skipif(
-        bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
+        bool(worker_jail.missing(worker_jail.layers())) or not worker_jail.machine_name(),
+        reason="this machine cannot jail workers",
     ),
 ]
 

@@ -70,6 +70,7 @@ def test_the_command_verifies_it(tmp_path: Path, options: list[str], code: int, 
 
 
 def test_the_reader_is_loaded_only_for_such_a_receipt() -> None:
-    loads = "import sys, quorate.cli.verify, quorate.client.client, quorate.node.wiring, quorate.receipt.verify as v"
+    loads = "import sys, quorate.cli.verify.command, quorate.client.client, quorate.node.wiring"
+    loads += ", quorate.receipt.verify as v"
     program = f"{loads}; v.check_json(b'{{}}', network=None); sys.exit('quorate.legacy' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", program], timeout=60).returncode == 0

@@ -77,6 +77,6 @@ def test_an_edit_renames_only_the_open_edition_and_freezing_opens_the_next(tmp_p
     assert json.loads((tmp_path / "tests/releases" / __version__ / "starters.json").read_text())["native"] == edited
     following = Edition(OPEN_EDITION.number + 1, "")
     first = entries_after_a_change_of("guest/starter/r_startup.py")
-    second = entries_after_a_change_of(f"execute/pins/shim-{following.number}.bin")
+    second = entries_after_a_change_of(f"execute/determinism/shim-{following.number}.bin")
     assert first[:-1] == second[:-1] == [*released, edited]
     assert first[-1] != second[-1]

@@ -13,20 +13,20 @@ import pytest
 import quorate
 from quorate.client.draft import Draft
 from quorate.client.drafting.lane_choice import LaneChoice, LanePlace, packed_draft
-from quorate.client.drafting.python import starter
-from quorate.client.drafting.python.native.job_packages import LockedPackages
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.functions import decorator
 from quorate.client.functions.call_drafts import CallDrafts, EmptyDraft
 from quorate.client.functions.map_names import find_journal, name_part, released_part_names
-from quorate.client.keyring import Keyring
-from quorate.client.network_lanes import NetworkLanes
+from quorate.client.keys.keyring import Keyring
+from quorate.client.submission.network_lanes import NetworkLanes
 from quorate.execute.kinds import kind_of
 from quorate.execute.native import host_requirements
 from quorate.execute.native.editions import EDITIONS, OPEN_EDITION, require_edition
 from quorate.execute.native.program import NO_PACKAGES, native_program
 from quorate.execute.starter_packing import StarterSources, packed_sources
 from quorate.model.network import LIMITS_MAX
+from quorate.scripts.languages.python import starter
+from quorate.scripts.steps.job_packages import LockedPackages
 
 MAP = "import random\n\n\ndef draw(number):\n    return number + random.random()\n"
 SCRIPT = "print(1)\n"

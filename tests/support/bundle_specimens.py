@@ -23,8 +23,8 @@ from tests.support.repository import ROOT
 from quorate.bundle.format import RECEIPTS, SIGNATURES, RunOutcome, name_by_content, sha256_of
 from quorate.bundle.signatures import Signing, did_of_key, sign_outcome
 from quorate.bundle.wasm_starter import split_starter
-from quorate.client.drafting.python.starter import Start, starter_file
 from quorate.execute.runtimes.published import runtime_named
+from quorate.scripts.languages.python.starter import Start, starter_file
 from quorate.texts.in_toto import STATEMENT_TYPE
 from quorate.texts.signed import SignedText, TextSignature
 

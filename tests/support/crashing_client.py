@@ -20,7 +20,7 @@ from tests.support import guests
 
 import quorate
 from quorate.client.api_client import ApiClient
-from quorate.client.keyring import Keyring
+from quorate.client.keys.keyring import Keyring
 
 KEY = "one client key"
 INPUT = b"stressed"

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from tests.support.book import Book
 
 from quorate import Job, Quorate
-from quorate.client.results import Result
+from quorate.client.results.result import Result
 from quorate.execute.contracts.replica import CallResults
 from quorate.language.host import Argument, Transfer
 from quorate.language.state import ContractState

@@ -20,7 +20,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.execute.pins.pinning import FOLDER, LOADER
+from quorate.execute.determinism.pinning import FOLDER, LOADER
 
 QEMU = "qemu-x86_64-static"
 QEMU_IN_JAIL = "/dev/shm/.qemu"

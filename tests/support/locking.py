@@ -10,14 +10,14 @@ import pytest
 from tests.support.scripts import write
 from tests.support.wheels import wheel
 
-from quorate.client.drafting.conda import locking
-from quorate.client.drafting.conda.needs import CondaLock
-from quorate.client.drafting.python.entry_points import script_of
-from quorate.client.drafting.python.native.job_packages import JobNeeds
-from quorate.client.drafting.python.native.packing import lock_packages
-from quorate.client.drafting.python.script import read_script
-from quorate.client.drafting.version_options import UnmetPin, VersionOptions
+from quorate.environments.conda import locking
+from quorate.environments.conda.needs import CondaLock
+from quorate.environments.version_options import UnmetPin, VersionOptions
 from quorate.model.environment_lock import CondaPackage
+from quorate.scripts.languages.python.entry_points import script_of
+from quorate.scripts.languages.python.script import read_script
+from quorate.scripts.steps.job_packages import JobNeeds
+from quorate.scripts.steps.locking import lock_packages
 
 OURS, OLDER = "cp313-cp313-manylinux_2_28_x86_64", "cp311-cp311-manylinux_2_28_x86_64"
 ON_CONDA_FORGE = {"compiled": "1.0"}

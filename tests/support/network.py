@@ -31,8 +31,8 @@ import quorate
 from quorate import Draft, Quorate
 from quorate.api import endpoints
 from quorate.client.api_client import ApiClient
-from quorate.client.job_keys import KeyFinder
-from quorate.client.keyring import Keyring
+from quorate.client.keys.job_keys import KeyFinder
+from quorate.client.keys.keyring import Keyring
 from quorate.crypto.signing import Identity
 from quorate.model.addresses import parse_endpoint
 from quorate.model.network import SCORE_AT_START, Windows

@@ -12,9 +12,9 @@ from pathlib import Path
 from tests.support.native import STORE, native_visible
 from tests.support.runtimes import runtime_pool, runtimes_visible
 
-from quorate.client import local_run
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
-from quorate.client.sealing import quoted_core
+from quorate.client.keys.sealing import quoted_core
+from quorate.client.local import local_run
 from quorate.execute.engine import Module
 from quorate.execute.kind import guest_of
 from quorate.execute.kinds import kind_of

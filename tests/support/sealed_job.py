@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from quorate import Job
-from quorate.client.job_keys import wrapped_for
-from quorate.client.sealing import Parties, seal
+from quorate.client.keys.job_keys import wrapped_for
+from quorate.client.keys.sealing import Parties, seal
 from quorate.crypto.digests import digest
 from quorate.crypto.sealing import result_tag, seal_to
 from quorate.crypto.signing import Identity

@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 import pytest
 
-from quorate.cli import foreground
 from quorate.cli.main import main
+from quorate.cli.terminal import foreground
 
 
 class Done(NamedTuple):

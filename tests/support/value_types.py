@@ -55,7 +55,7 @@ def value_types() -> list[type[Value]]:
     for module in pkgutil.walk_packages(quorate.__path__, "quorate."):
         if not module.name.endswith("__main__") and not module.name.startswith("quorate.guest"):
             # These need the extra for models, or the native root. Every node must read every value, so none is there.
-            optional = ("quorate.execute.models.", "quorate.execute.pins.cpuid", "quorate.products.models.")
+            optional = ("quorate.execute.models.", "quorate.execute.determinism.cpuid", "quorate.products.models.")
             may_fail = [ImportError] if module.name.startswith(optional) else []
             with contextlib.suppress(*may_fail):
                 importlib.import_module(module.name)

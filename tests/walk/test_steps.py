@@ -14,7 +14,7 @@ from tests.world.weather import FAIR
 
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
-from quorate.client.sealing import Parties, seal
+from quorate.client.keys.sealing import Parties, seal
 from quorate.crypto.digests import blob_digest, body_digest, value_digest, xof
 from quorate.crypto.sealing import open_from
 from quorate.crypto.wrapping import SealKey, wrap

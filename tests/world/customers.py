@@ -18,13 +18,14 @@ from tests.world.clock import VirtualTime
 from tests.world.computers import Computer
 
 from quorate.api import routes
-from quorate.client import client, submitter, wall_clock
+from quorate.client import client, wall_clock
 from quorate.client.api_client import ApiClient, SignInKey
 from quorate.client.client import Client
 from quorate.client.connection import Broken, HttpAnswer
 from quorate.client.draw_verifier import DrawVerifier
-from quorate.client.keyring import Keyring
-from quorate.client.sealing import Parties
+from quorate.client.keys.keyring import Keyring
+from quorate.client.keys.sealing import Parties
+from quorate.client.submission import submitter
 from quorate.crypto.signing import Identity
 from quorate.model.network import Genesis
 

@@ -11,7 +11,7 @@ from tests.world.world import World
 
 import quorate.shares as qs
 from quorate.client.draw_verifier import DrawVerifier
-from quorate.client.keyring import Keyring
+from quorate.client.keys.keyring import Keyring
 from quorate.crypto.signing import Identity
 from quorate.errors import OwnersMissing
 from quorate.model.grant import did_of

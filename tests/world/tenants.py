@@ -15,7 +15,7 @@ from quorate.api.endpoints import Endpoint
 from quorate.client.api_client import SignInKey, request_of
 from quorate.client.client import Client
 from quorate.client.connection import HttpAnswer
-from quorate.client.tenant_join import ask_to_join
+from quorate.client.teams.tenant_join import ask_to_join
 from quorate.crypto.signing import Identity
 from quorate.model.access_views import Quotas, RoleName, SessionView
 

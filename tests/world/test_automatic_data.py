@@ -11,9 +11,9 @@ from tests.support.data_sets import PEEK, noise
 from tests.world.world import LIMITS, World, play
 
 from quorate import Job
-from quorate.client import automatic_data
+from quorate.client.data import automatic_data
 from quorate.client.draft import Draft
-from quorate.client.sealing import seal
+from quorate.client.keys.sealing import seal
 from quorate.crypto.digests import blob_digest
 from quorate.errors import DiskFull, InvalidField, NoNetwork, UnreadableFile
 from quorate.model.dataset import CHUNK_BYTES, stored_bytes

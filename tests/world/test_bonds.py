@@ -15,9 +15,9 @@ from tests.world.test_upgrades import LEDGERS, releases
 from tests.world.world import LIMITS, World, play
 
 from quorate import Job, errors
-from quorate.cli.run_summary import announce
-from quorate.client import disputes
+from quorate.cli.jobs.run_summary import announce
 from quorate.client.draft import Draft
+from quorate.client.submission import disputes
 from quorate.ledger import escrow
 from quorate.ledger.stakes import confiscate_stake
 from quorate.ledger.state import with_account

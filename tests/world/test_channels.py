@@ -20,7 +20,7 @@ from tests.world.world import World, play
 
 from quorate import Job, ResourceLimits
 from quorate.api.endpoints.drain import LEAVING
-from quorate.cli.quote import unused_channel
+from quorate.cli.jobs.quote import unused_channel
 from quorate.client.draft import Draft
 from quorate.errors import JobError, LedgerHalted, TooFewCredits, UnknownAccount, UnknownChannel
 from quorate.ledger.blocks import Block

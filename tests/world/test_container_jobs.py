@@ -9,14 +9,14 @@ import pytest
 from tests.support.images import entry, layer
 from tests.world.world import World, play
 
-from quorate.cli.explain_output import refusal
-from quorate.cli.job_draft import draft_of
-from quorate.cli.job_options import JobOptions
+from quorate.cli.jobs.explain_output import refusal
+from quorate.cli.jobs.job_draft import draft_of
+from quorate.cli.options.job_options import JobOptions
 from quorate.client.draft import Draft
 from quorate.client.drafting.containers import container_start
 from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, UnreadableFile, UserError
 from quorate.execute.containers.packing import oci_archive
-from quorate.execute.pins.pinning import GLIBC_MIN
+from quorate.execute.determinism.pinning import GLIBC_MIN
 from quorate.model.codec import decode
 from quorate.model.workspace import RunInput
 

@@ -237,7 +237,7 @@ def after_first_chunk(step: str, act: Callable[[], object]) -> Callable[[str, in
 @pytest.fixture
 def one_chunk_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """What a test does after the first chunk then comes before the others are read."""
-    monkeypatch.setattr("quorate.client.datasets.CHUNKS_AT_ONCE", 1)
+    monkeypatch.setattr("quorate.client.data.datasets.CHUNKS_AT_ONCE", 1)
 
 
 @pytest.mark.usefixtures("one_chunk_at_once")

@@ -23,7 +23,7 @@ from quorate import errors
 from quorate.api import endpoints
 from quorate.attestation.simulated_chip import SimulatedChip
 from quorate.client.client import Client
-from quorate.client.keyring import Keyring, pseudonym_folder
+from quorate.client.keys.keyring import Keyring, pseudonym_folder
 from quorate.crypto.wrapping import SealKey, unwrap
 from quorate.enclave.launcher import Launcher
 from quorate.enclave.measurement import PACKAGE, own_code

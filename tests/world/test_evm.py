@@ -21,8 +21,8 @@ from tests.world.test_validators import seated
 from tests.world.world import World, play
 
 from quorate import Job, errors
-from quorate.cli.evm import write_for_evm
-from quorate.cli.global_options import PLAIN
+from quorate.cli.jobs.evm import write_for_evm
+from quorate.cli.options.global_options import PLAIN
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.secp256k1 import ORDER, EvmKey, is_evm_signature
 from quorate.ledger.evm import Unsigned, build_evm_statement, unfit_for_evm

@@ -10,9 +10,9 @@ from tests.world.holding import job_of, operator
 from tests.world.tenants import restart
 from tests.world.world import World, play
 
-from quorate.cli.global_options import PLAIN
-from quorate.cli.quote import print_quote_of
-from quorate.cli.run_summary import announce
+from quorate.cli.jobs.quote import print_quote_of
+from quorate.cli.jobs.run_summary import announce
+from quorate.cli.options.global_options import PLAIN
 from quorate.errors import ContradictoryOptions, InvalidField, JobRejected, NoDeal, UnknownAccount, UnknownFriend
 
 pytestmark = pytest.mark.slow

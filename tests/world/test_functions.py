@@ -15,10 +15,9 @@ from tests.world.test_placing import owner
 from tests.world.world import World, play
 
 from quorate import Job
-from quorate.cli.job_draft import draft_of
-from quorate.cli.job_options import JobOptions
+from quorate.cli.jobs.job_draft import draft_of
 from quorate.cli.market.function import usual_prices
-from quorate.client.drafting.asked_limits import AskedLimits
+from quorate.cli.options.job_options import JobOptions
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.sold_functions import voted_on
 from quorate.crypto.digests import value_digest
@@ -35,6 +34,7 @@ from quorate.model.transaction import OpenEscrow
 from quorate.model.units import MIB
 from quorate.model.views import JobView
 from quorate.node.deployment.configs import first_config
+from quorate.scripts.asked_limits import AskedLimits
 
 BUILD, OTHER_BUILD = b"1" * 32, b"2" * 32
 BY_MINUTE = prices_of(minute=50)

@@ -21,8 +21,8 @@ from quorate.api import endpoints
 from quorate.api.endpoints import data_sets, grants, monitoring
 from quorate.api.endpoints.grants import GRANTS
 from quorate.api.endpoints.registry import ACCESS
-from quorate.client.granted_data import opened_data
-from quorate.client.job_keys import grantee_of
+from quorate.client.keys.granted_data import opened_data
+from quorate.client.keys.job_keys import grantee_of
 from quorate.crypto.digests import blob_digest, value_digest
 from quorate.language.assembler import assemble
 from quorate.model.grant import GRANT_DOMAIN, AccessGrant, GrantOrder

@@ -14,8 +14,8 @@ from tests.world.world import World, play
 
 from quorate import Job, errors
 from quorate.api.endpoints import JobName, job_posts
-from quorate.cli import team as commands
-from quorate.client.job_copies import CopyChanges, copy_of
+from quorate.cli.access import team as commands
+from quorate.client.teams.job_copies import CopyChanges, copy_of
 from quorate.crypto.digests import value_digest
 from quorate.dashboard.pages import jobs
 from quorate.model.job_posts import POST_DOMAIN, JobPost, JobThread, SignedPost
@@ -116,12 +116,12 @@ def test_false_keys_jobs_and_recipients_are_refused() -> None:
             await refused(errors.InvalidField, ann.door.ask(job_posts.add_post, post))
         with patch.object(book.PostBook, "thread", return_value=JobThread((forged,), ())):
             assert (await ann.client.team.thread(job)).unproven == 1
-        with patch("quorate.client.team.body_digest", return_value=bytes(32)):
+        with patch("quorate.client.teams.team.body_digest", return_value=bytes(32)):
             await refused(errors.PeerError, ben.client.team.original(job))
         core = asdict((await ben.client.team.original(job)).core)
         for name in ("call", "disputes", "cause", "buy", "privacy"):
             other = SimpleNamespace(core=SimpleNamespace(**core | {name: ("enclave",)}))
-            with patch("quorate.client.team.decode", return_value=other):
+            with patch("quorate.client.teams.team.decode", return_value=other):
                 await refused(errors.PolicyRefused, ben.client.team.original(job))
 
     play(story)

@@ -15,12 +15,11 @@ from tests.world.guests import PROGRAM
 from tests.world.world import LIMITS, World, play
 
 from quorate import Job, ResourceLimits, errors
-from quorate.cli import logs, results
-from quorate.cli.global_options import OutputOptions
-from quorate.cli.job_ids import member_names, named
-from quorate.cli.result_output import Destination, write_result
+from quorate.cli.jobs import logs, results
+from quorate.cli.jobs.job_ids import member_names, named
+from quorate.cli.jobs.result_output import Destination, write_result
+from quorate.cli.options.global_options import OutputOptions
 from quorate.client import runs_api
-from quorate.client.bundles.making import read_voted_run
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
 from quorate.dashboard.pages.job import save_result
 from quorate.model.codec import decode
@@ -28,6 +27,7 @@ from quorate.model.score_feed import NEWEST
 from quorate.model.settlement import Settlement
 from quorate.model.units import DAY_MS
 from quorate.node.roles.ledger.history_settings import USUAL_PACE
+from quorate.publishing.writing import read_voted_run
 from quorate.receipt.jury import check_and_remove_refutation
 from quorate.receipt.parsed_receipt import ParsedReceipt, StepFailed
 from quorate.receipt.verify import check

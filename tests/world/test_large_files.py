@@ -26,7 +26,7 @@ from tests.world.world import LIMITS, World, play
 
 from quorate import Job
 from quorate.client.draft import Draft
-from quorate.client.result_chunks import fetch_chunk
+from quorate.client.results.result_chunks import fetch_chunk
 from quorate.crypto.data_sealing import DataCipher, chunk_list, derive_result_key, use_of
 from quorate.errors import ContradictoryOptions, DiskFull, JobError, ResultGone
 from quorate.execute.engine import Execution, Task
@@ -38,7 +38,7 @@ from quorate.model.offer import Offer
 from quorate.model.units import MIB, JobId, Millis
 from quorate.model.workspace import NO_WORKSPACE, RunFile
 from quorate.node.kept_results import name_release
-from quorate.node.roles.requester.large_results import choose_list
+from quorate.node.roles.requester.result_fetcher import choose_list
 from quorate.verify.methods import OWN
 
 pytestmark = pytest.mark.slow

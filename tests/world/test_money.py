@@ -17,7 +17,7 @@ from tests.world.world import World, play
 from quorate import errors
 from quorate.api import endpoints
 from quorate.client.client import Client
-from quorate.client.money import order_of
+from quorate.client.payments.money import order_of
 from quorate.crypto.signing import Identity
 from quorate.model.codec import encode
 from quorate.model.transaction import DepositStake, Register, Remove, WithdrawOffer

@@ -12,8 +12,8 @@ from tests.world.world import World, play
 
 from quorate import Job
 from quorate.api import endpoints
-from quorate.cli.global_options import PLAIN
-from quorate.cli.quote import print_quote_of
+from quorate.cli.jobs.quote import print_quote_of
+from quorate.cli.options.global_options import PLAIN
 from quorate.client.client import Client
 from quorate.client.draft import ResourceLimits
 from quorate.client.drafting.builder import Builder

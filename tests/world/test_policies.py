@@ -25,7 +25,7 @@ from quorate.api import endpoints
 from quorate.api.endpoints.policies import adopt_policy
 from quorate.client.credentials.store import CredentialStore
 from quorate.client.draft import Draft
-from quorate.client.keyring import Keyring
+from quorate.client.keys.keyring import Keyring
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.vault import Vault
 from quorate.errors import BadText, JobError, NotAllowed, PolicyRefused, QuorateError, QuotaReached

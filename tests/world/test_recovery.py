@@ -18,7 +18,7 @@ from tests.world.world import World, play
 from quorate import errors
 from quorate.api import endpoints
 from quorate.api.endpoints import keys
-from quorate.client.keyring import Keyring
+from quorate.client.keys.keyring import Keyring
 from quorate.client.recovery import secret_shares
 from quorate.client.recovery.key_check import keys_at
 from quorate.crypto.signing import Identity

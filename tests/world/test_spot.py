@@ -12,7 +12,7 @@ from tests.world.world import World, play
 
 from quorate.api import endpoints
 from quorate.client.client import Client
-from quorate.client.spot_checks import is_drawn
+from quorate.client.submission.spot_checks import is_drawn
 from quorate.errors import ContradictoryOptions, InvalidField, WrongResult
 from quorate.model.units import JobId
 from quorate.receipt.verify import check

@@ -9,9 +9,10 @@ from cyclopts import App
 
 from quorate import errors
 from quorate.api.runs_description import PORT, RUNS
-from quorate.cli import foreground, products, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli import products
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import foreground, render
 from quorate.files.keys import read_secret, write_secret
 from quorate.node.config import home_folder
 

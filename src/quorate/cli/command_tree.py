@@ -11,17 +11,17 @@ from cyclopts import App, Group, Parameter
 
 from quorate import __version__
 from quorate.cli import products
-from quorate.cli.converters import respell
-from quorate.cli.global_options import EVERYWHERE, HELP_ALL, PLAIN, OutputOptions
 from quorate.cli.hooks import Command
-from quorate.cli.job_commands import JOB_COMMANDS
-from quorate.cli.render import say_json
+from quorate.cli.options.converters import respell
+from quorate.cli.options.global_options import EVERYWHERE, HELP_ALL, PLAIN, OutputOptions
+from quorate.cli.options.job_commands import JOB_COMMANDS
+from quorate.cli.terminal.render import say_json
 from quorate.node.home import home_path
 
 if TYPE_CHECKING:
     from quorate.cli.help_layout import HelpParts
 
-_OF_JOBS = {name: Command(name, f"cli.compute:command_{name}", purpose) for name, purpose in JOB_COMMANDS.items()}
+_OF_JOBS = {name: Command(name, f"cli.jobs.compute:command_{name}", purpose) for name, purpose in JOB_COMMANDS.items()}
 COMMANDS: dict[str, list[Command]] = {
     "Start": [
         Command(
@@ -31,9 +31,9 @@ COMMANDS: dict[str, list[Command]] = {
             "machine. The first time, it downloads and compiles a Python runtime, which stays installed. Everything "
             "else is removed afterwards.",
         ),
-        Command("localnet", "cli.localnet", "Start, inspect and stop a network on this machine."),
+        Command("localnet", "cli.machines.localnet", "Start, inspect and stop a network on this machine."),
         Command("runtime", "cli.runtime", "Install the runtimes that run scripts on this machine."),
-        Command("doctor", "cli.doctor", "Check what works, is simulated or is missing on this machine."),
+        Command("doctor", "cli.doctor.command", "Check what works, is simulated or is missing on this machine."),
         Command("dashboard", "cli.dashboard", "View your jobs and the network in a browser."),
     ],
     "Jobs": [
@@ -43,7 +43,7 @@ COMMANDS: dict[str, list[Command]] = {
     ],
     "Evidence": [
         _OF_JOBS["receipt"],
-        Command("verify", "cli.verify", "Check a bundle, receipt, proof or enclave report offline."),
+        Command("verify", "cli.verify.command", "Check a bundle, receipt, proof or enclave report offline."),
         Command("rerun", "cli.rerun", "Run a published bundle again, and compare the results."),
         Command("proof", "cli.proofs.commands", "Prove the result of a function, optionally hiding its inputs."),
         Command("dispute", "cli.market.dispute", "Ask a jury of providers to rerun a job whose result you doubt."),
@@ -82,13 +82,15 @@ COMMANDS: dict[str, list[Command]] = {
         ),
     ],
     "Access": [
-        Command("key", "cli.keys", "Show, back up or recover your keys, or create a pseudonym."),
+        Command("key", "cli.access.keys", "Show, back up or recover your keys, or create a pseudonym."),
         Command(
             "tenant", "cli.access.tenant", "Share your node with groups of people who cannot see each other's jobs."
         ),
         Command("token", "cli.access.token", "Create and revoke API tokens for programs that have no key."),
-        Command("team", "cli.team", "Share a job within your tenant, comment on it, and run a modified copy."),
-        Command("grant", "cli.grants", "Give another person access to a result, job, blob, data set or function."),
+        Command("team", "cli.access.team", "Share a job within your tenant, comment on it, and run a modified copy."),
+        Command(
+            "grant", "cli.access.grants", "Give another person access to a result, job, blob, data set or function."
+        ),
         Command(
             "credential",
             "cli.access.credential",
@@ -184,7 +186,7 @@ for title, group in GROUPS.items():
     for place, (package, command) in enumerate(listed):
         app.command(command.import_path(package), name=command.name, help=command.help, group=group, sort_key=place)
 app.command(
-    "quorate.cli.compute:app",
+    "quorate.cli.jobs.compute:app",
     name="compute",
     help="Another spelling of the job commands: quorate compute run is quorate run.",
     show=False,
@@ -235,7 +237,7 @@ def everywhere(
         Act under this pseudonym, which `quorate key new` created (default: QUORATE_AS).
     """
     if purpose is not None:
-        from quorate.client.keyring import AS_VARIABLE, pseudonym_folder
+        from quorate.client.keys.keyring import AS_VARIABLE, pseudonym_folder
 
         pseudonym_folder(purpose)  # an empty word must not fall back to the first identity
         os.environ[AS_VARIABLE] = purpose

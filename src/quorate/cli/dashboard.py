@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING
 from cyclopts import App
 
 from quorate import errors
-from quorate.cli import foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
-from quorate.client.keyring import USER
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import foreground, render
+from quorate.client.keys.keyring import USER
 from quorate.dashboard.sign_in import CODE_S, BrowserSession
 from quorate.node.config import home_folder
 

@@ -7,16 +7,17 @@ from typing import TYPE_CHECKING
 from cyclopts import App
 
 from quorate import errors
-from quorate.cli import foreground, products, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
-from quorate.cli.transfer_display import TransferDisplay
-from quorate.client.drafting.excluded_files import Sieve
+from quorate.cli import products
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import foreground, render
+from quorate.cli.terminal.transfer_display import TransferDisplay
 from quorate.model.grant import DID
+from quorate.scripts.excluded_files import Sieve
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
-    from quorate.client.datasets import AddedData, DataView
+    from quorate.client.data.datasets import AddedData, DataView
 
 EXAMPLE = "quorate data add trips.csv\nquorate run month.py 3 --data trips"
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from cyclopts import App
 
 from quorate.api import error_codes
-from quorate.cli import broken_pipe, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import epilogue
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import epilogue
+from quorate.cli.terminal import broken_pipe, render
 
 OTHERS = (
     (error_codes.OK, "success"),

@@ -19,7 +19,7 @@ from rich.console import Console, ConsoleOptions
 from rich.text import Text
 
 from quorate.cli import products
-from quorate.cli.global_options import EVERYWHERE, HELP_ALL
+from quorate.cli.options.global_options import EVERYWHERE, HELP_ALL
 
 EXAMPLES_MAX = 6
 DESCRIPTION_CHARACTERS_MAX = 720

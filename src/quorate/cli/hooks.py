@@ -6,8 +6,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 if TYPE_CHECKING:
-    from quorate.cli.global_options import OutputOptions
-    from quorate.cli.job_options import JobOptions, ResultOptions
+    from quorate.cli.options.global_options import OutputOptions
+    from quorate.cli.options.job_options import JobOptions, ResultOptions
     from quorate.cli.verify_request import VerifyRequest
     from quorate.client.client import Client
     from quorate.client.draft import Draft

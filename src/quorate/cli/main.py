@@ -13,8 +13,8 @@ import re
 import sys
 from collections.abc import Sequence
 
-from quorate.cli import broken_pipe, render
-from quorate.cli.foreground import farewell, get_termination_signal
+from quorate.cli.terminal import broken_pipe, render
+from quorate.cli.terminal.foreground import farewell, get_termination_signal
 from quorate.errors import DISK_FULL_CODES, BadTable, DiskFull, QuorateError, UnsentFiles, WorldError
 
 USAGE = 2
@@ -48,9 +48,9 @@ def interrupted(given: list[str]) -> int:
 def _run(given: list[str]) -> int:
     from cyclopts import CycloptsError
 
-    from quorate.cli import confirmation
-    from quorate.cli.script_arguments import divided
-    from quorate.cli.usage_errors import WrongUsage, usage_line
+    from quorate.cli.jobs.script_arguments import divided
+    from quorate.cli.options.usage_errors import WrongUsage, usage_line
+    from quorate.cli.terminal import confirmation
 
     confirmation.typed[:] = given
     try:
@@ -61,7 +61,7 @@ def _run(given: list[str]) -> int:
     except WrongUsage as error:
         return _end(USAGE, "Usage", f"error: {error}", given)
     except BadTable as error:
-        from quorate.cli.table_questions import ask_for_options
+        from quorate.cli.jobs.table_questions import ask_for_options
 
         # A table is read before anything is sent or paid, so the command can start again.
         answered = ask_for_options(error, given)
@@ -84,15 +84,15 @@ def _run(given: list[str]) -> int:
 
 def _dispatch(words: list[str], given: list[str]) -> int:
     from quorate.cli.command_tree import app
-    from quorate.cli.global_options import HELP_ALL
+    from quorate.cli.options.global_options import HELP_ALL
 
     # Commands that are loaded late do not inherit help flags, so cyclopts sees only the one that all of them know.
     own = _own(words)
     app.shows_all_help = HELP_ALL in own
     words = ["--help" if word == HELP_ALL else word for word in own] + words[len(own) :]
     if words[0] == "run":
+        from quorate.cli.jobs.run import run
         from quorate.cli.named_options import bind_named_options
-        from quorate.cli.run import run
 
         if call := bind_named_options(run, words[1:]):
             return call()
@@ -124,11 +124,11 @@ def _own(given: list[str]) -> list[str]:
 def ended_with(error: QuorateError, given: list[str]) -> int:
     """Prints the error; the answer is its exit code."""
     from quorate.api.error_codes import exit_code, problem_of
-    from quorate.cli.error_sentences import for_people
+    from quorate.cli.jobs.error_sentences import for_people
 
     choices = {}
     if isinstance(error, BadTable):  # its fix may name a sheet "fuel"
-        from quorate.cli.table_questions import describe_choices
+        from quorate.cli.jobs.table_questions import describe_choices
 
         choices = describe_choices(error)
     else:
@@ -141,7 +141,7 @@ def ended_with(error: QuorateError, given: list[str]) -> int:
 def _name_options(error: QuorateError) -> None:
     """Replaces the fields of a job by the options that set them."""
 
-    from quorate.cli.job_options import OPTION_OF_FIELD
+    from quorate.cli.options.job_options import OPTION_OF_FIELD
 
     if isinstance(error, UnsentFiles):  # its fix is the user's own command, which may name fuel.csv
         return

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 from cyclopts import App
 
 from quorate import errors
-from quorate.cli import render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import epilogue
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import epilogue
+from quorate.cli.terminal import render
 from quorate.model.model_split import RECOVERED_PERCENT_MAX
 
 if TYPE_CHECKING:
@@ -56,7 +56,7 @@ def invert(
         Test a bottleneck with the noise for this differential privacy epsilon; smaller is more private (default: no
             noise).
     """
-    from quorate.cli.split_run import places_of
+    from quorate.cli.jobs.split_run import places_of
     from quorate.client.split.split_model import Split
 
     split = Split(model, places_of(cut), epsilon, samples)

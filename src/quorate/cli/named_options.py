@@ -15,8 +15,8 @@ from typing import Any, get_type_hints
 from cyclopts import App, CycloptsError
 
 from quorate.cli.command_tree import OPTIONS
-from quorate.cli.converters import TIMES, respell
-from quorate.cli.usage_errors import WrongUsage
+from quorate.cli.options.converters import TIMES, respell
+from quorate.cli.options.usage_errors import WrongUsage
 from quorate.errors import QuorateError
 
 

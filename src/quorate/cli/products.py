@@ -12,12 +12,12 @@ if TYPE_CHECKING:
 
     from starlette.types import ASGIApp
 
-    from quorate.cli.global_options import OutputOptions
-    from quorate.cli.job_options import JobOptions
+    from quorate.cli.options.global_options import OutputOptions
+    from quorate.cli.options.job_options import JobOptions
     from quorate.cli.rerun_inputs import InputOptions
     from quorate.cli.verify_request import VerifyRequest
     from quorate.client.client import Client
-    from quorate.client.results import Result
+    from quorate.client.results.result import Result
     from quorate.privacy.tier import Tier
 
 PACKAGE = "quorate.products"
@@ -96,7 +96,7 @@ DEMOS = [
 PRELOADED_WITH_NUMPY = [
     "quorate.products.shares.cli.run",
     "quorate.products.shares.client.sessions.job_hook",
-    "quorate.client.tables.csv_source",
+    "quorate.tables.csv_source",
 ]
 """Modules for the warm process that has numpy."""
 

@@ -7,8 +7,9 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from quorate import errors
-from quorate.cli import products, render
-from quorate.cli.foreground import on_interruption
+from quorate.cli import products
+from quorate.cli.terminal import render
+from quorate.cli.terminal.foreground import on_interruption
 from quorate.node.home import spans_machines
 
 

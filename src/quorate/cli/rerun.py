@@ -20,32 +20,33 @@ from quorate.bundle.reader import open_bundle
 from quorate.bundle.signatures import did_of_key, sign_outcome
 from quorate.bundle.verify import BundleCheck, check_bundle
 from quorate.bundle.writer import add_evidence, require_room
-from quorate.cli import foreground, products, render
-from quorate.cli.bundle_making import note_disclosed_key
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import ENDED, PAID, WORLD, epilogue
-from quorate.cli.job_draft import budget_of
-from quorate.cli.live_log import LiveLog
-from quorate.cli.progress import ending, follow, transient_display
+from quorate.cli import products
+from quorate.cli.jobs.bundle_making import note_disclosed_key
+from quorate.cli.jobs.job_draft import budget_of
+from quorate.cli.jobs.live_log import LiveLog
+from quorate.cli.jobs.progress import ending, follow, transient_display
+from quorate.cli.jobs.run import submitted
+from quorate.cli.jobs.run_summary import end_line, files_parts
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import ENDED, PAID, WORLD, epilogue
 from quorate.cli.rerun_inputs import GivenInputs, InputOptions, gather_inputs
-from quorate.cli.run import submitted
-from quorate.cli.run_summary import end_line, files_parts
-from quorate.client.array_elements import Element
-from quorate.client.bundles import packages
-from quorate.client.bundles.checkouts import check_network_attempts, check_new_files
-from quorate.client.bundles.large_copies import read_published_files
-from quorate.client.bundles.making import describe_outcome, encode_receipt_file
-from quorate.client.bundles.needed_limits import check_memory, require_room_on_providers, require_space_for_results
-from quorate.client.bundles.recipe_runs import RecipeRun, draft_run, require_bundle_terms, require_known_edition
-from quorate.client.bundles.signing_key import load_signing_key, prepare_signing
+from quorate.cli.terminal import foreground, render
 from quorate.client.client import Client
-from quorate.client.local_run import arun_here
-from quorate.client.rerun_differences import Difference, describe_numbers, find_differences
-from quorate.client.result_files import save_files
+from quorate.client.local.local_run import arun_here
+from quorate.client.results.array_elements import Element
+from quorate.client.results.result_files import save_files
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.model.codec import encode
 from quorate.model.trap import RunStatus
+from quorate.publishing import packages
+from quorate.publishing.checkouts import check_network_attempts, check_new_files
+from quorate.publishing.differences import Difference, describe_numbers, find_differences
+from quorate.publishing.large_copies import read_published_files
+from quorate.publishing.needed_limits import check_memory, require_room_on_providers, require_space_for_results
+from quorate.publishing.recipe_runs import RecipeRun, draft_run, require_bundle_terms, require_known_edition
+from quorate.publishing.signing_key import load_signing_key, prepare_signing
+from quorate.publishing.writing import describe_outcome, encode_receipt_file
 
 DIFFERENCES_SHOWN = 3
 LOG_LINES_SHOWN = 5

@@ -9,7 +9,13 @@ from cyclopts import Parameter
 
 from quorate import errors
 from quorate.bundle.large_folder import StampedFile, name_large_file, stamp_file
-from quorate.client.bundles.checkouts import (
+from quorate.client.drafting.input_sources import content_of
+from quorate.files.file_formatting import printable, some
+from quorate.files.job_paths import name_of
+from quorate.files.tilde import expanded
+from quorate.model.job import INPUT_BYTES_MAX
+from quorate.model.workspace import PACKAGES
+from quorate.publishing.checkouts import (
     Checkout,
     find_job_path,
     find_large_input,
@@ -17,15 +23,9 @@ from quorate.client.bundles.checkouts import (
     read_further_modules,
     replace_files,
 )
-from quorate.client.bundles.recipe_runs import RecipeRun
-from quorate.client.bundles.withholding import read_salts, require_withheld_file
-from quorate.client.drafting.files import listed, placed
-from quorate.client.drafting.input_sources import content_of
-from quorate.files.file_formatting import printable, some
-from quorate.files.job_paths import name_of
-from quorate.files.tilde import expanded
-from quorate.model.job import INPUT_BYTES_MAX
-from quorate.model.workspace import PACKAGES
+from quorate.publishing.recipe_runs import RecipeRun
+from quorate.publishing.withholding import read_salts, require_withheld_file
+from quorate.scripts.job_files import listed, placed
 
 
 @Parameter(name="*")

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 from cyclopts import App, Parameter
 
 from quorate import errors
-from quorate.cli import render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import epilogue
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import epilogue
+from quorate.cli.terminal import render
 from quorate.execute.runtimes.published import PublishedRuntime, published, runtime_named
 from quorate.execute.runtimes.store import RuntimeStore
 from quorate.model.discovery import WANTED
@@ -193,9 +193,9 @@ def _fitting(quote: Quote) -> int:
 def _wait_for_offers(program: Program, description: bytes) -> None:
     """If a local network is up, waits until its node has the new offers. The next command may be `quorate run`."""
     from quorate import connect
-    from quorate.client.drafting.asked_limits import AskedLimits
     from quorate.client.drafting.builder import Builder
     from quorate.client.drafting.defaults import least_demanding
+    from quorate.scripts.asked_limits import AskedLimits
 
     builder = Builder().program(program, description).workspace(NO_WORKSPACE).array([b""])
     draft = least_demanding(builder.everyday(AskedLimits()).build())

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Annotated
 
 from cyclopts import Group, Parameter
 
-from quorate.cli import render
-from quorate.cli.global_options import OutputOptions
+from quorate.cli.options.global_options import OutputOptions
+from quorate.cli.terminal import render
 from quorate.errors import ContradictoryOptions
 
 if TYPE_CHECKING:

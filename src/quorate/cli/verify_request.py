@@ -7,7 +7,7 @@ from functools import cached_property
 from pathlib import Path
 
 from quorate import errors
-from quorate.cli.global_options import OutputOptions
+from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.proofs.verify import NO_DEMANDS, ProofDemands
 from quorate.cli.verify_enclave import EvidenceOptions
 from quorate.files.proof_files import PROOF_FILE_BYTES_MAX, PROOF_SUFFIX, is_proof, proof_beside, read_some

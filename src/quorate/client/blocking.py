@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from quorate.client.access import BlockingAccess
 from quorate.client.blocking_methods import LoopThread, blocking
-from quorate.client.channels import BlockingChannels
 from quorate.client.client import Client, Home, aconnect
 from quorate.client.grants import BlockingGrants
-from quorate.client.keyring import USER
+from quorate.client.keys.keyring import USER
+from quorate.client.keys.sealing import Parties
+from quorate.client.payments.channels import BlockingChannels
+from quorate.client.payments.reservations import BlockingReservations
 from quorate.client.products import BlockingNamespaces, anonymous_client
-from quorate.client.reservations import BlockingReservations
-from quorate.client.sealing import Parties
-from quorate.client.team import BlockingTeam
+from quorate.client.teams.access import BlockingAccess
+from quorate.client.teams.team import BlockingTeam
 from quorate.model.network import Genesis
 
 

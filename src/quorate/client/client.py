@@ -39,9 +39,7 @@ from quorate.api.endpoints import (
 )
 from quorate.client import wall_clock
 from quorate.client.api_client import ApiClient
-from quorate.client.budget_fit import affordable, may_shrink
 from quorate.client.draft import Draft
-from quorate.client.draft_origin import Origin
 from quorate.client.drafting.defaults import Fitted, best_offered, quote_variants, within_caps, within_offers
 from quorate.client.drafting.lane_choice import in_webassembly
 from quorate.client.drafting.offered_limits import raise_to_offers
@@ -49,17 +47,19 @@ from quorate.client.drafting.sold_functions import as_sold, depends_on_build, wi
 from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.friend_names import node_named
 from quorate.client.job_hook import ATTEMPTS, OnSubmitted
-from quorate.client.keyring import USER, Keyring, keyring_of
-from quorate.client.money import VALID_MS, account_named, checked_amount, order_of
-from quorate.client.network_lanes import NetworkLanes
+from quorate.client.keys.keyring import USER, Keyring, keyring_of
+from quorate.client.keys.sealing import Parties
 from quorate.client.node_address import api_client_for
-from quorate.client.preemption import is_stoppable, resumed, run_legs
+from quorate.client.payments.money import VALID_MS, account_named, checked_amount, order_of
 from quorate.client.products import ProductNamespaces
+from quorate.client.records.draft_origin import Origin
 from quorate.client.response_checks import error_without_result, node_behind, require_job, status_of
-from quorate.client.results import Result, make_result, read_array, read_array_log, read_log, read_output
-from quorate.client.sealing import Parties
-from quorate.client.spot_checks import SpotChecks
-from quorate.client.submitter import ClientParts, Submitter
+from quorate.client.results.result import Result, make_result, read_array, read_array_log, read_log, read_output
+from quorate.client.submission.budget_fit import affordable, may_shrink
+from quorate.client.submission.network_lanes import NetworkLanes
+from quorate.client.submission.preemption import is_stoppable, resumed, run_legs
+from quorate.client.submission.spot_checks import SpotChecks
+from quorate.client.submission.submitter import ClientParts, Submitter
 from quorate.client.user_warnings import warn_if_refuted
 from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.crypto.digests import body_digest
@@ -107,19 +107,19 @@ from quorate.privacy.tier import JobKeys
 from quorate.privacy.tiers import tier_of_keys
 
 if TYPE_CHECKING:
-    from quorate.client.access import Access
-    from quorate.client.channels import Channels
-    from quorate.client.datasets import AddedData, DataProgress, DataSets, DataView
-    from quorate.client.drafting.files import Named
+    from quorate.client.data.datasets import AddedData, DataProgress, DataSets, DataView
     from quorate.client.grants import GrantsClient
     from quorate.client.live_log import Live, LiveReader
     from quorate.client.models.results import ModelResult
+    from quorate.client.payments.channels import Channels
+    from quorate.client.payments.reservations import Reservations
     from quorate.client.policies import OwnPolicies
-    from quorate.client.reservations import Reservations
-    from quorate.client.team import TeamClient
+    from quorate.client.teams.access import Access
+    from quorate.client.teams.team import TeamClient
     from quorate.model.market_views import MarketOrder, MarketView
     from quorate.model.node_departure import DepartureView, ServiceView
     from quorate.model.provider_price_views import PriceView
+    from quorate.scripts.job_files import Named
 
 WAIT_MS = 10_000
 COLLUDERS_PER_MILLE = 200
@@ -215,7 +215,7 @@ class Client(ProductNamespaces):
     @cached_property
     def access(self) -> Access:
         """Tenants, roles and API tokens of your node; see `Access`."""
-        from quorate.client.access import Access
+        from quorate.client.teams.access import Access
 
         return Access(self.api, self.parties.requester, self.send)
 
@@ -231,21 +231,21 @@ class Client(ProductNamespaces):
     @cached_property
     def team(self) -> TeamClient:
         """Shared jobs, comments and copies within your tenant; see `TeamClient`."""
-        from quorate.client.team import TeamClient
+        from quorate.client.teams.team import TeamClient
 
         return TeamClient(self)
 
     @cached_property
     def channels(self) -> Channels:
         """Payment channels to single providers; see `Channels`."""
-        from quorate.client.channels import Channels
+        from quorate.client.payments.channels import Channels
 
         return Channels(self.parties, self._draw_verifier, self.api, self._draw, self._now_ms)
 
     @cached_property
     def reservations(self) -> Reservations:
         """Machines that a provider reserves for you; see `Reservations`."""
-        from quorate.client.reservations import Reservations
+        from quorate.client.payments.reservations import Reservations
 
         return Reservations(self.api, self.channels, self._now_ms)
 
@@ -427,7 +427,7 @@ class Client(ProductNamespaces):
         """The view of a split vote with its cause and fix, if this client has the job's keys."""
         if view.detail != DISAGREE:
             return view
-        from quorate.client.split_votes import cause_and_fix
+        from quorate.client.results.split_votes import cause_and_fix
 
         try:
             keys = await self._keys(view)
@@ -871,7 +871,7 @@ class Client(ProductNamespaces):
             JuryTooSmall: Too few other operators are available.
             UnaffordableJob: Your balance or the budget does not cover the jury.
         """
-        from quorate.client.disputes import submit_jury
+        from quorate.client.submission.disputes import submit_jury
 
         case = await self.jury_terms(job)
         return await submit_jury(case, budget_micro, self.parties, self.proposer, disclose_to_jury)
@@ -918,7 +918,7 @@ class Client(ProductNamespaces):
         Raises:
             ResultGone: The ledger has pruned a part of the feed.
         """
-        from quorate.client.disputes import recompute_scores
+        from quorate.client.submission.disputes import recompute_scores
 
         return await recompute_scores(self.score_feed, self.genesis, start, before)
 
@@ -926,7 +926,7 @@ class Client(ProductNamespaces):
 
     @cached_property
     def _data(self) -> DataSets:
-        from quorate.client.datasets import DataSets
+        from quorate.client.data.datasets import DataSets
 
         return DataSets(self._draw_verifier.identity, self._keyring, self.api, self._draw)
 

@@ -8,9 +8,9 @@ from typing import Literal, NamedTuple
 
 import msgspec
 
-from quorate.client.draft_origin import OnUnsent, Origin
 from quorate.client.lanes import ScriptLanes
 from quorate.client.legacy_policy import FirstDemands
+from quorate.client.records.draft_origin import OnUnsent, Origin
 from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.execute.kinds import kind_of

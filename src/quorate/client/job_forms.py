@@ -15,7 +15,6 @@ from starlette.datastructures import ImmutableMultiDict, UploadFile
 
 from quorate.client.draft import Draft
 from quorate.client.drafting import bytecode
-from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import QUORUM
 from quorate.client.drafting.input_sources import is_contract
@@ -29,6 +28,7 @@ from quorate.model.units import MIB
 from quorate.model.workspace import path_fault
 from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import tier_called
+from quorate.scripts.asked_limits import AskedLimits
 from quorate.verify.methods import choose_proof, method_named
 
 DIGITS_MAX = 18

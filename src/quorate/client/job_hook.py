@@ -7,7 +7,7 @@ from typing import Protocol
 
 from quorate.client.draft import Draft
 from quorate.client.draw_verifier import Drawn
-from quorate.client.results import FetchBlob, Result
+from quorate.client.results.result import FetchBlob, Result
 from quorate.model.outcome import Outcome
 from quorate.model.units import JobId
 from quorate.privacy.tier import JobKeys, SealedJob

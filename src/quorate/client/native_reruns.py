@@ -14,8 +14,8 @@ from quorate.model.program import NATIVE
 if TYPE_CHECKING:
     from quorate.client.client import Client
     from quorate.client.draft import Draft
-    from quorate.client.drafting.request import RunRequest
     from quorate.model.views import JobView
+    from quorate.scripts.request import RunRequest
 
 
 async def find_native_request(client: Client, draft: Draft, view: JobView) -> RunRequest | None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from quorate.client.api_client import ApiClient, SignInKey
-from quorate.client.keyring import USER, keyring_of
+from quorate.client.keys.keyring import USER, keyring_of
 from quorate.crypto.digests import value_digest
 from quorate.errors import InvalidField, NoNetwork
 from quorate.model.access import DoorAddress

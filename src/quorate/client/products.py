@@ -19,9 +19,9 @@ if TYPE_CHECKING:
     from quorate.client.draft import Draft
     from quorate.client.draw_verifier import DrawVerifier
     from quorate.client.job_hook import JobHook
-    from quorate.client.job_keys import KeyFinder
-    from quorate.client.keyring import Keyring
-    from quorate.client.sealing import Parties
+    from quorate.client.keys.job_keys import KeyFinder
+    from quorate.client.keys.keyring import Keyring
+    from quorate.client.keys.sealing import Parties
     from quorate.client.secure_sum import SecureSum
     from quorate.execute.models.split.worker_messages import FirstLayers
     from quorate.model.views import Quote

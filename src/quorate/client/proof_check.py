@@ -9,7 +9,7 @@ import asyncio
 
 from quorate.client.api_client import ApiClient
 from quorate.client.formatting.run_endings import too_long
-from quorate.client.results import Result
+from quorate.client.results.result import Result
 from quorate.errors import BadProof, InvalidField
 from quorate.model.outcome import Receipt
 from quorate.model.trap import RunStatus

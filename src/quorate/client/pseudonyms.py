@@ -10,7 +10,7 @@ import msgspec
 from quorate.api import endpoints
 from quorate.client.api_client import ApiClient
 from quorate.client.client import aconnect
-from quorate.client.keyring import PSEUDONYMS, USER, Keyring, pseudonym_folder, pseudonym_keyring
+from quorate.client.keys.keyring import PSEUDONYMS, USER, Keyring, pseudonym_folder, pseudonym_keyring
 from quorate.client.node_address import address_in
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity

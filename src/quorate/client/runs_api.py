@@ -31,10 +31,10 @@ from quorate.client.client import Client
 from quorate.client.draft import Draft
 from quorate.client.formatting.run_endings import program_error
 from quorate.client.job_forms import Form, draft_of
-from quorate.client.large_results import NodeSource, list_contents, measure_content
+from quorate.client.records.run_record_check import RunRecord
 from quorate.client.response_checks import error_without_result
-from quorate.client.results import Result
-from quorate.client.run_record_check import RunRecord
+from quorate.client.results.large_files import NodeSource, list_contents, measure_content
+from quorate.client.results.result import Result
 from quorate.client.user_warnings import describe_refutation
 from quorate.files.file_formatting import some
 from quorate.model import json_form

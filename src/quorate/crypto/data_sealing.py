@@ -1,7 +1,7 @@
 """Seals and opens the blocks of a data set, and makes its address and its public digest.
 
 A block is AES-256-GCM with its number as the nonce and the size of the set as associated data. So a block opens only in
-its own place. **A key may seal only one content**; `client/data_files.py` and `derive_result_key` see to that.
+its own place. **A key may seal only one content**; `client/data/data_files.py` and `derive_result_key` see to that.
 """
 
 from __future__ import annotations

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import jinja2
 
-from quorate.client import team_formatting
 from quorate.client.formatting import units
+from quorate.client.teams import team_formatting
 from quorate.dashboard import charts, job_labels, provider_labels
 from quorate.dashboard.page import UNSEEN, Page, sentence
 from quorate.dashboard.products import SECTIONS

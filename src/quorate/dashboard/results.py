@@ -14,15 +14,15 @@ from typing import NamedTuple
 
 import msgspec
 
-from quorate.client.array_elements import Element
 from quorate.client.client import Client
 from quorate.client.formatting.mpc_results import plain_value, value_lines
 from quorate.client.formatting.units import file_size, readable
-from quorate.client.large_results import FileContent, list_contents, measure_content
 from quorate.client.models.formatting import shown_outputs
 from quorate.client.models.results import ModelResult
-from quorate.client.results import Result
-from quorate.client.run_record_check import RunRecord
+from quorate.client.records.run_record_check import RunRecord
+from quorate.client.results.array_elements import Element
+from quorate.client.results.large_files import FileContent, list_contents, measure_content
+from quorate.client.results.result import Result
 from quorate.dashboard.page import PageRequest
 from quorate.errors import (
     BadCommitment,

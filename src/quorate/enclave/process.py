@@ -10,7 +10,7 @@ from pathlib import Path
 
 from quorate.enclave import messages
 from quorate.enclave.inside import Inside
-from quorate.execute import jail
+from quorate.execute import worker_jail
 from quorate.execute.child_process import Channel
 from quorate.execute.frames import ANY_SIZE
 from quorate.execute.models.workers import ModelWorker
@@ -22,7 +22,11 @@ from quorate.execute.wasm.code_cache import ArtefactStore
 
 
 def main(parent: int) -> None:
-    if jail.forbid_dumps() and jail.die_with(parent) and jail.lower_limits({resource.RLIMIT_CORE: 0}):
+    if (
+        worker_jail.forbid_dumps()
+        and worker_jail.die_with(parent)
+        and worker_jail.lower_limits({resource.RLIMIT_CORE: 0})
+    ):
         asyncio.run(_serve())
 
 

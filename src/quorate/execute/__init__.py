@@ -4,5 +4,5 @@
 * `child_process` starts and ends every child. The child answers through `parent_channel`, and enters its `jail`.
 * `pool/` schedules each `worker`, which runs `wasm/`, `runtimes/`, `contracts/` and `contract_wasm/`.
 * `warm_workers/` run `models/` and `functions/`. `parties/` compute on shares. `cluster/` uses Ray.
-* `sandbox/` runs `containers/` and `native/` scripts under `pins/`. `packages/` fetches their files.
+* `sandbox/` runs `containers/` and `native/` scripts under `determinism/`. `packages/` fetches their files.
 """

@@ -12,7 +12,7 @@ import signal
 import msgspec
 
 from quorate.errors import InvalidField, UserError
-from quorate.execute import frames, jail
+from quorate.execute import frames, worker_jail
 from quorate.execute.contract_wasm.section import is_wasm_contract
 from quorate.execute.parent_channel import ToParent
 from quorate.execute.wasm.machine_code import trailer_of
@@ -23,11 +23,13 @@ from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine
 def main() -> None:
     parent = ToParent(frames.CompileOrder)
     order: frames.CompileOrder = parent.read()
-    jail.die_first_without_memory()
+    worker_jail.die_first_without_memory()
     ensure_stack()
     engine = WasmtimeEngine()
-    held = jail.apply(jail.JailPolicy(data_bytes=order.data_bytes, parent=order.parent, niceness=order.niceness))
-    jail.require(held, order.minimum)
+    held = worker_jail.apply(
+        worker_jail.JailPolicy(data_bytes=order.data_bytes, parent=order.parent, niceness=order.niceness)
+    )
+    worker_jail.require(held, order.minimum)
     signal.setitimer(signal.ITIMER_PROF, order.cpu_s)
     module = parent.source.read(order.module_bytes)
     exit_code = 0

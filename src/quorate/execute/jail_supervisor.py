@@ -16,7 +16,7 @@ import socket
 from pathlib import Path
 
 from quorate.errors import InvalidField, UserError, WorldError
-from quorate.execute import frames, jail
+from quorate.execute import frames, worker_jail
 from quorate.execute.containers.archive import FIELD, PIECE_BYTES, PROCESSORS, read_image
 from quorate.execute.containers.unpack import unpack
 from quorate.execute.sandbox import messages, namespaces, syscall_filter
@@ -34,7 +34,7 @@ def main() -> None:
     control = socket.socket(fileno=0)
     signal.signal(signal.SIGCHLD, _reap)
     signal.signal(signal.SIGINT, lambda *_: None)  # Ctrl-C reaches the provider too, which ends its runs
-    syscall_filter.jail_filter(jail.machine_name())  # once for all supervisors
+    syscall_filter.jail_filter(worker_jail.machine_name())  # once for all supervisors
     gc.freeze()
     while descriptors := socket.recv_fds(control, 1, 3)[1]:
         with contextlib.suppress(OSError):  # the provider sees a line that closes without an answer
@@ -97,11 +97,11 @@ def _work(line: socket.socket) -> frames.Frame:
 
 def _unpacked(order: messages.UnpackImage) -> messages.ImageUnpacked:
     """Even a mistake in the handling of paths could not write outside: the folder is the root of this process."""
-    here = PROCESSORS[jail.machine_name()]
+    here = PROCESSORS[worker_jail.machine_name()]
     os.chroot(".")
-    jail.drop_privileges()
-    jail.lower_limits({resource.RLIMIT_DATA: UNPACKING_MEMORY_BYTES})
-    os.nice(jail.JailPolicy().niceness)
+    worker_jail.drop_privileges()
+    worker_jail.lower_limits({resource.RLIMIT_DATA: UNPACKING_MEMORY_BYTES})
+    os.nice(worker_jail.JailPolicy().niceness)
     image = read_image(order.archive)
     if image.processor != here:
         fix = f"docker build --platform linux/{here}"

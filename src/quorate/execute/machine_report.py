@@ -7,13 +7,13 @@ import platform
 import sys
 from typing import Any
 
-from quorate.execute import jail
+from quorate.execute import worker_jail
 
 
 def machine_report() -> dict[str, Any]:
     """The report as data for JSON. A layer is `real`, with details, or `absent`. None is ever simulated."""
-    offered = jail.layers()
-    lacking = jail.missing(offered) if jail.machine_name() else ["Linux on x86-64 or aarch64"]
+    offered = worker_jail.layers()
+    lacking = worker_jail.missing(offered) if worker_jail.machine_name() else ["Linux on x86-64 or aarch64"]
     return {
         "system": f"{platform.system()} {platform.release()}",
         "machine": platform.machine(),
@@ -25,9 +25,9 @@ def machine_report() -> dict[str, Any]:
         "wasmtime": _wasmtime(),
         "layers": {
             name: {"state": "real", "detail": offered[name]} if name in offered else {"state": "absent", "detail": ""}
-            for name in jail.LAYERS
+            for name in worker_jail.LAYERS
         },
-        "minimum": list(jail.MINIMUM_DEFAULT),
+        "minimum": list(worker_jail.MINIMUM_DEFAULT),
         "missing": lacking,
         "can_execute": not lacking,
     }

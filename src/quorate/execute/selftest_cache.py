@@ -12,7 +12,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from quorate.crypto.digests import blob_digest
-from quorate.execute import jail
+from quorate.execute import worker_jail
 from quorate.execute.pool.folder_lock import FolderLock
 from quorate.execute.wasm.code_cache import cache_folder
 
@@ -38,10 +38,10 @@ async def turn_at(note: Path) -> AsyncIterator[None]:
 def circumstances(packages: Iterable[str], own: Iterable[Path], *more: object) -> bytes:
     """All that a test depends on, until the machine restarts. A package gets a new time when it is installed again."""
     origins = [spec.origin for spec in map(find_spec, packages) if spec and spec.origin]
-    files = [os.path.realpath(sys.executable), *origins, jail.__file__, *sorted(map(str, own))]
+    files = [os.path.realpath(sys.executable), *origins, worker_jail.__file__, *sorted(map(str, own))]
     changed = [(file, os.stat(file).st_mtime_ns) for file in files]
     boot = Path("/proc/sys/kernel/random/boot_id").read_text()
-    return blob_digest(repr((boot, os.geteuid(), jail.layers(), more, changed)).encode()).hex().encode()
+    return blob_digest(repr((boot, os.geteuid(), worker_jail.layers(), more, changed)).encode()).hex().encode()
 
 
 def has_passed(note: Path, tested: bytes) -> bool:

@@ -29,7 +29,7 @@ if __name__ == "__main__":
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BadContract, InvalidField, QuorateError, UserError
-from quorate.execute import frames, jail
+from quorate.execute import frames, worker_jail
 from quorate.execute.contracts.runner import CallRunner, LoadedContract, is_contract
 from quorate.execute.engine import CONTRACT, TURN_BYTES, TURN_MS, Limits, RunEnd, Task
 from quorate.execute.shared_memory_buffer import SharedBuffer
@@ -401,7 +401,9 @@ def main() -> None:
         gc.collect()
         gc.freeze()
         gc.enable()
-        held = jail.apply(jail.JailPolicy(data_bytes=setup.data_bytes, parent=setup.parent, niceness=setup.niceness))
+        held = worker_jail.apply(
+            worker_jail.JailPolicy(data_bytes=setup.data_bytes, parent=setup.parent, niceness=setup.niceness)
+        )
         worker.preload_runtimes()
     except (QuorateError, OSError, ValueError, HostFault) as fault:
         send(frames.Unfit(str(fault)))

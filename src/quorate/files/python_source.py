@@ -60,7 +60,7 @@ def _tree(path: str, source: bytes | str, flags: int) -> ast.Module:
 
 def _newer(path: str, source: bytes | str, flags: int, fault: SyntaxError) -> Syntax:
     """Raises `fault`, unless newer syntax explains it."""
-    from quorate.client.drafting.python.newer_syntax import OlderText
+    from quorate.files.newer_syntax import OlderText
 
     try:
         older = OlderText(source if isinstance(source, str) else decode_source(source))

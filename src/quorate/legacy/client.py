@@ -10,7 +10,7 @@ from typing import cast
 from quorate.api.endpoints import require_job_id
 from quorate.client.client import Client
 from quorate.client.draft import Draft
-from quorate.client.results import Result
+from quorate.client.results.result import Result
 from quorate.crypto.commitments import salted
 from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField, UnknownJob

@@ -16,7 +16,7 @@ from pathlib import Path
 from msgspec.structs import asdict, replace
 
 from quorate.client.drafting.defaults import PAIR, QUORUM, SMALL_QUORUM, TRUST
-from quorate.client.keyring import Keyring
+from quorate.client.keys.keyring import Keyring
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import node_id
 from quorate.errors import WrongKey

@@ -5,8 +5,8 @@ from __future__ import annotations
 from hmac import compare_digest
 from typing import Literal
 
-from quorate.client.keyring import Keyring
-from quorate.client.results import Result
+from quorate.client.keys.keyring import Keyring
+from quorate.client.results.result import Result
 from quorate.crypto.sealing import log_tag, open_from, public_log_tag, public_result_tag, result_tag
 from quorate.crypto.wrapping import SealKey, WrapInfo, seal_key_digest, wrap_info
 from quorate.errors import BadSeal, MissingKey, QuorateError, WorldError

@@ -14,7 +14,7 @@ import threading
 import msgspec
 
 from quorate.errors import BadProof, QuorateError, UnsupportedMachine
-from quorate.execute import jail
+from quorate.execute import worker_jail
 from quorate.execute.parent_channel import ToParent
 from quorate.language.assembler import assemble
 from quorate.language.host import Call
@@ -69,7 +69,7 @@ def _end_with_node() -> None:
 
 def main() -> None:
     os.nice(NICENESS)
-    jail.die_first_without_memory()
+    worker_jail.die_first_without_memory()
     node = ToParent(ProofOrder)
     order = node.read()
     threading.Thread(target=_end_with_node, daemon=True).start()

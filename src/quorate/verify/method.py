@@ -35,7 +35,7 @@ class Method:
     one_in: ClassVar[int] = 10
     """One job in so many is checked, if the method has that option and the user does not choose."""
     is_checked_by_owner: ClassVar[bool] = False
-    """Whether the client compares some results with answers that it knows (`client/spot_checks.py`)."""
+    """Whether the client compares some results with answers that it knows (`client/submission/spot_checks.py`)."""
     is_proved: ClassVar[bool] = False
     """Whether a claim counts only with a proof of its run. Proving has its own timeout and price."""
     penalty: ClassVar[str] = ""

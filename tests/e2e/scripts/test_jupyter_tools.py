@@ -10,7 +10,7 @@ from tests.support.long_mode import LARGE
 from tests.support.native import native_visible
 
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
-from quorate.client.run_record_check import RunRecord
+from quorate.client.records.run_record_check import RunRecord
 
 pytestmark = pytest.mark.slow
 

@@ -15,12 +15,12 @@ from tests.support.native import native_visible
 from tests.support.scripts import write
 
 from quorate.api.error_codes import exit_code
-from quorate.cli.bundle_making import BundleMaker
+from quorate.cli.jobs.bundle_making import BundleMaker
 from quorate.cli.main import main
-from quorate.client import local_result_folder
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
-from quorate.client.local_run import in_lane_here, run_here
-from quorate.client.machine_limits import with_machine_limits
+from quorate.client.local import local_result_folder
+from quorate.client.local.local_run import in_lane_here, run_here
+from quorate.client.local.machine_limits import with_machine_limits
 from quorate.errors import InvalidField
 from quorate.model.units import MIB
 
@@ -94,7 +94,8 @@ def test_the_results_are_saved_although_their_bundle_fails(monkeypatch: pytest.M
 def test_sigterm_removes_the_files_of_a_run() -> None:
     write({"job.py": "open('out.bin', 'w').write('x')\nprint('begun', flush=True)\nwhile True: pass"})
     source = (
-        "import pathlib, sys\nfrom quorate.cli.main import main\nfrom quorate.client import local_result_folder\n"
+        "import pathlib, sys\nfrom quorate.cli.main import main\n"
+        "from quorate.client.local import local_result_folder\n"
         "local_result_folder._choose_parent = lambda destination: pathlib.Path('waiting').absolute()\n"
         "sys.exit(main(['run', '--here', 'job.py', '--runtime', 'native']))"
     )

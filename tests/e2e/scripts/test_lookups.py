@@ -9,12 +9,12 @@ from tests.support.commands import quorate
 from tests.support.runtimes import runtimes_visible
 from tests.support.scripts import run_script, write
 
-from quorate.cli.streamed_output import PassingOn
-from quorate.client.array_elements import Element
+from quorate.cli.jobs.streamed_output import PassingOn
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.drafting.unsent_files import RunAgain
-from quorate.client.result_files import save_files
-from quorate.client.run_record_check import RunRecord
+from quorate.client.records.run_record_check import RunRecord
+from quorate.client.results.array_elements import Element
+from quorate.client.results.result_files import save_files
 from quorate.errors import UnsentFiles
 from quorate.execute.engine import Glimpse, Tail
 

@@ -4,14 +4,14 @@ import pytest
 from tests.support.native import native_visible
 from tests.support.scripts import run_request, write
 
-from quorate.client.chunk_ends import runs_of_chunk
-from quorate.client.drafting.python.script import Script
 from quorate.client.drafting.request_to_job import RunRequest, python_runnable
+from quorate.client.results.chunk_ends import runs_of_chunk
 from quorate.guest.calling import FUNCTION, RAISED, RETURNED
 from quorate.guest.chunks import pack_chunk
 from quorate.guest.values import pack, unpack
 from quorate.model.claim import FUEL_PER_CPU_MS
 from quorate.model.workspace import PACKAGES, RunFile
+from quorate.scripts.languages.python.script import Script
 
 pytestmark = pytest.mark.slow
 

@@ -3,7 +3,7 @@
 import pytest
 from tests.support.scripts import run_script, write
 
-from quorate.client.run_record_check import RunRecord
+from quorate.client.records.run_record_check import RunRecord
 
 pytestmark = pytest.mark.slow
 

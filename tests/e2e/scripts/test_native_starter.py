@@ -14,12 +14,12 @@ from tests.support.native import native_visible
 from tests.support.scripts import output_of, run_request, run_script, write
 
 import quorate
-from quorate.client.clock_and_seed_check import has_drawn_secrets
-from quorate.client.drafting.python.host_settings import world_parts
-from quorate.client.drafting.python.time_zone import zone_of
 from quorate.client.drafting.request_to_job import RunRequest, python_runnable
-from quorate.client.run_record_check import RunRecord
+from quorate.client.records.clock_and_seed_check import has_drawn_secrets
+from quorate.client.records.run_record_check import RunRecord
 from quorate.model.workspace import PACKAGES, RunFile
+from quorate.scripts.settings.host_settings import world_parts
+from quorate.scripts.settings.time_zone import zone_of
 
 pytestmark = pytest.mark.slow
 

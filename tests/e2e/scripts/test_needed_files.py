@@ -11,8 +11,8 @@ from tests.support.runtimes import runtimes_visible
 from tests.support.scripts import output_of, write
 
 import quorate
-from quorate.client.drafting.files import listed
 from quorate.errors import InvalidField, UnsentFiles
+from quorate.scripts.job_files import listed
 
 pytestmark = pytest.mark.slow
 

@@ -16,9 +16,9 @@ from tests.support.runtimes import runtimes_visible
 from tests.support.scripts import write
 
 import quorate
-from quorate.client.array_elements import Element
 from quorate.client.functions.argument_classes import OwnClasses, require_returnable
 from quorate.client.functions.return_values import end_of_call
+from quorate.client.results.array_elements import Element
 from quorate.errors import InvalidField, WrongArguments
 from quorate.guest.calling import RETURNED
 from quorate.guest.values import pack

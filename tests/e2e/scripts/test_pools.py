@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from tests.support.scripts import output_of, run_script, write
 
-from quorate.client.drafting.python.unsupported_calls import advice_for
+from quorate.scripts.languages.python.unsupported_calls import advice_for
 
 pytestmark = pytest.mark.slow
 

@@ -7,8 +7,8 @@ import pytest
 from tests.support.scripts import output_of, run_script, write
 
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
-from quorate.client.result_files import save_files
-from quorate.client.run_record_check import RunRecord
+from quorate.client.records.run_record_check import RunRecord
+from quorate.client.results.result_files import save_files
 from quorate.errors import BadScript
 
 pytestmark = pytest.mark.slow

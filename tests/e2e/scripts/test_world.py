@@ -8,7 +8,7 @@ from tests.support.runtimes import runtimes_visible
 from tests.support.scripts import output_of, run_script, write
 
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
-from quorate.client.run_record_check import RunRecord
+from quorate.client.records.run_record_check import RunRecord
 from quorate.errors import InvalidField
 
 pytestmark = pytest.mark.slow

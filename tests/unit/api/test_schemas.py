@@ -11,7 +11,7 @@ from tests.support.handlers import NOW, BoxedHandler
 
 from quorate.api.openapi import document
 from quorate.client.draft import Draft
-from quorate.client.sealing import Parties, seal
+from quorate.client.keys.sealing import Parties, seal
 from quorate.jobs.explain import explain
 from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.state import JobState, Round, Slot

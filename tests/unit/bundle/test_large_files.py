@@ -20,17 +20,17 @@ from quorate.bundle.format import InputFile, OutputFile, RecipeLimits, sha256_of
 from quorate.bundle.large_folder import locate_large_folder, name_large_file, stamp_file
 from quorate.bundle.reader import open_bundle
 from quorate.bundle.verify import ReaderTrust, verify_bundle
-from quorate.client.array_elements import Element
-from quorate.client.bundles import needed_limits
-from quorate.client.bundles.large_copies import draft_large_folder, require_space_beside
-from quorate.client.bundles.needed_limits import choose_limits
-from quorate.client.large_results import COPY_BYTES, FolderSource, LargeContent, ResultFiles
-from quorate.client.local_run import RanHere
-from quorate.client.rerun_differences import find_differences
+from quorate.client.local.local_run import RanHere
+from quorate.client.results.array_elements import Element
+from quorate.client.results.large_files import COPY_BYTES, FolderSource, LargeContent, ResultFiles
 from quorate.errors import ContradictoryOptions, DiskFull, UnreadableFile
 from quorate.model.job import JobLimits
 from quorate.model.large_files import LargeFile
 from quorate.model.units import HOUR_MS, MIB
+from quorate.publishing import needed_limits
+from quorate.publishing.differences import find_differences
+from quorate.publishing.large_copies import draft_large_folder, require_space_beside
+from quorate.publishing.needed_limits import choose_limits
 
 GIB = 1024 * MIB
 TRUST = ReaderTrust(network=bytes.fromhex(LARGE_NETWORK), needs_network=True)

@@ -8,9 +8,9 @@ import pytest
 
 from quorate.bundle.format import WasmRuntime
 from quorate.bundle.wasm_starter import SETTINGS_VALUES_MAX, build_starter, read_settings, split_starter, with_seed
-from quorate.client.drafting.python import starter
 from quorate.errors import BadBundle, OtherVersion
 from quorate.execute.starter_packing import packed_sources
+from quorate.scripts.languages.python import starter
 
 pytestmark = pytest.mark.slow
 

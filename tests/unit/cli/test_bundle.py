@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cli.support_bundle import LOG_BYTES, bundle_of, scrubbed
+from quorate.cli.doctor.support_bundle import LOG_BYTES, bundle_of, scrubbed
 
 
 @pytest.mark.parametrize("secret", ["qt1_a_b", "ab" * 32, "x" * 19 + "7", repr(b'it\'s "Ann"'), "'Ann'"])

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 from tests.world.guests import PROGRAM
 
-from quorate.cli.job_draft import draft_of
-from quorate.cli.job_options import JobOptions
+from quorate.cli.jobs.job_draft import draft_of
+from quorate.cli.options.job_options import JobOptions
 from quorate.client.draft import Draft
 from quorate.errors import UserError
 

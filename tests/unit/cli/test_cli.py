@@ -260,7 +260,8 @@ def test_a_reader_that_goes_away_is_no_error(command: str, first: str) -> None:
 
 def test_a_reader_that_goes_away_before_a_title_is_no_error() -> None:
     program = (
-        "import sys\nfrom quorate.cli import main, render\nmain._run = lambda given: render.console().print('title')\n"
+        "import sys\nfrom quorate.cli import main\nfrom quorate.cli.terminal import render\n"
+        "main._run = lambda given: render.console().print('title')\n"
         "sys.exit(main.main([]))"
     )
     reader, writer = os.pipe()

@@ -16,7 +16,7 @@ from tests.support.handlers import ECHO, NOW, BoxedHandler, open_api
 from tests.support.meshes import until
 from tests.support.terminal import Done, beside, cli_for
 
-from quorate.cli import foreground
+from quorate.cli.terminal import foreground
 from quorate.client import api_client
 from quorate.client.formatting.run_endings import AT_THE_CAP, program_error
 from quorate.model.units import JobId

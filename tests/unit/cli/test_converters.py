@@ -16,19 +16,19 @@ import pytest
 from cyclopts import App, Argument, ArgumentCollection, Token, convert
 from starlette.datastructures import ImmutableMultiDict
 
-from quorate.cli import render
 from quorate.cli.command_tree import OPTIONS, app
-from quorate.cli.converters import respell, typed_path
-from quorate.cli.script_arguments import divided
-from quorate.cli.typed_times import typed_time
-from quorate.cli.usage_errors import WrongUsage
-from quorate.client.drafting.files import placed
-from quorate.client.drafting.python.entry_points import is_python
+from quorate.cli.jobs.script_arguments import divided
+from quorate.cli.options.converters import respell, typed_path
+from quorate.cli.options.typed_times import typed_time
+from quorate.cli.options.usage_errors import WrongUsage
+from quorate.cli.terminal import render
 from quorate.client.typed_numbers import real_number, whole_number
 from quorate.dashboard.page import PageRequest
 from quorate.errors import InvalidField
 from quorate.node.home import home_path
 from quorate.products.services.cli.serve import HostingOptions, VersionOptions
+from quorate.scripts.job_files import placed
+from quorate.scripts.languages.python.entry_points import is_python
 
 pytestmark = pytest.mark.slow
 

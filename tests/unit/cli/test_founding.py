@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from tests.support.cometbft import require_engine
 from tests.support.sites import homes, unused_address
 
-from quorate.cli.doctor import cometbft_facts
+from quorate.cli.doctor.command import cometbft_facts
 from quorate.errors import AlreadyJoined, InvalidField, NoNetwork
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.invariants import list_violations

@@ -11,7 +11,7 @@ import pytest
 from tests.support.sites import homes, unused_address
 from tests.support.terminal import Cli, cli_for
 
-from quorate.cli import foreground
+from quorate.cli.terminal import foreground
 from quorate.crypto.tls_certificates import fingerprint_of
 from quorate.errors import WrongNetwork
 from quorate.model.admission_views import MemberView, RemovalView

@@ -4,8 +4,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from quorate.cli import foreground
 from quorate.cli.machines.admission import remove
+from quorate.cli.terminal import foreground
 from quorate.model.admission_views import RemovalView
 from quorate.model.governance_views import GovernorsView, GovernorView
 

@@ -12,7 +12,7 @@ from tests.support.terminal import Cli, cli_for
 
 from quorate.cli.command_tree import app
 from quorate.cli.help_layout import COMMON_COMMANDS, COMMON_OPTIONS
-from quorate.cli.script_arguments import divided
+from quorate.cli.jobs.script_arguments import divided
 
 pytestmark = pytest.mark.slow
 

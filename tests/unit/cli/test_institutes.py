@@ -15,8 +15,8 @@ from tests.support.terminal import Cli, cli_for
 
 from quorate.api import endpoints
 from quorate.api.endpoints import admission, governance
-from quorate.cli import foreground
 from quorate.cli.machines import halt_warning, node_control
+from quorate.cli.terminal import foreground
 from quorate.errors import MissingEngine, PolicyRefused, WorldError
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.invariants import list_violations

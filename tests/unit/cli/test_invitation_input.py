@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from quorate.access.invitations import InvitationLine, read_line
-from quorate.cli.invitation_input import invitation_from
 from quorate.cli.main import main
+from quorate.cli.terminal.invitation_input import invitation_from
 from quorate.errors import InvalidField, TooLarge
 from quorate.node.admission.invitation import Invitation
 

@@ -17,9 +17,9 @@ from quorate.adapters.consensus.cometbft import engine
 from quorate.adapters.consensus.cometbft.files import EngineFiles
 from quorate.api import endpoints
 from quorate.api.endpoints import governance
-from quorate.cli import foreground
 from quorate.cli.machines import ledger_handover
 from quorate.cli.machines.ledger_handover import hand_over
+from quorate.cli.terminal import foreground
 from quorate.errors import MissingEngine, PolicyRefused
 from quorate.model.views import LedgerView
 from quorate.node import wiring

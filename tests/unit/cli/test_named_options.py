@@ -10,9 +10,9 @@ import pytest
 from cyclopts import CycloptsError
 
 from quorate.cli.command_tree import app
+from quorate.cli.jobs.run import run
 from quorate.cli.named_options import bind_named_options
-from quorate.cli.run import run
-from quorate.cli.usage_errors import WrongUsage
+from quorate.cli.options.usage_errors import WrongUsage
 from quorate.errors import QuorateError
 
 pytestmark = pytest.mark.slow

@@ -12,8 +12,8 @@ from tests.support.handlers import ECHO
 from tests.support.linked_guests import SUM_OF_SQUARES
 
 from quorate.cli.command_tree import app
-from quorate.cli.job_draft import draft_of
-from quorate.cli.job_options import JobOptions, per_mille
+from quorate.cli.jobs.job_draft import draft_of
+from quorate.cli.options.job_options import JobOptions, per_mille
 from quorate.errors import (
     AboveCap,
     ContradictoryOptions,
@@ -322,7 +322,7 @@ def test_the_input_may_come_from_standard_input(module: Path, monkeypatch: pytes
 
 
 def test_standard_input_over_size_is_refused(module: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorate.cli.job_draft.INPUT_BYTES_MAX", 4)
+    monkeypatch.setattr("quorate.cli.jobs.job_draft.INPUT_BYTES_MAX", 4)
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"piped")))
     with pytest.raises(TooLarge, match="4 bytes") as caught:
         draft_of(JobOptions(wasm=module, input=Path("-")))

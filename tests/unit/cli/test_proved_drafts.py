@@ -9,8 +9,8 @@ import pytest
 from tests.support.repository import ROOT
 
 from quorate import Job, errors
-from quorate.cli.job_draft import draft_of
-from quorate.cli.job_options import JobOptions
+from quorate.cli.jobs.job_draft import draft_of
+from quorate.cli.options.job_options import JobOptions
 from quorate.client.draft import Draft
 from quorate.client.drafting.input_sources import is_contract
 from quorate.execute.contracts.outcomes import arguments_of

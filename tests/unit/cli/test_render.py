@@ -8,7 +8,7 @@ from contextlib import redirect_stderr, redirect_stdout
 
 import pytest
 
-from quorate.cli import render
+from quorate.cli.terminal import render
 
 HOSTILE = "\x1b]52;c;cm0=\x07\x9b2J\x1b[31mrot\tü"
 

@@ -6,11 +6,11 @@ import shlex
 import pytest
 from tests.support.scripts import write
 
-from quorate.cli import compute
 from quorate.cli.command_tree import OPTIONS
+from quorate.cli.jobs import compute
+from quorate.cli.jobs.script_arguments import _EVERYWHERE, _options_of, divided
 from quorate.cli.main import main
-from quorate.cli.script_arguments import _EVERYWHERE, _options_of, divided
-from quorate.cli.usage_errors import TAKE_PROGRAMS, WrongUsage
+from quorate.cli.options.usage_errors import TAKE_PROGRAMS, WrongUsage
 
 pytestmark = pytest.mark.slow
 

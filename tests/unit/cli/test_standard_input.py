@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cli import standard_input
-from quorate.cli.standard_input import is_redirected
+from quorate.cli.terminal import standard_input
+from quorate.cli.terminal.standard_input import is_redirected
 
 
 @pytest.fixture(autouse=True)

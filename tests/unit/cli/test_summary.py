@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 from tests.support import guests
 
-from quorate.cli import render
-from quorate.cli.job_draft import draft_of
-from quorate.cli.job_options import JobOptions
-from quorate.cli.run_summary import FewNotes, files_parts, limit_matters, sent_line
+from quorate.cli.jobs.job_draft import draft_of
+from quorate.cli.jobs.run_summary import FewNotes, files_parts, limit_matters, sent_line
+from quorate.cli.options.job_options import JobOptions
+from quorate.cli.terminal import render
 from quorate.client.drafting.defaults import SMALL_QUORUM
-from quorate.client.result_files import SavedFile
+from quorate.client.results.result_files import SavedFile
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from tests.support.terminal import cli_for
 
-from quorate.client.keyring import USER, pseudonym_folder
+from quorate.client.keys.keyring import USER, pseudonym_folder
 from quorate.client.node_address import ADDRESS_FILE, api_client_for
 from quorate.errors import NoNetwork
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cli.transfer_display import CLEAR_LINE, TransferDisplay, TransferMeter
+from quorate.cli.terminal.transfer_display import CLEAR_LINE, TransferDisplay, TransferMeter
 
 MB = 10**6
 
@@ -21,7 +21,7 @@ def test_the_rate_leaves_out_what_a_resumed_transfer_already_had() -> None:
 def test_only_a_terminal_shows_it_and_nothing_stays(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, is_terminal: bool, json: bool
 ) -> None:
-    monkeypatch.setattr("quorate.cli.render.wants_motion", lambda stream: is_terminal)
+    monkeypatch.setattr("quorate.cli.terminal.render.wants_motion", lambda stream: is_terminal)
     with TransferDisplay(json=json) as display:
         display("sending", MB, 2 * MB)
     shown = f"{CLEAR_LINE}sending  1 MB of 2 MB{CLEAR_LINE}" if is_terminal and not json else ""

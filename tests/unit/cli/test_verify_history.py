@@ -8,9 +8,9 @@ import pytest
 from tests.support.repository import ROOT
 from tests.support.terminal import cli_for
 
-from quorate.cli import foreground
-from quorate.cli.verify import CODES
-from quorate.cli.verify_history import with_history
+from quorate.cli.terminal import foreground
+from quorate.cli.verify.command import CODES
+from quorate.cli.verify.history import with_history
 from quorate.errors import NoNetwork
 from quorate.model.history_pin import NO_VALIDATORS, HistoryClaim, HistoryView, SequencerClaim
 from quorate.receipt.verify import ReceiptCheck

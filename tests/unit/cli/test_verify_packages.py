@@ -14,7 +14,7 @@ from tests.support.terminal import Cli, cli_for
 from tests.support.values import quorum
 
 from quorate.api.error_codes import exit_code
-from quorate.cli.results import _write_lock
+from quorate.cli.jobs.results import _write_lock
 from quorate.crypto import ristretto
 from quorate.errors import UnknownBlob, UnsupportedMachine
 from quorate.execute.native.program import NO_PACKAGES, native_program

@@ -12,12 +12,14 @@ from tests.support.job_town import Town
 from tests.support.terminal import Cli, cli_for
 from tests.support.values import quorum
 
-from quorate.cli import doctor, explain_output, render
+from quorate.cli.doctor import command as doctor
+from quorate.cli.doctor.status import load_features
 from quorate.cli.example_files import example
-from quorate.cli.localnet import endings
-from quorate.cli.output_files import write_whole
+from quorate.cli.jobs import explain_output
+from quorate.cli.machines.localnet import endings
 from quorate.cli.plaintext_search import executors, search, windows
-from quorate.cli.status import load_features
+from quorate.cli.terminal import render
+from quorate.cli.terminal.output_files import write_whole
 from quorate.errors import CohortTooLarge, InvalidField, UnaffordableJob, UnreadableFile
 from quorate.jobs.explain import explain
 from quorate.jobs.quote import build_quote
@@ -211,7 +213,7 @@ def test_doctor_names_every_layer_and_counts_every_feature(run: Cli) -> None:
 
 @pytest.mark.slow
 def test_doctor_refuses_a_machine_that_lacks_what_policy_demands(run: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorate.execute.jail.layers", dict)
+    monkeypatch.setattr("quorate.execute.worker_jail.layers", dict)
     done = run("doctor", "--all")
     assert done.code == 68
     assert done.err.startswith("quorate: error: doctor: this machine cannot run jobs, because it is missing ")

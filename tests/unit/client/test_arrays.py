@@ -16,13 +16,13 @@ from tests.support.terminal import Done, beside, cli_for
 from tests.support.values import made
 
 from quorate import Job
-from quorate.cli.job_draft import draft_of
-from quorate.cli.job_options import JobOptions
-from quorate.client.array_elements import Element, lines_of, packed
+from quorate.cli.jobs.job_draft import draft_of
+from quorate.cli.options.job_options import JobOptions
 from quorate.client.client import Client
 from quorate.client.draft import Draft, ResourceLimits
-from quorate.client.results import Result, read_array
-from quorate.client.sealing import quoted_core
+from quorate.client.keys.sealing import quoted_core
+from quorate.client.results.array_elements import Element, lines_of, packed
+from quorate.client.results.result import Result, read_array
 from quorate.crypto.sealing import public_result_tag
 from quorate.errors import ContradictoryOptions, InvalidField, JobFailed, MalformedBytes, TooLarge, UserError
 from quorate.model.claim import Vote
@@ -190,7 +190,7 @@ def test_what_a_quote_is_asked_for_says_how_many(client_parties: Any) -> None:
 
 @pytest.fixture
 def client_parties(desk: BoxedHandler) -> Any:
-    from quorate.client.sealing import Parties
+    from quorate.client.keys.sealing import Parties
 
     return Parties(desk.network, bytes(32), bytes(32))  # type: ignore[arg-type]
 

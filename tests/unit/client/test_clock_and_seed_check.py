@@ -4,12 +4,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorate.client.clock_and_seed_check import NO_SECRET
-from quorate.client.draft_origin import Origin, accept_any_run
-from quorate.client.drafting.request import RunRequest
 from quorate.client.drafting.seeds import choose_seed, with_hidden_seed
-from quorate.client.run_record_check import RunRecord
+from quorate.client.records.clock_and_seed_check import NO_SECRET
+from quorate.client.records.draft_origin import Origin, accept_any_run
+from quorate.client.records.run_record_check import RunRecord
 from quorate.errors import BadScript
+from quorate.scripts.request import RunRequest
 
 
 def record_of(*records, **origin):

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from tests.support.data_sets import PEEK, noise, sealed_set
 
-from quorate.client.data_files import open_source
+from quorate.client.data.data_files import open_source
 from quorate.client.draft import Draft
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.crypto.data_sealing import DataCipher

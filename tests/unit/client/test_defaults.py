@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import best_offered, quote_variants, within_caps, within_offers
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
@@ -21,6 +20,7 @@ from quorate.model.job import DEFAULT_LIMITS
 from quorate.model.units import HOUR_MS, MIB
 from quorate.model.views import OfferLine
 from quorate.model.workspace import NO_WORKSPACE, RunInput
+from quorate.scripts.asked_limits import AskedLimits
 
 GUESTS = Path(__file__).parents[3] / "examples" / "guests"
 

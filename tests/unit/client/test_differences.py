@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.client.array_elements import Element, element_of
-from quorate.client.result_diff import byte_differences, run_differences
+from quorate.client.results.array_elements import Element, element_of
+from quorate.client.results.result_diff import byte_differences, run_differences
 from quorate.guest.calling import RETURNED
 from quorate.guest.values import pack
 from quorate.model.workspace import RunFile

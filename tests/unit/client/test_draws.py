@@ -16,7 +16,7 @@ from tests.support.seal_keys import SOME_SEAL_KEY
 from quorate.client.client import Client
 from quorate.client.draft import Draft
 from quorate.client.draw_verifier import DrawVerifier
-from quorate.client.sealing import Parties, seal, wraps_of
+from quorate.client.keys.sealing import Parties, seal, wraps_of
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import BadCommitment, BadSignature, PolicyRefused, QuorateError

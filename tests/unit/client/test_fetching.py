@@ -7,18 +7,18 @@ from types import SimpleNamespace
 import pytest
 from tests.support.download_server import RATES, serving
 
-from quorate.client.array_elements import Element
-from quorate.client.bundles.checkouts import check_network_attempts
-from quorate.client.draft_origin import Origin, Unsent, accept_any_run
 from quorate.client.drafting import http_fetch
 from quorate.client.drafting.downloads import INDEX, with_downloads
 from quorate.client.drafting.http_fetch import fetch, is_public
-from quorate.client.drafting.network_attempts import list_attempts
-from quorate.client.drafting.request import RunRequest
-from quorate.client.missing_file_reruns import RunAllowance
-from quorate.client.run_record_check import RunRecord
+from quorate.client.local.missing_file_reruns import RunAllowance
+from quorate.client.records.draft_origin import Origin, Unsent, accept_any_run
+from quorate.client.records.network_attempts import list_attempts
+from quorate.client.records.run_record_check import RunRecord
+from quorate.client.results.array_elements import Element
 from quorate.errors import TooLarge, UnsentFiles
 from quorate.guest.starter import for_socket
+from quorate.publishing.checkouts import check_network_attempts
+from quorate.scripts.request import RunRequest
 
 
 @pytest.fixture

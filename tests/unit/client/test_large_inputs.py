@@ -6,13 +6,12 @@ from pathlib import Path
 import pytest
 from tests.support.scripts import write
 
-from quorate.client import machine_limits
 from quorate.client.draft import Draft
-from quorate.client.draft_origin import Unsent
-from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.drafting.unsent_files import RunAgain
-from quorate.client.machine_limits import with_machine_limits
+from quorate.client.local import machine_limits
+from quorate.client.local.machine_limits import with_machine_limits
+from quorate.client.records.draft_origin import Unsent
 from quorate.errors import ContradictoryOptions, InvalidField, TooLarge, UnsentFiles
 from quorate.execute.native import host_requirements
 from quorate.execute.native.editions import takes_settings
@@ -20,6 +19,7 @@ from quorate.model.codec import decode
 from quorate.model.run_settings import SETTINGS_FILE, RunSettings
 from quorate.model.units import DAY_MS, MIB
 from quorate.model.workspace import RunInput
+from quorate.scripts.asked_limits import AskedLimits
 
 pytestmark = pytest.mark.slow
 

@@ -4,13 +4,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorate.client.draft_origin import Origin
-from quorate.client.drafting.conda.local_r import warn_of_other_r, warn_of_own_settings
-from quorate.client.drafting.python.host_settings import world_parts
-from quorate.client.drafting.request import RunRequest
-from quorate.client.drafting.steps.shell_differences import list_shell_differences
-from quorate.client.run_record_check import RunRecord
+from quorate.client.records.draft_origin import Origin
+from quorate.client.records.run_record_check import RunRecord
 from quorate.errors import BadScript
+from quorate.scripts.languages.r.local_installation import warn_of_other_r, warn_of_own_settings
+from quorate.scripts.languages.shell.differences import list_shell_differences
+from quorate.scripts.request import RunRequest
+from quorate.scripts.settings.host_settings import world_parts
 
 
 @pytest.mark.parametrize(

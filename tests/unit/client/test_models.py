@@ -16,15 +16,15 @@ from tests.support import onnx_models as made
 from tests.support.onnx_models import CLASSIFIER, ROW, np
 
 from quorate import Job, ResourceLimits
-from quorate.cli.job_draft import draft_of
-from quorate.cli.job_options import JobOptions
-from quorate.client.array_elements import Element
+from quorate.cli.jobs.job_draft import draft_of
+from quorate.cli.options.job_options import JobOptions
 from quorate.client.drafting.models import model_start
 from quorate.client.drafting.voted_models import native_draft
-from quorate.client.local_run import run_here
+from quorate.client.keys.sealing import Parties, quoted_core
+from quorate.client.local.local_run import run_here
 from quorate.client.models.formatting import shown_outputs
 from quorate.client.models.results import difference
-from quorate.client.sealing import Parties, quoted_core
+from quorate.client.results.array_elements import Element
 from quorate.errors import ContradictoryOptions, NotAModel, TooLarge, UnsupportedOperator, UserError, WrongTensor
 from quorate.execute.engine import Execution
 from quorate.execute.models.native_script import write_arrays

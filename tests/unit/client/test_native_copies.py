@@ -7,17 +7,17 @@ from pathlib import Path
 import pytest
 from tests.unit.dashboard.test_job_copies import as_sent
 
-from quorate.client.copied_packages import keep_carried_packages
 from quorate.client.drafting.lane_choice import packed_draft
-from quorate.client.drafting.python.native import packing
-from quorate.client.drafting.python.native.job_packages import LockedPackages
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
-from quorate.client.job_copies import CopyChanges, OriginalJob, copy_of
+from quorate.client.teams.copied_packages import keep_carried_packages
+from quorate.client.teams.job_copies import CopyChanges, OriginalJob, copy_of
 from quorate.errors import InvalidField, MissingPackage
 from quorate.execute.native import host_requirements
 from quorate.model.environment_lock import CondaPackage, EnvironmentLock
 from quorate.model.wheel_lock import Wheel
 from quorate.model.workspace import PACKAGES, RunFile
+from quorate.scripts.steps import locking as packing
+from quorate.scripts.steps.job_packages import LockedPackages
 
 OLD_PYTHON = CondaPackage("linux-64", "python-3.8.20-h4a871b0_2.conda", bytes(32), 1)
 

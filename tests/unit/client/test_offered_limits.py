@@ -10,11 +10,10 @@ from tests.support import guests
 
 from quorate import Job
 from quorate.client.draft import Draft
-from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.defaults import QUORUM, fill_limits
 from quorate.client.drafting.offered_limits import raise_to_offers
 from quorate.client.formatting.run_endings import limit_reached
-from quorate.client.large_jobs import add_sealing_time
+from quorate.client.submission.large_jobs import add_sealing_time
 from quorate.execute.kinds import kind_of
 from quorate.execute.native.program import NO_PACKAGES, NO_WHEELS, native_program
 from quorate.jobs.large_files import estimate_sealing_ms
@@ -22,6 +21,7 @@ from quorate.model.job import JobLimits
 from quorate.model.network import LIMITS_MAX, NEW_NETWORK_LIMITS
 from quorate.model.units import HOUR_MS, MIB
 from quorate.model.views import OfferLine
+from quorate.scripts.asked_limits import AskedLimits
 
 GIB = 1024 * MIB
 

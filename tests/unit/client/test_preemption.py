@@ -7,8 +7,8 @@ from tests.support.guests import REVERSE
 from tests.support.values import made
 
 from quorate import Job
-from quorate.client.preemption import resumed
-from quorate.client.results import Result
+from quorate.client.results.result import Result
+from quorate.client.submission.preemption import resumed
 from quorate.errors import InvalidField, MalformedBytes
 from quorate.model.claim import Vote
 from quorate.model.codec import decode

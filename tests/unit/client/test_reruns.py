@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.client.drafting.request import RunRequest
-from quorate.client.missing_file_reruns import FREE_RUNS_MAX, RunAllowance
+from quorate.client.local.missing_file_reruns import FREE_RUNS_MAX, RunAllowance
 from quorate.errors import UnsentFiles
+from quorate.scripts.request import RunRequest
 
 FILES = ["own.csv", "pages/1.txt", "pages/2.txt", "top.txt"]
 REQUEST = RunRequest(program="walk.py", files=FILES, needed="send", command_with=" ".join)

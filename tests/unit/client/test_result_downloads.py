@@ -10,12 +10,12 @@ from threading import Event
 import pytest
 from tests.support.data_sets import noise
 
-from quorate.client.array_elements import Element, element_of
-from quorate.client.large_results import LargeContent, NodeSource
-from quorate.client.partial_downloads import locate_partial
-from quorate.client.result_diff import run_differences
-from quorate.client.result_files import save_files
-from quorate.client.spot_checks import difference_of
+from quorate.client.results.array_elements import Element, element_of
+from quorate.client.results.large_files import LargeContent, NodeSource
+from quorate.client.results.partial_downloads import locate_partial
+from quorate.client.results.result_diff import run_differences
+from quorate.client.results.result_files import save_files
+from quorate.client.submission.spot_checks import difference_of
 from quorate.crypto.data_sealing import derive_result_key
 from quorate.errors import BadCommitment, InvalidField, NoNetwork
 from quorate.execute.native.program import NO_WHEELS, native_program

@@ -12,8 +12,8 @@ from tests.support.values import made
 
 from quorate.client.draft import Draft
 from quorate.client.draw_verifier import Drawn
-from quorate.client.results import read_log, read_output
-from quorate.client.sealing import Parties, seal, wraps_of
+from quorate.client.keys.sealing import Parties, seal, wraps_of
+from quorate.client.results.result import read_log, read_output
 from quorate.crypto.digests import EMPTY_BLOB, blob_digest
 from quorate.crypto.sealing import public_log_tag, public_result_tag, seal_to
 from quorate.errors import BadCommitment, NotFinished, WrongKey

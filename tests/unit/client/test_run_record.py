@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from quorate.client.array_elements import Element
-from quorate.client.draft_origin import Origin, Unsent
-from quorate.client.drafting.request import RunRequest
 from quorate.client.drafting.unsent_files import RunAgain, send_unsent
-from quorate.client.run_record_check import RunRecord
+from quorate.client.records.draft_origin import Origin, Unsent
+from quorate.client.records.run_record_check import RunRecord
+from quorate.client.results.array_elements import Element
 from quorate.errors import UnsentFiles
 from quorate.model.workspace import NO_WORKSPACE
+from quorate.scripts.request import RunRequest
 
 RATES = "data/rates.csv"
 

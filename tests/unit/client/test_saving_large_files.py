@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from quorate.client import local_result_folder
-from quorate.client.array_elements import by_path
-from quorate.client.large_results import NO_SOURCE, FolderSource, LargeSource, RunFolderSource
-from quorate.client.local_result_folder import LocalResultFolder
-from quorate.client.result_files import save_files
+from quorate.client.local import local_result_folder
+from quorate.client.local.local_result_folder import LocalResultFolder
+from quorate.client.results.array_elements import by_path
+from quorate.client.results.large_files import NO_SOURCE, FolderSource, LargeSource, RunFolderSource
+from quorate.client.results.result_files import save_files
 from quorate.errors import BadCommitment, DiskFull, InvalidField, MalformedBytes
 from quorate.model.codec import encode
 from quorate.model.large_files import LARGE_RESULTS_FILE, LargeFile, LargeFiles

@@ -14,9 +14,9 @@ from tests.support.handlers import BoxedHandler
 
 from quorate.client.draft import Draft
 from quorate.client.draw_verifier import Drawn
-from quorate.client.keyring import JobKeyFile, Keyring
-from quorate.client.results import read_output
-from quorate.client.sealing import Parties, quoted_core, seal, wraps_of
+from quorate.client.keys.keyring import JobKeyFile, Keyring
+from quorate.client.keys.sealing import Parties, quoted_core, seal, wraps_of
+from quorate.client.results.result import read_output
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
 from quorate.crypto.ownership_proof import OwnershipStatement, verify
 from quorate.crypto.vault import Vault

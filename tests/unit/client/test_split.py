@@ -17,9 +17,9 @@ from tests.support.split_models import LETTER, array, example
 
 from quorate import Job, Split
 from quorate.client import gaussian_noise
+from quorate.client.keys.sealing import Parties, quoted_core
 from quorate.client.models.split_files import OwnSplits
 from quorate.client.models.split_results import _through_tail
-from quorate.client.sealing import Parties, quoted_core
 from quorate.errors import (
     BadCut,
     BadEpsilon,

@@ -13,9 +13,9 @@ from tests.support.handlers import BoxedHandler
 
 from quorate.client.client import Client, aconnect
 from quorate.client.draft import Draft
-from quorate.client.keyring import Keyring
+from quorate.client.keys.keyring import Keyring
+from quorate.client.keys.sealing import seal
 from quorate.client.pseudonyms import identities, new_pseudonym
-from quorate.client.sealing import seal
 from quorate.crypto.vault import Vault
 from quorate.errors import BadCommitment, InvalidField, MissingKey, NameTaken
 from quorate.node.deployment.backup_files import KEPT

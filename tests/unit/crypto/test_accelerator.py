@@ -14,7 +14,7 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.mldsa import MLDSA65PrivateKey, MLDSA65PublicKey
 from tests.support.repository import ROOT
 
-from quorate.cli.doctor import accelerator_facts
+from quorate.cli.doctor.command import accelerator_facts
 from quorate.crypto import accelerator, commitments, signing
 from quorate.crypto.digests import digest, xof
 from quorate.crypto.ristretto import ORDER, base_times, hash_to_scalar, scalar

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cli.doctor import libsodium_facts
+from quorate.cli.doctor.command import libsodium_facts
 from quorate.crypto import rbcl_loading, ristretto
 
 pytestmark = pytest.mark.slow

@@ -14,9 +14,9 @@ from starlette.datastructures import ImmutableMultiDict, UploadFile
 
 from quorate.client.draft import Draft
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
-from quorate.client.job_copies import CopyChanges, OriginalJob, copy_of
 from quorate.client.job_forms import Form, draft_of
-from quorate.client.sealing import Parties, quoted_core
+from quorate.client.keys.sealing import Parties, quoted_core
+from quorate.client.teams.job_copies import CopyChanges, OriginalJob, copy_of
 from quorate.dashboard import provider_labels, results
 from quorate.dashboard.pages.team import changes_in
 from quorate.errors import BadScript, InvalidField, MissingPackage

@@ -16,7 +16,7 @@ from tests.support.values import made
 from tests.world.enclaves import enclave_draft
 
 from quorate.client.draw_verifier import Drawn
-from quorate.client.sealing import Parties, seal, wraps_of
+from quorate.client.keys.sealing import Parties, seal, wraps_of
 from quorate.enclave import messages
 from quorate.enclave.launcher import CHANGED, Launcher, launcher_of
 from quorate.enclave.measurement import PACKAGE, measured_files, own_code

@@ -16,7 +16,7 @@ from quorate import Job, errors
 from quorate.attestation.families import verify
 from quorate.attestation.policy import EvidencePolicy
 from quorate.attestation.simulated_chip import SimulatedChip
-from quorate.client.sealing import Parties, quoted_core
+from quorate.client.keys.sealing import Parties, quoted_core
 from quorate.enclave import tsm
 from quorate.jobs.admission import require_compatible_options
 from quorate.model.enclave import MemberEvidence

@@ -9,7 +9,7 @@ from tests.support.pools import worker_pools
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField, WorldError
-from quorate.execute import jail
+from quorate.execute import worker_jail
 from quorate.execute.arrays import BATCH_BYTES, Arrays
 from quorate.execute.engine import TURN_BYTES, TURN_MS, Batch, Limits, Task
 from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine, wat_to_wasm
@@ -21,7 +21,8 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.processes,
     pytest.mark.skipif(
-        bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
+        bool(worker_jail.missing(worker_jail.layers())) or not worker_jail.machine_name(),
+        reason="this machine cannot jail workers",
     ),
 ]
 
@@ -61,7 +62,7 @@ async def test_a_thousand_elements_in_order_each_in_a_fresh_store(arrays_of):
     assert done.fuel_used == 1000 * ELEMENT_FUEL_MIN
     assert done.engine_version == pool.engine_version
     assert done.layers == pool.layers
-    assert not jail.missing(done.layers)
+    assert not worker_jail.missing(done.layers)
     assert done.memory_peak_bytes > 10 * MIB
     assert done.guest_memory_bytes == 2 * 65_536
     assert not arrays.is_running(b"array")

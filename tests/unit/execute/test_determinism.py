@@ -12,7 +12,7 @@ import pytest
 from tests.support.long_mode import sample
 
 from quorate.crypto.digests import blob_digest
-from quorate.execute import jail
+from quorate.execute import worker_jail
 from quorate.execute.engine import COMMAND, Limits, Task
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
@@ -23,7 +23,8 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.processes,
     pytest.mark.skipif(
-        bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
+        bool(worker_jail.missing(worker_jail.layers())) or not worker_jail.machine_name(),
+        reason="this machine cannot jail workers",
     ),
 ]
 

@@ -5,12 +5,12 @@ import hashlib
 import msgspec
 import pytest
 
+from quorate.execute.determinism.pinning import SHIM
 from quorate.execute.engine import Limits, Task
 from quorate.execute.native import edition_starter
 from quorate.execute.native.command import script_command
 from quorate.execute.native.editions import EDITIONS
 from quorate.execute.native.program import NO_PACKAGES, native_program
-from quorate.execute.pins.pinning import SHIM
 from quorate.execute.starter_packing import StarterSources
 from quorate.model.codec import encode
 from quorate.model.large_files import LocalFile

@@ -15,10 +15,10 @@ from pathlib import Path
 import pytest
 from tests.support.repository import ROOT
 
-from quorate.cli.job_draft import draft_of
-from quorate.cli.job_options import JobOptions
+from quorate.cli.jobs.job_draft import draft_of
+from quorate.cli.options.job_options import JobOptions
 from quorate.client.drafting.sold_functions import voted_on
-from quorate.client.local_run import arun_here
+from quorate.client.local.local_run import arun_here
 from quorate.errors import BrokenFunction, ContradictoryOptions, InvalidField, NoSuchFunction, UnsupportedMachine
 from quorate.execute.engine import Execution, Limits
 from quorate.execute.functions.task import FunctionTask, function_program

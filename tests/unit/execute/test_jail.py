@@ -7,20 +7,20 @@ from pathlib import Path
 import pytest
 
 from quorate.errors import UnsupportedMachine
-from quorate.execute import jail
+from quorate.execute import worker_jail
 from quorate.execute.machine_report import machine_report
 
 
 def test_this_machine_offers_layers_in_order():
-    offered = jail.layers()
-    assert list(offered) == [name for name in jail.LAYERS if name in offered]
+    offered = worker_jail.layers()
+    assert list(offered) == [name for name in worker_jail.LAYERS if name in offered]
     assert "rlimits" in offered
 
 
 def test_probing_changes_nothing():
     status = Path("/proc/self/status")
     before = status.read_text() if status.exists() else ""
-    jail.layers()
+    worker_jail.layers()
     after = status.read_text() if before else ""
     for field in ("NoNewPrivs", "Seccomp", "CapEff", "Uid"):
         picked = [[line for line in text.splitlines() if line.startswith(field + ":")] for text in (before, after)]
@@ -38,39 +38,39 @@ def test_probing_changes_nothing():
     ],
 )
 def test_the_default_minimum(held, lacking):
-    assert jail.missing(held) == lacking
+    assert worker_jail.missing(held) == lacking
 
 
 def test_a_missing_layer_is_refused_by_name():
     with pytest.raises(UnsupportedMachine, match="seccomp or landlock"):
-        jail.require(("rlimits", "no_new_privs"))
+        worker_jail.require(("rlimits", "no_new_privs"))
     with pytest.raises(UnsupportedMachine, match="landlock"):
-        jail.require(("rlimits", "seccomp"), ("rlimits", "landlock"))
-    jail.require(("rlimits", "seccomp"))
+        worker_jail.require(("rlimits", "seccomp"), ("rlimits", "landlock"))
+    worker_jail.require(("rlimits", "seccomp"))
 
 
 def test_a_layer_that_does_not_exist_cannot_be_demanded():
     with pytest.raises(UnsupportedMachine, match="selinux"):
-        jail.require(jail.LAYERS, ("selinux",))
+        worker_jail.require(worker_jail.LAYERS, ("selinux",))
 
 
 def test_a_machine_without_a_table_has_no_jail(monkeypatch):
-    monkeypatch.setattr(jail.platform, "machine", lambda: "riscv64")
-    assert jail.machine_name() == ""
-    assert set(jail.layers()) <= {"rlimits"}
+    monkeypatch.setattr(worker_jail.platform, "machine", lambda: "riscv64")
+    assert worker_jail.machine_name() == ""
+    assert set(worker_jail.layers()) <= {"rlimits"}
     with pytest.raises(UnsupportedMachine):
-        jail.require(jail.layers())
+        worker_jail.require(worker_jail.layers())
 
 
 def test_report_agrees_with_the_probe():
     report = machine_report()
-    assert {name for name, layer in report["layers"].items() if layer["state"] == "real"} == set(jail.layers())
-    assert report["can_execute"] == (not jail.missing(jail.layers()))
+    assert {name for name, layer in report["layers"].items() if layer["state"] == "real"} == set(worker_jail.layers())
+    assert report["can_execute"] == (not worker_jail.missing(worker_jail.layers()))
     assert report["wasmtime"]["state"] == "real"
 
 
 def test_report_on_another_machine_says_absent(monkeypatch):
-    monkeypatch.setattr(jail.platform, "machine", lambda: "riscv64")
+    monkeypatch.setattr(worker_jail.platform, "machine", lambda: "riscv64")
     report = machine_report()
     assert report["can_execute"] is False
     assert report["layers"]["seccomp"]["state"] == "absent"
@@ -79,9 +79,9 @@ def test_report_on_another_machine_says_absent(monkeypatch):
 def test_a_process_with_many_open_files_gets_the_same_layers():
     """A worker keeps several descriptors for each edition of each runtime."""
     source = """import os, sys
-from quorate.execute import jail
+from quorate.execute import worker_jail
 files = [os.open(os.devnull, os.O_RDONLY) for _ in range(int(sys.argv[1]))]
-os.write(1, " ".join(jail.apply(jail.JailPolicy(parent=os.getppid()))).encode())
+os.write(1, " ".join(worker_jail.apply(worker_jail.JailPolicy(parent=os.getppid()))).encode())
 os._exit(0)"""
     few, many = (subprocess.check_output([sys.executable, "-c", source, count]) for count in ("0", "40"))
     assert few == many

@@ -11,7 +11,8 @@ from quorate.execute.engine import Limits
 from quorate.execute.kinds import kind_of
 from quorate.execute.native.program import NO_PACKAGES, NO_WHEELS, native_program
 from quorate.execute.native.result_folder import remove_tree
-from quorate.execute.sandbox import disk_tree, large_results
+from quorate.execute.sandbox import disk_tree
+from quorate.execute.sandbox import result_scan as large_results
 
 
 @pytest.mark.parametrize(("name", "old_bound"), [("memory_bytes", 4 << 30), ("output_bytes", 64 << 20)])

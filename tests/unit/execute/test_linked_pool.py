@@ -12,7 +12,7 @@ from tests.support.pools import MakePool, worker_pools
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import MalformedBytes, MalformedModule, MissingDependency, NotWasm, UnusedDependency, UserError
-from quorate.execute import jail
+from quorate.execute import worker_jail
 from quorate.execute.engine import Batch, Module, Task
 from quorate.execute.pool import module_loader, placement
 from quorate.execute.wasm.code_cache import ArtefactStore
@@ -22,7 +22,8 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.processes,
     pytest.mark.skipif(
-        bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
+        bool(worker_jail.missing(worker_jail.layers())) or not worker_jail.machine_name(),
+        reason="this machine cannot jail workers",
     ),
 ]
 

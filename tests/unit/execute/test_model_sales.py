@@ -15,8 +15,8 @@ from tests.support.catalogue_models import source_of
 from tests.support.native import STORE, native_visible
 from tests.support.patience import HUNG_S
 
-from quorate.cli import foreground
 from quorate.cli.main import main
+from quorate.cli.terminal import foreground
 from quorate.errors import BrokenFunction
 from quorate.execute.functions import model_install
 from quorate.execute.functions.catalogue import catalogue, converted_folder

@@ -21,7 +21,7 @@ from tests.support.repository import SOURCE
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import ExternalWeights, MalformedBytes, NotAModel, UnsupportedOperator, UserError
-from quorate.execute import jail
+from quorate.execute import worker_jail
 from quorate.execute.engine import Limits
 from quorate.execute.models import selftest
 from quorate.execute.models.graph_checks import DOMAINS
@@ -63,7 +63,7 @@ async def test_a_model_runs_behind_every_wall_and_stays_warm_for_its_requester_o
     assert pids(engine) == []
     ran = await engine.run(task(CLASSIFIER, ROW))
     assert np.allclose(unpacked_arrays(ran.output)["topic"], ROW @ WEIGHTS)
-    assert (ran.layers, ran.counts_fuel) == (tuple(jail.layers()), False)
+    assert (ran.layers, ran.counts_fuel) == (tuple(worker_jail.layers()), False)
     assert ran.cpu_ms > 0
     (first,) = pids(engine)
     assert os.listdir(f"/proc/{first}/task") == [str(first)]

@@ -14,7 +14,7 @@ import pytest
 from tests.support.native import STORE, native_task, native_visible, run_native
 
 from quorate.client.drafting.builder import Builder
-from quorate.client.sealing import Parties, quoted_core
+from quorate.client.keys.sealing import Parties, quoted_core
 from quorate.errors import ContradictoryOptions, UnsupportedMachine, WorldError
 from quorate.execute.engine import Module
 from quorate.execute.kind import Guest

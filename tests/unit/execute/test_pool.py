@@ -29,7 +29,7 @@ from quorate.errors import (
     UnsupportedMachine,
     WorldError,
 )
-from quorate.execute import jail
+from quorate.execute import worker_jail
 from quorate.execute.engine import FULL, RUN_MS_MAX, Limits, Task
 from quorate.execute.pool.frozen_workers import Halts, ticks_of
 from quorate.execute.pool.placement import PoolSettings
@@ -40,7 +40,8 @@ from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
 
 NEEDS_JAIL = pytest.mark.skipif(
-    bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
+    bool(worker_jail.missing(worker_jail.layers())) or not worker_jail.machine_name(),
+    reason="this machine cannot jail workers",
 )
 pytestmark = [pytest.mark.slow, pytest.mark.alone, NEEDS_JAIL]
 
@@ -91,14 +92,14 @@ async def test_runs_and_reports(pool_of):
     assert done.fuel_used == 2
     assert done.engine_version == pool.engine_version
     assert done.layers == pool.layers
-    assert not jail.missing(done.layers)
+    assert not worker_jail.missing(done.layers)
     assert done.memory_peak_bytes > 10 * MIB
     assert done.wall_ms >= 1
 
 
 async def test_all_layers_of_this_machine_hold(pool_of):
     pool = await pool_of(slots=1)
-    assert pool.layers == tuple(jail.layers())
+    assert pool.layers == tuple(worker_jail.layers())
 
 
 # ---- refusals
@@ -477,7 +478,8 @@ def wrapped(code: str) -> tuple[str, ...]:
 
 async def test_a_missing_layer_is_refused_by_name_and_leaves_nothing():
     no_filter = (
-        "import quorate.execute.jail as jail; jail._filter_calls = lambda: False; jail._restrict_files = lambda: False;"
+        "from quorate.execute import worker_jail; worker_jail._filter_calls = lambda: False;"
+        "worker_jail._restrict_files = lambda: False;"
         "import quorate.execute.worker as worker; worker.main()"
     )
     pool = WorkerPool(PoolSettings(slots=1, command=wrapped(no_filter)))
@@ -488,7 +490,7 @@ async def test_a_missing_layer_is_refused_by_name_and_leaves_nothing():
 
 async def test_the_layers_reported_are_those_that_held(pool_of):
     no_landlock = (
-        "import quorate.execute.jail as jail; jail._restrict_files = lambda: False;"
+        "from quorate.execute import worker_jail; worker_jail._restrict_files = lambda: False;"
         "import quorate.execute.worker as worker; worker.main()"
     )
     pool = await pool_of(slots=1, command=wrapped(no_landlock))

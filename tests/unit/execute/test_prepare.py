@@ -15,7 +15,7 @@ from tests.support.pools import worker_pools
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import MalformedBytes, MalformedModule, QuotaReached, TooLarge
-from quorate.execute import jail
+from quorate.execute import worker_jail
 from quorate.execute.allowance import Allowance, Cap
 from quorate.execute.engine import Module, Task
 from quorate.execute.pool.compiler import compile_module
@@ -29,7 +29,8 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.processes,
     pytest.mark.skipif(
-        bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
+        bool(worker_jail.missing(worker_jail.layers())) or not worker_jail.machine_name(),
+        reason="this machine cannot jail workers",
     ),
 ]
 SMALL = answering(9, 100)

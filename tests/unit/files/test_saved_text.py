@@ -18,22 +18,21 @@ from tests.support.terminal import cli_for
 
 from quorate.attestation.policy import EvidencePolicy
 from quorate.bundle.plain_receipts import read_receipt
-from quorate.cli import job_draft
 from quorate.cli.access import credential
-from quorate.cli.job_options import JobOptions
+from quorate.cli.jobs import job_draft
+from quorate.cli.options.job_options import JobOptions
 from quorate.cli.proofs.arguments import secret_values
 from quorate.client import enclave_reports
-from quorate.client.array_elements import lines_of
 from quorate.client.drafting.input_sources import content_of, is_contract, module_of
-from quorate.client.drafting.python.entry_points import is_python, script_of
-from quorate.client.drafting.python.packages.inline_metadata import declared
-from quorate.client.drafting.python.packages.project import Project
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
-from quorate.client.keyring import pseudonym_folder
+from quorate.client.keys.keyring import pseudonym_folder
 from quorate.client.node_address import ADDRESS_FILE, address_in
 from quorate.client.proofs.openings import commit, read_opening
 from quorate.client.proofs.programs import program_of
+from quorate.client.results.array_elements import lines_of
 from quorate.client.signed_text_files import kept_signatures, signed_at, text_at, text_to_sign
+from quorate.environments.projects.inline_metadata import declared
+from quorate.environments.projects.project import Project
 from quorate.errors import InvalidField, TooFewSignatures, TooLarge, UnreadableFile, WrongArguments
 from quorate.files.keys import write_secret
 from quorate.files.saved_text import read_bytes, read_text
@@ -41,6 +40,7 @@ from quorate.node.enclave_rules import with_rules_of
 from quorate.products.clauses.cli import event
 from quorate.products.contracts.cli import inputs
 from quorate.receipt.verify import from_json
+from quorate.scripts.languages.python.entry_points import is_python, script_of
 from quorate.texts.signed import CLAUSE_TYPE, SignedText, TextSignature
 
 pytestmark = pytest.mark.slow
@@ -124,7 +124,7 @@ def test_an_array_is_counted_before_it_is_built(encoding: str, monkeypatch: pyte
     line = "123" + "🌧" * 20  # some blocks end inside a character
     data = (f"{line}\r\n" * 4096 + "\r\n" * 50_000).encode(encoding)
     assert lines_of(data) == [line.encode()] * 4096
-    monkeypatch.setattr("quorate.client.array_elements.INPUT_BYTES_MAX", 83 * 4096 - 1)
+    monkeypatch.setattr("quorate.client.results.array_elements.INPUT_BYTES_MAX", 83 * 4096 - 1)
     with pytest.raises(TooLarge, match="339,968 bytes as UTF-8"):
         lines_of(data)
 

@@ -7,7 +7,7 @@ from tests.support.repository import ROOT
 from tests.world.enclaves import enclave_draft
 from tests.world.genesis import Promise
 
-from quorate.client.sealing import Parties, quoted_core
+from quorate.client.keys.sealing import Parties, quoted_core
 from quorate.enclave.measurement import own_code
 from quorate.jobs.quote import list_tier_prices
 from quorate.model.demands import Proof

@@ -9,7 +9,7 @@ import pytest
 from tests.support.ledger_juries import settled
 from tests.support.ledger_world import Notes, World
 
-from quorate.cli.localnet import rules_of
+from quorate.cli.machines.localnet import rules_of
 from quorate.errors import InvalidField
 from quorate.ledger.expiry import advance_state
 from quorate.ledger.invariants import check

@@ -8,8 +8,8 @@ from tests.support.values import made
 from tests.world.guests import PROGRAM
 
 from quorate import Job
-from quorate.cli.job_draft import draft_of
-from quorate.cli.job_options import JobOptions
+from quorate.cli.jobs.job_draft import draft_of
+from quorate.cli.options.job_options import JobOptions
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.model.job import JobCore
 from quorate.model.job_labels import UNLABELLED, Cause, JobLabels

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cli.localnet import app
-from quorate.client.keyring import Keyring
+from quorate.cli.machines.localnet import app
+from quorate.client.keys.keyring import Keyring
 from quorate.crypto.signing import node_id
 from quorate.errors import InvalidField, MissingKey, NoNetwork
 from quorate.model.network import Windows

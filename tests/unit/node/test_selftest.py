@@ -11,7 +11,7 @@ import wasmtime
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import AboveCap, InvalidField
-from quorate.execute import jail
+from quorate.execute import worker_jail
 from quorate.execute.engine import RELEASED_ENGINE, Execution, Task
 from quorate.execute.kinds import wasm
 from quorate.execute.pool.placement import PoolSettings
@@ -31,7 +31,8 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.processes,
     pytest.mark.skipif(
-        bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
+        bool(worker_jail.missing(worker_jail.layers())) or not worker_jail.machine_name(),
+        reason="this machine cannot jail workers",
     ),
 ]
 

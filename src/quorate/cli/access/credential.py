@@ -12,12 +12,12 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.api.endpoints import admission
-from quorate.cli import broken_pipe, foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
-from quorate.cli.output_files import require_place, write_whole
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import broken_pipe, foreground, render
+from quorate.cli.terminal.output_files import require_place, write_whole
 from quorate.client.credentials.store import CredentialStore
-from quorate.client.keyring import pseudonym_keyring
+from quorate.client.keys.keyring import pseudonym_keyring
 from quorate.credentials.token_parser import read_credential
 from quorate.files.saved_text import read_bytes, read_text
 from quorate.model.credential_views import CREDENTIAL_DAYS, CredentialKind, CredentialView, IssuerPapers

@@ -9,9 +9,9 @@ from cyclopts import App
 
 from quorate import errors
 from quorate.api.endpoints import access
-from quorate.cli import foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import foreground, render
 from quorate.client.node_address import api_client_for
 from quorate.model.access_views import AccessLine
 from quorate.node.config import home_folder

@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 from cyclopts import App, Parameter
 
 from quorate import errors
-from quorate.cli import foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import foreground, render
 from quorate.market.amount_formatting import in_credits
 from quorate.model.access_views import INVITATION_DAYS, NEWCOMER_MICRO, Quotas, RoleName, TenantInvitation, TenantView
 
 if TYPE_CHECKING:
-    from quorate.client.access import Access
+    from quorate.client.teams.access import Access
 
 T = TypeVar("T")
 Name = Annotated[str, Parameter(help="The name of the tenant.")]
@@ -120,8 +120,8 @@ def join(invitation: str, /, *, output: OutputOptions = PLAIN) -> int:
         The code that `quorate tenant invite` printed, or a file with it.
     """
     from quorate.access.invitations import read_line
-    from quorate.cli.invitation_input import invitation_from
-    from quorate.client.tenant_join import join_tenant
+    from quorate.cli.terminal.invitation_input import invitation_from
+    from quorate.client.teams.tenant_join import join_tenant
 
     line = invitation_from(invitation, read_line)
     foreground.on_interruption("interrupted; run the same command again within ten minutes")

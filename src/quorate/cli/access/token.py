@@ -6,10 +6,10 @@ from cyclopts import App
 
 from quorate import errors
 from quorate.api.endpoints import access
-from quorate.cli import foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
-from quorate.client.access import in_range, token_named
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import foreground, render
+from quorate.client.teams.access import in_range, token_named
 from quorate.client.wall_clock import now_ms
 from quorate.model.access_views import TOKEN_DAYS, TokenOrder, TokenView
 

@@ -18,14 +18,15 @@ from typing import TYPE_CHECKING, Any
 from cyclopts import App
 
 from quorate import errors
-from quorate.cli import foreground, products, render
+from quorate.cli import products
 from quorate.cli.demo.setup import Narrator, temporary_home
 from quorate.cli.example_files import example
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import epilogue
-from quorate.cli.output_files import write_whole
-from quorate.cli.progress import ending, follow, transient_display
-from quorate.cli.verify import CODES, check_file
+from quorate.cli.jobs.progress import ending, follow, transient_display
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import epilogue
+from quorate.cli.terminal import foreground, render
+from quorate.cli.terminal.output_files import write_whole
+from quorate.cli.verify.command import CODES, check_file
 from quorate.client.formatting.run_endings import failed
 from quorate.model.program import NATIVE
 
@@ -195,8 +196,8 @@ def _draft(runtime: str, narrator: Narrator) -> Draft:
 
 
 async def _run(home: Path, draft: Draft, narrator: Narrator) -> Shown:
-    from quorate.cli import run_summary
-    from quorate.cli.quote import fitted_soon
+    from quorate.cli.jobs import run_summary
+    from quorate.cli.jobs.quote import fitted_soon
     from quorate.client.client import aconnect
 
     async with await aconnect(home) as client:

@@ -20,7 +20,7 @@ from quorate.cli.demo.command_runner import Prompt
 from quorate.cli.demo.lying_provider import start_liar
 from quorate.cli.demo.setup import Narrator
 from quorate.cli.example_files import example
-from quorate.cli.render import short
+from quorate.cli.terminal.render import short
 from quorate.client.blocking import connect
 from quorate.crypto.signing import node_id
 from quorate.market.amount_formatting import in_credits

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from quorate import errors
-from quorate.cli import foreground, render
+from quorate.cli.terminal import foreground, render
 
 FOLDER_BYTES_MAX = 60
 """A socket's path has at most 107 bytes. This leaves room for the demo's own folder and the socket in it."""

@@ -11,9 +11,6 @@ from cyclopts import App
 
 from quorate import errors
 from quorate.api.endpoints import admission, governance
-from quorate.cli import foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.machines.governors import warn_without_desk
 from quorate.cli.machines.member_offers import (
     OFFER_TITLES,
@@ -25,7 +22,10 @@ from quorate.cli.machines.member_offers import (
 from quorate.cli.machines.network_upgrade import asked_releases, release_cells, say_protocol
 from quorate.cli.machines.operator_removal import remove_operator
 from quorate.cli.machines.voting_note import assess_voting_here, note_voting, request_voting
-from quorate.cli.usage_errors import WrongUsage
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.usage_errors import WrongUsage
+from quorate.cli.terminal import foreground, render
 from quorate.client.wall_clock import now_ms
 from quorate.model.admission_views import (
     EACH_MACHINE,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from cyclopts import App
 
-from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import WORLD, epilogue
 
 network = App(
     name="network",

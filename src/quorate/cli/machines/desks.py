@@ -5,11 +5,11 @@ from __future__ import annotations
 from cyclopts import App
 
 from quorate import errors
-from quorate.cli import foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
-from quorate.cli.invitation_input import invitation_from
 from quorate.cli.machines.node_control import say_node
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import foreground, render
+from quorate.cli.terminal.invitation_input import invitation_from
 from quorate.node.admission.invitation import Invitation
 from quorate.node.config import home_folder
 

@@ -8,10 +8,10 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.api.endpoints import Endpoint, friends
-from quorate.cli import foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.machines.money import Amount
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import foreground, render
 from quorate.client.formatting.friends import friend_line
 from quorate.client.friend_names import node_named
 from quorate.model.friends import FriendList, FriendOrder, Repayment

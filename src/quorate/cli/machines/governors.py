@@ -8,10 +8,10 @@ from cyclopts import App
 
 from quorate import errors
 from quorate.api.endpoints import governance
-from quorate.cli import foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.machines.money import Amount
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import foreground, render
 from quorate.market.amount_formatting import in_credits
 from quorate.model.governance import GOVERNORS_MAX
 from quorate.model.governance_views import (

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from quorate.api import endpoints
-from quorate.cli import foreground
+from quorate.cli.terminal import foreground
 from quorate.client.node_address import api_client_of_process
 from quorate.errors import QuorateError, WorldError
 from quorate.model.views import LedgerView, NodeView

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Literal, NamedTuple
 from cyclopts import Parameter
 
 from quorate import errors
-from quorate.cli import render
+from quorate.cli.terminal import render
 from quorate.model.program import NATIVE
 from quorate.node.config import load_config
 from quorate.node.home import default_home_path

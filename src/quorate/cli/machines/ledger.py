@@ -10,11 +10,11 @@ from cyclopts import App, Parameter
 from quorate import errors
 from quorate.api import endpoints
 from quorate.api.endpoints import admission
-from quorate.cli import foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.machines.admission import REFUSALS, say_invitation
 from quorate.cli.machines.node_join import JOIN_REFUSALS, become_member, read_invitation
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import foreground, render
 from quorate.client.wall_clock import now_ms
 from quorate.model.admission_views import USUAL_MINUTES, InvitationOrder
 from quorate.model.views import LedgerView

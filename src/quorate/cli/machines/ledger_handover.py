@@ -11,10 +11,10 @@ from cyclopts import App
 from quorate import errors
 from quorate.api import endpoints
 from quorate.api.endpoints import governance
-from quorate.cli import foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.machines.ledger import say_ledger
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import foreground, render
 from quorate.model.views import LedgerView
 from quorate.node.config import home_folder
 

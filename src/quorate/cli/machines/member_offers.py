@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from quorate import errors
 from quorate.api.endpoints import monitoring
-from quorate.cli import foreground, render
+from quorate.cli.terminal import foreground, render
 from quorate.execute.runtimes.published import published
 from quorate.model.monitoring_views import ProviderView
 from quorate.model.node_problems import describe_problem_code

@@ -11,12 +11,12 @@ from typing import Annotated
 from cyclopts import App, Parameter
 
 from quorate import errors
-from quorate.cli import foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
-from quorate.cli.job_ids import member_names, named
+from quorate.cli.jobs.job_ids import member_names, named
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import foreground, render
 from quorate.client.client import Client
-from quorate.client.keyring import USER
+from quorate.client.keys.keyring import USER
 from quorate.market.amount_formatting import in_credits
 from quorate.model.money import AccountView
 from quorate.node.config import home_folder, load_config

@@ -15,9 +15,6 @@ from cyclopts import App
 
 from quorate import errors
 from quorate.api.endpoints import admission, governance
-from quorate.cli import foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.machines.join_setup import AUTO, SetupOptions
 from quorate.cli.machines.remote import managed_machines
 from quorate.cli.machines.remote.managed_machines import Machine, MachineFacts, MachineReport
@@ -31,6 +28,9 @@ from quorate.cli.machines.remote.ssh_session import (
     require_ssh,
 )
 from quorate.cli.machines.voting_note import assess_voting_here
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import foreground, render
 from quorate.model.admission_views import InvitationOrder, MemberView
 from quorate.model.network_membership import check_name
 from quorate.model.node_problems import NodeProblem, describe_problem_code

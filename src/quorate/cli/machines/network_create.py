@@ -10,13 +10,13 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.api.endpoints import admission
-from quorate.cli import foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import epilogue
-from quorate.cli.listener_options import ListenerOptions, listener_json, say_listener
-from quorate.cli.localnet import rules_of, up_to
 from quorate.cli.machines.admission import say_invitation
+from quorate.cli.machines.localnet import rules_of, up_to
 from quorate.cli.machines.node_control import BUCKET_SEES
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import epilogue
+from quorate.cli.options.listener_options import ListenerOptions, listener_json, say_listener
+from quorate.cli.terminal import foreground, render
 from quorate.model.admission_views import InvitationOrder
 from quorate.model.network import PUZZLE_BITS_MAX
 from quorate.node.config import home_folder

@@ -8,12 +8,12 @@ from pathlib import Path
 from cyclopts import App
 
 from quorate import errors
-from quorate.cli import foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import epilogue
 from quorate.cli.machines.join_setup import SetupOptions, add_runtimes, note_runtimes
 from quorate.cli.machines.network_create import note_loopback
-from quorate.cli.output_files import write_whole
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import epilogue
+from quorate.cli.terminal import foreground, render
+from quorate.cli.terminal.output_files import write_whole
 from quorate.model.voting_capacity import OPERATORS_MIN
 from quorate.node.config import home_folder
 

@@ -6,9 +6,9 @@ from cyclopts import App
 
 from quorate import errors
 from quorate.api.endpoints import upgrades
-from quorate.cli import foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import foreground, render
 from quorate.model.protocols import NEWEST
 from quorate.model.upgrade_views import MemberRelease, ReleasesView, UpgradeOrder
 

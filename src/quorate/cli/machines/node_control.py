@@ -10,12 +10,13 @@ from msgspec import structs
 
 from quorate import errors
 from quorate.api.error_codes import exit_code
-from quorate.cli import localnet, render
-from quorate.cli.foreground import on_interruption
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import epilogue
-from quorate.cli.listener_options import listener_json
+from quorate.cli.machines import localnet
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import epilogue
+from quorate.cli.options.listener_options import listener_json
 from quorate.cli.purge import confirm_home_purge
+from quorate.cli.terminal import render
+from quorate.cli.terminal.foreground import on_interruption
 from quorate.model.device_profiles import profile_named
 from quorate.model.node_problems import describe_problem_code, select_unreported
 from quorate.model.offer import RAY_WEAKENS

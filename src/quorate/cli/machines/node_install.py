@@ -9,8 +9,8 @@ from pathlib import Path
 from cyclopts import App
 
 from quorate import errors
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import epilogue
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import epilogue
 from quorate.node.config import home_folder, load_genesis
 
 install_app = App(

@@ -10,16 +10,16 @@ from typing import TYPE_CHECKING, Annotated, Literal
 from cyclopts import App, Parameter
 
 from quorate import errors
-from quorate.cli import foreground, render
-from quorate.cli.cap_options import CapOptions
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import epilogue
-from quorate.cli.invitation_input import invitation_from
-from quorate.cli.listener_options import ListenerOptions
 from quorate.cli.machines.join_setup import SetupOptions, add_runtimes, note_port, note_restart, note_setup
 from quorate.cli.machines.network_create import no_main_network
 from quorate.cli.machines.node_control import INVITATION_VARIABLE, say_node
 from quorate.cli.machines.voting_note import note_voting, request_voting
+from quorate.cli.options.cap_options import CapOptions
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import epilogue
+from quorate.cli.options.listener_options import ListenerOptions
+from quorate.cli.terminal import foreground, render
+from quorate.cli.terminal.invitation_input import invitation_from
 from quorate.model.device_profiles import profile_named
 from quorate.model.offer import DeviceClass, tiers_of
 from quorate.node.admission.invitation import Invitation

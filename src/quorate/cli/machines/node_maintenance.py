@@ -12,10 +12,10 @@ from quorate import errors
 from quorate.api.endpoints.drain import drain as drain_endpoint
 from quorate.api.endpoints.drain import leave as leave_endpoint
 from quorate.api.endpoints.drain import resume as resume_endpoint
-from quorate.cli import foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.machines.node_control import say_node
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import foreground, render
 from quorate.node.config import home_folder
 
 POLL_S = 0.5

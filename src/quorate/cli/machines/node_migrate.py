@@ -7,10 +7,10 @@ from pathlib import Path
 from cyclopts import App
 
 from quorate import errors
-from quorate.cli import render
-from quorate.cli.foreground import on_interruption
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import epilogue
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import epilogue
+from quorate.cli.terminal import render
+from quorate.cli.terminal.foreground import on_interruption
 from quorate.node.config import home_of_any_age
 from quorate.node.home import start_command
 from quorate.node.home_format import FIRST, format_of

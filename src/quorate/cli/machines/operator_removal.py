@@ -11,9 +11,9 @@ from collections.abc import Sequence
 from quorate import errors
 from quorate.api import endpoints
 from quorate.api.endpoints import admission, governance
-from quorate.cli import foreground, render
-from quorate.cli.global_options import OutputOptions
 from quorate.cli.machines.governors import warn_without_desk
+from quorate.cli.options.global_options import OutputOptions
+from quorate.cli.terminal import foreground, render
 from quorate.model.admission_views import MemberView, RemovalOrder
 from quorate.model.governance import FOUNDER
 from quorate.model.governance_views import GovernorsView

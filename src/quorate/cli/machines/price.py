@@ -9,9 +9,9 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.api.endpoints import prices
-from quorate.cli import foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import foreground, render
 from quorate.market.amount_formatting import in_credits
 from quorate.model.provider_price_views import PriceOrder
 

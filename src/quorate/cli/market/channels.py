@@ -9,10 +9,10 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.api.endpoints.channels import ChannelName, channels, close_channel, require_channel_id
-from quorate.cli import foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.machines.money import Amount, Owner, folder_of
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import foreground, render
 from quorate.client.client import Client
 from quorate.market.amount_formatting import in_credits
 from quorate.model.channel import ChannelView

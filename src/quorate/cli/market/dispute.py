@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 from cyclopts import App
 
 from quorate import errors
-from quorate.cli import foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
-from quorate.cli.job_ids import member_names, named
-from quorate.cli.progress import ending
+from quorate.cli.jobs.job_ids import member_names, named
+from quorate.cli.jobs.progress import ending
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import foreground, render
 
 if TYPE_CHECKING:
     from quorate.client.client import Client

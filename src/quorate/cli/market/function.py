@@ -13,10 +13,10 @@ from cyclopts import App, Parameter
 from msgspec.structs import asdict
 
 from quorate import errors
-from quorate.cli import foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import epilogue
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import epilogue
 from quorate.cli.purge import confirm_purge
+from quorate.cli.terminal import foreground, render
 from quorate.client.formatting.rates import rates
 from quorate.client.formatting.units import size
 from quorate.execute.functions.task import NAME

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from rich.progress import BarColumn, DownloadColumn, Progress, TimeRemainingColumn, TransferSpeedColumn
 
-from quorate.cli import foreground, render
+from quorate.cli.terminal import foreground, render
 from quorate.client.formatting.units import size
 from quorate.client.package_download import from_peers
 from quorate.execute.functions.catalogue import CatalogueModel

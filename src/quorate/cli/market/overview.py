@@ -9,10 +9,10 @@ from cyclopts import App, Parameter
 from msgspec.structs import asdict
 
 from quorate import errors
-from quorate.cli import render
-from quorate.cli.foreground import with_client
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import render
+from quorate.cli.terminal.foreground import with_client
 from quorate.market.amount_formatting import in_credits
 from quorate.model.market_views import REGIONS_STATED, MarketOffer, MarketOrder, MarketView
 

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Annotated
 
 from cyclopts import App, Parameter
 
 from quorate import errors
-from quorate.cli import render
-from quorate.cli.foreground import with_client
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.jobs.preemptible import describe_reservation, reserved_lines
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import render
+from quorate.cli.terminal.foreground import with_client
 from quorate.market.amount_formatting import in_credits
 
 if TYPE_CHECKING:
@@ -82,7 +82,7 @@ def listing(*, output: OutputOptions = PLAIN) -> int:
     rows = (
         (
             render.short(one.reservation),
-            _what(one),
+            describe_reservation(one),
             f"{in_credits(one.paid_micro, unit=False)} of {in_credits(one.total_micro)}",
             _state(one),
         )
@@ -105,19 +105,6 @@ def end(reservation: str, /, *, output: OutputOptions = PLAIN) -> int:
     return output.answer(
         view, f"ended; {render.money(view.paid_micro)} are paid, and {in_credits(back)} come back from its channel"
     )
-
-
-def reserved_lines(view: ReservationView, is_new: bool) -> list[tuple[str, str]]:
-    name = render.short(view.reservation)
-    lines = [("reserved", f"{_what(view)}; quorate reservation end {name} ends it early")]
-    paid = f"opened with {render.money(view.total_micro)}; it pays every minute, used or not, ten minutes ahead"
-    return [*lines, ("channel", paid)] if is_new else lines
-
-
-def _what(view: ReservationView) -> str:
-    start, end = (datetime.fromtimestamp(at / 1000, UTC).astimezone() for at in (view.from_ms, view.until_ms))
-    provider = view.provider_name or render.short(view.provider)
-    return f"{render.plural(view.machines, 'machine')} at {provider}, {start.day} {start:%b %H:%M} to {end:%H:%M}"
 
 
 def _state(view: ReservationView) -> str:

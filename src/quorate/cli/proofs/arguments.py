@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable
 from pathlib import Path
 
-from quorate.cli import standard_input
+from quorate.cli.terminal import standard_input
 from quorate.errors import WrongArguments
 from quorate.files.saved_text import read_bytes
 from quorate.model.text_encodings import plain_bytes

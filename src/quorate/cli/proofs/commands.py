@@ -11,11 +11,11 @@ from typing import Annotated, TypeAlias
 from cyclopts import App, Parameter
 
 from quorate import errors
-from quorate.cli import foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import epilogue
-from quorate.cli.output_files import require_place, write_whole
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import epilogue
 from quorate.cli.proofs.arguments import named_values, secret_values, shows_secret
+from quorate.cli.terminal import foreground, render
+from quorate.cli.terminal.output_files import require_place, write_whole
 from quorate.client.proofs import openings
 from quorate.client.proofs.endorsements import endorse, issuer_at, new_issuer, read_endorsement
 from quorate.client.proofs.openings import read_opening

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Annotated
 
 from cyclopts import Group, Parameter
 
-from quorate.cli import render
-from quorate.cli.global_options import OutputOptions
+from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.proofs.arguments import named_values
+from quorate.cli.terminal import render
 
 if TYPE_CHECKING:
     from quorate.client.proofs.verify import ProofCheck

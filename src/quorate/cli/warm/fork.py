@@ -65,7 +65,7 @@ def _moved_above(number: int, descriptors: list[int]) -> list[int]:
 
 
 def _use_workers_of(server: int) -> None:
-    from quorate.cli import run_here
+    from quorate.cli.jobs import run_here
     from quorate.cli.warm.workers import run_kept
 
     run_here.kept = partial(run_kept, server)

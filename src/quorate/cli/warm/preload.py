@@ -12,27 +12,27 @@ from importlib import import_module
 
 from quorate.cli import products
 from quorate.cli.command_tree import OPTIONS, app
-from quorate.cli.option_cache import PreparedApp
+from quorate.cli.options.option_cache import PreparedApp
 
 EMPTY_MODULE = b"\0asm\1\0\0\0"
 LATE_IMPORTS = (
     "concurrent.futures.thread",
     "cryptography.hazmat.backends.openssl.backend",
     "cryptography.hazmat.primitives.kdf.hkdf",
-    "quorate.cli.job_draft",
+    "quorate.cli.jobs.job_draft",
     "quorate.cli.named_options",
     "quorate.cli.rerun",
-    "quorate.cli.script_arguments",
-    "quorate.client.channels",
+    "quorate.cli.jobs.script_arguments",
+    "quorate.client.payments.channels",
     "quorate.client.client",
     "quorate.client.drafting.contract_calls",
-    "quorate.client.drafting.python.declared_options",
-    "quorate.client.drafting.python.native.packing",
+    "quorate.scripts.languages.python.declared_options",
+    "quorate.scripts.steps.locking",
     "quorate.client.drafting.toolchains",
     "quorate.client.live_log",
     "quorate.client.package_download",
     "quorate.client.policies",
-    "quorate.client.reservations",
+    "quorate.client.payments.reservations",
     "quorate.execute.native.install",
     "quorate.execute.native.selftest",
     "rich.progress",
@@ -57,10 +57,6 @@ def preload_shares() -> list[Callable[[], object]]:
 def preload() -> list[Callable[[], object]]:
     """Loads the code. Returns small chores that save each fork some work; the first command need not wait for them."""
     from quorate.api.http_forms import form_of
-    from quorate.client.drafting.python.file_calls import uses_of
-    from quorate.client.drafting.python.host_settings import world_parts
-    from quorate.client.drafting.python.starter import Start, starter_file
-    from quorate.client.drafting.request import RunRequest
     from quorate.client.drafting.wasm_programs import outline_of
     from quorate.crypto import ristretto
     from quorate.execute.native.editions import EDITIONS
@@ -69,6 +65,10 @@ def preload() -> list[Callable[[], object]]:
     from quorate.model.codec import Value, prepare
     from quorate.model.money import AccountView
     from quorate.model.views import Ids, JobList, JobView, LiveView, NetworkView, Quote
+    from quorate.scripts.languages.python.file_calls import uses_of
+    from quorate.scripts.languages.python.starter import Start, starter_file
+    from quorate.scripts.request import RunRequest
+    from quorate.scripts.settings.host_settings import world_parts
 
     for name in LATE_IMPORTS:
         import_module(name)

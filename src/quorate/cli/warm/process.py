@@ -72,7 +72,7 @@ def serve(listener: socket.socket, path: Path, bound_ns: int, idle_s: int) -> No
 
 def _fork_pool_server(listener: socket.socket) -> socket.socket:
     """The way to a new pool server."""
-    from quorate.cli import run_here  # noqa: F401 - loaded for the forks
+    from quorate.cli.jobs import run_here  # noqa: F401 - loaded for the forks
     from quorate.cli.warm.workers import keep
 
     ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)

@@ -14,7 +14,7 @@ import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from quorate.client.keyring import Keyring
+from quorate.client.keys.keyring import Keyring
 from quorate.credentials import dids, issue, sd_jwt_library
 from quorate.credentials.sd_jwt_library import IssuerKey
 from quorate.credentials.token_parser import read_credential

@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from quorate.client.credentials.issuer import CredentialIssuer
-from quorate.client.keyring import USER, keyring_of
+from quorate.client.keys.keyring import USER, keyring_of
 from quorate.client.wall_clock import now_ms
 from quorate.credentials import sd_jwt_library
 from quorate.credentials.issue import IssuerWord, require_sound

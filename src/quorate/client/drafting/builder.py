@@ -14,10 +14,7 @@ from typing import TYPE_CHECKING, Any, Literal, Never, cast
 
 import msgspec
 
-from quorate.client.array_elements import Given, packed, with_workspace
 from quorate.client.draft import Draft, ModelVote, ResourceLimits, SplitEnds
-from quorate.client.draft_origin import OnUnsent, Origin
-from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.buy_terms import BuyTerms, buy_of
 from quorate.client.drafting.defaults import (
     BUDGET_DEFAULT_MICRO,
@@ -35,6 +32,8 @@ from quorate.client.drafting.proof_choice import AskedProof, unprovable
 from quorate.client.drafting.sold_functions import USUAL_LIMITS, voted_on
 from quorate.client.lanes import ScriptLanes
 from quorate.client.legacy_policy import FirstDemands
+from quorate.client.records.draft_origin import OnUnsent, Origin
+from quorate.client.results.array_elements import Given, packed, with_workspace
 from quorate.client.unset import UNSET, drop_unset
 from quorate.crypto.data_sealing import uses_of
 from quorate.crypto.digests import blob_digest
@@ -65,6 +64,7 @@ from quorate.model.transaction import ContractHead
 from quorate.model.units import AMOUNT_MAX, MIB, Digest, MicroCredits, Millis
 from quorate.model.workspace import RUN_INPUT, RunFile, Workspace
 from quorate.privacy.tiers import tier_named
+from quorate.scripts.asked_limits import AskedLimits
 from quorate.verify.methods import method_of, require_options
 
 if TYPE_CHECKING:

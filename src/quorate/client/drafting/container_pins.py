@@ -7,7 +7,7 @@ from collections.abc import Callable
 from quorate.execute.containers.archive import PIECE_BYTES, SavedImage, damage_named, entries
 from quorate.execute.containers.layers import PRELOAD, LayerFile, RootTree
 from quorate.execute.containers.task import PINNED_PROCESSOR
-from quorate.execute.pins.pinning import GLIBC_MIN
+from quorate.execute.determinism.pinning import GLIBC_MIN
 
 REAL = "sees the real clock and real random numbers"
 _PT_INTERP, _SEGMENT_BYTES = b"\3\0\0\0", 56

@@ -18,7 +18,7 @@ from quorate.errors import InvalidField, PolicyRefused, TooLarge
 from quorate.execute.containers.archive import FIELD, SavedImage, read_image
 from quorate.execute.containers.layers import WORK, RootTree
 from quorate.execute.containers.task import container_entry
-from quorate.execute.pins.pinning import pins_digest
+from quorate.execute.determinism.pinning import pins_digest
 from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
 from quorate.model.program import CONTAINER, GIVEN, PINNED_CONTAINER, REPEATABLE, Program
 

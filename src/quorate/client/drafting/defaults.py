@@ -13,7 +13,6 @@ from typing import NamedTuple
 import msgspec
 
 from quorate.client.draft import Draft, ResourceLimits
-from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.errors import CohortTooLarge
 from quorate.execute.engine import RELEASED_ENGINE
 from quorate.execute.kinds import kind_of
@@ -29,6 +28,7 @@ from quorate.model.units import AMOUNT_MAX, DAY_MS, HOUR_MS, KIB, MIB, ROUNDS_MA
 from quorate.model.unreachable_advice import UNREACHABLE, out_of_reach
 from quorate.model.views import OfferLine, Quote
 from quorate.model.voting_capacity import advise_on_operators
+from quorate.scripts.asked_limits import AskedLimits
 from quorate.verify.methods import method_of
 
 TRUST = Proof(method="trust", replicas=1, threshold=0, one_in=1)

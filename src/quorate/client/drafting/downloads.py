@@ -7,14 +7,14 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from quorate.client.draft_origin import Unsent
-from quorate.client.drafting.network_attempts import SEND_DOWNLOAD, unreached_error
-from quorate.client.drafting.request import RunRequest
-from quorate.client.notes import ImportantNote
+from quorate.client.records.draft_origin import Unsent
+from quorate.client.records.network_attempts import SEND_DOWNLOAD, unreached_error
 from quorate.errors import UnsentFiles
 from quorate.files.file_formatting import some
+from quorate.files.user_notes import ImportantNote
 from quorate.guest.starter import SENT_DOWNLOADS
 from quorate.model.job import INPUT_BYTES_MAX
+from quorate.scripts.request import RunRequest
 
 ADDRESSES_MAX = 100
 """The most addresses that are fetched after one run."""

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 from urllib.parse import quote, urljoin, urlsplit
 
-from quorate.client.drafting.network_attempts import PLAIN_URL, SEND_DOWNLOAD
+from quorate.client.records.network_attempts import PLAIN_URL, SEND_DOWNLOAD
 from quorate.errors import TooLarge, UnsentFiles
 from quorate.files.file_formatting import file_size
 from quorate.model.job import INPUT_BYTES_MAX

@@ -14,14 +14,13 @@ from typing import NamedTuple
 
 import msgspec
 
-from quorate.client.array_elements import packed, with_workspace
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import enough_operators, processor_ms_of_run, wheels_ms
-from quorate.client.drafting.python.packages.pin_checks import OtherPython
-from quorate.client.drafting.python.packages.project_files import NEAREST
-from quorate.client.drafting.version_options import UnmetPin
 from quorate.client.lanes import Choices, Packing, ScriptLane, ScriptLanes
-from quorate.client.notes import ProgressNote
+from quorate.client.results.array_elements import packed, with_workspace
+from quorate.environments.projects.project_files import NEAREST
+from quorate.environments.pure.pin_checks import OtherPython
+from quorate.environments.version_options import UnmetPin
 from quorate.errors import (
     BadScript,
     ContradictoryOptions,
@@ -36,6 +35,7 @@ from quorate.execute.native.program import lock_of
 from quorate.execute.runtimes.published import published, runtime_of
 from quorate.execute.sandbox.command import LAYERS
 from quorate.execute.starter_packing import STARTER
+from quorate.files.user_notes import ProgressNote
 from quorate.model.buying import STOPPABLE
 from quorate.model.codec import decode
 from quorate.model.program import GIVEN

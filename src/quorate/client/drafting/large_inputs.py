@@ -9,11 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.client.drafting import files
-from quorate.client.drafting.excluded_files import Sieve
-from quorate.client.drafting.request import RunRequest
-from quorate.client.drafting.steps.named_files import is_code
-from quorate.client.keyring import keyring_of
+from quorate.client.keys.keyring import keyring_of
 from quorate.errors import ContradictoryOptions, InvalidField, TooLarge, UnreadableFile
 from quorate.files.file_formatting import file_size, some
 from quorate.files.job_paths import name_of
@@ -22,6 +18,10 @@ from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX, LocalFile, select_
 from quorate.model.units import MIB
 from quorate.model.workspace import PACKAGES, RunFile, require_paths
 from quorate.node.config import home_folder
+from quorate.scripts import job_files
+from quorate.scripts.excluded_files import Sieve
+from quorate.scripts.request import RunRequest
+from quorate.scripts.steps.named_files import is_code
 
 
 class GivenData(NamedTuple):
@@ -49,12 +49,12 @@ def find_data(request: RunRequest) -> GivenData:
     for one in request.data:
         if not isinstance(one, str):
             sets.append(one)
-        elif one not in names and not request.is_uploaded and os.path.exists(files.placed(one)[1]):
+        elif one not in names and not request.is_uploaded and os.path.exists(job_files.placed(one)[1]):
             paths.append(one)
         else:
             sets.append(keyring.data(one).data)
-    folders = [one for one in paths if files.placed(one)[1].is_dir()]
-    found = files.listed([one for one in paths if one not in folders], folders, sieve := Sieve())
+    folders = [one for one in paths if job_files.placed(one)[1].is_dir()]
+    found = job_files.listed([one for one in paths if one not in folders], folders, sieve := Sieve())
     sieve.tell(request.note)
     if paths and not any(file.size_bytes for file in found):
         raise InvalidField(f"{some(paths)} is empty", field="data", fix="pass a file or a directory that is not empty")
@@ -62,8 +62,8 @@ def find_data(request: RunRequest) -> GivenData:
 
 
 def split_large(
-    request: RunRequest, found: Sequence[files.FoundFile], own: Sequence[RunFile]
-) -> tuple[list[files.FoundFile], list[LocalFile]]:
+    request: RunRequest, found: Sequence[job_files.FoundFile], own: Sequence[RunFile]
+) -> tuple[list[job_files.FoundFile], list[LocalFile]]:
     """Return the files of a script that go into its input, and the large ones. The input also has the program's `own`
     files. Code is never large, because drafting and the readers of a bundle must see it."""
     own_paths = {file.path for file in own}
@@ -110,11 +110,11 @@ def read_pickle_heads(local_files: Sequence[LocalFile]) -> Iterator[RunFile]:
                 yield RunFile(file.path, stream.read(MIB))
 
 
-def _is_code(file: files.FoundFile) -> bool:
+def _is_code(file: job_files.FoundFile) -> bool:
     return file.path.startswith(PACKAGES) or is_code(file.source) or is_code(Path(name_of(file.path)))
 
 
-def _describe(file: files.FoundFile) -> LocalFile:
+def _describe(file: job_files.FoundFile) -> LocalFile:
     try:
         with file.source.open("rb") as stream:  # an unreadable file is reported now, and not by the script
             facts = os.fstat(stream.fileno())

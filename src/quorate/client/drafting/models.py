@@ -11,7 +11,6 @@ from typing import Any, NamedTuple
 import msgspec
 
 from quorate.client.draft import ModelTerms, ResourceLimits
-from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.defaults import fill_model_limits
 from quorate.client.drafting.input_sources import Source, content_of
 from quorate.client.drafting.weight_files import refuse_weights
@@ -28,6 +27,7 @@ from quorate.model.program import Program
 from quorate.model.text_encodings import as_utf8
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
+from quorate.scripts.asked_limits import AskedLimits
 
 TOKENIZER, CONFIG = COMPANIONS = ("tokenizer.json", "config.json")
 """The files that belong to a model, as Hugging Face names them. They stay with the client."""

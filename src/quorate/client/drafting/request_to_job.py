@@ -18,18 +18,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
-from quorate.client.draft_origin import SeedKind
 from quorate.client.drafting.builder import Builder
-from quorate.client.drafting.excluded_files import Sieve
-from quorate.client.drafting.files import Named, gathered, listed, placed, read_files
 from quorate.client.drafting.input_sources import module_of
 from quorate.client.drafting.large_inputs import GivenData, find_data, require_native, require_usable, split_large
-from quorate.client.drafting.python.entry_points import is_python, script_of, start_of
-from quorate.client.drafting.python.host_settings import JobSurroundings, own_code, with_seed_part, world_parts
-from quorate.client.drafting.python.script import Script, packed_for, read_script
-from quorate.client.drafting.python.starter import starter_file
-from quorate.client.drafting.python.working_folder import folders_for, usual_folders
-from quorate.client.drafting.request import RunRequest as RunRequest
 from quorate.client.drafting.script_lanes import (
     choices_of,
     has_lanes,
@@ -38,7 +29,28 @@ from quorate.client.drafting.script_lanes import (
     refuse_native_options,
 )
 from quorate.client.drafting.seeds import with_hidden_seed
-from quorate.client.drafting.steps.job_step import (
+from quorate.client.drafting.unsent_files import origin_of, send_unsent
+from quorate.client.lanes import ScriptLanes
+from quorate.client.records.draft_origin import SeedKind
+from quorate.environments.version_options import VersionOptions
+from quorate.errors import BadScript, ContradictoryOptions, InvalidField, NotWasm, UnreadableFile
+from quorate.execute.functions.task import NAME
+from quorate.execute.runtimes.published import PublishedRuntime, published
+from quorate.execute.starter_packing import STARTER
+from quorate.files.file_formatting import some
+from quorate.files.job_paths import JobFolders
+from quorate.files.python_source import python_source
+from quorate.files.user_notes import ImportantNote, ProgressNote
+from quorate.model.run_settings import STEPS_MAX, StepKind
+from quorate.model.workspace import RunFile, Workspace, path_fault
+from quorate.scripts.excluded_files import Sieve
+from quorate.scripts.job_files import Named, gathered, listed, placed, read_files
+from quorate.scripts.languages.python.entry_points import is_python, script_of, start_of
+from quorate.scripts.languages.python.script import Script, packed_for, read_script
+from quorate.scripts.languages.python.starter import starter_file
+from quorate.scripts.request import RunRequest as RunRequest
+from quorate.scripts.settings.host_settings import JobSurroundings, own_code, with_seed_part, world_parts
+from quorate.scripts.steps.job_step import (
     MAKE,
     MAKEFILES,
     JobStep,
@@ -48,20 +60,8 @@ from quorate.client.drafting.steps.job_step import (
     is_step,
     split_command,
 )
-from quorate.client.drafting.steps.step_files import clean_started_scripts, settle_files
-from quorate.client.drafting.unsent_files import origin_of, send_unsent
-from quorate.client.drafting.version_options import VersionOptions
-from quorate.client.lanes import ScriptLanes
-from quorate.client.notes import ImportantNote, ProgressNote
-from quorate.errors import BadScript, ContradictoryOptions, InvalidField, NotWasm, UnreadableFile
-from quorate.execute.functions.task import NAME
-from quorate.execute.runtimes.published import PublishedRuntime, published
-from quorate.execute.starter_packing import STARTER
-from quorate.files.file_formatting import some
-from quorate.files.job_paths import JobFolders
-from quorate.files.python_source import python_source
-from quorate.model.run_settings import STEPS_MAX, StepKind
-from quorate.model.workspace import RunFile, Workspace, path_fault
+from quorate.scripts.steps.step_files import clean_started_scripts, settle_files
+from quorate.scripts.working_folder import folders_for, usual_folders
 
 if TYPE_CHECKING:
     from quorate.client.drafting.models import ModelStart

@@ -10,24 +10,24 @@ from functools import cache, partial
 from itertools import chain
 
 from quorate.client.drafting.large_inputs import read_pickle_heads
-from quorate.client.drafting.python.host_settings import JobSurroundings, works_against_time
-from quorate.client.drafting.python.packages.choice import may_be_found
-from quorate.client.drafting.python.packages.known import PACKAGE_OF
-from quorate.client.drafting.python.packages.python_requests import PythonRequest
-from quorate.client.drafting.python.script import ReadScript, packed_for
-from quorate.client.drafting.python.starter import describe_current_starter, starter_file
-from quorate.client.drafting.request import RunRequest, find_large_demand
-from quorate.client.drafting.steps.job_step import LANGUAGES, JobStep
 from quorate.client.lanes import Choices, Packing, ScriptLane, ScriptLanes
-from quorate.client.notes import ProgressNote
+from quorate.environments.projects.known_packages import PACKAGE_OF
+from quorate.environments.projects.python_requests import PythonRequest
 from quorate.errors import BadScript, ContradictoryOptions, InvalidField, UserError
 from quorate.execute.native import host_requirements
 from quorate.execute.native.editions import MAKERS
 from quorate.execute.native.program import NO_WHEELS, native_program
 from quorate.execute.runtimes.published import PublishedRuntime, published
+from quorate.files.user_notes import ProgressNote
 from quorate.model.program import NATIVE
 from quorate.model.units import MIB
 from quorate.model.workspace import PACKAGES, RunFile
+from quorate.scripts.languages.python.pure_packages import may_be_found
+from quorate.scripts.languages.python.script import ReadScript, packed_for
+from quorate.scripts.languages.python.starter import describe_current_starter, starter_file
+from quorate.scripts.request import RunRequest, find_large_demand
+from quorate.scripts.settings.host_settings import JobSurroundings, works_against_time
+from quorate.scripts.steps.job_step import LANGUAGES, JobStep
 
 Surroundings = Callable[[RunRequest, bool], JobSurroundings]
 """Is told whether the lane is native."""
@@ -80,7 +80,7 @@ def lanes_of(
     obstacle = native_only_fault(request, first.kind)
 
     def native(around: JobSurroundings, note: Callable[[str], None]) -> Packing:
-        from quorate.client.drafting.steps.native_packing import NativeJob  # slow to import
+        from quorate.client.drafting.native_packing import NativeJob  # slow to import
 
         return NativeJob(request, steps, files, modules).pack(around, makers, note)
 

@@ -10,12 +10,12 @@ from dataclasses import replace
 
 import msgspec
 
-from quorate.client.draft_origin import SeedKind
-from quorate.client.drafting.request import RunRequest
+from quorate.client.records.draft_origin import SeedKind
 from quorate.crypto.digests import blob_digest, digest
 from quorate.guest.starter.secret_libraries import SECRET_LIBRARIES
 from quorate.model.dataset import DataSet
 from quorate.model.run_settings import Step
+from quorate.scripts.request import RunRequest
 
 FRESH_SEED_BITS = 256
 _ASKS_FOR_SECRETS = re.compile(

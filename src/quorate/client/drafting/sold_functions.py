@@ -10,7 +10,6 @@ from collections.abc import Awaitable, Callable, Sequence
 import msgspec
 
 from quorate.client.draft import Draft, ResourceLimits
-from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.defaults import fill_model_limits, least_demanding
 from quorate.errors import ContradictoryOptions, InexactFunction, NoSuchFunction
 from quorate.model.demands import OTHER_BUILD
@@ -18,6 +17,7 @@ from quorate.model.offer import build_engine
 from quorate.model.program import REPEATABLE, Program
 from quorate.model.units import MIB
 from quorate.model.views import OfferLine, Quote
+from quorate.scripts.asked_limits import AskedLimits
 from quorate.verify.methods import DEFAULT_IF_RESULTS_DIFFER, choose_proof, method_of
 
 USUAL_LIMITS = ResourceLimits(memory_bytes=256 * MIB, **fill_model_limits(AskedLimits()).named)

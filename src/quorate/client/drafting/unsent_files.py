@@ -9,19 +9,19 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from quorate.client.draft_origin import Origin, Unsent
 from quorate.client.drafting.downloads import with_downloads
-from quorate.client.drafting.file_consent import Need, missed_modules_fault, with_needs
-from quorate.client.drafting.files import listed, named_as, placed
 from quorate.client.drafting.large_inputs import GivenData
-from quorate.client.drafting.python.host_settings import own_code
-from quorate.client.drafting.python.packages.environments import environments
-from quorate.client.drafting.request import RunRequest
-from quorate.client.drafting.steps.job_step import JobStep, kind_of_file
-from quorate.client.drafting.steps.step_files import needs_of_found_scripts
+from quorate.client.records.draft_origin import Origin, Unsent
+from quorate.environments.projects.local_pythons import environments
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.model.workspace import PACKAGES, Workspace
+from quorate.scripts.file_consent import Need, missed_modules_fault, with_needs
+from quorate.scripts.job_files import listed, named_as, placed
+from quorate.scripts.request import RunRequest
+from quorate.scripts.settings.host_settings import own_code
+from quorate.scripts.steps.job_step import JobStep, kind_of_file
+from quorate.scripts.steps.step_files import needs_of_found_scripts
 
 
 class RunAgain(Exception):

@@ -10,9 +10,9 @@ from importlib.resources import files
 
 import msgspec
 
-from quorate.client.array_elements import packed, with_workspace
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import wheels_ms
+from quorate.client.results.array_elements import packed, with_workspace
 from quorate.errors import ContradictoryOptions
 from quorate.execute.functions.catalogue import wheel_lock
 from quorate.execute.native.program import native_program

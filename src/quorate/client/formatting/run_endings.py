@@ -92,7 +92,7 @@ def program_error(
 
 def _from_log(ended: str, log: bytes, is_native: bool) -> tuple[str, str]:
     """Adds the reason and the fix that the log gives: a remark of the engine, or the error of a script."""
-    from quorate.client.drafting.python.unsupported_calls import advice_for
+    from quorate.scripts.languages.python.unsupported_calls import advice_for
 
     line = printable(log.decode(errors="replace").rstrip().rpartition("\n")[2])
     last = line[:REASON_MAX]

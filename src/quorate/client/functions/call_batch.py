@@ -9,15 +9,15 @@ from pathlib import Path
 from typing import Generic, TypeVar, Unpack
 
 from quorate.client.blocking import connect
-from quorate.client.chunk_ends import CallRun
 from quorate.client.draft import Draft
 from quorate.client.formatting.run_endings import blame_hold
 from quorate.client.functions.call_drafts import PackedCalls
 from quorate.client.functions.map_parts import MapParts
 from quorate.client.functions.options import FunctionOptions, JobOptions
 from quorate.client.functions.return_values import MORE_OUTPUT_HERE, FunctionEnd, FunctionFailed, end_of_call
-from quorate.client.result_files import save_files
-from quorate.client.run_record_check import RunRecord
+from quorate.client.records.run_record_check import RunRecord
+from quorate.client.results.chunk_ends import CallRun
+from quorate.client.results.result_files import save_files
 from quorate.errors import InvalidField, JobError, QuorateError, WorldError
 from quorate.model.network import LIMITS_MAX
 from quorate.model.outcome import Receipt

@@ -9,17 +9,15 @@ from typing import NamedTuple
 
 import msgspec
 
-from quorate.client.array_elements import packed, with_workspace
 from quorate.client.blocking import Quorate
 from quorate.client.draft import Draft
-from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.builder import ARRAY_RUN_MS, Builder
 from quorate.client.drafting.defaults import enough_operators
 from quorate.client.drafting.lane_choice import open_lanes, packed_draft
-from quorate.client.drafting.python.file_needs import searched_calls
 from quorate.client.functions.options import FunctionOptions
-from quorate.client.local_run import in_lane_here
-from quorate.client.machine_limits import with_machine_limits
+from quorate.client.local.local_run import in_lane_here
+from quorate.client.local.machine_limits import with_machine_limits
+from quorate.client.results.array_elements import packed, with_workspace
 from quorate.errors import AboveCap, UnsentFiles, UserError
 from quorate.execute.runtimes.published import for_chunks
 from quorate.execute.starter_packing import STARTER
@@ -31,6 +29,8 @@ from quorate.model.run_settings import SETTINGS_FILE
 from quorate.model.units import KIB, Digest
 from quorate.model.views import Quote
 from quorate.model.workspace import RunInput, Workspace
+from quorate.scripts.asked_limits import AskedLimits
+from quorate.scripts.languages.python.file_needs import searched_calls
 
 CALL_HEADER_BYTES = 64
 

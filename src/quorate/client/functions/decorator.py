@@ -19,7 +19,6 @@ from itertools import zip_longest
 from typing import Any, Generic, Never, ParamSpec, TypeVar, Unpack, overload
 
 from quorate.client.drafting.builder import Builder
-from quorate.client.drafting.python.script import Script
 from quorate.client.drafting.request_to_job import builder_of, python_runnable
 from quorate.client.functions.argument_classes import OwnClasses, require_returnable
 from quorate.client.functions.call_batch import FunctionCalls
@@ -32,6 +31,7 @@ from quorate.guest.calling import FUNCTION, PLAIN_VALUES
 from quorate.guest.values import NoPlainValue, pack
 from quorate.model.demands import ProofMethod
 from quorate.model.workspace import PACKAGES, RunFile
+from quorate.scripts.languages.python.script import Script
 
 P = ParamSpec("P")
 R = TypeVar("R")

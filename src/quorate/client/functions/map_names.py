@@ -16,7 +16,6 @@ from pathlib import Path
 
 import msgspec
 
-from quorate.client.drafting.python.starter import starter_settings
 from quorate.client.functions.options import FunctionOptions
 from quorate.crypto.digests import blob_digest
 from quorate.execute.starter_packing import GUEST_PACKAGE, STARTER, join_starter
@@ -24,6 +23,7 @@ from quorate.model.codec import decode, encode
 from quorate.model.run_settings import SETTINGS_FILE, RunSettings
 from quorate.model.units import Digest
 from quorate.model.workspace import RunFile, RunInput, Workspace
+from quorate.scripts.languages.python.starter import starter_settings
 
 JOURNAL_SUFFIX = ".journal"
 """The journals of release 0.3.0 have no suffix."""

@@ -21,9 +21,7 @@ from typing import NamedTuple
 
 from quorate import errors
 from quorate.api.error_codes import error_named
-from quorate.client.array_elements import Element
 from quorate.client.blocking import Quorate, connect
-from quorate.client.chunk_ends import CallRun, runs_of_chunk
 from quorate.client.draft import Draft
 from quorate.client.drafting.unsent_files import RunAgain
 from quorate.client.functions.call_drafts import CallDrafts, EmptyDraft, PackedCalls, fits_one_job
@@ -31,10 +29,12 @@ from quorate.client.functions.map_journal import JournalEntry, MapJournal
 from quorate.client.functions.map_names import find_journal, name_part, released_part_names
 from quorate.client.functions.map_progress import MapProgress
 from quorate.client.functions.options import FunctionOptions
-from quorate.client.keyring import keyring_of
-from quorate.client.local_run import run_here
-from quorate.client.missing_file_reruns import PRICE_WAIT_S, RunAllowance
-from quorate.client.run_record_check import RunRecord
+from quorate.client.keys.keyring import keyring_of
+from quorate.client.local.local_run import run_here
+from quorate.client.local.missing_file_reruns import PRICE_WAIT_S, RunAllowance
+from quorate.client.records.run_record_check import RunRecord
+from quorate.client.results.array_elements import Element
+from quorate.client.results.chunk_ends import CallRun, runs_of_chunk
 from quorate.execute.pool.worker_count import slots_default
 from quorate.files.private import replace_file, world_error
 from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX

@@ -8,12 +8,12 @@ from collections.abc import Callable
 from functools import cache
 from typing import Any, NamedTuple
 
-from quorate.client.array_elements import Element
-from quorate.client.drafting.python.unsupported_calls import advice_for
+from quorate.client.results.array_elements import Element
 from quorate.client.terminal_escapes import CONTROLS
 from quorate.errors import JobFailed
 from quorate.guest.calling import RAISED, RETURNED
 from quorate.guest.values import UnknownClass, unpack
+from quorate.scripts.languages.python.unsupported_calls import advice_for
 
 _MORE_MEMORY = "increase memory_mib=, or work in parts"
 MORE_OUTPUT_HERE = (

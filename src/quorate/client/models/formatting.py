@@ -7,10 +7,10 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from quorate.client.array_elements import Element
 from quorate.client.formatting.mpc_results import plain_value
 from quorate.client.formatting.units import printable
 from quorate.client.models.results import arrays_in
+from quorate.client.results.array_elements import Element
 from quorate.execute.models.signature import shape_text
 
 NUMBERS_MAX = 16

@@ -1,7 +1,7 @@
 """The result of a job with a model: its arrays, and the client's own check of them.
 
 Where providers do not vote on it, the client runs some jobs again itself. It draws which ones as for every spot check
-(`client/spot_checks.py`), and keeps their inputs when it submits them.
+(`client/submission/spot_checks.py`), and keeps their inputs when it submits them.
 """
 
 from __future__ import annotations
@@ -12,8 +12,8 @@ from typing import Any
 
 import msgspec
 
-from quorate.client.keyring import KeptModel, Keyring
-from quorate.client.results import FetchBlob, Result
+from quorate.client.keys.keyring import KeptModel, Keyring
+from quorate.client.results.result import FetchBlob, Result
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BadCommitment, JobFailed, MissingExtra, MissingKey, QuorateError, WrongResult
 from quorate.execute.engine import Execution, Limits, Task

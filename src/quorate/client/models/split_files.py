@@ -15,7 +15,7 @@ from typing import NamedTuple, TypeVar
 import msgspec
 
 from quorate.client.draft import SplitEnds
-from quorate.client.keyring import owner_folder
+from quorate.client.keys.keyring import owner_folder
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BudgetSpent, MissingKey, MissingTail, PolicyRefused, WrongKey
 from quorate.execute.models.split.worker_messages import Recovery, TailNeeds

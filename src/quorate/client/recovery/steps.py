@@ -22,9 +22,9 @@ from typing import NamedTuple
 from quorate import errors
 from quorate.api.endpoints import keys
 from quorate.client.api_client import ApiClient
-from quorate.client.keyring import PSEUDONYMS, SHARED_MARK, Keyring, owner_folder
-from quorate.client.money import VALID_MS
+from quorate.client.keys.keyring import PSEUDONYMS, SHARED_MARK, Keyring, owner_folder
 from quorate.client.node_address import ADDRESS_FILE
+from quorate.client.payments.money import VALID_MS
 from quorate.client.recovery import secret_shares
 from quorate.client.recovery.key_check import check_keys_of, keys_at
 from quorate.client.recovery.secret_shares import SharedAccount

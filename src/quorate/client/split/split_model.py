@@ -26,7 +26,7 @@ from quorate.client.drafting.models import TOKENIZER, ModelStart, form_of, model
 from quorate.client.model_worker import MEMORY_BYTES, with_worker
 from quorate.client.models import split_files
 from quorate.client.products import layers_on_shares
-from quorate.client.results import Result
+from quorate.client.results.result import Result
 from quorate.client.split.wording import WORDS_OF, found_line
 from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import BadCut, BadEpsilon, ContradictoryOptions, NotAModel, ReadableActivations, WideBottleneck

@@ -9,9 +9,9 @@ from dataclasses import replace
 
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted
 from quorate.client.formatting.units import plural
-from quorate.client.job_copies import CopyChanges, OriginalJob, copy_of
 from quorate.client.job_forms import Form, shell_words
-from quorate.client.team_formatting import SHARED, person
+from quorate.client.teams.job_copies import CopyChanges, OriginalJob, copy_of
+from quorate.client.teams.team_formatting import SHARED, person
 from quorate.dashboard.page import UNSEEN, Elsewhere, Headline, Page, PageRequest, done
 from quorate.dashboard.pages import submit
 from quorate.errors import InvalidField, UserError

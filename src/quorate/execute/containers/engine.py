@@ -17,9 +17,8 @@ from quorate.execute.containers.packing import layer_of_programs, oci_archive
 from quorate.execute.containers.rootfs_cache import ImageRoots
 from quorate.execute.containers.task import IN_WORKDIR, PINNED_PROCESSOR, ContainerTask, container_entry
 from quorate.execute.cpu_share import WHOLE_CORE
+from quorate.execute.determinism.pinning import pinned, pins_digest
 from quorate.execute.engine import Execution, Limits, Task
-from quorate.execute.jail import machine_name
-from quorate.execute.pins.pinning import pinned, pins_digest
 from quorate.execute.sandbox.bubblewrap_program import find_bubblewrap
 from quorate.execute.sandbox.command import JailCommand
 from quorate.execute.sandbox.engine import SandboxEngine, log
@@ -27,6 +26,7 @@ from quorate.execute.sandbox.host_requirements import diagnose_jail_support
 from quorate.execute.sandbox.selftest import SHELL, probe_walls
 from quorate.execute.wasm.code_cache import cache_folder
 from quorate.execute.wasm.machine_code import forbids_execution
+from quorate.execute.worker_jail import machine_name
 from quorate.model.program import CONTAINER, PINNED_CONTAINER
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB

@@ -13,8 +13,8 @@ from pathlib import Path
 
 from quorate.errors import UnreadableFile
 from quorate.execute.containers.archive import PROCESSORS
-from quorate.execute.jail import machine_name
 from quorate.execute.sandbox.selftest import read_shared_libraries
+from quorate.execute.worker_jail import machine_name
 
 MEDIA = "application/vnd.oci.image."
 

@@ -14,9 +14,9 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 from quorate.execute.containers.archive import UNPACKED_BYTES_MAX
-from quorate.execute.jail import NOBODY
 from quorate.execute.sandbox.messages import ImageUnpacked, UnpackImage
 from quorate.execute.sandbox.supervisors import JailSupervisors
+from quorate.execute.worker_jail import NOBODY
 from quorate.model.units import MIB, Digest
 
 KEPT_BYTES_MAX = 4 * UNPACKED_BYTES_MAX

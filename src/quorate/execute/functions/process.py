@@ -20,7 +20,7 @@ import msgspec
 
 from quorate.crypto.digests import digest
 from quorate.errors import BrokenFunction, QuorateError
-from quorate.execute import frames, jail
+from quorate.execute import frames, worker_jail
 from quorate.execute.engine import OUTPUT_BYTES_MAX, RUN_MS_MAX
 from quorate.execute.functions.build import files_below, named_digests, stamps_of
 from quorate.execute.functions.bundled import add_self_test
@@ -168,7 +168,7 @@ def _ended(function: Any, order: CallFunction) -> WarmWorkerEnded:
 def _serve(function: Any, parent: ToParent) -> None:
     setup = parent.read()
     if setup.gpu_devices:
-        jail.die_with(setup.parent)
+        worker_jail.die_with(setup.parent)
         try:
             function.open_gpu()  # here, because CUDA does not survive a fork
         except Exception as fault:
@@ -183,7 +183,7 @@ def _serve(function: Any, parent: ToParent) -> None:
 
 
 def main(arguments: list[str]) -> None:
-    jail.die_with(os.getppid())  # a `load` that never ends must not outlive the node
+    worker_jail.die_with(os.getppid())  # a `load` that never ends must not outlive the node
     parent = ToParent(LoadFunction)
     try:
         function, loaded = _load_model(*arguments) if arguments else _load_installed(parent.read())

@@ -18,6 +18,7 @@ from typing import NamedTuple
 import msgspec
 
 from quorate.errors import InvalidField, WorldError
+from quorate.execute.determinism.pinning import pinned
 from quorate.execute.engine import OUTPUT_BYTES_MAX
 from quorate.execute.native.conda_unpack import BLOCK_BYTES
 from quorate.execute.native.editions import SECOND_EDITION
@@ -26,7 +27,6 @@ from quorate.execute.native.jailed import SOURCE_BYTES_MAX, bytecode_bytes_max
 from quorate.execute.native.jailed_local import ANY_SITE, PACKAGE_TIME_S, PREFIX
 from quorate.execute.native.wheel_trees import LIMITS, TREE, normalise
 from quorate.execute.packages.cache import in_thread
-from quorate.execute.pins.pinning import pinned
 from quorate.execute.sandbox.command import JailCommand, JailMount
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.trap import RunStatus

@@ -6,10 +6,10 @@ from __future__ import annotations
 import msgspec
 
 from quorate.crypto.digests import digest
+from quorate.execute.determinism.pinning import pinned
 from quorate.execute.engine import OUTPUT_BYTES_MAX, Task
 from quorate.execute.native.edition_starter import IMAGE, edition_starter, settings_of
 from quorate.execute.native.editions import Edition, require_edition
-from quorate.execute.pins.pinning import pinned
 from quorate.execute.sandbox.command import JailCommand, JailMount
 from quorate.model.codec import decode
 from quorate.model.environment_lock import EnvironmentLock
@@ -22,7 +22,7 @@ DATA = "/dev/job/data"
 """Where the files of data sets are mounted. The working folder has links to them, because the starter moves it."""
 OUTPUT_LIMIT = "/dev/job/output-limit"
 """This file tells the shim that the job has large inputs, and how large one may be to be updated in place
-(`pins/c/inputs.c`)."""
+(`determinism/c/inputs.c`)."""
 DISK_CLOCK_MS_MAX = 2**32 * 1000
 """The times of a later job would not fit on a disk (`sandbox/disk_tree.py`)."""
 LINKS = {"/bin": "usr/bin", "/lib": "usr/lib", "/lib64": "usr/lib64"}

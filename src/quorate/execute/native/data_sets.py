@@ -19,11 +19,11 @@ from typing import TypeAlias
 
 from quorate.errors import TooLarge
 from quorate.execute.engine import Task
-from quorate.execute.jail import NOBODY
 from quorate.execute.native.command import large_input_paths
 from quorate.execute.native.local_files import mount_files, mount_private_copies, require_unchanged
 from quorate.execute.packages.cache import SPARE_BYTES, locked
 from quorate.execute.packages.tree_cache import deleted_meanwhile
+from quorate.execute.worker_jail import NOBODY
 from quorate.model.dataset import DataSet, block_count
 from quorate.model.large_files import LocalFile
 

@@ -4,8 +4,8 @@
     from edition 2  The program is an `EnvironmentLock`. The edition has the starter, and the job carries `RunSettings`.
 
 A job, a bundle or a service names its edition by an *entry*, which ends in a digest of the edition's parts. A released
-edition never changes. The last edition of the table is open: it runs the sources in `guest/starter/` and `pins/c/`, so
-each change of them gives it another entry (docs/adr/0170-environments.md).
+edition never changes. The last edition of the table is open: it runs the sources in `guest/starter/` and
+`determinism/c/`, so each change of them gives it another entry (docs/adr/0170-environments.md).
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from quorate.crypto.digests import digest
 from quorate.errors import OtherVersion
+from quorate.execute.determinism.pinning import pins_digest
 from quorate.execute.native.rootfs import PYTHON_VERSION, root_digest
-from quorate.execute.pins.pinning import pins_digest
 
 if TYPE_CHECKING:
     from quorate.execute.native.edition_starter import Starter
@@ -31,7 +31,7 @@ _ENVIRONMENT = "environment"
 
 class Edition(NamedTuple):
     """`release` is the first release that has the edition, or empty while it is open. Its shim is
-    `pins/shim-NUMBER.bin`."""
+    `determinism/shim-NUMBER.bin`."""
 
     number: int
     release: str

@@ -31,8 +31,8 @@ PYTHON = f"{PREFIX}/bin/python3"
 ANY_SITE = "site-packages"
 """The folder in which a `noarch: python` package has its modules. An environment links it to that of its Python."""
 PACKAGE_TIME_S = 1_000_000_002
-"""The time of every file below /usr/local. The shim shows it unchanged (`pins/c/status.c`), because Python 3.6 uses a
-.pyc file only if it names the time of its source."""
+"""The time of every file below /usr/local. The shim shows it unchanged (`determinism/c/status.c`), because Python 3.6
+uses a .pyc file only if it names the time of its source."""
 LEFT_OUT = re.compile(
     r"^(info|conda-meta|man|share/(man|doc|info|gtk-doc|gir-1\.0|locale)|lib/(pkgconfig|cmake))/"
     r"|^include/(?!.*/pyconfig\.h$)|^lib/python[\d.]+/(idlelib|turtledemo)/|^bin/\.[^/]*-(un)?link\.sh$"

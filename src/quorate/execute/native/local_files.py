@@ -12,8 +12,8 @@ from pathlib import Path
 
 from quorate.errors import InvalidField, WorldError
 from quorate.execute.child_process import PYTHON
-from quorate.execute.jail import NOBODY
 from quorate.execute.sandbox import local_mounts
+from quorate.execute.worker_jail import NOBODY
 from quorate.files.private import world_error
 from quorate.model.large_files import LocalFile
 

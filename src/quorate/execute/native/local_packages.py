@@ -15,6 +15,7 @@ from pathlib import Path
 
 from quorate.errors import InvalidField
 from quorate.execute.allowance import Allowance, charged
+from quorate.execute.determinism.pinning import pins_digest
 from quorate.execute.native import bytecode, local_tools
 from quorate.execute.native.conda_unpack import BLOCK_BYTES
 from quorate.execute.native.environment_tree import EnvironmentTree
@@ -22,7 +23,6 @@ from quorate.execute.native.rootfs import root_digest
 from quorate.execute.native.wheel_trees import TREE
 from quorate.execute.packages.cache import CacheRecord, for_each, in_thread
 from quorate.execute.packages.file_store import PackageFiles, PackageSource, PinnedPackage
-from quorate.execute.pins.pinning import pins_digest
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.codec import encode
 from quorate.model.environment_lock import CondaPackage, EnvironmentLock

@@ -7,9 +7,9 @@ import contextlib
 import os
 from collections.abc import AsyncIterator
 
-from quorate.execute.jail import NOBODY
 from quorate.execute.sandbox import disk_tree
 from quorate.execute.sandbox.command import JailCommand, JailHandles
+from quorate.execute.worker_jail import NOBODY
 
 
 @contextlib.asynccontextmanager

@@ -14,7 +14,7 @@ PYTHON_VERSION = "3.13"
 RECIPE = 1
 """Raise it when the same packages give another tree or command, because such providers must not share a vote."""
 PINS = Path(__file__).with_name("root.toml")
-REWRITER = Path(__file__).parent.parent / "pins" / "cpuid.py"
+REWRITER = Path(__file__).parent.parent / "determinism" / "cpuid.py"
 
 
 @functools.cache

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from quorate.errors import QuorateError
+from quorate.execute.determinism.pinning import pinned
 from quorate.execute.engine import Execution, Limits
 from quorate.execute.native.command import LINKS, PYTHON
 from quorate.execute.native.editions import EDITIONS, Edition
 from quorate.execute.native.program import NO_PACKAGES
 from quorate.execute.native.store import NativeStore
-from quorate.execute.pins.pinning import pinned
 from quorate.execute.sandbox.bubblewrap_program import find_bubblewrap
 from quorate.execute.sandbox.command import JailCommand
 from quorate.execute.sandbox.selftest import probe_walls

@@ -15,11 +15,11 @@ from pathlib import Path
 import msgspec
 
 from quorate.errors import WorldError
+from quorate.execute.determinism.pinning import pinned
 from quorate.execute.native.command import LINKS, PYTHON
 from quorate.execute.native.editions import Edition
 from quorate.execute.native.store import NativeStore
 from quorate.execute.native.wheel_trees import LIMITS, TREE
-from quorate.execute.pins.pinning import pinned
 from quorate.execute.sandbox.command import JailCommand, JailMount
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.trap import RunStatus

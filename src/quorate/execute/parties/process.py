@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping
 import msgspec
 
 from quorate.errors import PeerError, QuorateError
-from quorate.execute import frames, jail
+from quorate.execute import frames, worker_jail
 from quorate.execute.parent_channel import ToParent
 from quorate.execute.parties.task import PartyEnded, PartyRound, PartySetup, RunParty
 from quorate.model.codec import decode
@@ -50,8 +50,10 @@ def _locked_in(setup: PartySetup) -> tuple[str, ...]:
     if setup.compiled:
         field.accelerate()
     party.warm_up()
-    jail.die_first_without_memory()
-    return jail.apply(jail.JailPolicy(data_bytes=setup.data_bytes, parent=setup.parent, niceness=setup.niceness))
+    worker_jail.die_first_without_memory()
+    return worker_jail.apply(
+        worker_jail.JailPolicy(data_bytes=setup.data_bytes, parent=setup.parent, niceness=setup.niceness)
+    )
 
 
 def main() -> None:

@@ -10,7 +10,7 @@ from importlib.util import find_spec
 from typing import Any
 
 from quorate.errors import WorldError
-from quorate.execute import frames, jail
+from quorate.execute import frames, worker_jail
 from quorate.execute.child_process import PYTHON, ChildProcess
 from quorate.execute.parties.task import AskParty, PartyEnded, PartyRound, PartySetup, PartyTask
 from quorate.execute.pool.placement import PoolSettings
@@ -97,7 +97,7 @@ class JailedParties:
         answer = await worker.ask(worker.setup, frames.WorkerReady | frames.Unfit)
         if isinstance(answer, frames.Unfit):
             self.lack = answer.message
-        elif missing := jail.missing(answer.layers, self._settings.minimum):
+        elif missing := worker_jail.missing(answer.layers, self._settings.minimum):
             self.lack = f"the jail of a party lacks {missing[0]}"
         if self.lack:
             raise WorldError(self.lack, field="worker")

@@ -14,7 +14,7 @@ from typing import IO
 
 import msgspec
 
-from quorate.execute import frames, jail
+from quorate.execute import frames, worker_jail
 from quorate.execute.child_process import PYTHON, ChildProcess
 from quorate.execute.pool import task_frames
 from quorate.execute.pool.placement import PoolSettings
@@ -50,7 +50,7 @@ async def compile_module(module: bytes, code: IO[bytes], settings: PoolSettings 
     with `artefacts.seal_file`. Raises a UserError for a refused module, CompileFailed, and OSError if the disk is full.
     If it is cancelled, it kills the process and returns once that is gone."""
     settings = settings or PoolSettings()
-    jail.require(jail.layers(), settings.minimum)
+    worker_jail.require(worker_jail.layers(), settings.minimum)
     cpu_s = cpu_s_for(len(module), settings)
     data_bytes = min(DATA_BYTES_MAX, DATA_BYTES_MIN + DATA_BYTES_PER_BYTE * len(module))
     order = frames.CompileOrder(os.getpid(), data_bytes, settings.niceness, settings.minimum, cpu_s, len(module))

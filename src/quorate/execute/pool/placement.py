@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from cachetools import FIFOCache
 
-from quorate.execute import jail
+from quorate.execute import worker_jail
 from quorate.execute.child_process import ENVIRONMENT_DEFAULT, PYTHON
 from quorate.execute.cpu_share import Governor
 from quorate.execute.engine import FULL, MACHINE, Batch, Task
@@ -29,7 +29,7 @@ class PoolSettings(NamedTuple):
 
     slots: int = 0
     warm: int = 1
-    minimum: tuple[str, ...] = jail.MINIMUM_DEFAULT
+    minimum: tuple[str, ...] = worker_jail.MINIMUM_DEFAULT
     memory_bytes_max: int = FULL.memory_bytes
     compile_s: float = 20.0
     framed_bytes_max: int = 256 * KIB

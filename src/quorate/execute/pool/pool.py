@@ -27,7 +27,7 @@ from functools import partial
 from itertools import islice
 
 from quorate.errors import AboveCap, InvalidField, UnsupportedMachine, WorldError
-from quorate.execute import frames, jail
+from quorate.execute import frames, worker_jail
 from quorate.execute.child_process import ChildProcess
 from quorate.execute.engine import Execution, Glimpse, Module, Task
 from quorate.execute.pool import task_frames
@@ -85,8 +85,8 @@ class WorkerPool:
         """Starts the pool. Raises UnsupportedMachine, with the missing layers, if this machine cannot jail workers.
         Nothing is left running then.
         """
-        jail.require(jail.layers(), self._settings.minimum)
-        if not jail.machine_name():
+        worker_jail.require(worker_jail.layers(), self._settings.minimum)
+        if not worker_jail.machine_name():
             raise UnsupportedMachine("workers need Linux on x86-64 or aarch64", field="jail")
         self._started = asyncio.get_running_loop().create_future()
         for _ in range(self._warm):
@@ -352,7 +352,7 @@ class WorkerPool:
 
     def _welcome(self, child: Child, frame: frames.WorkerReady) -> None:
         try:
-            jail.require(frame.layers, self._settings.minimum)
+            worker_jail.require(frame.layers, self._settings.minimum)
         except UnsupportedMachine as fault:
             child.fault = fault
             return child.kill(RunStatus.WORKER_DEATH)

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
-from quorate.execute import jail, linux_calls
+from quorate.execute import linux_calls, worker_jail
 from quorate.execute.sandbox import scratch
 from quorate.execute.sandbox.command import GUEST_ID, OPEN_FILES_MAX, PINNED_OPEN_FILES_MAX, JailCommand
 from quorate.execute.sandbox.syscall_filter import jail_filter
@@ -46,8 +46,8 @@ def start(program: str, command: JailCommand, status: int, stdin: int | None = N
     `program` is the path of bubblewrap, absolute or relative to the run's base directory. Bubblewrap writes `exit-code`
     to the file descriptor `status` if the command ran. The descriptor `stdin`, if given, replaces the command's input.
     """
-    calls = _create_sealed_memfd(jail_filter(jail.machine_name()))
-    launcher = LAUNCHER if jail.machine_name() == "x86_64" else {}
+    calls = _create_sealed_memfd(jail_filter(worker_jail.machine_name()))
+    launcher = LAUNCHER if worker_jail.machine_name() == "x86_64" else {}
     files = {
         path: _create_sealed_memfd(content) for path, content in (command.system_files | COVERED | launcher).items()
     }
@@ -97,8 +97,8 @@ def _set_limits(command: JailCommand) -> None:
     """Set the niceness and the resource limits that the jail inherits. This runs between fork and exec."""
     if command.is_pinned:  # the self-test notices if this is refused
         ctypes.CDLL(None).personality(_ADDR_NO_RANDOMIZE)
-    os.nice(jail.JailPolicy().niceness)
-    jail.lower_limits(
+    os.nice(worker_jail.JailPolicy().niceness)
+    worker_jail.lower_limits(
         {
             # Only a second line of defence: it counts each process alone.
             resource.RLIMIT_DATA: command.limits.memory_bytes + RESERVED_BYTES,

@@ -22,7 +22,7 @@ AMPLE_BYTES = 1024 * MIB
 FILE_SYSTEMS = {"ext4": 0xEF53, "xfs": 0x58465342, "btrfs": 0x9123683E, "zfs": 0x2FC12FC1, "overlay": 0x794C7630}
 """By their numbers in statfs(2). Those of networks and of other systems treat locks and deleted files differently."""
 LATEST_TIME_NS = (2**33 + 2**32) * 10**9 + 1
-"""The shim stores the times that a job sets in the far future (SHIFT_S in `pins/c/status.c`)."""
+"""The shim stores the times that a job sets in the far future (SHIFT_S in `determinism/c/status.c`)."""
 _STATFS_WORDS = 15
 
 

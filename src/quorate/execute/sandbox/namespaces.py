@@ -13,7 +13,7 @@ import signal
 from pathlib import Path
 
 from quorate.errors import UnsupportedMachine
-from quorate.execute import jail, linux_calls
+from quorate.execute import linux_calls, worker_jail
 
 _NEW_MOUNTS = 0x00020000
 _NEW_USERS = 0x10000000
@@ -31,11 +31,11 @@ def enter(line: int) -> None:
     That process is killed when the other end of the socket `line` closes, as it does when the provider cancels the run
     or dies. Raises UnsupportedMachine.
     """
-    jail.drop_privileges()
+    worker_jail.drop_privileges()
     user = os.geteuid()
     group = os.getegid()
     if user == 0:
-        raise UnsupportedMachine(f"jails never run as root, and root cannot become user {jail.NOBODY} here")
+        raise UnsupportedMachine(f"jails never run as root, and root cannot become user {worker_jail.NOBODY} here")
     _libc.prctl(_PR_SET_DUMPABLE, 1, 0, 0, 0)  # after a change of user, the files below would belong to root
     _require(_libc.unshare(_NEW_USERS | _NEW_MOUNTS | _NEW_PROCESSES), "user namespaces")
     for name, text in (("setgroups", "deny"), ("uid_map", f"{user} {user} 1"), ("gid_map", f"{group} {group} 1")):
@@ -44,10 +44,10 @@ def enter(line: int) -> None:
         except PermissionError:
             raise UnsupportedMachine("a security policy refuses user namespaces to this user") from None
     Path("/proc/self/oom_score_adj").write_text("1000")  # if the machine runs out of memory, the jail goes first
-    jail.forbid_dumps()
+    worker_jail.forbid_dumps()
     if first := os.fork():
         _wait_and_kill_namespace(first, line)
-    jail.die_with(0)
+    worker_jail.die_with(0)
     _mount("proc", Path("/proc"), "proc", _NO_SETUID_OR_DEVICES | _NO_EXEC)
 
 

@@ -21,8 +21,8 @@ from quorate.execute.frames import READ_BYTES
 from quorate.execute.sandbox import bubblewrap, disk_tree, result_files, scratch
 from quorate.execute.sandbox.bubblewrap_program import PINNED_PROGRAM
 from quorate.execute.sandbox.command import JailHandles
-from quorate.execute.sandbox.large_results import build_disk_full_error
 from quorate.execute.sandbox.messages import JailNews, RunCommand
+from quorate.execute.sandbox.result_scan import build_disk_full_error
 from quorate.execute.sandbox.usage import JailUsage, count_started_threads, list_processes
 from quorate.model.claim import FUEL_PER_CPU_MS
 from quorate.model.live_log import PROGRESS_MAX, TAIL_BYTES

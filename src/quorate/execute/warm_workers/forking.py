@@ -12,7 +12,7 @@ import socket
 import stat
 from pathlib import Path
 
-from quorate.execute import frames, jail, linux_calls
+from quorate.execute import frames, linux_calls, worker_jail
 
 IN_LANE = "QUORATE_IN_LANE"
 PID_BYTES = 4
@@ -53,7 +53,7 @@ def _announce(ready: frames.Frame) -> socket.socket:
     with open(os.devnull, "wb") as nowhere:
         os.dup2(nowhere.fileno(), 1)
         os.dup2(nowhere.fileno(), 2)
-    jail.die_first_without_memory()
+    worker_jail.die_first_without_memory()
     control = socket.socket(fileno=0)
     control.setblocking(True)
     control.sendall(frames.encode(ready))

@@ -15,11 +15,11 @@ from quorate.errors import UnsupportedMachine
 from quorate.execute import frames
 from quorate.execute.child_process import ENVIRONMENT_DEFAULT, PYTHON
 from quorate.execute.cpu_share import WHOLE_CORE
+from quorate.execute.determinism.pinning import pinned
 from quorate.execute.engine import FUEL_MAX, MEMORY_BYTES_MAX, Limits
 from quorate.execute.native import command, host_requirements
 from quorate.execute.native.install import repair_runtime
 from quorate.execute.native.store import NativeStore
-from quorate.execute.pins.pinning import pinned
 from quorate.execute.sandbox.bubblewrap_program import find_bubblewrap
 from quorate.execute.sandbox.command import JailCommand, JailMount
 from quorate.execute.sandbox.messages import RunCommand

@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from quorate.execute import frames, jail
+from quorate.execute import frames, worker_jail
 from quorate.execute.parent_channel import ToParent
 from quorate.model.trap import RunStatus
 from quorate.model.units import KIB
@@ -50,11 +50,11 @@ class OutOfMemory(frames.Frame, frozen=True):
 
 
 def locked_in(setup: WarmWorkerSetup) -> tuple[str, ...]:
-    jail.die_first_without_memory()
+    worker_jail.die_first_without_memory()
     libraries_bytes = KIB * int(re.findall(r"VmData:\s+(\d+)", Path("/proc/self/status").read_text())[0])
     data_bytes = libraries_bytes + setup.memory_bytes
-    policy = jail.JailPolicy(data_bytes=data_bytes, parent=setup.parent, niceness=setup.niceness)
-    return jail.apply_for_gpu(policy, setup.gpu_devices) if setup.gpu_devices else jail.apply(policy)
+    policy = worker_jail.JailPolicy(data_bytes=data_bytes, parent=setup.parent, niceness=setup.niceness)
+    return worker_jail.apply_for_gpu(policy, setup.gpu_devices) if setup.gpu_devices else worker_jail.apply(policy)
 
 
 def live(serve: Callable[[ToParent], None], orders: Any) -> None:

@@ -15,7 +15,7 @@ from typing import Any, ClassVar, NamedTuple, TypeVar
 import msgspec
 
 from quorate.errors import UnsupportedMachine, WorldError
-from quorate.execute import frames, jail
+from quorate.execute import frames, worker_jail
 from quorate.execute.child_process import ChildProcess
 from quorate.execute.cpu_share import cpu_s_of
 from quorate.execute.engine import Execution, Task
@@ -166,7 +166,7 @@ class WarmWorker(ABC):
         ready = self.ask(self.setup, frames.WorkerReady | frames.Unfit, LOAD_S)
         if isinstance(ready, frames.Unfit):
             raise UnsupportedMachine(ready.message, field="worker")
-        jail.require(ready.layers, self._settings.minimum)
+        worker_jail.require(ready.layers, self._settings.minimum)
         self.layers, self.version = ready.layers, ready.engine_version
         self._metered_cpu_s = self._read_cpu_s()
 

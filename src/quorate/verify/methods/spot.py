@@ -1,7 +1,7 @@
 """Proof `spot`: one provider runs the job, and the requester's side knows the answer to one job in N.
 
-The checked jobs are real ones, drawn in secret (`client/spot_checks.py`). So a provider cannot tell them from the
-others.
+The checked jobs are real ones, drawn in secret (`client/submission/spot_checks.py`). So a provider cannot tell them
+from the others.
 """
 
 from __future__ import annotations

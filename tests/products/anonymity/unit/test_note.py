@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from tests.support.terminal import cli_for
 
-from quorate.client.keyring import pseudonym_folder
+from quorate.client.keys.keyring import pseudonym_folder
 from quorate.crypto.signing import Identity
 from quorate.files.keys import write_secret
 from quorate.model.identity import DEFAULT_SUITE

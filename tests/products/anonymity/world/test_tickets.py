@@ -25,7 +25,7 @@ from quorate.api import endpoints, routes
 from quorate.api.bodies import SharedBytes
 from quorate.api.endpoints.registry import ACCESS
 from quorate.client.api_client import SignInKey
-from quorate.client.tenant_join import ask_to_join
+from quorate.client.teams.tenant_join import ask_to_join
 from quorate.crypto.digests import blob_digest
 from quorate.ledger.rate_limits import REGISTRATIONS
 from quorate.messaging.signed_transactions import signed_order

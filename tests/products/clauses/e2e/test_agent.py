@@ -14,7 +14,7 @@ from tests.support.commands import is_refused, quorate
 from tests.support.network import Network, running, until
 from tests.world.offices import FILES, step
 
-from quorate.client.keyring import keyring_of
+from quorate.client.keys.keyring import keyring_of
 from quorate.errors import NoNetwork
 from quorate.model.grant import did_of
 from quorate.node.deployment.agents import revive_agents, running_agents, stop_agents

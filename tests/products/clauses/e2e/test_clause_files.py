@@ -21,7 +21,7 @@ from tests.support.policy_texts import policy_text, rule
 from tests.support.repository import ROOT
 from tests.world.offices import FILES, step
 
-from quorate.client.keyring import pseudonym_keyring
+from quorate.client.keys.keyring import pseudonym_keyring
 from quorate.node.deployment.agents import stop_agents
 from quorate.node.home import DOOR
 from quorate.policy.read import read_policy

@@ -24,7 +24,7 @@ from wasmtime import wat2wasm
 
 from quorate.adapters.disk_folder import DiskFolder
 from quorate.client.blocking import Quorate
-from quorate.client.keyring import Keyring
+from quorate.client.keys.keyring import Keyring
 from quorate.model.grant import did_of
 from quorate.node.config import TcpListener, api_url
 from quorate.node.deployment.configs import Switches

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from tests.support.terminal import cli_for
 
-from quorate.cli import confirmation
+from quorate.cli.terminal import confirmation
 from quorate.products.clauses.cli import describe
 from quorate.products.clauses.cli.template_fields import FIELDS, proposed_values
 from quorate.products.clauses.cli.templates import TEMPLATES, template_files

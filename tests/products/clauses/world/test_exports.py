@@ -25,7 +25,7 @@ from tests.world.witnesses import CAST, PAY, Insured
 from tests.world.world import World, play
 
 from quorate.client.credentials.store import CredentialStore
-from quorate.client.keyring import Keyring
+from quorate.client.keys.keyring import Keyring
 from quorate.crypto.vault import Vault
 from quorate.errors import BadExport, Gone, InvalidField
 from quorate.model.anchor import AnchorProof

@@ -9,7 +9,7 @@ from tests.support.values import TRUST, made, quorum
 
 from quorate import Job
 from quorate.client.drafting.builder import Builder
-from quorate.client.sealing import Parties
+from quorate.client.keys.sealing import Parties
 from quorate.errors import CohortTooLarge, ContradictoryOptions, InvalidField
 from quorate.model.contract import Contract, Deployment, FunctionSignature
 from quorate.model.demands import Demands, Proof

@@ -8,7 +8,7 @@ import pytest
 from tests.support.commands import quorate
 
 from quorate import Job
-from quorate.client.local_run import check_here
+from quorate.client.local.local_run import check_here
 
 pytestmark = pytest.mark.slow
 

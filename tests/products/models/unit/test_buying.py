@@ -7,9 +7,9 @@ from types import SimpleNamespace
 import av
 import pytest
 
-from quorate.cli import foreground
-from quorate.cli.global_options import OutputOptions
-from quorate.cli.job_options import JobOptions
+from quorate.cli.options.global_options import OutputOptions
+from quorate.cli.options.job_options import JobOptions
+from quorate.cli.terminal import foreground
 from quorate.execute.functions.catalogue import catalogue
 from quorate.execute.functions.model_build import catalogue_build
 from quorate.products.models.cli.out_file import OutFile

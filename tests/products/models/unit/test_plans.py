@@ -8,8 +8,8 @@ import numpy as np
 import pytest
 from tests.support.terminal import cli_for
 
-from quorate.cli.job_draft import draft_of
-from quorate.cli.job_options import JobOptions
+from quorate.cli.jobs.job_draft import draft_of
+from quorate.cli.options.job_options import JobOptions
 from quorate.errors import MalformedBytes
 from quorate.execute.functions.catalogue import catalogue
 from quorate.products.models.cli.inputs import given_input

@@ -6,9 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorate.cli import foreground
-from quorate.cli.global_options import OutputOptions
-from quorate.cli.job_options import JobOptions
+from quorate.cli.options.global_options import OutputOptions
+from quorate.cli.options.job_options import JobOptions
+from quorate.cli.terminal import foreground
 from quorate.errors import InvalidField, NoSuchFunction
 from quorate.execute.functions.catalogue import catalogue, models_of
 from quorate.execute.functions.model_build import catalogue_build

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorate.cli import foreground
-from quorate.cli.job_options import JobOptions
+from quorate.cli.options.job_options import JobOptions
+from quorate.cli.terminal import foreground
 from quorate.errors import ContradictoryOptions, InvalidField, MalformedBytes
 from quorate.execute.functions.catalogue import catalogue
 from quorate.products.models.cli.options import arguments_of, terms_of

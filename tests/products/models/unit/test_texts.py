@@ -5,7 +5,7 @@ import tracemalloc
 
 import pytest
 
-from quorate.cli.global_options import PLAIN
+from quorate.cli.options.global_options import PLAIN
 from quorate.errors import InvalidField, MalformedBytes
 from quorate.execute.functions.catalogue import catalogue
 from quorate.files import spool

@@ -11,7 +11,7 @@ from tests.support.native import native_visible
 from tests.support.terminal import cli_for
 
 from quorate.bundle.format import sha256_of
-from quorate.cli import foreground
+from quorate.cli.terminal import foreground
 from quorate.products.requests.client import answers
 from quorate.products.requests.client.real_runs import run_and_hold
 

@@ -11,7 +11,7 @@ from tests.support.scripts import write
 from tests.support.terminal import cli_for
 
 from quorate.bundle.writer import write_bundle
-from quorate.client import local_result_folder
+from quorate.client.local import local_result_folder
 from quorate.errors import PolicyRefused
 from quorate.execute.native import data_sets
 from quorate.products.requests.cli import making, running

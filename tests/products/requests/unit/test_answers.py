@@ -17,8 +17,7 @@ from tests.support.terminal import cli_for
 from quorate.bundle import command as reader
 from quorate.bundle.format import sha256_of
 from quorate.bundle.signatures import did_of_key
-from quorate.cli import confirmation
-from quorate.client.bundles.signing_key import load_signing_key
+from quorate.cli.terminal import confirmation
 from quorate.errors import BadBundle, PolicyRefused
 from quorate.products.requests.cli import running
 from quorate.products.requests.client import answers, held_checks, record
@@ -28,6 +27,7 @@ from quorate.products.requests.client.request_files import check_request, name_d
 from quorate.products.requests.rules import answers as forms
 from quorate.products.requests.rules.answers import RELEASE_TYPE, SEAL_TYPE, Seal
 from quorate.products.requests.rules.documents import REQUEST_TYPE, SIGNED_BYTES_MAX, add_signature, sign_document
+from quorate.publishing.signing_key import load_signing_key
 from quorate.texts.signed import SignedText
 
 UNAUTHENTICATED, INVALID = 11, 12

@@ -14,13 +14,13 @@ from tests.support.terminal import cli_for
 
 from quorate.bundle.format import sha256_of
 from quorate.bundle.signatures import did_of_key
-from quorate.client.bundles.signing_key import load_signing_key
 from quorate.dashboard.sign_in import BrowserSession
 from quorate.products.requests.client import held_checks
 from quorate.products.requests.client.answer_files import open_answer
 from quorate.products.requests.client.record import read_record
 from quorate.products.requests.dashboard import previews
 from quorate.products.requests.dashboard.review import COMMAND, build_review_app
+from quorate.publishing.signing_key import load_signing_key
 
 pytestmark = pytest.mark.slow
 

@@ -15,7 +15,6 @@ from tests.support.bundle_specimens import KEY, packed
 from tests.support.terminal import cli_for
 
 from quorate.bundle.format import RELEASE_RECORD, encode_document
-from quorate.client.bundles.signing_key import load_signing_key
 from quorate.errors import BadBundle, PolicyRefused, StaleText, UnknownData, WrongKey
 from quorate.products.requests.cli import running
 from quorate.products.requests.client import admission, answer_reruns, answers, real_runs, record
@@ -24,6 +23,7 @@ from quorate.products.requests.client.held_runs import list_held
 from quorate.products.requests.client.request_files import check_request
 from quorate.products.requests.rules import answers as forms
 from quorate.products.requests.rules.documents import REQUEST_TYPE, sign_document
+from quorate.publishing.signing_key import load_signing_key
 
 REAL = "note\nsecret\n"
 OUTPUTS = {"stdout": b"", "log": b"", "table.csv": b"a,n\nx,20\n"}

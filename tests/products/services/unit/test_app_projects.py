@@ -12,14 +12,15 @@ import pytest
 from packaging.specifiers import SpecifierSet
 from tests.support.wheels import wheel
 
-from quorate.client.drafting.python.packages import collector, wheels
-from quorate.client.drafting.python.packages.importing_script import Importer
+from quorate.environments.pure import wheels
+from quorate.environments.pure.importing_script import Importer
 from quorate.errors import UserError
 from quorate.hosting.merkle_dag import read_file, read_listing, walk_files
 from quorate.products.services.cli.serve_here import name_for
 from quorate.products.services.client.app_search import find_app
 from quorate.products.services.client.release_builder import PackOptions, packed
 from quorate.products.services.guest import for_flask_sqlalchemy
+from quorate.scripts.languages.python import package_collector as collector
 
 APP = "def app(environ, start_response): ...\n"
 FACTORY = "def create_app(mode=None): ...\n"

@@ -11,10 +11,10 @@ from tests.support.locking import OLDER, OURS, Locked, isolated_project  # noqa:
 from tests.support.scripts import write
 from tests.support.wheels import wheel
 
-from quorate.client.drafting.python.native.pinned_files import PinnedFiles
-from quorate.client.drafting.python.packages import wheels
-from quorate.client.drafting.python.packages.importing_script import Importer
-from quorate.client.drafting.version_options import VersionOptions
+from quorate.environments.pure import wheels
+from quorate.environments.pure.importing_script import Importer
+from quorate.environments.version_options import VersionOptions
+from quorate.environments.wheels.pinned_files import PinnedFiles
 from quorate.errors import BadScript, CohortTooLarge, UserError
 from quorate.hosting.merkle_dag import read_file, walk_files
 from quorate.model.codec import decode

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from quorate.cli.command_tree import app
-from quorate.cli.global_options import PLAIN
+from quorate.cli.options.global_options import PLAIN
 from quorate.errors import UserError
 from quorate.products.services.cli.output import say_line
 from quorate.products.services.client.log_lines import MessageLine

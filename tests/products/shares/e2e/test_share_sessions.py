@@ -33,7 +33,7 @@ from tests.support.sessions import (
 
 from quorate import Quorate
 from quorate.errors import CohortTooLarge, SessionFailed, WorldError
-from quorate.execute import jail
+from quorate.execute import worker_jail
 from quorate.execute.parties import workers
 from quorate.execute.pool.placement import PoolSettings
 from quorate.model.mpc_plan import PlanStep
@@ -78,7 +78,7 @@ def test_a_party_is_started_by_the_first_job_in_the_jail_and_stays(network: Netw
     assert parties_of(network, "provider-1") == []
     assert answer_of(client.run(small_job())) == ANSWER
     (first,) = parties_of(network, "provider-1")
-    assert ("Seccomp:\t2" in Path(f"/proc/{first}/status").read_text()) or "seccomp" not in jail.layers()
+    assert ("Seccomp:\t2" in Path(f"/proc/{first}/status").read_text()) or "seccomp" not in worker_jail.layers()
     assert "numpy" not in Path(f"/proc/{network.process('provider-1').pid}/maps").read_text()
     assert answer_of(client.run(small_job())) == ANSWER
     assert parties_of(network, "provider-1") == [first]

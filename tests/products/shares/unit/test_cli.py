@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 from tests.support.repository import ROOT
 
-from quorate.cli.job_draft import draft_of
-from quorate.cli.job_options import FOR_READING, JobOptions
+from quorate.cli.jobs.job_draft import draft_of
 from quorate.cli.main import main
+from quorate.cli.options.job_options import FOR_READING, JobOptions
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.products.shares.cli.commands import FUNCTIONS
 

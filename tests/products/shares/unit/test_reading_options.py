@@ -10,13 +10,13 @@ from types import SimpleNamespace
 import pytest
 
 import quorate.shares as qs
-from quorate.cli.job_options import FOR_READING, TableFileOptions
 from quorate.cli.main import main
-from quorate.client.tables import Column
-from quorate.client.tables.options import ReadingKeywords
+from quorate.cli.options.job_options import FOR_READING, TableFileOptions
 from quorate.errors import BadTable, InvalidField, OwnerShape
 from quorate.products.shares.cli.arguments import argument_of, keys_of, levels_of, titles_of
 from quorate.products.shares.client.owners.inputs import numbers_of, opened
+from quorate.tables import Column
+from quorate.tables.options import ReadingKeywords
 
 GAPS = "town;a;b\nUlm;1.500;2\nKiel;NA;30\nHof;2.750;\nGera;4.000;7\n"
 

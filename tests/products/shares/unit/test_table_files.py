@@ -22,8 +22,8 @@ pa = pytest.importorskip("pyarrow", reason="needs the extra shares")
 import pyarrow.parquet  # noqa: E402
 import xlsxwriter  # noqa: E402
 
-from quorate.client.tables import DataTable, aligned, column_of, file_kinds, limits, table  # noqa: E402
 from quorate.errors import BadTable, InvalidField, TooLarge  # noqa: E402
+from quorate.tables import DataTable, aligned, column_of, file_kinds, limits, table  # noqa: E402
 
 
 @pytest.fixture(autouse=True)

@@ -11,9 +11,9 @@ import pytest
 pytest.importorskip("numpy", reason="needs the extra shares")
 pytest.importorskip("pyarrow", reason="needs the extra shares")
 
-from quorate.client.tables import table
-from quorate.client.tables.doubts import UnclearTable
 from quorate.errors import BadTable
+from quorate.tables import table
+from quorate.tables.doubts import UnclearTable
 
 pytestmark = pytest.mark.slow
 

@@ -14,8 +14,8 @@ pytestmark = pytest.mark.slow
 np = pytest.importorskip("numpy", reason="needs the extra shares")
 pytest.importorskip("pyarrow", reason="needs the extra shares")
 
-from quorate.client.tables import table  # noqa: E402
 from quorate.errors import BadTable  # noqa: E402
+from quorate.tables import table  # noqa: E402
 
 TOWNS = {2029: [4127, 2093, 871], 2030: [4211, 2150, 902], 2031: [4302, 2177, 955]}
 PARTS = [(name, year, value) for year, row in TOWNS.items() for name, value in zip("abd", row, strict=True)]

@@ -10,13 +10,13 @@ from typing import Any
 
 import pytest
 
-from quorate.cli import confirmation
+from quorate.cli.jobs.script_arguments import divided
+from quorate.cli.jobs.table_questions import describe_choices
 from quorate.cli.main import main
-from quorate.cli.script_arguments import divided
-from quorate.cli.table_questions import describe_choices
-from quorate.client.tables import table
-from quorate.client.tables.doubts import Choice, UnclearTable
+from quorate.cli.terminal import confirmation
 from quorate.errors import BadTable, InvalidField
+from quorate.tables import table
+from quorate.tables.doubts import Choice, UnclearTable
 
 SHOPS = "shop,year,v\nA,2030,1\nB,2030,20\nA,2031,300\nC=D,2031,4000\n"
 UNCLEAR = "shop,v\na,31\nb,14\n,45\n"

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.slow
 
 np = pytest.importorskip("numpy", reason="needs the extra shares")
 
-from quorate.client.tables.totals import totals_of  # noqa: E402
+from quorate.tables.totals import totals_of  # noqa: E402
 
 
 def tree(seed: int) -> tuple[Any, Any]:

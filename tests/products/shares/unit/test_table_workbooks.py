@@ -14,10 +14,10 @@ pytest.importorskip("pyarrow", reason="needs the extra shares")
 
 import xlsxwriter
 
-from quorate.client.tables import table
-from quorate.client.tables.doubts import UnclearTable
-from quorate.client.tables.workbook_facts import classify_formula
 from quorate.errors import InvalidField
+from quorate.tables import table
+from quorate.tables.doubts import UnclearTable
+from quorate.tables.workbook_facts import classify_formula
 
 pytestmark = pytest.mark.slow
 

@@ -11,8 +11,8 @@ import pytest
 
 np = pytest.importorskip("numpy", reason="needs the extra shares")
 
-from quorate.client.tables import DataTable, column_of, table  # noqa: E402
 from quorate.errors import BadTable, InvalidField, MissingExtra  # noqa: E402
+from quorate.tables import DataTable, column_of, table  # noqa: E402
 
 PLAIN = "name,age,cost\nZoë,61,1200.5\nBo,7,-0.25\n"
 

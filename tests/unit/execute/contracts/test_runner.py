@@ -8,7 +8,7 @@ from tests.support.wasm_contracts import PLACES, declaration
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BadContract, InvalidField, UnknownFunction, UserError, WrongArguments
-from quorate.execute import jail
+from quorate.execute import worker_jail
 from quorate.execute.contract_wasm.declaration import declare
 from quorate.execute.contracts.outcomes import arguments_value, balances_of, context_of, outcome_value, world_of
 from quorate.execute.engine import CONTRACT, CONTRACT_ENGINES, Batch, Limits, Task
@@ -31,7 +31,8 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.processes,
     pytest.mark.skipif(
-        bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
+        bool(worker_jail.missing(worker_jail.layers())) or not worker_jail.machine_name(),
+        reason="this machine cannot jail workers",
     ),
 ]
 

@@ -316,7 +316,7 @@ def _create_environment(target: Path, wheel: Path) -> None:
     staging = wheel.parent
     sys.path.insert(0, str(wheel))
     # uv does not read pip's settings. This module of the wheel translates them, and has no dependencies.
-    from quorate.client.drafting.python.packages.uv_settings import pip_options, uv_settings
+    from quorate.environments.projects.uv_settings import pip_options, uv_settings
 
     variables, lines = uv_settings(pip_options())
     (staging / "requirements.txt").write_text("\n".join([*lines, f"quorate @ {wheel.as_uri()}"]))

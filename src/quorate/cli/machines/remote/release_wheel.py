@@ -25,7 +25,7 @@ from packaging.utils import canonicalize_name
 from uv import find_uv_bin
 
 from quorate import __version__
-from quorate.client.drafting.python.packages.uv_settings import UV_S, pip_options, uv_settings
+from quorate.environments.projects.uv_settings import UV_S, pip_options, uv_settings
 from quorate.errors import WorldError
 
 PACKAGES = ("quorate", "quorate_functions", "quorate_models", "mhr")

@@ -24,8 +24,8 @@ import msgspec
 
 from quorate import errors
 from quorate.api.error_codes import error_named
-from quorate.cli import render
 from quorate.cli.machines.remote import installer
+from quorate.cli.terminal import render
 
 T = TypeVar("T")
 

@@ -33,7 +33,7 @@ from quorate.node.roles.provider.result_sealing import ResultSealer
 from quorate.node.roles.provider.role import Provider
 from quorate.node.roles.provider.runs import named
 from quorate.node.roles.provider.selling.slot_scheduler import NoSlot
-from quorate.node.roles.requester.large_results import compute_keep_until_ms
+from quorate.node.roles.requester.result_fetcher import compute_keep_until_ms
 from quorate.node.state_machines import Machines
 from quorate.privacy.tier import Place, Sealed
 from quorate.privacy.tiers import tier_of

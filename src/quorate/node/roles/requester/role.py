@@ -71,11 +71,11 @@ from quorate.node.roles.requester.job_event_recorder import JobEventRecorder
 from quorate.node.roles.requester.job_history import JobHistory, listing
 from quorate.node.roles.requester.job_waiters import Waiting
 from quorate.node.roles.requester.juries import Juries
-from quorate.node.roles.requester.large_results import LargeResults
 from quorate.node.roles.requester.live_logs import LiveJobs
 from quorate.node.roles.requester.local_jobs import OwnWorkers
 from quorate.node.roles.requester.policy_enforcement import PolicyEnforcement
 from quorate.node.roles.requester.proof_checks import ProofChecks
+from quorate.node.roles.requester.result_fetcher import LargeResults
 from quorate.node.roles.requester.retention import delivered, job_retention
 from quorate.node.state_machines import MachineKind, Machines
 from quorate.node.telemetry.meters import by_stage

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from quorate.cli import foreground, render
-from quorate.cli.global_options import OutputOptions
 from quorate.cli.hooks import Work
-from quorate.cli.job_options import JobOptions
+from quorate.cli.options.global_options import OutputOptions
+from quorate.cli.options.job_options import JobOptions
+from quorate.cli.terminal import foreground, render
 from quorate.client.draft import Draft
 from quorate.client.wall_clock import now_ms
 from quorate.products.anonymity.client.anonymous import (

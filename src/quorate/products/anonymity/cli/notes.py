@@ -10,13 +10,13 @@ from typing import TypeVar
 from cyclopts import App
 
 from quorate import errors
-from quorate.cli import foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.machines.money import Owner, folder_of
-from quorate.cli.output_files import require_place, write_whole
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import foreground, render
+from quorate.cli.terminal.output_files import require_place, write_whole
 from quorate.client.client import Client
-from quorate.client.keyring import pseudonym_keyring
+from quorate.client.keys.keyring import pseudonym_keyring
 from quorate.crypto.digests import value_digest
 from quorate.model.note import CROWD_ACCOUNTS_MIN, CROWD_NOTES_MIN, NOTE_FEE_MICRO
 from quorate.model.ticket import AMOUNTS_MICRO

@@ -14,9 +14,9 @@ from quorate.client.client import Client, Home
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
 from quorate.client.draw_verifier import DrawVerifier
-from quorate.client.keyring import USER, keyring_of
+from quorate.client.keys.keyring import USER, keyring_of
+from quorate.client.keys.sealing import Parties
 from quorate.client.node_address import api_client_for
-from quorate.client.sealing import Parties
 from quorate.errors import ContradictoryOptions, NoCrowd, NoTicket, PolicyRefused
 from quorate.model.job_labels import UNLABELLED
 from quorate.model.network import Genesis

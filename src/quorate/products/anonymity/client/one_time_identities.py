@@ -25,8 +25,8 @@ from quorate.api import endpoints
 from quorate.api.endpoints import monitoring
 from quorate.client.api_client import ApiClient, SignInKey
 from quorate.client.draw_verifier import DrawVerifier
-from quorate.client.keyring import Keyring
-from quorate.client.money import VALID_MS
+from quorate.client.keys.keyring import Keyring
+from quorate.client.payments.money import VALID_MS
 from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import KEY_BYTES
 from quorate.crypto.signing import Identity, RandomBytes

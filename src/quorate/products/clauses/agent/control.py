@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 
 from quorate.api.error_codes import error_named
-from quorate.client.keyring import USER, keyring_of
+from quorate.client.keys.keyring import USER, keyring_of
 from quorate.errors import ContradictoryOptions, NoNetwork, WorldError
 from quorate.node.config import check_socket_path, read_settings
 from quorate.node.deployment import processes

@@ -13,10 +13,9 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from quorate.access.caller import Caller
-from quorate.client.array_elements import elements_of
 from quorate.client.draft import Draft
-from quorate.client.local_run import arun_here
-from quorate.client.rerun_differences import find_differences
+from quorate.client.local.local_run import arun_here
+from quorate.client.results.array_elements import elements_of
 from quorate.errors import BadExport, BrokenLog, Gone, InvalidField, NotAllowed, RerunDiffers
 from quorate.model.audit_views import RerunOrder, RerunView
 from quorate.model.codec import decode, encode
@@ -51,6 +50,7 @@ from quorate.products.clauses.rules.log_entries import (
 )
 from quorate.products.clauses.rules.parser import read_clause
 from quorate.products.clauses.rules.step_files import KeptOutput
+from quorate.publishing.differences import find_differences
 from quorate.receipt.parsed_receipt import ParsedReceipt
 from quorate.receipt.verify import check_result
 from quorate.texts.signed import CLAUSE_TYPE, read_signed

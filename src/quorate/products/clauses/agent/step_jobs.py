@@ -10,7 +10,7 @@ import msgspec
 from quorate import errors
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
-from quorate.client.results import Result
+from quorate.client.results.result import Result
 from quorate.model.codec import encode
 from quorate.model.job_labels import Cause
 from quorate.model.outcome import Receipt

@@ -7,10 +7,10 @@ import os
 from cyclopts import App
 
 from quorate import errors
-from quorate.cli import render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
-from quorate.client.keyring import AS_VARIABLE, pseudonym_folder
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import render
+from quorate.client.keys.keyring import AS_VARIABLE, pseudonym_folder
 from quorate.node.config import home_folder
 from quorate.node.deployment.agents import stop_agents
 from quorate.node.home import MAIN_AGENT

@@ -8,7 +8,7 @@ from typing import Annotated, TypeVar
 
 from cyclopts import Parameter
 
-from quorate.cli import foreground, render
+from quorate.cli.terminal import foreground, render
 from quorate.client.node_address import api_client_for
 from quorate.errors import NoNetwork
 from quorate.node.config import home_folder

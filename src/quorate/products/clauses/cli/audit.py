@@ -8,9 +8,9 @@ from typing import Annotated, Any, TypeVar
 from cyclopts import App, Parameter
 
 from quorate import errors
-from quorate.cli import render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import render
 from quorate.client.formatting.units import plural
 from quorate.model.audit_views import EntryKind
 from quorate.products.clauses.audit.entry_files import date_of

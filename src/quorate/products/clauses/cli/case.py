@@ -12,10 +12,10 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.api.error_codes import exit_code
-from quorate.cli import broken_pipe, foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
-from quorate.cli.output_files import write_whole
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import broken_pipe, foreground, render
+from quorate.cli.terminal.output_files import write_whole
 from quorate.model.case_views import CaseLine, CaseStanding, CaseView
 from quorate.products.clauses.audit.manifest import contents_of
 from quorate.products.clauses.audit.zips import unzipped

@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Annotated
 from cyclopts import App, Parameter
 
 from quorate import errors
-from quorate.cli import foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
-from quorate.cli.output_files import write_whole
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import foreground, render
+from quorate.cli.terminal.output_files import write_whole
 from quorate.client.drafting.input_sources import module_of
 from quorate.client.formatting.units import plural
-from quorate.client.keyring import keyring_of
+from quorate.client.keys.keyring import keyring_of
 from quorate.client.signed_text_files import (
     kept_signatures,
     own_name,

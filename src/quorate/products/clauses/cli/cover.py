@@ -8,11 +8,11 @@ from typing import Annotated
 from cyclopts import App, Parameter
 
 from quorate import errors
-from quorate.cli import foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import foreground, render
 from quorate.client.client import Client
-from quorate.client.money import checked_amount
+from quorate.client.payments.money import checked_amount
 from quorate.client.typed_numbers import span_ms
 from quorate.client.wall_clock import now_ms
 from quorate.market.amount_formatting import in_credits

@@ -8,9 +8,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from quorate import errors
-from quorate.cli import confirmation, foreground, render
+from quorate.cli.terminal import confirmation, foreground, render
 from quorate.client.client import Client, aconnect
-from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import SMALL_QUORUM
 from quorate.client.formatting.run_endings import program_error
@@ -25,6 +24,7 @@ from quorate.products.clauses.cli.template_fields import (
     proposed_values,
 )
 from quorate.products.clauses.cli.templates import TEMPLATES, template_named
+from quorate.scripts.asked_limits import AskedLimits
 
 CHARACTERS_MAX = 500
 RUN_MS = 600_000

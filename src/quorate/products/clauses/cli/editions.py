@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from quorate.cli import render
+from quorate.cli.terminal import render
 from quorate.client.signed_text_files import kept_signatures
 from quorate.policy.read import divides, lacks_edition
 from quorate.products.clauses.rules.clause import Clause

@@ -8,11 +8,11 @@ from typing import Annotated
 from cyclopts import App, Parameter
 
 from quorate import errors
-from quorate.cli import render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
-from quorate.cli.output_files import write_whole
-from quorate.client.keyring import keyring_of
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import render
+from quorate.cli.terminal.output_files import write_whole
+from quorate.client.keys.keyring import keyring_of
 from quorate.client.signed_text_files import signatures_path
 from quorate.client.wall_clock import now_ms
 from quorate.files.saved_text import read_text

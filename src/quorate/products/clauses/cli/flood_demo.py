@@ -19,15 +19,15 @@ from typing import Annotated
 from cyclopts import App, Parameter
 
 from quorate import errors
-from quorate.cli import foreground, render
 from quorate.cli.demo.command_runner import COMMAND_S_MAX, QUORATE, Prompt
 from quorate.cli.demo.commands import add_runtime
 from quorate.cli.demo.setup import Narrator, temporary_home
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import epilogue
-from quorate.cli.output_files import write_whole
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import epilogue
+from quorate.cli.terminal import foreground, render
+from quorate.cli.terminal.output_files import write_whole
 from quorate.client.blocking import connect
-from quorate.client.keyring import pseudonym_keyring
+from quorate.client.keys.keyring import pseudonym_keyring
 from quorate.credentials.sd_jwt_library import require_library
 from quorate.market.amount_formatting import in_credits
 from quorate.node.config import TcpListener

@@ -12,12 +12,12 @@ from msgspec.structs import replace
 
 from quorate import errors
 from quorate.api.endpoints.policies import adopt_policy, list_policies
-from quorate.cli import foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
-from quorate.cli.output_files import write_whole
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import foreground, render
+from quorate.cli.terminal.output_files import write_whole
 from quorate.client.formatting.units import plural
-from quorate.client.keyring import keyring_of
+from quorate.client.keys.keyring import keyring_of
 from quorate.client.policies import rulebook_in
 from quorate.client.signed_text_files import own_name, signatures_path, text_at, text_to_sign, with_signatures
 from quorate.client.wall_clock import now_ms

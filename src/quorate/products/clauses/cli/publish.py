@@ -8,9 +8,9 @@ from typing import Annotated
 from cyclopts import App, Parameter
 
 from quorate import errors
-from quorate.cli import render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import render
 from quorate.client.signed_text_files import signed_at
 from quorate.model.case_views import TextKind, TextView
 from quorate.products.clauses.cli.agent_requests import AgentName, say_next, start_if_needed, with_agent

@@ -9,9 +9,9 @@ from typing import Annotated
 from cyclopts import App, Parameter
 
 from quorate import errors
-from quorate.cli import foreground
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import foreground
 from quorate.client.drafting.input_sources import content_of
 from quorate.products.clauses.audit.entry_files import date_of
 from quorate.products.clauses.audit.zips import EXPORT_BYTES_MAX

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from quorate.cli.example_files import example
 from quorate.client.client import aconnect
-from quorate.client.keyring import pseudonym_keyring
+from quorate.client.keys.keyring import pseudonym_keyring
 from quorate.client.pseudonyms import fund_pseudonym, new_pseudonym, open_pseudonym
 from quorate.client.wall_clock import now_ms
 from quorate.errors import InvalidField, MissingKey, UnknownContract

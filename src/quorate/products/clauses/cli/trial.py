@@ -11,10 +11,9 @@ import msgspec
 
 from quorate import errors
 from quorate.client.draft import Draft
-from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.builder import Builder
 from quorate.client.formatting.units import printable
-from quorate.client.local_run import run_here
+from quorate.client.local.local_run import run_here
 from quorate.market.amount_formatting import in_credits
 from quorate.products.clauses.agent.drafts import run_builder, step_arguments
 from quorate.products.clauses.cli.named_files import named_file
@@ -22,6 +21,7 @@ from quorate.products.clauses.rules import conditions
 from quorate.products.clauses.rules.clause import Clause, Input, Step
 from quorate.products.clauses.rules.events import Event
 from quorate.products.clauses.rules.payment_keys import KEY_BYTES, payment_key
+from quorate.scripts.asked_limits import AskedLimits
 from quorate.texts.cel import Fault
 
 TrialEnd = Literal["done", "pays", "not met", "failed", "not run"]

@@ -6,10 +6,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from quorate import errors
-from quorate.cli import render
-from quorate.cli.verify import CODES, pinned_network, say_outcome, say_trust
+from quorate.cli.terminal import render
+from quorate.cli.verify.command import CODES, pinned_network, say_outcome, say_trust
+from quorate.cli.verify.history import say_history, with_history
 from quorate.cli.verify_enclave import NO_EVIDENCE
-from quorate.cli.verify_history import say_history, with_history
 from quorate.cli.verify_request import VerifyRequest, refuse_options
 from quorate.files.proof_files import PROOF_SUFFIX, read_some
 

@@ -4,11 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from quorate.cli import render
+from quorate.cli.terminal import render
 from quorate.client.drafting.input_sources import content_of
-from quorate.client.drafting.python.native.job_packages import JobNeeds
-from quorate.client.drafting.python.native.packing import lock_packages
-from quorate.client.drafting.python.script import ReadScript, Script, packed_for, read_script
 from quorate.client.signed_text_files import FILE_BYTES_MAX
 from quorate.errors import BadText, MissingPackage
 from quorate.execute.native.rootfs import PYTHON_VERSION
@@ -19,6 +16,9 @@ from quorate.products.clauses.cli.named_files import named_file
 from quorate.products.clauses.rules.clause import Clause, Step
 from quorate.products.clauses.rules.log_entries import file_name
 from quorate.products.clauses.rules.wheel_list import read_wheel_list, wheel_list
+from quorate.scripts.languages.python.script import ReadScript, Script, packed_for, read_script
+from quorate.scripts.steps.job_packages import JobNeeds
+from quorate.scripts.steps.locking import lock_packages
 
 
 def files_of_script(file: Path, step: Step) -> set[str]:

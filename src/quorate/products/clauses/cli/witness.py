@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Annotated
 from cyclopts import App, Parameter
 
 from quorate import errors
-from quorate.cli import broken_pipe, foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import broken_pipe, foreground, render
 from quorate.client.api_client import ApiClient
 from quorate.client.signed_text_files import text_at
 from quorate.files.saved_text import read_text

@@ -8,7 +8,7 @@ from pathlib import Path
 from quorate import errors
 from quorate.client.client import Client
 from quorate.client.drafting.builder import Builder
-from quorate.client.keyring import USER, pseudonym_keyring
+from quorate.client.keys.keyring import USER, pseudonym_keyring
 from quorate.files.private import make_private_folder, replace_file
 from quorate.language.state import ContractState
 from quorate.market.amount_formatting import in_credits

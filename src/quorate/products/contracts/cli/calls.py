@@ -10,11 +10,11 @@ from cyclopts import Group, Parameter
 
 from quorate import errors
 from quorate.api import error_codes
-from quorate.cli import foreground, render
-from quorate.cli.foreground import with_client
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import ASKED, ENDED, PAID, WORLD, epilogue
-from quorate.cli.job_options import CLOCKS
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import ASKED, ENDED, PAID, WORLD, epilogue
+from quorate.cli.options.job_options import CLOCKS
+from quorate.cli.terminal import foreground, render
+from quorate.cli.terminal.foreground import with_client
 from quorate.client.drafting.contract_calls import check_born_with, function_named
 from quorate.client.formatting.units import PARTS, odds, readable
 from quorate.errors import InvalidField

@@ -13,9 +13,9 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.api import error_codes
-from quorate.cli import render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import epilogue
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import epilogue
+from quorate.cli.terminal import render
 from quorate.errors import InvalidField
 from quorate.execute.contract_declaration import contract_of
 from quorate.execute.contracts.outcomes import outcome_value

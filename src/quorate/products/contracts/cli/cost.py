@@ -10,10 +10,10 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.api import error_codes
-from quorate.cli import render
-from quorate.cli.foreground import with_client
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import epilogue
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import epilogue
+from quorate.cli.terminal import render
+from quorate.cli.terminal.foreground import with_client
 from quorate.errors import InvalidField
 from quorate.language import reference
 from quorate.language.binary import encode

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from quorate.cli.output_files import write_whole
+from quorate.cli.terminal.output_files import write_whole
 from quorate.client.drafting.contract_calls import function_named, require_parameters, usage
 from quorate.client.proofs.arguments import TRUTH_VALUES
 from quorate.errors import BadContract, InvalidField, MalformedBytes, WrongArguments

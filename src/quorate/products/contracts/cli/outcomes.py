@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 from quorate import errors
 from quorate.api import error_codes
-from quorate.cli import render
-from quorate.cli.bytecode_output import outcome_as_data
+from quorate.cli.jobs.bytecode_output import outcome_as_data
+from quorate.cli.terminal import render
 from quorate.client.formatting.units import readable
 
 if TYPE_CHECKING:

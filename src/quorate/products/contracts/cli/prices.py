@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from quorate.cli.render import short
+from quorate.cli.terminal.render import short
 from quorate.market.pricing import price
 from quorate.model import offer
 from quorate.model.contract import Contract

@@ -1,5 +1,5 @@
 """Runs the tests of a contract: the functions `test_...(replica)` in `naming_test.py`, which lies beside
-`cli/job_ids.py`.
+`cli/jobs/job_ids.py`.
 
 The tests are the user's own Python in the user's own process, as with any test runner. Each gets a fresh replica
 (`quorate.execute.contracts.replica`): the compiled contract with an empty state.

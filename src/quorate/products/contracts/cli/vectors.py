@@ -12,9 +12,9 @@ from cyclopts import App, Parameter
 import quorate
 from quorate import errors
 from quorate.api import error_codes
-from quorate.cli import render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import epilogue
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import epilogue
+from quorate.cli.terminal import render
 from quorate.errors import InvalidField, UnreadableFile
 from quorate.language.host import EngineFault
 from quorate.products.contracts.cli.inputs import read_text

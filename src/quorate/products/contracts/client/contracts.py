@@ -10,7 +10,7 @@ from quorate.client.drafting.contract_calls import check_born_with
 from quorate.client.drafting.defaults import TRUST
 from quorate.client.drafting.wasm_programs import outline_of
 from quorate.client.draw_verifier import DrawVerifier
-from quorate.client.sealing import Parties
+from quorate.client.keys.sealing import Parties
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
 from quorate.crypto.signing import RandomBytes
 from quorate.errors import BadCommitment

@@ -7,7 +7,7 @@ import msgspec
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import usual_quorum
-from quorate.client.sealing import Parties
+from quorate.client.keys.sealing import Parties
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.model.contract import Contract, Deployment
 from quorate.model.demands import Proof, ProofMethod

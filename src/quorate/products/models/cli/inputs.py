@@ -7,12 +7,12 @@ import re
 import sys
 from collections.abc import Sequence
 
-from quorate.cli import standard_input
-from quorate.cli.job_options import JobOptions
-from quorate.client.drafting.files import placed
+from quorate.cli.options.job_options import JobOptions
+from quorate.cli.terminal import standard_input
 from quorate.errors import ContradictoryOptions, InvalidField, UnreadableFile
 from quorate.files.saved_text import Saved, name_of, read_text
 from quorate.model.job import INPUT_BYTES_MAX
+from quorate.scripts.job_files import placed
 
 MEDIA = {"transcribe": "recording", "classify-image": "photo"}
 _FILE_NAME = re.compile(r"\S+\.(txt|md|csv|json|html?|pdf|docx?|rst|srt)|[.~]*/\S+", re.IGNORECASE)

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import dataclasses
 
-from quorate.cli import job_draft
-from quorate.cli.job_options import JobOptions
-from quorate.client.drafting.request import RunRequest
+from quorate.cli.jobs import job_draft
+from quorate.cli.options.job_options import JobOptions
 from quorate.errors import ContradictoryOptions
 from quorate.execute.functions.catalogue import CatalogueModel
 from quorate.files.saved_text import read_text
 from quorate.model.units import MIB
 from quorate.products.models.client.tasks.chat import SCHEMA
 from quorate.products.models.client.terms import Terms
+from quorate.scripts.request import RunRequest
 
 HONOURED = frozenset(
     (

@@ -6,7 +6,7 @@ import wave
 from collections.abc import Sequence
 from pathlib import Path
 
-from quorate.cli.output_files import require_place, write_whole
+from quorate.cli.terminal.output_files import require_place, write_whole
 from quorate.errors import ContradictoryOptions, InvalidField, MalformedBytes
 from quorate.products.models.client.media.encoder import FORMATS, SoundEncoder
 from quorate.products.models.client.tasks.chat import has_schema

@@ -12,8 +12,9 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from quorate.cli import render, run_summary
-from quorate.cli.global_options import OutputOptions
+from quorate.cli.jobs import run_summary
+from quorate.cli.options.global_options import OutputOptions
+from quorate.cli.terminal import render
 from quorate.client.draft import Draft
 from quorate.market.amount_formatting import in_credits
 from quorate.model.views import Quote

@@ -11,15 +11,15 @@ from importlib.metadata import entry_points
 
 from msgspec.structs import asdict
 
-from quorate.cli import foreground, render
-from quorate.cli.explain_output import print_quote, print_short_quote
-from quorate.cli.global_options import OutputOptions
-from quorate.cli.job_draft import operators_of
-from quorate.cli.job_options import JobOptions, ResultOptions, per_mille
-from quorate.cli.quote import fitted_soon, print_quote_of
-from quorate.cli.result_output import require_no_terminal
-from quorate.cli.run import submit_draft
-from quorate.cli.run_summary import is_favour
+from quorate.cli.jobs.explain_output import print_quote, print_short_quote
+from quorate.cli.jobs.job_draft import operators_of
+from quorate.cli.jobs.quote import fitted_soon, print_quote_of
+from quorate.cli.jobs.result_output import require_no_terminal
+from quorate.cli.jobs.run import submit_draft
+from quorate.cli.jobs.run_summary import is_favour
+from quorate.cli.options.global_options import OutputOptions
+from quorate.cli.options.job_options import JobOptions, ResultOptions, per_mille
+from quorate.cli.terminal import foreground, render
 from quorate.client.client import Client
 from quorate.client.drafting.defaults import SMALL_QUORUM
 from quorate.errors import CannotRunHere, CohortTooLarge, ContradictoryOptions, QuorateError, TooLarge
@@ -105,7 +105,7 @@ class ModelRunner:
         if result.exit_code:
             raise ContradictoryOptions("a model has no exit code of its own", field="exit-code", fix="omit --exit-code")
         if here:
-            from quorate.cli.run_here import forced_here
+            from quorate.cli.jobs.run_here import forced_here
 
             options = forced_here(options, key)
         out = OutFile(result.out, self.model.task, options.arg) if result.out else None
@@ -177,8 +177,8 @@ async def _bought(client: Client, plan: Plan, terms: Terms, output: OutputOption
 
 
 def _run_here(plan: Plan, terms: Terms, output: OutputOptions) -> Answer:
-    from quorate.cli.run_here import error_of
-    from quorate.client.local_run import arun_here
+    from quorate.cli.jobs.run_here import error_of
+    from quorate.client.local.local_run import arun_here
 
     outputs = SpooledParts()
     with shown.progress_of(plan, output) as progress:

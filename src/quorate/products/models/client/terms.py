@@ -6,13 +6,13 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
 from quorate.client.draft import Draft
-from quorate.client.drafting.asked_limits import AskedLimits
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import choose_budget
 from quorate.errors import ContradictoryOptions
 from quorate.model.demands import OTHER_BUILD
 from quorate.model.units import DAY_MS
 from quorate.products.models.client.tasks.plan import Piece, Plan
+from quorate.scripts.asked_limits import AskedLimits
 
 START_MS = 60_000
 SLOWDOWN = 12

@@ -2,7 +2,7 @@
 
 from cyclopts import App
 
-from quorate.cli.help_pages import epilogue
+from quorate.cli.options.help_pages import epilogue
 from quorate.products.requests.cli import making, release, review, running, verify_files
 
 app = App(

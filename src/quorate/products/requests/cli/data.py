@@ -8,9 +8,9 @@ from pathlib import Path
 from cyclopts import App
 
 from quorate import errors
-from quorate.cli import render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import epilogue
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import epilogue
+from quorate.cli.terminal import render
 from quorate.files.file_formatting import plural, printable
 from quorate.files.private import replace_file
 from quorate.products.requests.client.publishing import publish_draft
@@ -69,8 +69,8 @@ def describe(
         Accept any kind of file. You then supply its mock.
     """
     require_reader()
-    from quorate.client.tables.options import ReadingKeywords, options_of
     from quorate.products.requests.client import describing, table_schema
+    from quorate.tables.options import ReadingKeywords, options_of
 
     options = options_of(
         ReadingKeywords(

@@ -16,18 +16,16 @@ from quorate import errors
 from quorate.bundle.reader import open_bundle
 from quorate.bundle.signatures import did_of_key
 from quorate.bundle.writer import write_bundle
-from quorate.cli import render
-from quorate.cli.bundle_making import BundleMaker
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import epilogue
-from quorate.cli.job_options import JobOptions
-from quorate.cli.result_output import destination
-from quorate.cli.run import run_until_complete
-from quorate.cli.run_summary import holding_notes
-from quorate.client.bundles.making import require_free_place
-from quorate.client.bundles.signing_key import load_signing_key
+from quorate.cli.jobs.bundle_making import BundleMaker
+from quorate.cli.jobs.result_output import destination
+from quorate.cli.jobs.run import run_until_complete
+from quorate.cli.jobs.run_summary import holding_notes
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import epilogue
+from quorate.cli.options.job_options import JobOptions
+from quorate.cli.terminal import render
 from quorate.client.draft import Draft
-from quorate.client.local_run import RanHere
+from quorate.client.local.local_run import RanHere
 from quorate.files.file_formatting import some
 from quorate.model.units import HOUR_MS
 from quorate.products.requests.client.admission import list_unknown_wheels, require_equal_tables, require_only_mocks
@@ -44,6 +42,8 @@ from quorate.products.requests.client.request_files import (
 from quorate.products.requests.rules import documents
 from quorate.products.requests.rules.description import ReleaseRules
 from quorate.products.requests.rules.documents import STDOUT_NAME, Request, name_output
+from quorate.publishing.signing_key import load_signing_key
+from quorate.publishing.writing import require_free_place
 
 DAYS_MAX = 3650
 

@@ -10,11 +10,10 @@ from cyclopts import App, Parameter
 from quorate import errors
 from quorate.bundle.signatures import did_of_key
 from quorate.bundle.writer import write_bundle
-from quorate.cli import render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import epilogue
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import epilogue
+from quorate.cli.terminal import render
 from quorate.cli.verify_request import refuse_options
-from quorate.client.bundles.signing_key import load_signing_key
 from quorate.products.requests.cli.running import DIGEST_CHARACTERS, require_approval
 from quorate.products.requests.cli.sites import NO_SUM, SumOptions, release_into
 from quorate.products.requests.client import answers
@@ -25,6 +24,7 @@ from quorate.products.requests.client.output_checks import OutputCheck, find_for
 from quorate.products.requests.client.published import list_published
 from quorate.products.requests.client.record import Entry, pack_record, read_record
 from quorate.products.requests.client.request_files import open_request
+from quorate.publishing.signing_key import load_signing_key
 from quorate.texts.strict_parsers import time_text
 
 release_app = App(

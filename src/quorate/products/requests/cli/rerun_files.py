@@ -9,15 +9,15 @@ from pathlib import Path
 from quorate import errors
 from quorate.api.error_codes import exit_code
 from quorate.bundle.writer import write_bundle
-from quorate.cli import foreground, render
-from quorate.cli.global_options import OutputOptions
+from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.rerun_inputs import InputOptions
+from quorate.cli.terminal import foreground, render
 from quorate.cli.verify_request import refuse_options
-from quorate.client.drafting.files import placed
 from quorate.products.requests.client.answer_files import DECISION_FILE, check_answer
 from quorate.products.requests.client.answer_reruns import confirm_answer, rerun_answer
 from quorate.products.requests.client.answers import require_zip_place
 from quorate.products.requests.client.request_files import check_request, read_members
+from quorate.scripts.job_files import placed
 
 
 def rerun(

@@ -8,15 +8,15 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.bundle.signatures import did_of_key
-from quorate.cli import foreground
 from quorate.cli.dashboard import check_port, serve_pages
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import epilogue
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import epilogue
+from quorate.cli.terminal import foreground
 from quorate.cli.verify_request import refuse_options
-from quorate.client.bundles.signing_key import load_signing_key
 from quorate.dashboard.sign_in import BrowserSession
 from quorate.products.requests.client.answers import open_internal, require_zip_place
 from quorate.products.requests.client.held_runs import HeldRun, open_held
+from quorate.publishing.signing_key import load_signing_key
 
 review_app = App(
     name="review",

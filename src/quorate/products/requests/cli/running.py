@@ -11,13 +11,13 @@ from cyclopts import App, Parameter
 from quorate import errors
 from quorate.api.error_codes import exit_code
 from quorate.bundle.format import sha256_of
-from quorate.cli import confirmation, foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import epilogue
-from quorate.cli.job_draft import limits_of
-from quorate.cli.job_options import JobOptions
-from quorate.cli.result_output import destination
-from quorate.client.result_files import save_files
+from quorate.cli.jobs.job_draft import limits_of
+from quorate.cli.jobs.result_output import destination
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import epilogue
+from quorate.cli.options.job_options import JobOptions
+from quorate.cli.terminal import confirmation, foreground, render
+from quorate.client.results.result_files import save_files
 from quorate.client.wall_clock import now_ms
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of

@@ -8,8 +8,8 @@ from cyclopts import Parameter
 
 from quorate import errors
 from quorate.bundle.format import sha256_of
-from quorate.cli import confirmation, foreground, render
-from quorate.cli.global_options import OutputOptions
+from quorate.cli.options.global_options import OutputOptions
+from quorate.cli.terminal import confirmation, foreground, render
 from quorate.client.products import open_secure_sum
 from quorate.client.secure_sum import SecureSum
 from quorate.products.requests.client import answers

@@ -8,10 +8,10 @@ from cyclopts import App, Parameter
 
 from quorate.bundle.format import RELEASE_RECORD
 from quorate.bundle.signatures import parse_signer
-from quorate.cli import render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import epilogue
-from quorate.cli.verify import CODES, say_outcome
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import epilogue
+from quorate.cli.terminal import render
+from quorate.cli.verify.command import CODES, say_outcome
 from quorate.cli.verify_request import VerifyRequest, refuse_options
 from quorate.errors import BadBundle, BadText, PeerError, TooFewSignatures
 from quorate.products.requests.cli.release import describe_entry

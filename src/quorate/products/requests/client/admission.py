@@ -11,12 +11,10 @@ from quorate.bundle.code_files import is_serialized
 from quorate.bundle.format import NativeRuntime, Recipe
 from quorate.bundle.job_values import build_lock
 from quorate.bundle.large_folder import StampedFile, stamp_file
-from quorate.client.bundles.checkouts import find_job_path
-from quorate.client.drafting.python.native.declared_packages import evaluate_marker
-from quorate.client.drafting.python.packages.known import LESS_USED, WELL_KNOWN
-from quorate.client.drafting.python.packages.package import described, name_of
-from quorate.client.drafting.python.packages.project import normalised
-from quorate.client.drafting.steps.entered_environments import FACTS_FILE
+from quorate.environments.projects.known_packages import LESS_USED, WELL_KNOWN
+from quorate.environments.projects.project import normalised
+from quorate.environments.pure.package import described, name_of
+from quorate.environments.wheels.declared_packages import evaluate_marker
 from quorate.errors import PolicyRefused, StaleText, UnknownData, WrongKey
 from quorate.execute.native.store import NativeStore
 from quorate.files.file_formatting import printable, some
@@ -25,6 +23,8 @@ from quorate.model.workspace import PACKAGES
 from quorate.products.requests.client.published import OwnDescription, digest_salted, list_published
 from quorate.products.requests.client.request_files import OpenedRequest, name_description_file
 from quorate.products.requests.rules.description import Description, open_description
+from quorate.publishing.checkouts import find_job_path
+from quorate.scripts.steps.entered_environments import FACTS_FILE
 from quorate.texts.strict_parsers import time_text
 
 _NEW_REQUEST = "ask the analyst for a new request on your published directory"

@@ -9,8 +9,7 @@ from typing import NamedTuple
 from quorate.bundle.format import DOCUMENT_BYTES_MAX, decode_document
 from quorate.bundle.large_folder import stamp_file
 from quorate.bundle.writer import write_bundle
-from quorate.client.bundles.signing_key import load_signing_key
-from quorate.client.large_results import hash_content
+from quorate.client.results.large_files import hash_content
 from quorate.errors import BadBundle, InvalidField, JobFailed, WrongKey
 from quorate.files.file_formatting import printable
 from quorate.files.private import lock_folder
@@ -23,6 +22,7 @@ from quorate.products.requests.client.real_runs import prepare_request, run_on_t
 from quorate.products.requests.rules import answers as forms
 from quorate.products.requests.rules.answers import AnswerOpening, Confirmation, Release
 from quorate.products.requests.rules.documents import LOG_NAME, add_signature, sign_document
+from quorate.publishing.signing_key import load_signing_key
 from quorate.texts.signed import SignedText
 
 

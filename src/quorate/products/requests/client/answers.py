@@ -18,7 +18,6 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from quorate.bundle.format import encode_document, sha256_of
 from quorate.bundle.signatures import did_of_key
 from quorate.bundle.writer import write_bundle
-from quorate.client.bundles.signing_key import load_signing_key
 from quorate.errors import InvalidField, PolicyRefused, QuorateError, WrongKey
 from quorate.files.file_formatting import printable
 from quorate.files.private import FILE_MODE, replace_file
@@ -33,6 +32,7 @@ from quorate.products.requests.client.request_files import OpenedRequest
 from quorate.products.requests.rules import answers as forms
 from quorate.products.requests.rules.answers import AnswerOpening, Refusal, Release, ReleasedFile, Seal
 from quorate.products.requests.rules.documents import LOG_NAME, add_signature, sign_document
+from quorate.publishing.signing_key import load_signing_key
 from quorate.texts.signed import SignedText
 
 OPENING_FILE = "answer.opening"

@@ -18,20 +18,20 @@ import msgspec
 from msgspec.structs import replace
 
 from quorate.bundle.large_folder import stamp_file
-from quorate.client.tables.csv_source import split_text
-from quorate.client.tables.dialect import NO_SEPARATOR
-from quorate.client.tables.encoding import DAMAGED, utf8_of
-from quorate.client.tables.file_kinds import PARQUET_START, WORKBOOK_STARTS
-from quorate.client.tables.header import header_of
-from quorate.client.tables.limits import require_text_within
-from quorate.client.tables.options import TEXT_OPTIONS, ReadingOptions
-from quorate.client.tables.parquet_source import ParquetSource
-from quorate.client.tables.spelling import Kind, kind_of
-from quorate.client.tables.workbook_source import convert_sheet
 from quorate.errors import BadTable
 from quorate.products.requests.client.mock_files import parse_arrow_type
 from quorate.products.requests.client.table_cells import TYPE_MARK, parse_cell, read_columns, read_sample, read_start
 from quorate.products.requests.rules.description import Column, ColumnType, DraftTable, Layout, ReleaseRules
+from quorate.tables.csv_source import split_text
+from quorate.tables.dialect import NO_SEPARATOR
+from quorate.tables.encoding import DAMAGED, utf8_of
+from quorate.tables.file_kinds import PARQUET_START, WORKBOOK_STARTS
+from quorate.tables.header import header_of
+from quorate.tables.limits import require_text_within
+from quorate.tables.options import TEXT_OPTIONS, ReadingOptions
+from quorate.tables.parquet_source import ParquetSource
+from quorate.tables.spelling import Kind, kind_of
+from quorate.tables.workbook_source import convert_sheet
 
 EMPTY_SHARE = 0.05
 """Stands for any share of missing values, because the real one is a statistic of the data."""

@@ -27,7 +27,7 @@ from quorate.bundle.format import (
 )
 from quorate.bundle.large_folder import stamp_file
 from quorate.bundle.writer import write_bundle
-from quorate.client.large_results import FileContent, LargeContent
+from quorate.client.results.large_files import FileContent, LargeContent
 from quorate.errors import InvalidField, PolicyRefused
 from quorate.files.file_formatting import printable
 from quorate.files.private import (

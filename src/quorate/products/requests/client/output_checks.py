@@ -14,14 +14,14 @@ from typing import Literal, NamedTuple
 import msgspec
 
 from quorate.bundle.format import sha256_of
-from quorate.client.tables.dialect import Dialect, dialect_of, sample_of
-from quorate.client.tables.options import ReadingOptions
 from quorate.errors import QuorateError
 from quorate.products.requests.client.notebooks import Notebook, read_notebook
 from quorate.products.requests.client.published import OwnDescription, read_table_file
 from quorate.products.requests.client.small_counts import Cell, find_in_cells, find_in_grid, find_in_printed
 from quorate.products.requests.client.table_cells import read_cells
 from quorate.products.requests.rules.description import ReleaseRules
+from quorate.tables.dialect import Dialect, dialect_of, sample_of
+from quorate.tables.options import ReadingOptions
 
 Kind = Literal["table", "json", "text", "png", "jpeg", "notebook", "other"]
 Rule = Literal["type", "size", "rows", "small-count", "identifying", "formula", "hidden"]

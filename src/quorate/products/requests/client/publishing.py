@@ -14,8 +14,6 @@ import msgspec
 from quorate.bundle.format import sha256_of
 from quorate.bundle.large_folder import StampedFile, stamp_file
 from quorate.bundle.signatures import did_of_key
-from quorate.client.bundles.signing_key import load_signing_key
-from quorate.client.bundles.withholding import SALT_BYTES
 from quorate.errors import PolicyRefused
 from quorate.files.private import replace_file, world_error
 from quorate.files.saved_text import read_text
@@ -44,6 +42,8 @@ from quorate.products.requests.rules.description import (
     parse_draft,
 )
 from quorate.products.requests.rules.documents import sign_document
+from quorate.publishing.signing_key import load_signing_key
+from quorate.publishing.withholding import SALT_BYTES
 
 _INVENT = "invent all of its rows, or remove the key mock to have them drawn"
 _CHANCE_MAX = 1e-4

@@ -14,19 +14,15 @@ import msgspec
 
 from quorate.bundle.format import RecipeLimits
 from quorate.bundle.large_folder import StampedFile
-from quorate.client.array_elements import Element
-from quorate.client.bundles.checkouts import find_job_path
-from quorate.client.bundles.packages import prepare_packages, prepare_runtime
-from quorate.client.bundles.recipe_runs import RecipeRun, draft_run, require_known_edition
 from quorate.client.draft import Draft
-from quorate.client.draft_origin import Origin
-from quorate.client.drafting.network_attempts import describe_attempts
-from quorate.client.large_results import FileContent, hash_content, list_contents, measure_content
-from quorate.client.local_result_folder import PrivateFolder
-from quorate.client.local_run import arun_here
-from quorate.client.machine_limits import find_machine_caps
-from quorate.client.rerun_differences import find_differences
-from quorate.client.run_record_check import RunRecord
+from quorate.client.local.local_result_folder import PrivateFolder
+from quorate.client.local.local_run import arun_here
+from quorate.client.local.machine_limits import find_machine_caps
+from quorate.client.records.draft_origin import Origin
+from quorate.client.records.network_attempts import describe_attempts
+from quorate.client.records.run_record_check import RunRecord
+from quorate.client.results.array_elements import Element
+from quorate.client.results.large_files import FileContent, hash_content, list_contents, measure_content
 from quorate.client.wall_clock import now_ms
 from quorate.errors import AboveCap, JobFailed, PolicyRefused, RerunDiffers, RunTimeout
 from quorate.files.file_formatting import printable
@@ -46,6 +42,10 @@ from quorate.products.requests.client.held_runs import (
 from quorate.products.requests.client.published import OwnDescription
 from quorate.products.requests.client.request_files import OpenedRequest
 from quorate.products.requests.rules.documents import LOG_NAME, STDOUT_NAME, name_output
+from quorate.publishing.checkouts import find_job_path
+from quorate.publishing.differences import find_differences
+from quorate.publishing.packages import prepare_packages, prepare_runtime
+from quorate.publishing.recipe_runs import RecipeRun, draft_run, require_known_edition
 
 SEED_BYTES = 32
 SALT_BYTES = 32

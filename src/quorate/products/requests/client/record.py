@@ -12,7 +12,6 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from quorate.bundle.format import DOCUMENT_BYTES_MAX, RELEASE_RECORD
 from quorate.bundle.signatures import did_of_key
-from quorate.client.bundles.signing_key import load_signing_key
 from quorate.client.wall_clock import now_ms
 from quorate.errors import BadBundle
 from quorate.files.private import lock_folder, replace_file
@@ -28,6 +27,7 @@ from quorate.products.requests.rules.answers import (
     check_decision,
 )
 from quorate.products.requests.rules.documents import open_document, sign_document
+from quorate.publishing.signing_key import load_signing_key
 from quorate.texts.signed import SignedText
 from quorate.texts.strict_parsers import time_text
 

@@ -22,11 +22,11 @@ from quorate.bundle.listing import UNPACKED_BYTES_FREE, is_added_by_tool, list_f
 from quorate.bundle.reader import Bundle
 from quorate.bundle.signatures import check_signature
 from quorate.bundle.verify import BundleCheck, check_bundle
-from quorate.client.bundles.recipe_runs import RecipeRun
 from quorate.errors import BadBundle
 from quorate.files.file_formatting import printable
 from quorate.products.requests.rules.description import open_description
 from quorate.products.requests.rules.documents import REQUEST_TYPE, STDOUT_NAME, Request, name_output, open_document
+from quorate.publishing.recipe_runs import RecipeRun
 
 REQUEST_FILE = "request.json"
 BUNDLE_FOLDER = "mock/"

@@ -74,7 +74,7 @@ def read_columns(content: bytes, layout: Layout, name: str) -> tuple[list[str], 
     """Return the names and the cells of all columns. In a workbook, TYPE_MARK ends each cell that is not text."""
     if layout.format == "parquet":
         require_reader()
-        from quorate.client.tables.parquet_source import ParquetSource
+        from quorate.tables.parquet_source import ParquetSource
 
         source = ParquetSource(content, name)
         indexes = range(len(source.names))
@@ -188,7 +188,7 @@ def _is_blank(row: list[str], layout: Layout) -> bool:
 def _split_rows(content: bytes, layout: Layout, name: str) -> Iterator[list[str]]:
     if layout.format == "excel":
         require_reader()
-        from quorate.client.tables.workbook_source import convert_sheet
+        from quorate.tables.workbook_source import convert_sheet
 
         sheet, _, converted = convert_sheet(content, name, layout.sheet or str(layout.sheet_number), TYPE_MARK)
         if not sheet:

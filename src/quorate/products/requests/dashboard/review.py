@@ -12,7 +12,6 @@ from typing import Any
 from starlette.types import ASGIApp
 
 from quorate.bundle.signatures import did_of_key
-from quorate.client.bundles.signing_key import load_signing_key
 from quorate.client.formatting.units import plural
 from quorate.client.job_forms import Form
 from quorate.dashboard.guarded_site import Handler, Site, build_app
@@ -28,6 +27,7 @@ from quorate.products.requests.client.published import find_published
 from quorate.products.requests.client.record import list_decisions, read_record
 from quorate.products.requests.client.request_files import OpenedRequest
 from quorate.products.requests.dashboard.previews import TITLES, build_grid, preview_output, preview_unread, split_lines
+from quorate.publishing.signing_key import load_signing_key
 
 COMMAND = "quorate request review"
 REFUSE = "refuse"

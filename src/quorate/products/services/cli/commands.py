@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 from cyclopts import App, Parameter
 
 from quorate import errors
-from quorate.cli import broken_pipe, foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
-from quorate.cli.output_files import require_place, write_whole
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import broken_pipe, foreground, render
+from quorate.cli.terminal.output_files import require_place, write_whole
 from quorate.market.amount_formatting import in_credits
 from quorate.model.web import REQUEST_BYTES_MAX, header_of
 from quorate.products.services.cli import output as lines

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 from cyclopts import Parameter
 
-from quorate.cli import render
-from quorate.cli.global_options import OutputOptions
+from quorate.cli.options.global_options import OutputOptions
+from quorate.cli.terminal import render
 from quorate.client.wall_clock import now_ms
 from quorate.hosting.money import KEPT_DAYS, compute_end_ms, compute_spent_today
 from quorate.market.amount_formatting import in_credits

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 from cyclopts import App, Group, Parameter
 
 from quorate import errors
-from quorate.cli import foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import foreground, render
 from quorate.client.typed_numbers import whole_number
 from quorate.market.amount_formatting import in_credits
 from quorate.model.addresses import PORT_MAX

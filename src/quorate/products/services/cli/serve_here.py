@@ -11,9 +11,8 @@ from collections.abc import Iterator
 from itertools import islice
 from pathlib import Path
 
-from quorate.cli import foreground, render
-from quorate.cli.global_options import OutputOptions
-from quorate.client.drafting.python.import_paths import package_root
+from quorate.cli.options.global_options import OutputOptions
+from quorate.cli.terminal import foreground, render
 from quorate.errors import PortTaken, UserError
 from quorate.node.config import GATEWAY_PORT, home_folder
 from quorate.node.deployment.tcp_listener import listen_tcp
@@ -28,6 +27,7 @@ from quorate.products.services.client.local_store import HereStore
 from quorate.products.services.client.release_builder import PackOptions, packed
 from quorate.products.services.rules.slot_execution import version_name
 from quorate.products.services.runtime.workers import local_runner
+from quorate.scripts.languages.python.import_paths import package_root
 
 POLL_S = 0.3
 WATCHED_MAX = 20_000

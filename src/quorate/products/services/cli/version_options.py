@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from cyclopts import Group, Parameter
 
 from quorate import errors
-from quorate.cli import render
+from quorate.cli.terminal import render
 from quorate.client.typed_numbers import span_ms
 from quorate.model.service_release import NATIVE_EDITION, RUN_MS_MAX, RUN_MS_MIN
 from quorate.model.units import DAY_MS, MIB
@@ -79,7 +79,7 @@ class VersionOptions:
         return NATIVE_EDITION if self.runtime else self.edition
 
     def packing(self, target: str = ".") -> PackOptions:
-        from quorate.client.drafting.version_options import version_options
+        from quorate.environments.version_options import version_options
         from quorate.products.services.client.release_builder import PackOptions
 
         for name in ("memory_mib", "state_mib", "upload_mib", "fuel"):

@@ -10,11 +10,11 @@ from collections.abc import Callable, Collection, Iterable
 from contextlib import closing
 from pathlib import Path
 
-from quorate.client.drafting.excluded_files import has_secret_name, is_of_tool
 from quorate.errors import UnreadableFile, UserError
 from quorate.files.file_formatting import some
 from quorate.model.units import MIB
 from quorate.model.workspace import path_fault
+from quorate.scripts.excluded_files import has_secret_name, is_of_tool
 
 SQLITE = b"SQLite format 3\0"
 UNNAMED_BYTES_MAX = 8 * MIB

@@ -17,22 +17,22 @@ from packaging.requirements import Requirement
 from packaging.specifiers import Specifier
 from packaging.version import Version
 
-from quorate.client.drafting.python.packages.collector import PackageGathering
-from quorate.client.drafting.python.packages.importing_script import Importer
-from quorate.client.drafting.python.packages.installed import installed
-from quorate.client.drafting.python.packages.known import PACKAGE_OF
-from quorate.client.drafting.python.packages.package import Package, allows, applies, require_room
-from quorate.client.drafting.python.packages.project import Project, normalised
-from quorate.client.drafting.python.packages.project_files import ProjectFiles
-from quorate.client.drafting.python.packages.resolution import Supply, resolved
-from quorate.client.drafting.python.packages.wheels import Index, NoWheel
-from quorate.client.drafting.version_options import VersionOptions
-from quorate.client.notes import ProgressNote
+from quorate.environments.projects.known_packages import PACKAGE_OF
+from quorate.environments.projects.project import Project, normalised
+from quorate.environments.projects.project_files import ProjectFiles
+from quorate.environments.pure.importing_script import Importer
+from quorate.environments.pure.installed import installed
+from quorate.environments.pure.package import Package, allows, applies, require_room
+from quorate.environments.pure.resolution import Supply, resolved
+from quorate.environments.pure.wheels import Index, NoWheel
+from quorate.environments.version_options import VersionOptions
 from quorate.errors import MissingPackage, TooLarge
 from quorate.execute.runtimes.published import PublishedRuntime
 from quorate.files.file_formatting import some
+from quorate.files.user_notes import ProgressNote
 from quorate.products.services.client.editions import HOW_TO_GO_NATIVE, HOW_TO_MOVE, NeedsNative
 from quorate.products.services.client.harness_files import HARNESS_PACKAGE, bcrypt_files
+from quorate.scripts.languages.python.package_collector import PackageGathering
 
 WHOLE_LIST_MAX = 40
 """Frameworks import much by name, so a list travels whole. Of a longer one, only what the code mentions does."""

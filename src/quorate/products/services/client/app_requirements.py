@@ -12,10 +12,10 @@ from pathlib import Path
 
 from packaging.requirements import InvalidRequirement, Requirement
 
-from quorate.client.drafting.python.packages.importing_script import Importer
-from quorate.client.drafting.python.packages.inline_metadata import declared
-from quorate.client.drafting.python.packages.package import name_of
-from quorate.client.drafting.python.packages.project import Project, folders_above, normalised
+from quorate.environments.projects.inline_metadata import declared
+from quorate.environments.projects.project import Project, folders_above, normalised
+from quorate.environments.pure.importing_script import Importer
+from quorate.environments.pure.package import name_of
 from quorate.errors import BadScript
 from quorate.files.python_source import parsed
 

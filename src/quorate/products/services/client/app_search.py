@@ -11,12 +11,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.client.drafting.excluded_files import is_of_tool
-from quorate.client.drafting.python.import_paths import package_root
-from quorate.client.drafting.python.packages.project import Project
+from quorate.environments.projects.project import Project
 from quorate.errors import BadScript, InvalidField, MissingEntry, UnreadableFile, UserError
 from quorate.files.file_formatting import printable, some
 from quorate.files.python_source import parsed, python_source
+from quorate.scripts.excluded_files import is_of_tool
+from quorate.scripts.languages.python.import_paths import package_root
 
 USUAL_FILES = ("wsgi.py", "asgi.py", "application.py", "main.py", "run.py", "server.py")
 DEPTH_MAX = 2

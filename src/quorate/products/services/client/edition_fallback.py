@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
-from quorate.client.notes import ProgressNote
 from quorate.errors import BadScript, CannotRunHere, CohortTooLarge, InvalidField, QuorateError
 from quorate.files.file_formatting import printable
+from quorate.files.user_notes import ProgressNote
 from quorate.products.services.client.local_start import TRY_NATIVE, LogShown
 from quorate.products.services.client.release_builder import PackedRelease, pack_in_webassembly
 from quorate.products.services.client.rollout import MEND

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from quorate.client.money import checked_amount
+from quorate.client.payments.money import checked_amount
 from quorate.errors import ContradictoryOptions, InvalidField, TooLarge
 from quorate.hosting.money import estimate_daily_limit
 from quorate.model.admission_views import MemberView

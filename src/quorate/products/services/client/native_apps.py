@@ -7,16 +7,12 @@ import re
 import sys
 from collections.abc import Callable
 
-from quorate.client.drafting.python.native.job_packages import JobNeeds, LockedPackages
-from quorate.client.drafting.python.native.packing import lock_packages
-from quorate.client.drafting.python.native.private_packages import refuse_in_service
-from quorate.client.drafting.python.native.python_choice import PythonChoice
-from quorate.client.drafting.python.packages.known import PACKAGE_OF
-from quorate.client.drafting.python.packages.project import Project, normalised
-from quorate.client.drafting.python.packages.project_files import ProjectFiles
-from quorate.client.drafting.python.packages.python_requests import PythonRequest
-from quorate.client.drafting.python.script import ReadScript
-from quorate.client.drafting.version_options import VersionOptions
+from quorate.environments.projects.known_packages import PACKAGE_OF
+from quorate.environments.projects.project import Project, normalised
+from quorate.environments.projects.project_files import ProjectFiles
+from quorate.environments.projects.python_requests import PythonRequest
+from quorate.environments.version_options import VersionOptions
+from quorate.environments.wheels.python_choice import PythonChoice
 from quorate.errors import TooLarge, UserError
 from quorate.model.codec import encode
 from quorate.model.service_release import LOCK_PATH, OWN_WHEELS_FOLDER
@@ -27,6 +23,10 @@ from quorate.products.services.client.app_search import AppPlace
 from quorate.products.services.client.harness_files import HARNESS_PACKAGE
 from quorate.products.services.client.python_apps import AppCode, PythonApp, name_entry
 from quorate.products.services.runtime.native.harness_files import native_harness_files
+from quorate.scripts.languages.python.script import ReadScript
+from quorate.scripts.steps.job_packages import JobNeeds, LockedPackages
+from quorate.scripts.steps.locking import lock_packages
+from quorate.scripts.steps.private_packages import refuse_in_service
 
 PYTHON_OF_HARNESS = PythonRequest(">=3.9", "a service of edition 3")
 _NAME_PYTHON = "write a version into the file .python-version"

@@ -9,15 +9,12 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.client.drafting.import_reach import Reach
-from quorate.client.drafting.python.import_paths import ImportFolders, modules_below
-from quorate.client.drafting.python.packages.importing_script import Importer
-from quorate.client.drafting.python.preflight_checks import ImportedModule, ScriptFault
-from quorate.client.drafting.python.script import Script, ScriptSources, report_faults
-from quorate.client.notes import ProgressNote
+from quorate.environments.import_reach import Reach
+from quorate.environments.pure.importing_script import Importer
 from quorate.errors import BadScript, MissingPackage, TooLarge, UnreadableFile
 from quorate.execute.runtimes.published import PublishedRuntime
 from quorate.files.python_source import python_source
+from quorate.files.user_notes import ProgressNote
 from quorate.model.service_release import EDITION
 from quorate.model.workspace import PACKAGES
 from quorate.products.services.client.app_packages import KNOWN, AppPackages
@@ -25,6 +22,9 @@ from quorate.products.services.client.app_requirements import project_of
 from quorate.products.services.client.app_search import AppPlace, module_file, settings_in
 from quorate.products.services.client.editions import HOW_TO_MOVE, NeedsNative
 from quorate.products.services.client.harness_files import HARNESS_PACKAGE, harness_files
+from quorate.scripts.languages.python.import_paths import ImportFolders, modules_below
+from quorate.scripts.languages.python.preflight_checks import ImportedModule, ScriptFault
+from quorate.scripts.languages.python.script import Script, ScriptSources, report_faults
 
 DJANGO = f"{HARNESS_PACKAGE}.for_django"
 _WSGI = ("bottle", "django", "falcon", "flask", "flask_cors", "flask_login", "flask_sqlalchemy", "werkzeug")

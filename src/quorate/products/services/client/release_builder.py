@@ -11,11 +11,9 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Self, cast
 
 from msgspec.structs import replace
 
-from quorate.client.drafting.excluded_files import PRIVATE_KEY, Sieve, has_secret_name, is_of_tool
-from quorate.client.drafting.files import Named, gathered, placed
 from quorate.client.drafting.input_sources import content_of, module_of
 from quorate.client.drafting.toolchains import built
-from quorate.client.drafting.version_options import VersionOptions
+from quorate.environments.version_options import VersionOptions
 from quorate.errors import (
     ContradictoryOptions,
     InvalidField,
@@ -58,6 +56,8 @@ from quorate.products.services.client.upload_limit import (
     require_upload_limit,
 )
 from quorate.products.services.runtime.messages import release_fault
+from quorate.scripts.excluded_files import PRIVATE_KEY, Sieve, has_secret_name, is_of_tool
+from quorate.scripts.job_files import Named, gathered, placed
 
 if TYPE_CHECKING:
     from quorate.products.services.client.python_apps import AppCode

@@ -22,8 +22,8 @@ from quorate.api.endpoints import admission, overview
 from quorate.client.api_client import CONNECTIONS_MAX, ApiClient
 from quorate.client.blocking_methods import Blocking, blocking
 from quorate.client.draw_verifier import DrawVerifier
-from quorate.client.keyring import Keyring
-from quorate.client.money import VALID_MS, checked_amount, order_of
+from quorate.client.keys.keyring import Keyring
+from quorate.client.payments.money import VALID_MS, checked_amount, order_of
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.merkle_dag import put_release
 from quorate.hosting.money import describe_halt, has_lapsed

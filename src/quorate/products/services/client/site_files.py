@@ -12,7 +12,6 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from urllib.parse import unquote
 
-from quorate.client.drafting.excluded_files import PRIVATE_KEY, has_secret_name
 from quorate.client.drafting.input_sources import content_of
 from quorate.errors import InvalidField
 from quorate.files.file_formatting import printable, some
@@ -22,6 +21,7 @@ from quorate.products.services.client.app_files import SQLITE
 from quorate.products.services.client.app_search import USUAL_FILES
 from quorate.products.services.client.served_folders import served_folders
 from quorate.products.services.rules.site_file_names import has_content_hash, media_type
+from quorate.scripts.excluded_files import PRIVATE_KEY, has_secret_name
 
 INDEX = "index.html"
 BUILD_FOLDERS = ("dist", "build", "out", "_site", ".output/public", "build/client", "dist/*/browser", "dist/*")

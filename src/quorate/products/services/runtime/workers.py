@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any
 
 from quorate.errors import QuorateError, UnsupportedMachine, WorldError
-from quorate.execute import frames, jail
+from quorate.execute import frames, worker_jail
 from quorate.execute.child_process import ForkServer
 from quorate.execute.engine import MEMORY_BYTES_MAX
 from quorate.execute.native.engine import NativeScripts
@@ -78,7 +78,7 @@ class AppWorker:
             raise WorldError(f"a worker for the app failed to start: {fault}", field="service") from None
         if isinstance(ready, frames.Unfit):
             raise UnsupportedMachine(ready.message, field="service")
-        jail.require(ready.layers, settings.minimum)
+        worker_jail.require(ready.layers, settings.minimum)
         self._require_open()
 
     async def make_image(self, app: PreparedApp, pieces: Pieces) -> str:

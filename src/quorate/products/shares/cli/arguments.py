@@ -13,12 +13,12 @@ from pathlib import Path
 from typing import Any
 
 from quorate import shares as qs
-from quorate.cli.job_options import FOR_READING, TableFileOptions, TableOptions
-from quorate.client.tables import Column, DataTable, column_of
+from quorate.cli.options.job_options import FOR_READING, TableFileOptions, TableOptions
 from quorate.errors import InvalidField
 from quorate.files.saved_text import read_text
 from quorate.model.units import MIB
 from quorate.products.shares.client.tracing.tracer import require_weights_kept
+from quorate.tables import Column, DataTable, column_of
 
 MODEL_BYTES_MAX = 64 * MIB
 

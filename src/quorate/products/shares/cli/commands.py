@@ -13,21 +13,21 @@ from cyclopts import Parameter
 from msgspec.structs import asdict
 
 from quorate import errors
-from quorate.cli import render
-from quorate.cli.foreground import with_client
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import FOUND, PAID, WORLD, epilogue
-from quorate.cli.job_ids import JobArgument, job_named
-from quorate.cli.job_options import CHECKED, CLOCKS, OPERATORS_HELP, TableOptions
-from quorate.cli.option_cache import PreparedApp
+from quorate.cli.jobs.job_ids import JobArgument, job_named
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import FOUND, PAID, WORLD, epilogue
+from quorate.cli.options.job_options import CHECKED, CLOCKS, OPERATORS_HELP, TableOptions
+from quorate.cli.options.option_cache import PreparedApp
+from quorate.cli.terminal import render
+from quorate.cli.terminal.foreground import with_client
 from quorate.model.demands import allowed_parts
 from quorate.model.mpc_session import TWO_CAN_READ
 from quorate.products.shares.cli.owners import add_owner_commands
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
-    from quorate.client.tables import DataTable
     from quorate.products.shares.client.model_weights import Layers
+    from quorate.tables import DataTable
 
 F = TypeVar("F", bound=Callable[..., int])
 WHO = f"Three operators compute on secret shares of your table. One share alone reveals nothing. {TWO_CAN_READ}"
@@ -118,7 +118,7 @@ def _of_column(name: str, file: Path, column: str, options: LibraryOptions, **ar
 
 
 def _compute(name: str, source: DataTable, options: LibraryOptions, public: str = "", **arguments: Any) -> int:
-    from quorate.cli import job_draft
+    from quorate.cli.jobs import job_draft
     from quorate.client.client import COLLUDERS_PER_MILLE
     from quorate.products.shares.cli import function_call
     from quorate.products.shares.client import library

@@ -7,18 +7,18 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from quorate.cli import foreground, render
-from quorate.cli.foreground import with_client
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.quote import fitted_soon, print_quote_of
-from quorate.cli.run_summary import operators_line, price_line
+from quorate.cli.jobs.quote import fitted_soon, print_quote_of
+from quorate.cli.jobs.run_summary import operators_line, price_line
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.terminal import foreground, render
+from quorate.cli.terminal.foreground import with_client
 from quorate.client.job_hook import ATTEMPTS
-from quorate.client.tables import Column, DataTable
 from quorate.errors import InvalidField
 from quorate.market.amount_formatting import in_credits
 from quorate.products.shares.cli.output import operators_as_data, print_result, print_value, report_tables
 from quorate.products.shares.client.drafts import PlanOptions, draft_of
 from quorate.products.shares.client.tracing.tracer import tables_in
+from quorate.tables import Column, DataTable
 
 if TYPE_CHECKING:
     from quorate.client.client import Client

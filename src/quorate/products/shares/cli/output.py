@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from quorate.cli import render
-from quorate.cli.global_options import OutputOptions
-from quorate.cli.run_summary import operators_line
+from quorate.cli.jobs.run_summary import operators_line
+from quorate.cli.options.global_options import OutputOptions
+from quorate.cli.terminal import render
 from quorate.client.formatting.mpc_results import plain_value, value_lines
-from quorate.client.results import Result
+from quorate.client.results.result import Result
 from quorate.model.mpc_session import TWO_CAN_READ
 
 if TYPE_CHECKING:
-    from quorate.client.tables import DataTable
+    from quorate.tables import DataTable
 
 
 def operators_as_data(operators: Sequence[str]) -> dict[str, Any]:

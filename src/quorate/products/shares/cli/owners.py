@@ -12,13 +12,13 @@ from typing import TYPE_CHECKING, Annotated, Any
 from cyclopts import Parameter
 
 from quorate import errors
-from quorate.cli import foreground, render
-from quorate.cli.global_options import PLAIN, OutputOptions
-from quorate.cli.help_pages import PAID, WORLD, Kind, epilogue
-from quorate.cli.job_options import TableFileOptions
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import PAID, WORLD, Kind, epilogue
+from quorate.cli.options.job_options import TableFileOptions
+from quorate.cli.terminal import foreground, render
 
 if TYPE_CHECKING:
-    from quorate.cli.option_cache import PreparedApp
+    from quorate.cli.options.option_cache import PreparedApp
     from quorate.client.client import Client
     from quorate.products.shares.client.owners.proposal_summary import ProposalReading
     from quorate.products.shares.client.owners.propose import Proposed
@@ -250,8 +250,8 @@ def gather(
     You pay for the job. If owners are still missing, run the command again later: it resumes where it stopped.
     """
     from quorate import shares  # noqa: F401
-    from quorate.cli.explain_output import print_quote
-    from quorate.cli.run_summary import operators_line
+    from quorate.cli.jobs.explain_output import print_quote
+    from quorate.cli.jobs.run_summary import operators_line
     from quorate.products.shares.cli.arguments import reading_of
     from quorate.products.shares.cli.output import operators_as_data, print_value
     from quorate.products.shares.client.owners.gather import Gatherer

@@ -9,12 +9,12 @@ from pathlib import Path
 from typing import Any
 
 from quorate import shares  # noqa: F401 - names the missing extra before another module imports numpy
-from quorate.cli import job_draft
-from quorate.cli.global_options import OutputOptions
-from quorate.cli.job_options import FOR_SHARES, JobOptions, ResultOptions, per_mille
-from quorate.cli.result_output import require_no_files
-from quorate.cli.run_here import refuse_network_options
-from quorate.cli.usage_errors import WrongUsage
+from quorate.cli.jobs import job_draft
+from quorate.cli.jobs.result_output import require_no_files
+from quorate.cli.jobs.run_here import refuse_network_options
+from quorate.cli.options.global_options import OutputOptions
+from quorate.cli.options.job_options import FOR_SHARES, JobOptions, ResultOptions, per_mille
+from quorate.cli.options.usage_errors import WrongUsage
 from quorate.errors import ContradictoryOptions, WrongArguments
 from quorate.model.job import PARTS
 from quorate.products.shares.cli import function_call

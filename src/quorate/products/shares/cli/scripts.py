@@ -15,10 +15,10 @@ import types
 from collections.abc import Iterator
 from pathlib import Path
 
-from quorate.client.tables.doubts import UnclearTable
 from quorate.errors import BadScript, BadTable, InvalidField, QuorateError
 from quorate.files.python_source import python_source
 from quorate.products.shares.client.program import SharesProgram
+from quorate.tables.doubts import UnclearTable
 
 MODULE = "__shares__"
 DEFINITIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef, ast.Import, ast.ImportFrom)

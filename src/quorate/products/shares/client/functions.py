@@ -6,14 +6,14 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, NoReturn, TypeVar
 
-from quorate.client.tables import column_of
-from quorate.client.tables.fixed_point import PLACES_MAX
 from quorate.errors import InvalidField, NotOnShares
 from quorate.model.mpc_plan import STEPS_MAX
 from quorate.products.shares.client.tracing.leak_check import marked
 from quorate.products.shares.client.tracing.refusals import unsupported
 from quorate.products.shares.client.tracing.secret import SUPPORTED, TRACING, Secret, apply, secrets_in, shared
 from quorate.products.shares.client.tracing.tracer import PublicValue, require_weights_kept
+from quorate.tables import column_of
+from quorate.tables.fixed_point import PLACES_MAX
 
 T = TypeVar("T")
 _NUMPY_DOCSTRING = """{summary}

@@ -14,11 +14,11 @@ from typing import Any
 
 import numpy as np
 
-from quorate.client.tables import DataTable, column_of
 from quorate.errors import BadTable, CouldOverflow, InvalidField
 from quorate.products.shares.client import functions as qs
 from quorate.products.shares.client.program import program
 from quorate.products.shares.client.tracing.wide_products import sums_of_products
+from quorate.tables import DataTable, column_of
 
 TRAINING_STEPS, TRAINING_STEPS_MAX = 8, 40
 BENDS, SLOPES = np.array([1.5, 4]), np.array([0.152, 0.068])

@@ -11,12 +11,12 @@ from math import floor, log10, prod
 from typing import Any
 
 from quorate.client.draft import Draft
-from quorate.client.tables.fixed_point import PLACES_MAX
 from quorate.errors import NotOnShares
 from quorate.execute.models.numpy_arrays import unpacked_arrays
 from quorate.execute.models.split.worker_messages import FirstLayers
 from quorate.products.shares.client.functions import relu, secret
 from quorate.products.shares.client.program import SharesProgram
+from quorate.tables.fixed_point import PLACES_MAX
 
 PLACES = 5
 

@@ -13,11 +13,11 @@ from typing import Any
 
 import numpy as np
 
-from quorate.client.tables import Column, DataTable, column_of
 from quorate.errors import BadTable, CouldOverflow, InvalidField
 from quorate.products.shares.client import library
 from quorate.products.shares.client.functions import public as public_value
 from quorate.products.shares.client.program import SharesProgram
+from quorate.tables import Column, DataTable, column_of
 
 COMPARED_PLACES = 9
 SCORED_PLACES = 15

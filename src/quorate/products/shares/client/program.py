@@ -20,7 +20,6 @@ from quorate.client.blocking import connect
 from quorate.client.client import Home, aconnect
 from quorate.client.draft import Draft
 from quorate.client.job_hook import ATTEMPTS, OnSubmitted
-from quorate.client.tables.fixed_point import PLACES_MAX
 from quorate.client.unset import UNSET, drop_unset
 from quorate.errors import InvalidField, WrongArguments
 from quorate.model.mpc_session import TWO_CAN_READ
@@ -32,6 +31,7 @@ from quorate.products.shares.client.functions import whole_number
 from quorate.products.shares.client.sessions.postprocessing import finished
 from quorate.products.shares.client.tracing.secret import TRACING
 from quorate.products.shares.client.tracing.tracer import Traced, trace
+from quorate.tables.fixed_point import PLACES_MAX
 
 
 class ProgramOptions(PlanOptions, total=False):

@@ -1,4 +1,5 @@
-"""Keeps what clients have found by their spot checks (`client/spot_checks.py`), and which results that puts in doubt.
+"""Keeps what clients have found by their spot checks (`client/submission/spot_checks.py`), and which results that puts
+in doubt.
 
 A settled job never changes, so the marks have rows of their own. Each requester has its own marks.
 """

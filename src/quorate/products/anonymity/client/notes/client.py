@@ -12,8 +12,8 @@ from quorate.api import endpoints
 from quorate.client.api_client import ApiClient
 from quorate.client.blocking_methods import Blocking, blocking
 from quorate.client.draw_verifier import DrawVerifier
-from quorate.client.keyring import Keyring
-from quorate.client.money import VALID_MS, account_named
+from quorate.client.keys.keyring import Keyring
+from quorate.client.payments.money import VALID_MS, account_named
 from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import KEY_BYTES, value_digest
 from quorate.crypto.signing import RandomBytes

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import msgspec
 
-from quorate.client.keyring import Keyring
+from quorate.client.keys.keyring import Keyring
 from quorate.crypto.digests import digest
 from quorate.crypto.signing import Identity
 from quorate.model.identity import Suite

@@ -6,7 +6,7 @@ from typing import Literal
 
 import msgspec
 
-from quorate.client.money import VALID_MS
+from quorate.client.payments.money import VALID_MS
 from quorate.client.wall_clock import now_ms
 from quorate.model.units import CLOCK_SKEW_MS_MAX
 from quorate.products.anonymity.client.notes.files import NoteFolder

@@ -15,8 +15,8 @@ from quorate import errors
 from quorate.client.api_client import ApiClient
 from quorate.client.blocking_methods import Blocking, blocking
 from quorate.client.draw_verifier import DrawVerifier
-from quorate.client.keyring import Keyring
-from quorate.client.money import VALID_MS
+from quorate.client.keys.keyring import Keyring
+from quorate.client.payments.money import VALID_MS
 from quorate.client.wall_clock import now_ms
 from quorate.crypto import blind_rsa
 from quorate.crypto.batch import draw_salts, sign_bodies

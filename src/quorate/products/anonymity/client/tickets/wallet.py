@@ -11,7 +11,7 @@ from typing import Literal
 
 import msgspec
 
-from quorate.client.keyring import Keyring
+from quorate.client.keys.keyring import Keyring
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import MissingKey

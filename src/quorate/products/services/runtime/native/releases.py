@@ -12,6 +12,7 @@ from typing import NamedTuple
 from quorate.crypto.digests import digest
 from quorate.errors import InvalidField, MalformedBytes, TooLarge
 from quorate.execute.allowance import Allowance
+from quorate.execute.determinism.pinning import pinned
 from quorate.execute.engine import FUEL_MAX, Limits
 from quorate.execute.native import command
 from quorate.execute.native.editions import require_edition
@@ -19,7 +20,6 @@ from quorate.execute.native.engine import NativeScripts
 from quorate.execute.native.store import NativeStore, mount_entry
 from quorate.execute.packages.cache import in_thread
 from quorate.execute.packages.file_store import PackageSource, entry_name
-from quorate.execute.pins.pinning import pinned
 from quorate.execute.sandbox.command import JailCommand
 from quorate.hosting.merkle_dag import ITEM_BYTES, Branch, Pieces, build_item_branch, read_file, read_listing
 from quorate.model.codec import decode, encode

@@ -17,8 +17,7 @@ from typing import Any, Never, TypeVar, Unpack
 
 from quorate.client.client import Client, Home, aconnect
 from quorate.client.draw_verifier import DrawVerifier
-from quorate.client.keyring import USER, keyring_of
-from quorate.client.tables.options import ReadingKeywords
+from quorate.client.keys.keyring import USER, keyring_of
 from quorate.errors import BadProposal, InvalidField
 from quorate.node.config import home_folder, load_genesis
 from quorate.products.shares.client.owners.gather import KEYS_MINUTES, WAIT_S, Gathered, Gatherer
@@ -40,6 +39,7 @@ from quorate.products.shares.client.owners.propose import (
 )
 from quorate.products.shares.client.owners.propose import propose as write_proposal
 from quorate.products.shares.client.program import SharesProgram
+from quorate.tables.options import ReadingKeywords
 
 T = TypeVar("T")
 

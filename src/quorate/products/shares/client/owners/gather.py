@@ -17,7 +17,7 @@ from quorate.api import endpoints
 from quorate.api.error_codes import error_named
 from quorate.client.client import Client
 from quorate.client.draft import Draft
-from quorate.client.results import Result
+from quorate.client.results.result import Result
 from quorate.errors import BadProposal, OwnerRange, OwnersMissing, OwnerWithdrew, QuorateError, SessionFailed
 from quorate.model.codec import decode, encode
 from quorate.model.job import PARTS

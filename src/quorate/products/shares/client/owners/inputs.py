@@ -10,12 +10,12 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from quorate.client.tables import FILE_BYTES_MAX, Column, DataTable, table
 from quorate.crypto.digests import digest, keyed
 from quorate.errors import BadTable, InvalidField, OwnerRange, OwnerShape, RowsNotAligned
 from quorate.files.saved_text import decode_text, read_bytes
 from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.products.shares.client.owners.proposal_summary import ProposedWork
+from quorate.tables import FILE_BYTES_MAX, Column, DataTable, table
 
 NO_ROWS = Digest(bytes(DIGEST_BYTES))
 ASK = "or ask the proposer for another proposal"

@@ -18,7 +18,7 @@ import numpy as np
 from quorate import errors
 from quorate.client.draw_verifier import Drawn, DrawVerifier
 from quorate.client.gaussian_noise import gaussian
-from quorate.client.keyring import Keyring, owner_folder
+from quorate.client.keys.keyring import Keyring, owner_folder
 from quorate.client.policies import require_members, rulebook_in
 from quorate.crypto.digests import KEY_BYTES, blob_digest, body_digest, value_digest
 from quorate.crypto.signing import RandomBytes

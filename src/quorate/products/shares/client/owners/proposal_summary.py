@@ -7,12 +7,12 @@ import re
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from quorate.client.tables import Column, folded
 from quorate.errors import BadProposal, RevealingPlan
 from quorate.mpc.plans.circuit import PRIMES
 from quorate.mpc.plans.several_owners import Term, sum_plan, sums_in
 from quorate.products.shares.client.owners.noise import DELTA, DEVIATIONS_OF_ROOM, own_deviation
 from quorate.products.shares.client.owners.proposal_folder import ProposalFolder
+from quorate.tables import Column, folded
 
 ROWS_PER_SUM, ROWS_MIN = 5, 10
 """With fewer rows, the sums would be nearly enough equations to solve for the rows."""

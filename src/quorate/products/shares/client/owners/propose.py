@@ -17,9 +17,7 @@ import numpy as np
 
 from quorate.api.error_codes import error_named
 from quorate.client.client import Client
-from quorate.client.money import account_named
-from quorate.client.tables import DataTable, column_of, table
-from quorate.client.tables.fixed_point import FOUND_PLACES_MAX
+from quorate.client.payments.money import account_named
 from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import KEY_BYTES, value_digest
 from quorate.errors import BadEpsilon, InvalidField, NameTaken, UnknownAccount, WrongArguments
@@ -41,6 +39,8 @@ from quorate.products.shares.client.owners.proposal_folder import PROPOSAL, Fold
 from quorate.products.shares.client.owners.proposal_summary import ProposedWork
 from quorate.products.shares.client.program import SharesProgram
 from quorate.products.shares.client.sessions.postprocessing import Earlier, packed
+from quorate.tables import DataTable, column_of, table
+from quorate.tables.fixed_point import FOUND_PLACES_MAX
 
 HOURS, HOURS_MAX = 72, 24 * 30
 AVERAGE_PLACES = 6

@@ -14,8 +14,8 @@ import msgspec
 from quorate.client.draft import Draft
 from quorate.client.draw_verifier import Drawn
 from quorate.client.job_hook import JobHook, OnSubmitted, RunsJobs
-from quorate.client.keyring import KeptPlaces, KeptPlan, Keyring
-from quorate.client.results import FetchBlob, Result
+from quorate.client.keys.keyring import KeptPlaces, KeptPlan, Keyring
+from quorate.client.results.result import FetchBlob, Result
 from quorate.errors import CohortTooLarge, SessionFailed, VerifyTimeout
 from quorate.model.demands import OPERATORS_MAX
 from quorate.model.mpc_owners import plan_in

@@ -15,7 +15,6 @@ from typing import Any, NoReturn
 
 import numpy as np
 
-from quorate.client.tables import Column, column_of
 from quorate.errors import BadPlan, NotOnShares, SecretInPython
 from quorate.products.shares.client.sessions.postprocessing import ON_CLIENT, operand_count
 from quorate.products.shares.client.tracing import arithmetic, axes, derived_functions, quantiles, refusals
@@ -23,6 +22,7 @@ from quorate.products.shares.client.tracing.derived_functions import COMPOSED
 from quorate.products.shares.client.tracing.leak_check import require_marked
 from quorate.products.shares.client.tracing.public_numbers import public_array, scaled_of, within_reach
 from quorate.products.shares.client.tracing.recorder import Recording, Scaled
+from quorate.tables import Column, column_of
 
 EXPONENT_MAX = 128
 _ARITHMETIC = "add subtract multiply negative absolute less equal where maximum minimum astype rescale"

@@ -11,8 +11,6 @@ from typing import Any
 
 import numpy as np
 
-from quorate.client.tables import Column, DataTable, aligned, column_of, table
-from quorate.client.tables.fixed_point import FOUND_PLACES_MAX
 from quorate.errors import BadPlan, BadTable, CouldOverflow, MalformedBytes, NotOnShares, SecretInPython, WrongArguments
 from quorate.guest.values import NoPlainValue
 from quorate.model.codec import encode
@@ -32,6 +30,8 @@ from quorate.products.shares.client.tracing.secret import (
     secrets_in,
     shared,
 )
+from quorate.tables import Column, DataTable, aligned, column_of, table
+from quorate.tables.fixed_point import FOUND_PLACES_MAX
 
 USUAL_PLACES = 4
 EXTRA_BITS = (16, 12, 8, 4, 0)

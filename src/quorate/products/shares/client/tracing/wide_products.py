@@ -12,8 +12,8 @@ from typing import Any
 
 import numpy as np
 
-from quorate.client.tables import Column
 from quorate.products.shares.client.tracing.secret import Secret, on_client, shared
+from quorate.tables import Column
 
 HALF_BITS = 32
 

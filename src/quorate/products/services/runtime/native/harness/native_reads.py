@@ -1,7 +1,7 @@
 """Notes which files an import uses through compiled code or other programs, which raise no audit events.
 
-The supervisor reports the files that were opened. The shim's journal (`execute/pins/c/journal.c`) has the folders that
-were listed, and the paths that were looked for in vain."""
+The supervisor reports the files that were opened. The shim's journal (`execute/determinism/c/journal.c`) has the
+folders that were listed, and the paths that were looked for in vain."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""The functions that the shim offers to services (`execute/pins/c/service.c`), and the seeding of each request."""
+"""The functions that the shim offers to services (`execute/determinism/c/service.c`), and the seeding of each
+request."""
 
 from __future__ import annotations
 

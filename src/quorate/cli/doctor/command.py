@@ -1,0 +1,467 @@
+"""`quorate doctor`: what works, is simulated or is missing on this machine, and the state of each promised feature."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import platform
+import sys
+import time
+from collections import Counter
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.api.error_codes import INVALID, UNAUTHENTICATED, exit_code
+from quorate.cli.doctor.installed_files import NO_FILES, FilesOptions, check_files
+from quorate.cli.doctor.status import load_features
+from quorate.cli.jobs.explain_output import print_tiers
+from quorate.cli.machines.localnet import endings, plain_process
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import epilogue
+from quorate.cli.terminal import foreground, render
+from quorate.cli.terminal.output_files import write_whole
+from quorate.execute.engine import FULL
+from quorate.model.offer import SIM_ENCLAVE
+from quorate.node.config import SOCKET_PATH_BYTES_MAX, NodeConfig, home_folder, load_config
+from quorate.node.home import DOOR, is_of_tenant, start_command
+from quorate.privacy.tiers import COMPARED
+from quorate.verify.methods import METHODS
+
+if TYPE_CHECKING:
+    from quorate.node.roles.provider.selftest import Passed
+    from quorate.privacy.tier import Tier
+
+TESTED_PYTHONS = ((3, 11), (3, 12), (3, 13), (3, 14))
+LAYER_WORDS = {
+    "unprivileged": "programs do not run as root",
+    "no_new_privs": "no privileges can be gained",
+    "not_dumpable": "no other process reads its memory",
+    "parent_death": "exits with its parent process",
+    "rlimits": "memory and open files limited, no file written",
+    "landlock": "no file system",
+    "seccomp": "few system calls",
+}
+NO_ENCLAVE = {
+    "state": "absent",
+    "detail": (
+        "real attestation needs a measured image (never run on real hardware); quorate verify checks others' reports"
+    ),
+}
+GPU = {"state": "untested", "detail": "only for `quorate function add NAME --gpu N`, which was never run on a GPU"}
+ABSENT_LAYER = {"state": "absent", "detail": ""}
+
+app = App(
+    name="doctor",
+    help="Check what works, is simulated or is missing on this machine.",
+    help_epilogue=epilogue(
+        "quorate doctor\nquorate doctor --all   # with every promised feature\nquorate doctor --bundle report.json\n"
+        "quorate doctor --files --signer did:quorate:4c1f...e0",
+        errors.UnreadableFile,
+        errors.InvalidField,
+        errors.BadText,
+        errors.TooFewSignatures,
+        errors.UnsupportedMachine,
+        done="this machine can run jobs; with --files, all files match the list",
+        others=f"{UNAUTHENTICATED} the files match the list, but you passed no --signer\n{INVALID} a file differs "
+        "from the list",
+    ),
+)
+
+
+@app.default
+def doctor(
+    *,
+    every: Annotated[bool, Parameter(name="--all")] = False,
+    bundle: Path | None = None,
+    files: FilesOptions = NO_FILES,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Check what works, is simulated or is missing on this machine, and whether it can run jobs.
+
+    Parameters
+    ----------
+    every
+        Also list every promised feature with its state.
+    bundle
+        Write a support report to this new file: findings, settings, metrics and the last lines of the logs. It contains
+            no key, token, input or result.
+    """
+    if files != NO_FILES:
+        if every or bundle is not None:
+            other = "all" if every else "bundle"
+            raise errors.ContradictoryOptions(
+                f"--{other} cannot be used with --files, which only checks the installed files",
+                field=other,
+                fix=f"omit --{other}",
+            )
+        return check_files(files, output)
+    if bundle is not None:
+        return _write_bundle(bundle, output)
+    found = examine()
+    if output.json:
+        render.say_json(found)
+    else:
+        _print_machine(found)
+        _print_tests(found)
+        _print_features(found["features"], everything=every)
+    error = _lacking(found)
+    if error is None:
+        return 0
+    if output.json:
+        return exit_code(error)
+    raise error
+
+
+def _write_bundle(file: Path, output: OutputOptions) -> int:
+    from quorate.cli.doctor.support_bundle import bundle_of
+
+    if os.path.lexists(file) or not os.path.isdir(file.parent):
+        why = "already exists" if os.path.lexists(file) else "is in a directory that does not exist"
+        raise errors.InvalidField(
+            f"{file} {why}", field="bundle", fix="pass --bundle a new file in an existing directory"
+        )
+    data = bundle_of(home_folder(), examine())
+    write_whole(file, data, secret=True, field="bundle")
+    if output.json:
+        render.say_json({"file": str(file), "size_bytes": len(data)})
+    else:
+        render.say(f"wrote {file}: {len(data):,} bytes of JSON, without keys, tokens, inputs and results")
+        render.note("its logs contain the names and addresses of members: read it before you send it")
+    return 0
+
+
+def examine() -> dict[str, Any]:
+    """What was found, as data for JSON."""
+    from quorate.execute.machine_report import machine_report
+    from quorate.execute.pool.worker_count import slots_default
+    from quorate.node.deployment import control, sealed_key
+
+    home = home_folder()
+    processes = control.status(home)
+    rows = load_features()
+    models = model_facts()
+    machine, tested = machine_report(), self_tested(home, models=models["state"] == "real")
+    held = tested.pop("layers_held")
+    layers = {name: layer if name in held else ABSENT_LAYER for name, layer in machine["layers"].items()}
+    return {
+        **machine,
+        "layers": layers,
+        "python_tested": sys.version_info[:2] in TESTED_PYTHONS,
+        "platform_notes": platform_notes(),
+        "home": str(home),
+        "home_from": "QUORATE_HOME" if os.environ.get("QUORATE_HOME") else "XDG data folder",
+        "network": (home / "network.cbor").exists(),
+        "supervised": control.is_supervised(home),
+        "processes": [plain_process(process) for process in processes],
+        "ended": endings(processes),
+        "socket": socket_facts(home),
+        "slots": slots_default(),
+        "containers": container_facts(home),
+        "native": native_facts(),
+        "models": models,
+        "libsodium": libsodium_facts(),
+        "accelerator": accelerator_facts(),
+        "cometbft": cometbft_facts(),
+        "gpu": GPU,
+        "enclave_hardware": NO_ENCLAVE,
+        "key_hardware": sealed_key.key_facts(home),
+        **tested,
+        "features": [
+            {"id": row.id, "state": row.state, "kind": row.kind, "feature": row.feature, "note": row.note}
+            for row in rows
+        ],
+    }
+
+
+def platform_notes() -> list[str]:
+    """One line for each thing about this platform that a user should know."""
+    notes = []
+    if sys.version_info[:2] not in TESTED_PYTHONS:
+        tested = ", ".join(".".join(map(str, version)) for version in TESTED_PYTHONS)
+        notes.append(f"Python {platform.python_version()} is untested; tested are {tested}")
+    if platform.system() == "Darwin":
+        notes.append("macOS has neither Landlock nor seccomp: this machine can submit jobs, but cannot run them")
+    elif platform.system() != "Linux":
+        notes.append(f"{platform.system()} is untested; jobs run only on Linux")
+    elif not platform.libc_ver()[0]:
+        notes.append("this machine's C library is not glibc (it may be musl), which is untested")
+    return notes
+
+
+def container_facts(home: Path) -> dict[str, str]:
+    """Whether a container has just run here, and whether the providers under `home` may run them."""
+    from quorate.execute.containers.engine import lack_of_containers
+
+    if lack := foreground.run(lack_of_containers):
+        return {"state": "absent", "detail": lack}
+    with contextlib.suppress(errors.InvalidField):
+        if any(load_config(path).containers for path in home.glob("*/config.json")):
+            return {"state": "real", "detail": "turned on"}
+    return {"state": "real", "detail": f"turned off; {start_command(home)} --containers turns them on"}
+
+
+def native_facts() -> dict[str, Any]:
+    """Whether the self-test of the native lane has just passed, and the walls that it saw. `cure` is for a shell."""
+    from quorate.execute.native import host_requirements as machine
+    from quorate.execute.native.selftest import self_test
+    from quorate.execute.native.store import NativeStore
+    from quorate.execute.sandbox.host_requirements import APPARMOR, diagnose_user_namespaces, list_apparmor_commands
+    from quorate.execute.sandbox.supervisors import JailSupervisors
+
+    store = NativeStore()
+    add = "quorate runtime add native"
+    lack = machine.lack() or ("" if store.has_root() else f"not installed; fix: {add}")
+    with JailSupervisors() as supervisors:
+        lack = lack or foreground.run(lambda: self_test(store, supervisors))
+    return {
+        "state": _state(not lack),
+        "detail": lack or ("turned on" if store.is_turned_on() else f"only for you; {add} offers it to others"),
+        "layers": supervisors.layers,
+        "cure": list_apparmor_commands() if diagnose_user_namespaces() == APPARMOR else [],
+    }
+
+
+def model_facts() -> dict[str, str]:
+    from quorate.execute.models.selftest import lack_of_models
+    from quorate.execute.pool.placement import PoolSettings
+
+    lack = lack_of_models(PoolSettings())
+    return {
+        "state": "absent" if lack else "real",
+        "detail": lack or "onnxruntime has just run a test model in the jail",
+    }
+
+
+def libsodium_facts() -> dict[str, str]:
+    from quorate.crypto import ristretto
+
+    try:
+        ristretto.library()
+    except errors.UnsupportedMachine as fault:
+        return {"state": "absent", "detail": str(fault)}
+    return {"state": "real", "detail": "loaded; private jobs and validators need it"}
+
+
+def accelerator_facts() -> dict[str, str]:
+    from quorate.crypto import accelerator
+
+    if accelerator.is_on():
+        return {"state": "real", "detail": "loaded; signs and verifies faster"}
+    why = "its library file fails to load" if accelerator.FILE.exists() else "optional, for speed"
+    return {"state": "absent", "detail": f"{why}; make accelerator builds it"}
+
+
+def cometbft_facts() -> dict[str, str]:
+    from quorate.node.deployment.validator_keys import engine_for
+
+    try:
+        return {"state": "real", "detail": engine_for(None), "fix": ""}
+    except errors.MissingEngine as missing:
+        return {
+            "state": "absent",
+            "detail": "no usable version is installed; only validators need it",
+            "fix": missing.fix.removeprefix("run "),
+        }
+
+
+def socket_facts(home: Path) -> dict[str, Any]:
+    """Whether the API's Unix socket fits under this home (`sun_path` of the kernel holds 107 bytes)."""
+    path = home / DOOR
+    size = len(os.fsencode(path))
+    return {"path": str(path), "bytes": size, "bytes_max": SOCKET_PATH_BYTES_MAX, "fits": size <= SOCKET_PATH_BYTES_MAX}
+
+
+def _print_machine(found: dict[str, Any]) -> None:
+    engine = found["wasmtime"]
+    socket = found["socket"]
+    rows = [
+        (
+            "system",
+            _state(found["can_execute"]),
+            f"{found['system']}, {found['machine']}, {found['libc']}",
+        ),
+        ("Python", "real", f"{found['python']}, {'tested' if found['python_tested'] else 'untested'}"),
+        ("WebAssembly engine", engine["state"], f"wasmtime {engine['detail']}"),
+        ("libsodium", found["libsodium"]["state"], found["libsodium"]["detail"]),
+        ("accelerator", found["accelerator"]["state"], found["accelerator"]["detail"]),
+        ("CometBFT", found["cometbft"]["state"], found["cometbft"]["detail"]),
+        ("containers", found["containers"]["state"], found["containers"]["detail"]),
+        ("native scripts", found["native"]["state"], found["native"]["detail"]),
+        ("models", found["models"]["state"], found["models"]["detail"]),
+        ("enclave", found["enclave_hardware"]["state"], found["enclave_hardware"]["detail"]),
+        ("key hardware", found["key_hardware"]["state"], found["key_hardware"]["detail"]),
+        ("GPU", found["gpu"]["state"], found["gpu"]["detail"]),
+        ("cores", "real", f"{found['cores']}; a provider runs {render.plural(found['slots'], 'job')} at once"),
+        ("network", _state(found["network"]), f"{found['home']} ({found['home_from']}); {_running(found)}"),
+        (
+            "API socket",
+            _state(socket["fits"]),
+            f"socket path {socket['bytes']} of {socket['bytes_max']} bytes",
+        ),
+    ]
+    render.title("Machine")
+    render.say_table(("part", "state", "detail"), rows)
+    render.title("Jail around each program")
+    layers = found["layers"].items()
+    render.say_table(
+        ("layer", "state", "detail", "what it does"),
+        [(name, layer["state"], layer["detail"], LAYER_WORDS.get(name, "")) for name, layer in layers],
+    )
+    render.say(f"required: {', '.join(item.replace('|', ' or ') for item in found['minimum'])}")
+    _print_native(found["native"])
+    if found["cometbft"]["fix"]:
+        render.say(f"to get CometBFT, with Go 1.23 or newer:\n  {found['cometbft']['fix']}")
+    for line in found["ended"]:
+        render.say_wrapped(line)
+    for line in (*found["platform_notes"], *_socket_notes(socket)):
+        render.note(f"note: {line}")
+
+
+def _print_native(native: dict[str, Any]) -> None:
+    if native["layers"]:
+        render.say_filled(f"around a native script: {', '.join(native['layers'])}")
+    if native["cure"]:
+        render.title("AppArmor profile for native scripts and containers")
+        render.say_filled(
+            "The profile allows user namespaces for every program run by this Python. Restart the node afterwards."
+        )
+    for line in native["cure"]:
+        render.say(line)
+
+
+def _running(found: dict[str, Any]) -> str:
+    """How many processes of the network run, and whether a supervisor restarts those that end."""
+    processes = found["processes"]
+    if not processes:
+        return "uses the node of a tenant" if is_of_tenant(str(found["home"])) else "not running"
+    alive = sum(process["alive"] for process in processes)
+    watch = "supervised" if found["supervised"] else f"no supervisor: {start_command(found['home'])} starts one"
+    return f"{alive} of {render.plural(len(processes), 'process')} running, {watch}"
+
+
+def _socket_notes(socket: dict[str, Any]) -> list[str]:
+    if socket["fits"]:
+        return []
+    return [
+        (
+            f"no network can start here, because the path {socket['path']} is too long for a socket; choose a shorter "
+            "QUORATE_HOME"
+        )
+    ]
+
+
+def _state(there: bool) -> str:
+    return "real" if there else "absent"
+
+
+def _print_tests(found: dict[str, Any]) -> None:
+    """The results of the self-test that has just run. Privacy levels and proof methods are `real` if a guest ran, since
+    each of them needs one."""
+    render.title("Self-test of a provider on this machine")
+    if found["self_test_failed"]:
+        render.say_filled(f"did not run: {found['self_test_failed']}")
+    else:
+        render.say_table(("program", "state"), [(row["capability"], row["state"]) for row in found["self_test"]])
+        render.say_filled(f"a program can use {render.size(found['guest_memory_bytes'])} of memory")
+    render.title("Privacy")
+    print_tiers("state", {row["tier"]: row["state"] for row in found["privacy"]})
+    render.title("Proof")
+    rows = [(row["method"], row["state"], row["meaning"]) for row in found["proof"]]
+    render.say_table(("method", "state", "meaning"), rows)
+    render.say_filled("a job that requests any other privacy tier or proof method is rejected")
+
+
+def self_tested(home: Path, *, models: bool) -> dict[str, Any]:
+    """Runs the self-test that a provider runs when it starts, and that of each privacy tier."""
+    from quorate.node.roles.provider.selftest import tested_words
+
+    failed, shown = "", None
+    try:
+        shown = foreground.run(lambda: _shown(home))
+    except errors.QuorateError as fault:
+        failed = str(fault)
+    runs = shown is not None and bool(shown.capabilities)
+    simulated = "simulated" if runs and not foreground.run(_lack_of_enclave) else "absent"
+    return {
+        "self_test": [
+            {"capability": word, "state": _state(shown is not None and word in shown.capabilities)}
+            for word in tested_words()
+        ],
+        "self_test_failed": failed,
+        "simulated_parts": [SIM_ENCLAVE] if simulated == "simulated" else [],
+        "guest_memory_bytes": shown.memory_bytes if shown else 0,
+        "layers_held": shown.layers if shown else (),
+        "privacy": [
+            {
+                "tier": tier.name,
+                "state": _state_of(tier, runs=runs, enclave=simulated, models=models),
+                "meaning": tier.words.summary,
+                **tier.words.compared._asdict(),
+            }
+            for tier in COMPARED
+        ],
+        "proof": [
+            {"method": name, "state": simulated if method.needs_enclave else _state(runs), "meaning": method.summary}
+            for name, method in METHODS.items()
+        ],
+    }
+
+
+def _state_of(tier: Tier, *, runs: bool, enclave: str, models: bool) -> str:
+    if tier.is_split and not models:
+        return "absent"
+    return enclave if tier.simulated else _state(runs and tier.member.self_test(os.urandom))
+
+
+async def _lack_of_enclave() -> str:
+    from quorate.enclave.launcher import launcher_of
+    from quorate.enclave.messages import EnclaveSetup
+
+    return await launcher_of(EnclaveSetup(1, FULL.memory_bytes, ""), lambda: time.time_ns() // 10**6).self_test()
+
+
+async def _shown(home: Path) -> Passed:
+    from quorate.execute.pool.placement import PoolSettings
+    from quorate.execute.pool.pool import WorkerPool
+    from quorate.execute.pool.worker_count import slots_default
+    from quorate.node.roles.provider.selftest import self_test
+
+    config = NodeConfig(
+        roles=("provider",), name="doctor", home=str(home), listen="", connect=(), slots=slots_default()
+    )
+    pool = WorkerPool(PoolSettings(slots=1, memory_bytes_max=config.guest_memory_bytes_max))
+    try:
+        await pool.start()
+        return await self_test(config, pool)
+    finally:
+        await pool.close()
+
+
+def _print_features(features: list[dict[str, Any]], *, everything: bool) -> None:
+    counts = Counter(str(row["state"]) for row in features)
+    render.title("Promised features")
+    shown = ", ".join(f"{counts[state]} {state}" for state in ("works", "partial", "absent"))
+    rest = "" if everything else " (--all lists them)"
+    render.say_filled(f"{render.plural(len(features), 'feature')}: {shown}{rest}")
+    if everything:
+        rows = [(row["id"], str(row["state"]), str(row["kind"]), row["feature"], row["note"]) for row in features]
+        render.say_table(("id", "state", "can be", "feature", "note"), rows)
+
+
+def _lacking(found: dict[str, Any]) -> errors.UnsupportedMachine | None:
+    """The error that a job would end with on this machine; None if jobs can run here."""
+    lacks = list(found["missing"])
+    if found["wasmtime"]["state"] != "real":
+        lacks.append("wasmtime")
+    if not lacks and found["libsodium"]["state"] != "real":
+        return errors.UnsupportedMachine(found["libsodium"]["detail"], field="doctor")
+    if not lacks:
+        return None
+    return errors.UnsupportedMachine(
+        f"this machine cannot run jobs, because it is missing {', '.join(lacks)}",
+        field="doctor",
+        fix="use Linux 5.13 or newer on x86-64 or aarch64; you can still submit jobs from here",
+    )

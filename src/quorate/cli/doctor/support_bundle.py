@@ -1,0 +1,100 @@
+"""`quorate doctor --bundle`: what a maintainer needs, in one JSON file that its sender can read first.
+
+It takes only what is named here, and opens no store, blob or file of a user. No log should have a secret, but the text
+of an unforeseen error may quote anything. So `scrubbed` also cuts whatever looks like one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import re
+from collections.abc import Sequence
+from importlib import metadata
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from quorate import __version__
+from quorate.api import endpoints
+from quorate.api.endpoints import operations
+from quorate.cli.terminal import foreground
+from quorate.client.api_client import ApiClient
+from quorate.errors import QuorateError
+from quorate.node.config import BUCKET_KEY, load_config
+from quorate.node.deployment.processes import SUPERVISOR_LOG
+
+LOG_BYTES = 64 << 10
+ANSWER_S = 20
+CUT = "[cut]"
+SHOWN_SETTINGS = ("roles", "name", "links", "region", "device_class", "contract_engine")
+"""Of all other texts in a configuration, the bundle says only whether they are set."""
+_LIBRARIES = ("wasmtime", "eclipse-zenoh", "cryptography", "msgspec", "uvicorn", "uvloop")
+_SOURCE = re.compile(r'File "[^"]*?/(\w+/\w+\.py)"')
+_SUSPECT = re.compile(
+    r"""(?<!\w)b?(['"]).*\1"""  # from the first quotation of a line to its last
+    r"|\bq[a-z]1_\S+|(?<=Bearer )\S+|(?<=://)\S+(?=@)"  # tokens, and the user and password of a URL
+    r"|[\w+/=-]{40,}|(?=[\w+/=-]*\d)[\w+/=-]{20,}"  # keys, digests and invitations
+)
+
+
+def bundle_of(home: Path, found: dict[str, Any]) -> bytes:
+    """`found` is what the doctor has found."""
+    folders = sorted(path.parent for path in home.glob("*/config.json"))
+    # The user chooses the key of a bucket, so it may look like any word.
+    known = [line.strip() for folder in folders for line in _tail(folder / BUCKET_KEY) if line.strip()]
+
+    def clean(item: Any) -> Any:
+        if isinstance(item, dict):
+            return {key: each if key == "metrics" else clean(each) for key, each in item.items()}
+        if isinstance(item, list | tuple):
+            return [clean(each) for each in item]
+        return scrubbed(item.replace(str(home), "~"), known) if isinstance(item, str) else item
+
+    async def processes() -> list[dict[str, Any]]:
+        return await asyncio.gather(*map(_process, folders))
+
+    content = {
+        "doctor": {key: item for key, item in found.items() if key != "features"},
+        "processes": dict(zip((folder.name for folder in folders), foreground.run(processes), strict=True)),
+        "supervisor": _tail(home / SUPERVISOR_LOG),
+    }
+    versions = {"quorate": __version__} | {name: metadata.version(name) for name in _LIBRARIES}
+    return msgspec.json.format(msgspec.json.encode({"versions": versions, **clean(msgspec.to_builtins(content))}))
+
+
+def scrubbed(text: str, known: Sequence[str] = ()) -> str:
+    for secret in known:
+        text = text.replace(secret, CUT)
+    return _SUSPECT.sub(CUT, _SOURCE.sub(r"File \1", text))
+
+
+async def _process(folder: Path) -> dict[str, Any]:
+    found: dict[str, Any] = {"log": _tail(folder / "log.txt")}
+    try:
+        settings = msgspec.structs.asdict(load_config(folder / "config.json")).items()
+        found["settings"] = {
+            name: item if name in SHOWN_SETTINGS or isinstance(item, int) else bool(item) for name, item in settings
+        }
+        async with asyncio.timeout(ANSWER_S), contextlib.AsyncExitStack() as stack:
+            api = ApiClient(folder / "door.sock")
+            stack.push_async_callback(api.close)
+            state = await api.ask(endpoints.node_state, None)
+            found["state"] = msgspec.structs.replace(state, node=state.node[:8], network=state.network[:8])
+            lines = (await api.ask(operations.metrics, None)).splitlines()
+            found["metrics"] = [line for line in lines if not line.startswith(("#", "quorate_service_"))]
+    except (QuorateError, TimeoutError) as fault:
+        found["error"] = f"{type(fault).__name__}: {fault}"
+    return found
+
+
+def _tail(path: Path) -> list[str]:
+    """The last whole lines. It follows no link, because that might lead to a key."""
+    try:
+        with os.fdopen(os.open(path, os.O_RDONLY | os.O_NOFOLLOW), "rb") as file:
+            start = file.seek(max(0, file.seek(0, os.SEEK_END) - LOG_BYTES))
+            return file.read(LOG_BYTES).decode(errors="replace").splitlines()[bool(start) :]
+    except OSError:
+        return []

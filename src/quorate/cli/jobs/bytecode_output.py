@@ -1,0 +1,83 @@
+"""Shows how a function of bytecode has ended in a job: its results, its log, and its trap."""
+
+from __future__ import annotations
+
+import dataclasses
+from typing import TYPE_CHECKING, Any
+
+from quorate.cli.terminal import render
+from quorate.client.formatting.units import readable
+from quorate.errors import JobFailed
+from quorate.language import abort_texts
+from quorate.model.codec import decode
+from quorate.model.contract_call import CallOutcome
+
+if TYPE_CHECKING:
+    from quorate.client.results.array_elements import Element
+
+
+def shown_call(run: Element, *, with_notes: bool) -> tuple[tuple[Element, ...], dict[str, Any], JobFailed | None]:
+    """Each result is a line of the output. Also returns the outcome as data for JSON, and the error of a trap."""
+    if not run.written:
+        return (run,), {}, None
+    outcome = decode(run.written, CallOutcome)
+    for name, text in _notes(outcome) if with_notes else ():
+        render.note_field(name, text)
+    lines = "".join(f"{result}\n" for result in outcome.results).encode()
+    return (dataclasses.replace(run, written=lines),), {"call": outcome_as_data(outcome)}, _trap(outcome)
+
+
+def _notes(outcome: CallOutcome) -> list[tuple[str, str]]:
+    notes = [("log", readable(record)) for record in outcome.logs]
+    notes += [("emitted", readable(outcome.emitted))] if outcome.emitted else []
+    if outcome.changes or outcome.transfers:
+        notes.append(
+            (
+                "note",
+                (
+                    "the function began with an empty state, which is not kept; quorate contract deploy gives it a "
+                    "lasting one"
+                ),
+            )
+        )
+    return notes
+
+
+def _trap(outcome: CallOutcome) -> JobFailed | None:
+    if outcome.status == "ok":
+        return None
+    if outcome.trap == "out_of_cycles":
+        fix = "increase --fuel, or the cycle limit that the program declares"
+        return JobFailed(f"the function used up its {outcome.cycles:,} cycles", field="job", fix=fix)
+    if outcome.status == "unresolved":
+        return JobFailed(
+            "the function read a balance, which only a deployed contract can do",
+            field="job",
+            fix="run quorate contract deploy, then quorate contract call",
+        )
+    if abort_texts.may_have_text(outcome.code):
+        said = f"the function aborted with code {outcome.code}"
+        return JobFailed(
+            said, field="job", fix="run it with quorate contract run to see the text of its `assert` or `raise`"
+        )
+    where = f"code {outcome.code}" if outcome.trap == "aborted" else f"at code byte {outcome.pc}"
+    said = f"the function ended with {outcome.trap.replace('_', ' ')}, {where}"
+    return JobFailed(said, field="job", fix="check its arguments; --here without --proof tries them for free")
+
+
+def outcome_as_data(outcome: CallOutcome) -> dict[str, Any]:
+    """The outcome as data for JSON, with bytes in hexadecimal."""
+    changes = [(change.key.hex(), None if change.value is None else change.value.hex()) for change in outcome.changes]
+    return {
+        "status": outcome.status,
+        "trap": outcome.trap,
+        "code": outcome.code,
+        "pc": outcome.pc,
+        "cycles": outcome.cycles,
+        "results": list(outcome.results),
+        "logs": [record.hex() for record in outcome.logs],
+        "emitted": outcome.emitted.hex(),
+        "state": outcome.state.hex(),
+        "changes": changes,
+        "transfers": [[transfer.to.hex(), transfer.amount_micro] for transfer in outcome.transfers],
+    }

@@ -1,0 +1,281 @@
+"""The commands of jobs. `quorate status` and `quorate compute status` are the same command.
+
+Each command is one call of the client and a way to print its answer.
+"""
+
+from __future__ import annotations
+
+import sys
+import time
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+import msgspec
+from cyclopts import App, Parameter
+from msgspec.structs import asdict
+
+from quorate import errors
+from quorate.api.error_codes import exit_code
+from quorate.cli.jobs.explain_output import print_explanation
+from quorate.cli.jobs.job_ids import (
+    JobArgument,
+    OfPrivacy,
+    is_joint,
+    is_simulated,
+    job_named,
+    member_names,
+    named,
+    newest_jobs,
+    with_sender,
+)
+from quorate.cli.jobs.live_log import LiveLog, work_line
+from quorate.cli.jobs.logs import LOGS_PAGE, logs
+from quorate.cli.jobs.progress import ending, follow, progress_display
+from quorate.cli.jobs.results import RECEIPT_PAGE, RESULT_PAGE, receipt, result
+from quorate.cli.jobs.run import QUOTE_PAGE, RUN_PAGE, SUBMIT_PAGE, quote, run, submit
+from quorate.cli.jobs.run_summary import operators_line
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import ASKED, ENDED, FOUND, WORLD, epilogue
+from quorate.cli.options.job_commands import JOB_COMMANDS
+from quorate.cli.options.option_cache import PreparedApp
+from quorate.cli.terminal import broken_pipe, foreground, render
+from quorate.cli.terminal.foreground import with_client
+from quorate.client.formatting.run_endings import failed
+from quorate.client.wall_clock import now_ms
+from quorate.market.amount_formatting import in_credits
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+    from quorate.client.live_log import Live
+    from quorate.model.views import JobView
+
+
+app = PreparedApp(
+    name="compute",
+    help="Submit jobs, follow them, and fetch their results.",
+    help_epilogue=epilogue(
+        "quorate compute submit --wasm ./my_program.wasm --input ./input.json \\\n    --private --replication 4\n"
+        "quorate compute status 3fa41b2c --watch\nquorate compute result 3fa41b2c --decrypt",
+        *ASKED,
+        *WORLD,
+    ),
+)
+
+
+@app.command(
+    help_epilogue=epilogue(
+        "quorate status\nquorate status 3fa41b2c --watch",
+        *FOUND,
+        *ENDED,
+        *WORLD,
+        done="the state was printed (with --watch: the job has a result)",
+    )
+)
+def status(
+    job: JobArgument = None, *, watch: bool = False, privacy: OfPrivacy = None, output: OutputOptions = PLAIN
+) -> int:
+    """Show the state of a job and how long it has taken.
+
+    Parameters
+    ----------
+    watch
+        Show progress until the job ends. The exit code reports how it ended.
+    """
+
+    async def work(client: Client) -> int:
+        view = await job_named(client, job, privacy)
+        foreground.follow(view.job)
+        if watch:
+            shown = progress_display(sys.stdout, json=output.json)
+            showing = follow(client, view.job, shown, log=LiveLog((), shown.note) if sys.stdout.isatty() else None)
+            view = await (showing if view.ended else broken_pipe.while_read(showing))
+            error = ending(view) or failed(view, client.genesis.caps.limits)
+            if error is not None and not output.json:
+                raise error
+            return 0 if error is None else exit_code(error)
+        seen = await _at_work(client, view)
+        if output.json:
+            work = {"progress": seen.progress, "members": [one._asdict() for one in seen.members]} if seen else {}
+            render.say_json(msgspec.to_builtins(view) | work)
+        else:
+            _print_view(view, client, seen, await member_names(client, view.refuted))
+        foreground.on_interruption(foreground.NOTHING_DONE)
+        return 0
+
+    return with_sender(job, work)
+
+
+async def _at_work(client: Client, view: JobView) -> Live | None:
+    """What the members are doing. The state of a job needs no key, so a missing one is no error here."""
+    try:
+        return None if view.ended else await client.live(view.job)
+    except errors.MissingKey:
+        return None
+
+
+def _print_view(view: JobView, client: Client, seen: Live | None, names: dict[str, str]) -> None:
+    render.say(f"job: {view.job}")
+    if name := view.name or client.name_of(view.job):
+        render.say(f"name: {render.printable(name)}")
+    render.say(f"state: {view.line}")
+    if is_joint(view):
+        render.say(f"shares: {operators_line(client.operators_of(view.job), 'hold them')}")
+    if seen and seen.members:
+        render.say(f"work: {work_line(seen)}")
+    if error := ending(view) or failed(view, client.genesis.caps.limits):
+        render.say(f"error: {error.message}" + (f"; fix: {error.fix}" if error.fix else ""))
+    if view.elements > 1:
+        render.say(f"elements: {view.elements}")
+    render.say(f"elapsed: {render.elapsed(view.elapsed_ms)}")
+    if view.round > 1:
+        render.say(f"round: {view.round} of {view.rounds_max}")
+    if view.clock not in ("", "none"):
+        render.say(f"phase: {view.clock}")
+    if view.agreed > 1:
+        render.say(f"vote: {view.vote_line}")
+    if view.jury_line:
+        render.say(f"jury: {named(view.jury_line, names)}")
+    if view.settled and view.price_max_micro:
+        render.say(f"paid: {in_credits(view.paid_micro)}")
+    elif view.price_max_micro:
+        render.say(f"price: at most {in_credits(view.price_max_micro)}")
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class ListOptions:
+    """The options that choose the jobs of a list."""
+
+    state: str = ""
+    """Show only jobs in these states, such as failed,timed_out. open means every job that has not ended."""
+    text: str = ""
+    """Show only jobs whose --name contains this text, or whose id begins with it."""
+    hours: float | None = None
+    """Show only jobs submitted within this many hours."""
+    cursor: str = ""
+    """Continue an earlier listing, from the cursor that it printed."""
+
+
+EVERY_JOB = ListOptions()
+
+
+def list_jobs(
+    *, limit: int = 100, only: ListOptions = EVERY_JOB, privacy: OfPrivacy = None, output: OutputOptions = PLAIN
+) -> int:
+    """List your jobs, newest first.
+
+    Parameters
+    ----------
+    limit
+        The maximum number of jobs to show.
+    """
+    if only.hours is not None and not only.hours > 0:
+        raise errors.InvalidField(
+            f"{only.hours:g} is not a positive number of hours",
+            field="hours",
+            limit="more than 0",
+            fix="pass a positive number, such as --hours 24",
+        )
+    since_ms = int(1000 * max(0, time.time() - 3600 * only.hours)) if only.hours else 0
+
+    async def work(client: Client) -> int:
+        page = await newest_jobs(
+            client, limit, privacy, only.cursor, state=only.state, text=only.text, since_ms=since_ms
+        )
+        named = [(view, view.name or client.name_of(view.job)) for view in page.jobs]
+        if output.json:
+            render.say_json({"jobs": [asdict(view) | {"name": name} for view, name in named], "next": page.next})
+            return 0
+        if named:
+            titles = ("job", "name", "age", "state", "elapsed", "credits")
+            render.say_table(titles, [_listed(view, name) for view, name in named])
+        else:
+            render.note(
+                "you have no jobs yet; quorate run --help shows how to run one"
+                if only == EVERY_JOB
+                else "no job matches these filters"
+            )
+        if page.next:
+            render.note_field("older", f"repeat the command with --cursor {page.next}")
+        return 0
+
+    return with_client(work)
+
+
+def _listed(view: JobView, name: str) -> tuple[object, ...]:
+    name = (render.printable(name) or f"program {view.program[:8]}") + (" (public)" if view.is_public else "")
+    name += f" ({view.privacy})" if is_joint(view) else ""
+    name += " (SIMULATED enclave)" if is_simulated(view) else ""
+    age = render.age(now_ms() - view.submitted_ms)
+    name += " (REFUTED)" if view.refuted_by else ""
+    says_why = view.has_result or view.state == "cancelled" or not view.detail
+    state = view.line if says_why else f"{view.line} ({view.detail})"
+    paid = in_credits(view.paid_micro, unit=False)
+    return (render.short(view.job), name, age, state, render.elapsed(view.elapsed_ms), paid)
+
+
+@app.command(help_epilogue=epilogue("quorate cancel 3fa41b2c", *FOUND, *WORLD, done="no process of the job is running"))
+def cancel(job: JobArgument = None, *, privacy: OfPrivacy = None, output: OutputOptions = PLAIN) -> int:
+    """Cancel a job, and wait until all of its processes have stopped."""
+
+    async def work(client: Client) -> int:
+        view = await client.cancel((await job_named(client, job, privacy)).job)
+        if output.json:
+            render.say_json(view)
+        elif view.state == "cancelled":
+            render.say(f"cancelled {render.short(view.job)}: none of its processes is running")
+            if view.paid_micro:
+                render.say(f"it cost {in_credits(view.paid_micro)}")
+            elif view.due_micro:
+                render.say(f"it costs about {in_credits(view.due_micro)}, for what its providers have used")
+        elif view.ended:
+            render.say(f"{render.short(view.job)} had already ended: {view.line}")
+        else:
+            raise errors.WorldError(
+                "the processes of the job are still being stopped", field="job", fix="run quorate cancel again"
+            )
+        return 0
+
+    return with_sender(job, work)
+
+
+@app.command(help_epilogue=epilogue("quorate explain 3fa41b2c", *FOUND, *WORLD))
+def explain(job: JobArgument = None, *, privacy: OfPrivacy = None, output: OutputOptions = PLAIN) -> int:
+    """Explain how a job ran, and what you still have to trust.
+
+    The report lists the providers that were excluded and why, the providers that were asked and how far each got, and
+    the assumptions on which the result rests.
+    """
+    from quorate.receipt.trust_assumptions import correct_engine
+
+    async def work(client: Client) -> int:
+        view = await job_named(client, job, privacy)
+        found = await client.explain(view.job)
+        trust = correct_engine(await client.receipt(view.job)) if view.has_result else ()
+        if output.json:
+            render.say_json(asdict(found) | {"trust": trust})
+        else:
+            print_explanation(found, trust)
+        return 0
+
+    return with_sender(job, work)
+
+
+_listing = App(name="list", help_epilogue=epilogue("quorate list --limit 20", errors.InvalidField, *WORLD))
+_listing.default(list_jobs)
+app.command(_listing)
+app.command(run, help_epilogue=RUN_PAGE)
+app.command(submit, help_epilogue=SUBMIT_PAGE)
+app.command(quote, help_epilogue=QUOTE_PAGE)
+app.command(result, help_epilogue=RESULT_PAGE)
+app.command(logs, help_epilogue=LOGS_PAGE)
+app.command(receipt, help_epilogue=RECEIPT_PAGE)
+for _name, _help in JOB_COMMANDS.items():
+    app[_name].help = _help
+
+
+def __getattr__(name: str) -> App:
+    """`command_run` is the command `run`, and so on. `cli/command_tree.py` puts these very commands at the top too."""
+    if not name.startswith("command_"):
+        raise AttributeError(name)
+    return app[name.removeprefix("command_")]

@@ -1,0 +1,89 @@
+"""`quorate receipt --evm`: writes what an EVM contract reads, and the source of that contract beside it."""
+
+from __future__ import annotations
+
+import json
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from quorate.cli.options.global_options import OutputOptions
+from quorate.cli.terminal import render
+from quorate.cli.terminal.output_files import require_place, write_whole
+from quorate.errors import InvalidField
+from quorate.model.evm import EvmReceipt, EvmStatement
+from quorate.receipt.evm import CONTRACT_FILE, contract_source
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+
+TRUST = "It trusts the ledger's signers, and is not post-quantum. A contract keeps its signers when validators change."
+
+
+async def write_for_evm(client: Client, job: str, out: Path | None, output: OutputOptions, *, refuted: bool) -> int:
+    out = out or Path("refutation.evm.json" if refuted else "receipt.evm.json")
+    if out.name == CONTRACT_FILE:
+        raise InvalidField(
+            f"--out cannot be {CONTRACT_FILE}, because the source of the contract is written under that name",
+            field="out",
+            fix="pass --out a name that ends with .json",
+        )
+    require_place(out)
+    found = await (client.evm_refutation(job) if refuted else client.evm_receipt(job))
+    data = json.dumps(for_evm_tools(found), indent=2).encode() + b"\n"
+    if str(out) == "-":
+        render.say_bytes(data)
+        return 0
+    write_whole(out, data, secret=False)
+    contract = out.with_name(CONTRACT_FILE)
+    is_ours = _offer_source(contract)
+    if output.json:
+        render.say_json({"job": found.job.hex(), "receipt": str(out), "contract": str(contract) if is_ours else None})
+        return 0
+    signers = render.plural(len(found.signatures), "signer")
+    render.say(f"wrote {out}: {signers} of the ledger signed that {_said(found.statement)}")
+    if is_ours:
+        render.say(f"wrote {contract}: deploy it with `constructor` from the JSON file, then send it `calldata`")
+    else:
+        render.note(
+            f"{contract} has different content and was not replaced; pass --out in an empty directory to get this "
+            "version's"
+        )
+    if found.statement and found.statement.disputable_until_s:
+        until = datetime.fromtimestamp(found.statement.disputable_until_s, UTC)
+        render.note(f"A jury can be called until {until:%Y-%m-%d %H:%M} UTC, and may still refute the result.")
+    render.note(TRUST)
+    return 0
+
+
+def _said(statement: EvmStatement | None) -> str:
+    if statement is None:
+        return "a jury has refuted the job"
+    return f"{render.plural(statement.agreed, 'provider')} gave this output"
+
+
+def _offer_source(path: Path) -> bool:
+    """Whether the file has the contract now. A source that the user has changed is not replaced."""
+    source = contract_source().encode()
+    if not path.exists():
+        write_whole(path, source, secret=False)
+    try:
+        return path.read_bytes() == source
+    except OSError:
+        return False
+
+
+def for_evm_tools(found: EvmReceipt) -> dict[str, Any]:
+    """Bytes begin with 0x, and `receipt` has the names of the contract's struct."""
+    plain: dict[str, Any] = {"trust": TRUST, "network": _hex(found.network), "era": len(found.handovers)}
+    plain["job"] = _hex(found.job)
+    if said := found.statement:
+        digests = {name: _hex(getattr(said, name)) for name in ("program", "task", "result", "output")}
+        numbers = {"agreed": said.agreed, "height": said.height, "disputableUntil": said.disputable_until_s}
+        plain |= {"receipt": {"job": _hex(found.job), **digests, **numbers}, "stdout": _hex(found.stdout)}
+    plain["signatures"] = _hex(b"".join(one.signature for one in found.signatures))
+    return plain | {"constructor": _hex(found.constructor), "calldata": _hex(found.calldata)}
+
+
+def _hex(data: bytes) -> str:
+    return "0x" + data.hex()

@@ -1,0 +1,309 @@
+"""Prints explanations and quotes for people: amounts with units, rows as tables, reasons as sentences."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from datetime import datetime
+
+from quorate.api.error_codes import error_named
+from quorate.cli.jobs.run_summary import favour_line
+from quorate.cli.terminal import render
+from quorate.client.formatting.units import odds
+from quorate.errors import QuorateError, cause_and_fix
+from quorate.market.amount_formatting import in_credits
+from quorate.model.sentence_wording import WITHOUT_ENGINE
+from quorate.model.unreachable_advice import NO_PROVIDERS
+from quorate.model.views import Explanation, Member, OfferLine, Quote, RankedNode, Risk, TierLine, WayLine
+from quorate.verify.methods import method_named
+
+RANKED_MAX = 12
+SAID = {
+    "nothing": "was asked, no response yet",
+    "ack": "has accepted the job",
+    "started": "is running the job",
+    "commit": "has committed to a result",
+    "opening": "has revealed its result",
+}
+
+
+def print_explanation(found: Explanation, trust: tuple[str, ...] = ()) -> None:
+    """Prints why a job is in its present state, and the assumptions of its receipt."""
+    render.say(f"job: {found.job}")
+    render.say(f"state: {found.state.replace('_', ' ')} (stage {found.stage})")
+    if found.round:
+        render.say(f"round: {found.round} of {found.rounds_max}")
+    clock = found.clock
+    if clock == "none":
+        render.say("timeout: none is running")
+    else:
+        render.say(f"timeout: {render.duration(found.clock_left_ms)} left in the {clock} phase")
+    if found.error:
+        render.say(f"error: {found.error}: {found.detail}".rstrip(": "))
+    if removed := found.removed:
+        render.title("Nodes that were excluded, and why")
+        render.say_table(("node", "rule", "why"), [(row.node, row.rule, f"it {row.why}") for row in removed])
+    if found.ranking:
+        _print_ranking(found.ranking)
+    if members := found.members:
+        render.title("Providers that were asked, and how far each got")
+        render.say_table(("node", "round", "last status"), [_member(row) for row in members])
+    if notes := found.notes:
+        render.title("What was decided, and when")
+        render.say_table(("time", "what"), [(_clock_time(line.time_ms), line.text) for line in notes])
+    if trust:
+        render.title("What you still trust")
+        for sentence in trust:
+            render.say_wrapped(sentence)
+
+
+def _print_ranking(ranking: tuple[RankedNode, ...]) -> None:
+    render.title("Ranking of the eligible providers")
+    rows = [
+        (
+            row.node[:8],
+            row.operator,
+            row.weight,
+            row.drawn or "-",
+            "-" if row.most_micro is None else in_credits(row.most_micro),
+            row.stated_region,
+            "-" if row.answer_ms is None else f"{row.answer_ms} ms",
+        )
+        for row in ranking[:RANKED_MAX]
+    ]
+    render.say_table(("node", "operator", "weight", "drawn", "costs at most", "stated region", "responds in"), rows)
+    more = f"{len(ranking) - len(rows)} more are listed by --json. " if len(ranking) > len(rows) else ""
+    render.say_wrapped(
+        f"{more}The nearest eligible providers enter the random draw. A provider's weight in the draw is its "
+        "reputation score times the free share of its machine."
+    )
+
+
+def _member(row: Member) -> tuple[object, ...]:
+    said = SAID.get(row.said, row.said) if row.holds else f"lost its place: {row.said}"
+    return (row.node[:8], row.round, said)
+
+
+def _clock_time(time_ms: int) -> str:
+    return datetime.fromtimestamp(time_ms / 1000).strftime("%H:%M:%S.") + f"{time_ms % 1000:03d}"
+
+
+def print_short_quote(found: Quote, *, as_friend: bool = False) -> None:
+    """Prints price, readers and odds. If the job cannot be had, it prints who was left out."""
+    if found.error:
+        _print_left_out(found)
+        return
+    _print_ways(found.ways)
+    if found.is_here:
+        render.say_field("price", "free: it runs here, unless you pass --away or --buy, or request a proof")
+        render.say_field("who sees", " ".join(found.who_sees))
+        return
+    for name, text in _price_rows(found, as_friend):
+        if name in ("price", "run", "proof", "elements", "cohort", "bytes", "rounds") or (
+            name == "bond" and found.surety_micro
+        ):
+            render.say_field(name, text)
+    render.say_field("who sees", " ".join(sentence.removesuffix(".") + "." for sentence in found.who_sees))
+    if found.session:
+        render.say_field("odds", found.session.sentence)
+    elif risk := found.risk:
+        render.say_field("odds", f"if {_colluding(risk)}:")
+        render.say_field(
+            "", "; ".join(f"{outcome}: {chance}" for outcome, chance in _outcomes(risk, _is_proved(found)))
+        )
+    _print_checks(found)
+    render.note("--details shows the escrow, the providers, each tier with its price, and what you still trust")
+
+
+def print_quote(found: Quote, *, as_friend: bool = False, kind: str = "") -> None:
+    """Prints what a job would cost, who could read what, how it could go wrong, and every privacy and proof method."""
+    if found.is_here:
+        print_short_quote(found)
+        return
+    _print_ways(found.ways)
+    if not found.error:
+        for name, text in _price_rows(found, as_friend):
+            is_unused = name == "engine" and kind in WITHOUT_ENGINE
+            render.say_field(name, "none, because the program runs natively" if is_unused else text)
+    render.title("Who sees what")
+    for sentence in found.who_sees:
+        render.say_wrapped(sentence)
+    if found.session and found.session.sentence:
+        render.say_wrapped(found.session.sentence)
+    if found.risk and not found.session:  # these odds are those of a vote, and on shares one operator can stop the run
+        _print_risk(found.risk, _is_proved(found))
+    _print_checks(found)
+    render.title("Privacy tiers, with the price of this job in credits")
+    print_tiers("price", {row.name: _price_in(row) for row in found.privacy})
+    for reason in dict.fromkeys(row.why_not for row in found.privacy if row.why_not):
+        names = " or ".join(row.name for row in found.privacy if row.why_not == reason)
+        render.say_wrapped(f"no price for {names}: {reason}")
+    render.title("Proof methods")
+    render.say_table(("proof", "state", "meaning"), [(row.name, row.state, row.meaning) for row in found.proof])
+    if found.offers:
+        _print_offers(found.offers)
+    _print_left_out(found)
+    render.title("Good to know")
+    for sentence in found.sentences:
+        render.say_wrapped(sentence)
+
+
+def _print_checks(found: Quote) -> None:
+    for place, line in enumerate(found.checks):
+        render.say_field("" if place else "checks", line)
+
+
+def _print_ways(ways: tuple[WayLine, ...]) -> None:
+    rows = [
+        (
+            row.way,
+            ("~" if row.is_estimate else "") + _span(row.least_micro, row.most_micro),
+            f"within {row.starts_in_ms / 1000:g} s" if row.starts_in_ms else "now",
+            row.note,
+        )
+        for row in ways
+    ]
+    if rows:
+        render.say_table(("way", "credits", "starts", "note"), rows)
+        render.say("")
+
+
+def print_tiers(title: str, cells: Mapping[str, str]) -> None:
+    """The table of all tiers, with one further column."""
+    from quorate.privacy.tiers import FOOTNOTE, SHOWN, TITLES
+
+    rows = [(tier.name, cell, *tier.words.compared) for tier in SHOWN if (cell := cells.get(tier.name))]
+    render.say_table(("tier", title, *TITLES), rows)
+    render.say_filled(FOOTNOTE)
+
+
+def _span(least_micro: int, most_micro: int) -> str:
+    """In credits, without the unit."""
+    return " to ".join(in_credits(micro, unit=False) for micro in sorted({least_micro, most_micro}))
+
+
+def _price_in(row: TierLine) -> str:
+    price = "-" if row.why_not else _span(row.least_micro, row.most_micro)
+    return f"{price} (chosen)" if row.state == "chosen" else price
+
+
+def refusal(found: Quote) -> QuorateError | None:
+    """The error that the job would end with if it were submitted now; None when it could be matched."""
+    if not found.error:
+        return None
+    field = {"CohortTooLarge": "replication", "UnaffordableJob": "budget"}.get(found.error, "roster")
+    if found.detail.startswith("no provider is in region"):
+        return error_named(
+            found.error, found.detail, field="region", fix="pass --region one of these regions, or omit --region"
+        )
+    reason, advice = cause_and_fix(found.detail)
+    if advice:
+        field = (
+            "proof"
+            if "proof stark" in reason
+            else "operators"
+            if "operator" in reason or "neighbourhood" in reason
+            else "program"
+        )
+        return error_named(
+            found.error, reason, field="providers" if found.detail == NO_PROVIDERS else field, fix=advice
+        )
+    if offered := re.findall(r"offers (\d+) bytes of memory", " ".join(() if found.needed_micro else found.removed)):
+        most = min(map(int, offered)) >> 20
+        said = f"{found.detail}; {render.plural(len(offered), 'provider')} without enough memory"
+        return error_named(
+            found.error, said, field="memory-mib", fix=f"pass --memory-mib {most}, which each of them offers"
+        )
+    fix = f"pass --budget {found.needed_micro} (micro-credits)" if found.needed_micro else ""
+    return error_named(found.error, found.detail, field=field, fix=fix)
+
+
+def _print_left_out(found: Quote) -> None:
+    if found.removed:
+        render.title("Excluded providers")
+        for line in found.removed:
+            render.say_wrapped(line)
+
+
+def _price_rows(found: Quote, as_friend: bool) -> list[tuple[str, str]]:
+    rows = [
+        ("price", f"{in_credits(found.least_micro, unit=False)} to {in_credits(found.most_micro)}"),
+        ("attempts", f"at most {in_credits(found.attempts_micro)} to providers whose work does not count"),
+        (
+            "escrow",
+            f"{in_credits(found.escrow_micro)} held until the job is settled; what is not paid out is refunded",
+        ),
+        ("budget", in_credits(found.budget_micro)),
+        ("bond", _bond(found)),
+        ("elements", f"{found.elements:,} runs, each within the limits; the price covers all of them"),
+        ("cohort", _cohort(found)),
+        ("engine", found.engine or "any"),
+    ]
+    if _is_proved(found):
+        rows[1:1] = _proving_rows(found)
+    if as_friend:
+        rows = [("price", favour_line(found)), *(row for row in rows[1:] if row[0] not in ("attempts", "escrow"))]
+    if session := found.session:
+        sent = f"you send {session.upload_bytes:,}; each operator sends {session.sent_bytes:,} to the other two"
+        rows = [row for row in rows if row[0] != "cohort"] + [("bytes", sent), ("rounds", f"{session.rounds:,}")]
+    return [(name, text) for name, text in rows if name != "elements" or found.elements > 1]
+
+
+def _is_proved(found: Quote) -> bool:
+    return any(row.state == "chosen" and method_named(row.name).is_proved for row in found.proof)
+
+
+def _proving_rows(found: Quote) -> list[tuple[str, str]]:
+    least, most = found.proving_least_micro, found.proving_most_micro
+    return [
+        ("run", f"{_span(max(0, found.least_micro - least), max(0, found.most_micro - most))} of that"),
+        ("proof", f"{_span(least, most)} of that, by the cycles of the run; beta, not audited"),
+    ]
+
+
+def _bond(found: Quote) -> str:
+    lost = f"{in_credits(found.bond_micro + found.surety_micro)} that each provider loses"
+    if not found.surety_micro:
+        return f"{lost} if it is caught cheating"
+    return (
+        f"{lost} if a jury refutes its result; you pay {in_credits(found.bond_fees_micro)} for that, on top of the "
+        "price"
+    )
+
+
+def _cohort(found: Quote) -> str:
+    replicas = render.plural(found.replicas, "replica")
+    rounds, reserves = render.plural(found.rounds, "round"), render.plural(found.reserves, "reserve")
+    return f"{replicas}, {found.needed} must agree; the eligible providers allow {rounds} and {reserves}"
+
+
+def _colluding(risk: Risk) -> str:
+    return f"{risk.colluders} of the {risk.operators} operators here work together against you"
+
+
+def _outcomes(risk: Risk, is_proved: bool) -> list[tuple[str, str]]:
+    wrong = "only if the proof system is broken" if is_proved else odds(risk.wrong_ppb)
+    return [("a wrong result is accepted", wrong), ("no result at all", odds(risk.stall_ppb))]
+
+
+def _print_risk(risk: Risk, is_proved: bool) -> None:
+    render.title(f"If {_colluding(risk)}")
+    render.say_table(("outcome", "odds"), _outcomes(risk, is_proved))
+    chance = "colluders win the auction" if risk.by_price else "every operator is equally likely to be drawn"
+    render.say(f"These odds assume that {chance}, and that colluders vote together.")
+
+
+def _print_offers(offers: tuple[OfferLine, ...]) -> None:
+    render.title("Eligible providers, and what a run costs at each, in credits")
+    rows = [
+        (
+            row.operator,
+            row.provider[:8],
+            row.device_class,
+            row.region,
+            *(in_credits(micro, unit=False) for micro in (row.least_micro, row.most_micro, row.attempt_micro)),
+            ", ".join(row.simulated) or "nothing",
+        )
+        for row in offers
+    ]
+    render.say_table(("operator", "node", "class", "region", "least", "most", "attempt", "simulated"), rows)

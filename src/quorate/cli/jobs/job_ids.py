@@ -1,0 +1,116 @@
+"""How a user names a job at the prompt: by its id, by the beginning of it, or not at all for the newest.
+And how the prompt names a member: by its name and its operator."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from typing import TYPE_CHECKING, Annotated, Any
+
+from cyclopts import Parameter
+from msgspec.structs import replace
+
+from quorate.cli import products
+from quorate.cli.terminal import foreground
+from quorate.errors import InvalidField, UnknownJob
+from quorate.privacy.tiers import tier_in_view
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+    from quorate.model.views import JobList, JobView
+    from quorate.privacy.tier import Tier
+
+JobArgument = Annotated[str | None, Parameter(help="The job id, or its first characters (default: your newest job).")]
+PRIVACY_HELP = (
+    "Consider only jobs of this privacy tier: none, sealed or shares. With shares, any two operators together can "
+    "read everything."
+)
+OfPrivacy = Annotated[str | None, Parameter(help=PRIVACY_HELP)]
+SEARCHED = 1000
+"""So many of the newest jobs are searched for those of a tier, or for your own."""
+
+
+async def newest_jobs(client: Client, limit: int, privacy: str | None, cursor: str = "", **wanted: Any) -> JobList:
+    """A page of jobs. `wanted` is the filter of `Client.page`."""
+    tier = None if privacy is None else _tier(privacy)
+    found = list["JobView"]()
+    searched = 0
+    while True:
+        page = await client.page(limit - len(found), cursor=cursor, **wanted)
+        found += [view for view in page.jobs if tier is None or _tier(view.privacy) is tier]
+        cursor, searched = page.next, searched + len(page.jobs)
+        if not cursor or len(found) >= limit or searched >= SEARCHED:
+            return replace(page, jobs=tuple(found))
+
+
+def _tier(word: str) -> Tier:
+    return tier_in_view(word)
+
+
+def is_joint(view: JobView) -> bool:
+    return _tier(view.privacy).is_joint
+
+
+def is_simulated(view: JobView) -> bool:
+    return bool(_tier(view.privacy).simulated)
+
+
+async def _own_newest(client: Client, privacy: str | None) -> str:
+    """A list also has the jobs of colleagues, tenants and pseudonyms. A bare `quorate cancel` must not hit those."""
+    tier = None if privacy is None else _tier(privacy)
+    cursor = ""
+    for limit in (1, *[100] * (SEARCHED // 100)):
+        page = await client.page(limit, cursor=cursor)
+        for view in page.jobs:
+            if view.requester == client.parties.requester.hex() and (tier is None or _tier(view.privacy) is tier):
+                return view.job
+        if not (cursor := page.next):
+            break
+    if page.jobs and not privacy:
+        raise UnknownJob(
+            "the newest jobs on this node were all submitted with other keys than yours",
+            field="job",
+            fix="pass a job id from quorate list",
+        )
+    said = f"none of your newest jobs has the privacy tier {privacy}" if privacy else "you have no jobs yet"
+    raise UnknownJob(said, field="job", fix="see quorate run --help for how to run one")
+
+
+async def job_named(client: Client, job: str | None, privacy: str | None = None) -> JobView:
+    """The state of that job. An empty word is refused: `quorate cancel "$JOB"` must not hit another job."""
+    view = await client.status(await _own_newest(client, privacy) if job is None else job)
+    if privacy is not None and _tier(privacy) is not _tier(view.privacy):
+        said = f"the privacy tier of this job is {view.privacy}, not {privacy}"
+        raise InvalidField(said, field="job", fix=f"pick a job from quorate list --privacy {privacy}")
+    return view
+
+
+def client_of_job(job: str | None) -> Client | None:
+    """The client that has sent this job, if it has another identity than the user."""
+    return next(filter(None, (sender.client_of_job(job) for sender in products.job_senders())), None)
+
+
+def with_sender(job: str | None, work: Callable[[Client], Awaitable[int]]) -> int:
+    """Runs `work` with the client that may ask for this job. For an anonymous job, that is its own identity."""
+    from quorate.client.client import aconnect
+
+    async def inside() -> int:
+        async with client_of_job(job) or await aconnect() as client:
+            return await work(client)
+
+    return foreground.run(inside)
+
+
+async def member_names(client: Client, ids: Iterable[str]) -> dict[str, str]:
+    """What people call these accounts, by the beginning of the id that a line shows. Users have no names."""
+    wanted = set(filter(None, ids))
+    members = await client.members() if wanted else ()
+    return {
+        one.id[:8]: f"{one.name} ({one.operator})" if one.operator else one.name
+        for one in members
+        if one.id in wanted and one.name
+    }
+
+
+def named(line: str, names: Mapping[str, str]) -> str:
+    return re.sub(r"\b[0-9a-f]{8}\b", lambda short: names.get(short[0], short[0]), line)

@@ -1,0 +1,103 @@
+"""Prints the live log of a job in whole, harmless lines. Afterwards it knows what is left to print of the agreed
+output, so that nothing is printed twice and no false line stays uncorrected."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable
+from hashlib import blake2b
+from typing import TYPE_CHECKING
+
+from quorate.cli.terminal import render
+from quorate.client.terminal_escapes import CONTROLS
+from quorate.model.units import KIB, LOG_BYTES_MAX
+
+if TYPE_CHECKING:
+    from quorate.client.live_log import Live, LiveText
+    from quorate.model.live_log import StreamName
+
+LINE_BYTES_MAX = 4 * KIB
+"""A line is printed without its end when it is this long."""
+NOT_AGREED = "as one provider reports it; not agreed yet"
+_CONTROLS = re.compile(rf"{CONTROLS}|[\u202a-\u202e\u2066-\u2069]")  # these turn the direction of text
+
+
+def harmless(data: bytes) -> str:
+    """Lines that cannot steer a terminal or overwrite earlier ones, without the end of the last line."""
+    text = re.sub("\r\n?", "\n", data.decode(errors="replace"))
+    return _CONTROLS.sub("?", text).removesuffix("\n")
+
+
+def work_line(seen: Live) -> str:
+    """Such as `4 running; 40 % done; 12.0 s of processor time`."""
+    progress = "" if seen.progress is None else f"{100 * seen.progress:g} % done"
+    spent = f"{render.duration(seen.cpu_ms)} of processor time" if seen.cpu_ms else ""
+    return "; ".join(filter(None, (seen.stages, progress, spent)))
+
+
+class _PrintedStream:
+    """`pieces` has place and digest of all that was printed, `last` its last bytes, `unended` a line that has begun."""
+
+    def __init__(self) -> None:
+        self.position = 0
+        self.pieces: list[tuple[slice, bytes]] = []
+        self.last = self.unended = b""
+
+    def lines(self, text: LiveText) -> bytes:
+        if text.skipped:
+            self.position += len(self.unended) + text.skipped
+            self.unended = b""
+        data = self.unended + text.data
+        size = max(data.rfind(b"\n"), data.rfind(b"\r", 0, -1)) + 1
+        if len(data) - size >= LINE_BYTES_MAX:
+            size = len(data)
+        whole, self.unended = data[:size], data[size:]
+        if whole:
+            self.pieces.append((slice(self.position, self.position + size), blake2b(whole).digest()))
+            self.position += size
+            self.last = whole[-KIB:]
+        return whole
+
+
+class LiveLog:
+    """Prints these `streams` with `say`."""
+
+    def __init__(self, streams: Iterable[StreamName], say: Callable[[str], None]) -> None:
+        self._streams = {name: _PrintedStream() for name in streams}
+        self._say = say
+        self._begun = False
+
+    def show(self, seen: Live) -> None:
+        for text in seen.log:
+            if text.stream not in self._streams:
+                continue
+            if text.skipped:
+                render.note_field("live", f"{render.file_size(text.skipped)} of {text.stream} are omitted here")
+            self._print(self._streams[text.stream].lines(text))
+
+    def finish(self) -> None:
+        """Prints the lines that have no end, if no agreed output follows."""
+        for stream in self._streams.values():
+            self._print(stream.unended)
+
+    def _print(self, data: bytes) -> None:
+        if data and not self._begun:
+            self._begun = True
+            render.note_field("live", NOT_AGREED)
+        if data:
+            self._say(harmless(data))
+
+    def rest(self, name: StreamName, agreed: bytes) -> bytes:
+        """What is still to be printed of a stream on which the members have agreed."""
+        stream = self._streams.get(name)
+        if stream is None or not stream.pieces:
+            return agreed
+        if all(blake2b(agreed[place]).digest() == digest for place, digest in stream.pieces):
+            return agreed[stream.position :]
+        if name == "stderr" and len(agreed) >= LOG_BYTES_MAX:  # the agreed log is cut, so its places are others
+            render.note_field("note", f"the providers vote on only {render.size(LOG_BYTES_MAX)} of a log")
+            _, found, after = agreed.rpartition(stream.last)
+            return after if found else b""
+        then = "; this is what the providers agree on" if agreed else ", or the run lost it when it reached a limit"
+        render.note_field("warning", f"the live {name} above was false{then}")
+        return agreed

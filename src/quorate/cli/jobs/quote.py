@@ -1,0 +1,126 @@
+"""Asks the node for the quote of a draft: to print it, or to refuse a job before it is sent."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import time
+from typing import TYPE_CHECKING
+
+from msgspec.structs import asdict, replace
+
+from quorate import errors
+from quorate.api.error_codes import exit_code
+from quorate.cli.jobs.explain_output import print_quote, print_short_quote, refusal
+from quorate.cli.jobs.run_summary import announce_packages, is_favour
+from quorate.cli.options.global_options import OutputOptions
+from quorate.cli.terminal import render
+from quorate.market.amount_formatting import in_credits
+from quorate.verify.methods import method_of
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+    from quorate.client.draft import Draft
+    from quorate.client.drafting.defaults import Fitted
+
+PATIENCE_STEPS, PATIENCE_STEP_S = 4, 0.2
+FIRST_PROOF_S = 60
+"""Providers sell proofs only after they have made one. A network that is younger than this may be about to."""
+
+
+async def fitted_soon(client: Client, draft: Draft) -> Fitted:
+    """Tries for a moment, because providers may be just starting."""
+
+    await _await_provers(client, draft)
+    for _ in range(PATIENCE_STEPS):
+        with contextlib.suppress(errors.CohortTooLarge):
+            return await _fitted(client, draft)
+        await asyncio.sleep(PATIENCE_STEP_S)
+    return await _fitted(client, draft)
+
+
+async def _await_provers(client: Client, draft: Draft) -> None:
+
+    until_s = client.genesis.created_ms / 1000 + FIRST_PROOF_S
+    has_said = False
+    while method_of(draft.proof).is_proved and 0 < until_s - time.time() <= FIRST_PROOF_S:
+        from quorate.market.shortage_report import NO_PROVER
+
+        if not (await client.quote(draft)).detail.startswith(NO_PROVER):
+            return
+        if not has_said:
+            render.note_field("waiting", "the network is new, and its providers may still be testing their provers")
+        has_said = True
+        await asyncio.sleep(PATIENCE_STEP_S)
+
+
+async def _fitted(client: Client, draft: Draft) -> Fitted:
+    """Refuses a job that no provider can take now. Otherwise its user would wait until the match clock runs out."""
+    fitted = await client.fit(draft)
+    if error := refusal(fitted.quote):
+        await _require_ledger(client)
+        if (cores := draft.resources.cpu_cores) > 1 and draft.lanes and "rule resources" in error.message:
+            error.fix = (
+                error.fix or f"pass --cores a number below {cores}; quorate quote shows what the providers are missing"
+            )
+        error.fix = error.fix or "run quorate quote to see which providers were excluded, and why"
+        raise error
+    return fitted
+
+
+async def _require_ledger(client: Client) -> None:
+    """A ledger with a wrong clock lists no offers, and more providers would not help."""
+    from quorate.jobs.ledger_refusals import build_unavailable_error, is_about_clock
+
+    if is_about_clock(halted := (await client.ledger_state()).halted):
+        raise build_unavailable_error(halted)
+
+
+async def unused_channel(client: Client, fitted: Fitted) -> str:
+    """Says why no open channel pays for a job of one provider, if they are all too small. Else it is empty."""
+
+    draft = fitted.draft
+    if draft.is_here or draft.buy or draft.call or method_of(draft.proof).places > 1 or client.sender_facts():
+        return ""
+    needs = {one.provider: one.most_micro + one.attempt_micro for one in fitted.quote.offers}
+    own = []
+    with contextlib.suppress(errors.UserError, errors.WorldError):  # a note must not cost the job
+        own = [one for one in await client.channels.list() if one.payer == client.parties.requester.hex()]
+        booked = {(one.provider, one.total_micro) for one in await client.reservations.list()} if own else set()
+        own = [one for one in own if (one.payee, one.amount_micro) not in booked]  # these pay for no job
+    usable = [one for one in own if one.stage == "open" and one.payee in needs]
+    if not usable or any(one.left_micro >= needs[one.payee] for one in usable):
+        return ""
+    best = max(usable, key=lambda one: one.left_micro)
+    return (
+        f"not used: the channel to {best.payee_name or best.payee[:8]} has {in_credits(best.left_micro)} left, and "
+        f"this job may cost {in_credits(needs[best.payee])}; add --budget {best.left_micro} (micro-credits)"
+    )
+
+
+async def print_quote_of(client: Client, draft: Draft, share: int, details: bool, output: OutputOptions) -> int:
+    """`share` is that of the colluders, in thousandths. The answer is the exit code."""
+    fitted = draft = await client.lanes.chosen(draft)
+    if not output.json:
+        announce_packages(draft)
+    await _await_provers(client, draft)
+    with contextlib.suppress(errors.CohortTooLarge):  # the quote then says who was left out
+        fitted = (await client.fit(draft)).draft
+    found = await client.quote(fitted, share)
+    if found.is_here and not draft.is_here:
+        with contextlib.suppress(errors.UserError):  # then nobody sells it
+            away = await client.fit(dataclasses.replace(draft, is_placed=True))
+            found = replace(found, ways=(*found.ways, *away.quote.ways))
+    if output.json:
+        render.say_json(
+            asdict(found) | client.sender_facts() | (draft.origin.runtime_as_data() if draft.origin else {})
+        )
+    elif details:
+        print_quote(found, as_friend=is_favour(draft), kind=draft.program.kind)
+    else:
+        print_short_quote(found, as_friend=is_favour(draft))
+    error = refusal(found)
+    if error is None or output.json:
+        return 0 if error is None else exit_code(error)
+    raise error

@@ -1,0 +1,283 @@
+"""Hands a result to the user: the program's output, its files, and its error if it failed."""
+
+from __future__ import annotations
+
+import os
+import sys
+from base64 import b64encode
+from collections.abc import Callable, Sequence
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from msgspec.structs import replace
+
+from quorate import errors
+from quorate.api.error_codes import exit_code
+from quorate.cli import products
+from quorate.cli.jobs import run_summary
+from quorate.cli.jobs.bytecode_output import shown_call
+from quorate.cli.jobs.error_sentences import sentence_of
+from quorate.cli.jobs.result_download import save_with_progress
+from quorate.cli.options.global_options import OutputOptions
+from quorate.cli.terminal import render
+from quorate.cli.terminal.output_files import require_place, write_whole
+from quorate.client.formatting.run_endings import RunTerms, limit_reached, program_error, stopped
+from quorate.client.models.results import ModelResult
+from quorate.client.models.split_results import SplitResult
+from quorate.client.records.run_record_check import RunRecord
+from quorate.client.results.large_files import FileContent, list_contents
+from quorate.client.results.result_files import SavedFile, save_files
+from quorate.client.user_warnings import build_refutation_field
+from quorate.model.contract_call import CALL_OUTCOME
+from quorate.model.media_types import NPY, WAV, is_of_media
+from quorate.model.trap import RunStatus
+from quorate.privacy.tiers import tier_called
+from quorate.verify.methods import method_named
+
+if TYPE_CHECKING:
+    from quorate.cli.jobs.bundle_making import BundleMaker
+    from quorate.cli.jobs.live_log import LiveLog
+    from quorate.client.client import Client
+    from quorate.client.records.draft_origin import OnUnsent, Origin
+    from quorate.client.results.array_elements import Element
+    from quorate.client.results.result import Result
+    from quorate.model.job import JobLimits
+    from quorate.model.stark import StarkStatement
+    from quorate.model.views import JobView
+
+
+class Destination(NamedTuple):
+    """Where the program's files go, and where its standard output goes. None is the usual place.
+    `exit_code`: the program's own one becomes that of the command. `bundle` also publishes the result.
+    `review` may refuse a run before its record is acted on. Without `saves_files`, the files are not handed out."""
+
+    folder: Path | None = None
+    stdout: Path | None = None
+    exit_code: bool = False
+    on_unsent: OnUnsent | None = None
+    bundle: BundleMaker | None = None
+    review: Callable[[Element], None] | None = None
+    saves_files: bool = True
+
+
+def destination(out: Path | None, *, older: bool = False) -> Destination:
+    """What --out means. In the `older` spellings it names a file. Call this before anything is paid for."""
+    if out is None:
+        return Destination()
+    if older and not out.is_dir():
+        require_place(out)
+        return Destination(stdout=out)
+    nearest = next(path for path in (out, *out.parents) if os.path.lexists(path))
+    if not nearest.is_dir() or not os.access(nearest, os.W_OK | os.X_OK):
+        fix = "pass --out another directory; > FILE saves the standard output"
+        raise errors.InvalidField(f"{nearest} is not a directory that you may write to", field="out", fix=fix)
+    return Destination(folder=out)
+
+
+def require_no_files(out: Path | None) -> None:
+    if out is not None:
+        raise errors.ContradictoryOptions(
+            "a job on secret shares creates no files, so --out has nothing to save",
+            field="out",
+            fix="omit --out, and add > FILE to save the result",
+        )
+
+
+def require_no_terminal(media_type: str) -> None:
+    """For output of this type that is about to go to standard output."""
+    if (suffix := {WAV: ".wav", NPY: ".npy"}.get(media_type)) and sys.stdout.isatty():
+        raise errors.InvalidField(
+            f"the result is a {suffix} file, which a terminal cannot show", field="output", fix=f"add > FILE{suffix}"
+        )
+
+
+async def write_result(
+    client: Client,
+    view: JobView,
+    where: Destination,
+    output: OutputOptions,
+    *,
+    ran: bool = False,
+    live: LiveLog | None = None,
+) -> int:
+    """If the program failed, its output comes first and the error after it. `ran`: this command ran the job. `live` may
+    have printed a part of the output."""
+    found = await client.result(view.job)
+    if print_value := products.result_printer(found):
+        require_no_files(where.folder or where.stdout)
+        print_value(found, output)
+        return 0
+    if found.status == RunStatus.STOPPED:
+        raise stopped(view.job)
+    if found.earlier:
+        view = replace(view, paid_micro=found.paid_micro)
+    parts = found.elements()
+    record = RunRecord(origin := client.origin_of(view.job), parts)
+    record.require_complete(where.on_unsent)
+    log = await client.logs(view.job) if view.program_failed else b""
+    error = bad_end(view, client.genesis.caps.limits, parts, log, origin)
+    facts, check_line = _trust_as_data(found, view) | record.as_data(), found.check_line
+    facts |= origin.runtime_as_data() if origin else {}
+    if found.simulated and not (ran or output.json):
+        render.note(tier_called(view.privacy).words.warning)
+    if isinstance(found, ModelResult):
+        parts, shown = shown_model(parts[0], found.labels, where)
+        facts |= shown
+    if view.output_media == CALL_OUTCOME:
+        parts, shown, trap = shown_call(parts[0], with_notes=not output.json)
+        facts, error = facts | shown, trap or error
+    if found.proved:
+        facts |= _shown_proof(found.proved, output)
+    plaintext = stdout_of(parts)
+    # The files come first, because a reader such as `head` may end this command.
+    files, notes = files_of(parts), record.notes()  # later notes would take a saved file for one that the run lacked
+    save = partial(save_files, files, where.folder, record.right_to_replace, record.is_expected)
+    saved = await save_with_progress(files, save, json=output.json)
+    if where.stdout is not None:
+        write_whole(where.stdout, plaintext, secret=True)
+    if output.json:
+        written = None if where.stdout is None else {"out": str(where.stdout), "bytes": len(plaintext)}
+        render.say_json(
+            _opened(found, view, parts, written) | facts | {"files": saved_as_data(saved)} | client.sender_facts()
+        )
+        return ended(error, parts, where, output)
+    if where.stdout is not None:
+        render.note_field("wrote", f"{where.stdout}, {render.file_size(len(plaintext))}")
+    else:
+        require_no_terminal(view.output_media if plaintext else "")
+        render.say_bytes(
+            live.rest("stdout", plaintext) if live else plaintext,
+            before_notes=ran or bool(saved or error or check_line or notes),
+        )
+    if where.folder is not None and not saved and error is None:
+        render.note_field("note", "the program created no file for --out; > FILE saves its standard output")
+    for line in notes:
+        render.note_field("note", line)
+    _note_privacy(found)
+    if ran and error is None:
+        render.note_field("done", run_summary.end_line(view, saved, check_line))
+    elif saved:
+        render.note_field("saved", "; ".join(run_summary.files_parts(saved)))
+    if check_line and not ran and error is None:
+        render.note_field("result", check_line)
+    return ended(error, parts, where, output)
+
+
+def _note_privacy(found: Result) -> None:
+    if isinstance(found, SplitResult) and found.terms.epsilon_milli:
+        from quorate.client.split.wording import privacy_line
+
+        render.note_field("privacy", privacy_line(found.terms, found.left_milli))
+
+
+def ended(
+    error: errors.QuorateError | None, parts: tuple[Element, ...], where: Destination, output: OutputOptions
+) -> int:
+    """The exit code of a command that has handed a result out, or else it raises `error`. Of an array, the first run
+    that failed counts."""
+    if error is None:
+        return 0
+    own = next((part.exit_code & 0xFF for part in parts if not part.ok), 0) if where.exit_code else 0
+    if output.json:
+        return own or exit_code(error)
+    if not own:
+        raise error
+    render.note(render.printable(f"quorate: error: {sentence_of(error)}"))
+    return own
+
+
+def _trust_as_data(found: Result, view: JobView) -> dict[str, Any]:
+    """For JSON: whether this client has checked the result, who refuted it, what was simulated, and any split."""
+    facts: dict[str, Any] = {}
+    if isinstance(found, ModelResult) or method_named(view.proof).is_checked_by_owner:
+        facts |= {"checked": found.is_checked, "doubted": found.is_doubted}
+    if isinstance(found, ModelResult) and view.agreed > 1:
+        facts |= {"agreed": view.agreed, "vote": view.vote_line}
+    facts |= build_refutation_field(found.refuted_by)
+    if found.simulated:
+        facts["simulated"] = found.simulated
+    if isinstance(found, SplitResult):
+        facts |= {"split": found.terms, "epsilon_left_milli": found.left_milli}
+    return facts
+
+
+def _shown_proof(statement: StarkStatement, output: OutputOptions) -> dict[str, Any]:
+    from quorate.verify.stark.statements import (  # other jobs should not wait for the contract machine
+        BETA,
+        format_statement,
+    )
+
+    if not output.json:
+        render.note_field("proved", f"{format_statement(statement)}; {BETA}")
+    return {"checked": True, "proved": format_statement(statement), "maturity": statement.maturity}
+
+
+def shown_model(run: Element, labels: Sequence[str], where: Destination) -> tuple[tuple[Element, ...], dict[str, Any]]:
+    """The outputs of a model as lines and files, and as data for JSON. With --out, all of them are saved."""
+    from quorate.client.models.formatting import shown_outputs
+
+    shown = shown_outputs(run, labels, save_all=where.folder is not None)
+    return (shown.element,), {"outputs": shown.facts}
+
+
+def stdout_of(parts: tuple[Element, ...]) -> bytes:
+    """The runs of an array get one line each. A newline at the end of an output is not doubled."""
+    if len(parts) == 1:
+        return parts[0].written
+    return b"".join(part.written.removesuffix(b"\n") + b"\n" for part in parts)
+
+
+def files_of(parts: tuple[Element, ...]) -> dict[str, FileContent]:
+    """The runs of an array get one folder each, named by their number."""
+    if len(parts) == 1:
+        return list_contents(parts[0].files)
+    return {f"{part.place}/{path}": content for part in parts for path, content in list_contents(part.files).items()}
+
+
+def bad_end(
+    view: RunTerms, caps: JobLimits, parts: tuple[Element, ...], log: bytes, origin: Origin | None
+) -> errors.JobFailed | None:
+    bad = [part for part in parts if not part.ok]
+    if not bad:
+        if all(is_of_media(part.written, view.output_media) for part in parts):
+            return None
+        return errors.JobFailed(
+            f"the result does not have the expected media type {view.output_media}",
+            field="job",
+            fix="report this to the program's author",
+        )
+    first = bad[0]
+    is_native = origin is not None and origin.is_native
+    if len(parts) == 1:
+        return program_error(view, caps, first.status, first.exit_code, log, is_native=is_native)
+    assert first.error is not None
+    said = f"{len(bad)} of {len(parts)} elements failed: {first.error.message}"
+    _, fix = limit_reached(view, caps, first.status, is_native) or ("", "add --json to see how each of them ended")
+    return errors.JobFailed(said, field="job", fix=fix)
+
+
+def _opened(found: Result, view: JobView, parts: tuple[Element, ...], written: dict[str, Any] | None) -> dict[str, Any]:
+    """The result as data for JSON. `written` describes the file that has the output; without it, the output is here."""
+    job = {"job": found.job, "state": view.state, "status": found.status, "media_type": view.output_media}
+    spent = {"elapsed_ms": view.elapsed_ms, "paid_micro": found.paid_micro if view.settled else None}
+    return {**job, **ends_as_data(parts, written), **spent}
+
+
+def ends_as_data(parts: tuple[Element, ...], written: dict[str, Any] | None) -> dict[str, Any]:
+    ends = [
+        {"status": part.status, "exit_code": part.exit_code, **({} if written else _output(part))} for part in parts
+    ]
+    return {**({"elements": ends} if len(parts) > 1 else ends[0]), **(written or {})}
+
+
+def saved_as_data(saved: list[SavedFile]) -> list[dict[str, str]]:
+    return [{"path": file.path, "place": str(file.place), "how": file.how} for file in saved]
+
+
+def _output(part: Element) -> dict[str, str | None]:
+    try:
+        text = part.written.decode()
+    except UnicodeDecodeError:
+        text = None
+    return {"output": text, "output_base64": b64encode(part.written).decode()}

@@ -1,0 +1,254 @@
+"""The commands that fetch what a job produced: `quorate result` and `receipt`."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+from cyclopts import Parameter
+
+from quorate import errors
+from quorate.cli.jobs.job_ids import JobArgument, OfPrivacy, job_named, with_sender
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import ENDED, FOUND, WORLD, epilogue
+from quorate.cli.options.job_options import ResultOptions
+from quorate.cli.terminal import render
+from quorate.cli.terminal.output_files import require_place, write_whole
+from quorate.client.records.draft_origin import accept_any_run
+from quorate.client.user_warnings import build_refutation_field, warn_if_refuted
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+    from quorate.model.outcome import Receipt
+    from quorate.model.views import JobView
+
+SKIP_HELP = (
+    "Accept the result even if the script tried and failed to use the network, or files that you have but did not send."
+)
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class LaterResultOptions(ResultOptions):
+    """Those of `result`. A command that starts a job has --skip-missing among the job's options."""
+
+    skip_missing: Annotated[bool, Parameter(help=SKIP_HELP)] = False
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class EvmOptions:
+    """The options of `receipt` for EVM contracts."""
+
+    evm: bool = False
+    """Write receipt.evm.json for an EVM contract, and the source of that contract. This works for a public job, within
+    a day of its settlement. It trusts the ledger's signers, and is not post-quantum."""
+    refuted: bool = False
+    """With --evm: write refutation.evm.json, which tells the contract that a jury has refuted the job. If you pass the
+    complete job id, it can be anyone's job."""
+
+
+LATER_AS_USUAL, NO_EVM = LaterResultOptions(), EvmOptions()
+RECEIPT = Path("receipt.json")
+RESULT_PAGE = epilogue(
+    "quorate result > counts.txt\nquorate result 3fa41b2c --out results",
+    *FOUND,
+    errors.NotFinished,
+    errors.MissingKey,
+    errors.WrongKey,
+    errors.ResultGone,
+    *ENDED,
+    *WORLD,
+)
+RECEIPT_PAGE = epilogue(
+    "quorate receipt 3fa41b2c --out receipt.json\nquorate verify receipt.json\n"
+    "quorate receipt 3fa41b2c --bundle study.zip\nquorate receipt 3fa41b2c --evm",
+    *FOUND,
+    errors.NotFinished,
+    errors.NeverSettled,
+    errors.AlreadyRefuted,
+    errors.ResultGone,
+    errors.DiskFull,
+    *WORLD,
+)
+
+
+def result(
+    job: JobArgument = None,
+    *,
+    result_options: LaterResultOptions = LATER_AS_USUAL,
+    sealed: bool = False,
+    decrypt: bool = False,
+    privacy: OfPrivacy = None,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Print the output of a job, and save its files.
+
+    Parameters
+    ----------
+    sealed
+        Decrypt nothing, and list the sealed (encrypted) copies of the result at your node.
+    decrypt
+        An older spelling, which is not needed. With it, --out is a file for the program's standard output.
+    """
+    from quorate.cli.jobs.result_output import destination, write_result
+
+    if sealed and (decrypt or result_options != LATER_AS_USUAL):
+        said = "--sealed cannot be used with --out, --exit-code, --skip-missing or --decrypt"
+        raise errors.ContradictoryOptions(said, field="sealed", fix="omit --sealed")
+    where = destination(result_options.out, older=decrypt)._replace(exit_code=result_options.exit_code)
+    where = where._replace(on_unsent=accept_any_run) if result_options.skip_missing else where
+
+    async def work(client: Client) -> int:
+        view = await job_named(client, job, privacy)
+        if sealed:
+            return await _print_sealed(view, output)
+        return await write_result(client, view, where, output)
+
+    return with_sender(job, work)
+
+
+async def _print_sealed(view: JobView, output: OutputOptions) -> int:
+    """Shows where the sealed copies are. It opens nothing and needs no key."""
+    from quorate.cli.jobs.sealed_copies import sealed_copies
+
+    if view.is_public:
+        raise errors.InvalidField(
+            "the job is public, so its result has no sealed copies to list", field="sealed", fix="omit --sealed"
+        )
+    copies = await sealed_copies(view.job)
+    warn_if_refuted(view)
+    if output.json:
+        render.say_json({"job": view.job, "sealed": True, "copies": copies} | build_refutation_field(view.refuted_by))
+        return 0
+    render.say(f"sealed result, {render.plural(len(copies), 'copy')} at your node:")
+    rows = [(render.short(copy["member"]), copy["blob"], render.size(copy["bytes"])) for copy in copies]
+    render.say_table(("member", "blob (BLAKE3)", "size"), rows)
+    render.note(f"to decrypt it: quorate result {render.short(view.job)}")
+    return 0
+
+
+def receipt(
+    job: JobArgument = None,
+    *,
+    out: Annotated[Path | None, Parameter(allow_leading_hyphen=True)] = None,
+    bundle: Path | None = None,
+    for_evm: EvmOptions = NO_EVM,
+    privacy: OfPrivacy = None,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Save the receipt of a job, which anyone can verify.
+
+    A receipt is the signed record of who ran the job, how they voted and what was paid. `quorate verify` checks it
+    offline.
+
+    For a job with --proof stark, the proof is written beside it: receipt.proof for receipt.json. Pass on both files.
+    For a native job, the package list is written beside it as receipt.packages.
+
+    Parameters
+    ----------
+    out
+        The file to write, or - for standard output (default: receipt.json). A receipt contains no secret.
+    bundle
+        Instead, write a zip with the receipt and the job's script, files and results, all unencrypted. Anyone can
+            verify that the providers voted on exactly these, and can rerun it.
+    """
+    evm, refuted = for_evm.evm, for_evm.refuted
+    if refuted and not evm:
+        raise errors.ContradictoryOptions("--refuted needs --evm", field="refuted", fix="add --evm")
+    if bundle:
+        if out or evm:
+            raise errors.ContradictoryOptions(
+                "--bundle cannot be used with --out or --evm", field="bundle", fix="pass only one of them"
+            )
+        from quorate.cli.jobs.bundle_making import export_job
+
+        return export_job(job, bundle, privacy, output)
+    if not evm:
+        return _write_receipt(job, out or RECEIPT, privacy, output)
+    from quorate.cli.jobs.evm import write_for_evm
+
+    async def work(client: Client) -> int:
+        named = job if refuted and job and privacy is None else (await job_named(client, job, privacy)).job
+        return await write_for_evm(client, named, out, output, refuted=refuted)
+
+    return with_sender(job, work)
+
+
+def _write_receipt(job: str | None, out: Path, privacy: str | None, output: OutputOptions) -> int:
+    from quorate.receipt.verify import to_json
+
+    async def work(client: Client) -> int:
+        view = await job_named(client, job, privacy)
+        data = to_json(found := await client.receipt(view.job))
+        warn_if_refuted(view)
+        if str(out) == "-":
+            render.say_bytes(data)
+            if found.proved:
+                render.note("the receipt needs its proof, which is written only beside a file: pass --out receipt.json")
+            return 0
+        proof = await _write_proof(client, view.job, out) if found.proved else None
+        write_whole(out, data, secret=False)
+        packages = await _write_lock(client, found, out)
+        if output.json:
+            said = {"job": view.job, "receipt": str(out), "bytes": len(data), "settled": view.settled}
+            said |= build_refutation_field(view.refuted_by)
+            said |= {"packages": str(packages)} if packages else {}
+            render.say_json(said | ({"proof": str(proof)} if proof else {}))
+            return 0
+        render.say(f"wrote {out}, {render.size(len(data))}")
+        for beside in filter(None, (proof, packages)):
+            render.say(f"wrote {beside}, {render.size(beside.stat().st_size)}; keep it beside the receipt")
+        if not view.settled:
+            render.note("the job is not settled yet: repeat the command later for a receipt that shows the payment")
+        render.note(f"next: quorate verify {out}")
+        return 0
+
+    return with_sender(job, work)
+
+
+async def _write_lock(client: Client, receipt: Receipt, receipt_file: Path) -> Path | None:
+    """Write the list of a native job's packages beside its receipt. The receipt is valid without that list."""
+    from quorate.bundle.plain_receipts import LOCK_SUFFIX, lock_beside
+    from quorate.crypto.digests import blob_digest
+    from quorate.model.outcome import Receipt
+    from quorate.receipt.parsed_receipt import ParsedReceipt
+    from quorate.receipt.runtime_and_packages import needs_lock
+
+    if not isinstance(receipt, Receipt):  # release 0.1.0 had no native jobs
+        return None
+    program = ParsedReceipt(receipt).job.core.program
+    if not needs_lock(program.kind, program.digest):
+        return None
+    try:
+        # /dev/stdout is a link, and may lead to a file.
+        if receipt_file.suffix.lower() == LOCK_SUFFIX or receipt_file.is_symlink() or not receipt_file.is_file():
+            raise errors.InvalidField(
+                f"the package list cannot be stored beside {receipt_file}", fix="pass --out receipt.json"
+            )
+        lock = await client.api.get(program.digest)
+        if blob_digest(lock) != program.digest:
+            raise errors.UnknownBlob(
+                "your node returned a package list that differs from the one that the job specifies",
+                fix="report this to the operator of your node, which is faulty or dishonest",
+            )
+        write_whole(path := lock_beside(receipt_file), lock, secret=False)
+    except errors.QuorateError as fault:
+        render.note(f"note: the list of the job's packages was not written, so verify cannot name them: {fault}")
+        return None
+    return path
+
+
+async def _write_proof(client: Client, job: str, receipt_file: Path) -> Path:
+    from quorate.files.proof_files import PROOF_SUFFIX, proof_beside
+
+    if receipt_file.suffix.lower() == PROOF_SUFFIX:
+        raise errors.InvalidField(
+            f"--out cannot end with {PROOF_SUFFIX}, because the job's proof is written under that name",
+            field="out",
+            fix="pass --out a name that ends with .json",
+        )
+    require_place(receipt_file)
+    write_whole(path := proof_beside(receipt_file), await client.proof(job), secret=False)
+    return path

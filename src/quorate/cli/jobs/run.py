@@ -1,0 +1,403 @@
+"""The commands that take a program: `quorate run`, `submit` and `quote`."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import sys
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Annotated, Any
+
+from cyclopts import Parameter
+
+from quorate import errors
+from quorate.cli import products
+from quorate.cli.hooks import Work
+from quorate.cli.jobs.live_log import LiveLog
+from quorate.cli.jobs.progress import ProgressDisplay, ending, follow, transient_display
+from quorate.cli.jobs.quote import fitted_soon, print_quote_of, unused_channel
+from quorate.cli.jobs.result_output import Destination, destination, write_result
+from quorate.cli.jobs.run_summary import announce, holding_notes, print_held_notes
+from quorate.cli.options.bundle_options import RunResultOptions
+from quorate.cli.options.global_options import PLAIN, OutputOptions
+from quorate.cli.options.help_pages import ASKED, ENDED, FILES, PAID, WORLD, epilogue
+from quorate.cli.options.job_options import CLOCKS, WHAT, JobOptions, per_mille
+from quorate.cli.terminal import foreground, render
+from quorate.cli.terminal.foreground import with_client
+from quorate.cli.terminal.transfer_display import TransferDisplay
+from quorate.client.formatting.run_endings import blame_hold
+from quorate.client.local.missing_file_reruns import PRICE_WAIT_S, RunAllowance
+from quorate.market.amount_formatting import in_credits
+from quorate.node.home import has_no_user, home_path
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+    from quorate.client.draft import Draft
+    from quorate.model.views import JobView
+
+SETTLING_S = 2.0
+"""How long a result waits for its payment, so that the last line can name the price."""
+ROOM = "space for its results in WebAssembly"
+
+PROGRAM_HELP = (
+    "What to run, then its arguments: a .py, .ipynb, .R, .Rmd, .sh, .wasm, .wat, .go, .rs or .onnx file; make; a "
+    "Python package or -m MODULE; a contract and its function; a function or model from quorate function list; or a "
+    "task (transcribe, speak, translate, embed, chat, classify-image). A script gets the options that Quorate does "
+    "not know, and everything after --."
+)
+HERE_HELP = "Run on this machine, in the same runtime and jail. This needs no network and costs nothing."
+SUBMIT_HERE_HELP = "Run the job on your own node, for free. The node must have been started with --runs-jobs."
+KEY_HELP = (
+    "An idempotency key of your choice: submitting again with the same key returns the same job, never a second one."
+)
+ProgramWords = Annotated[str, Parameter(name="PROGRAM", group=WHAT, help=PROGRAM_HELP)]
+Key = Annotated[str, Parameter(group=CLOCKS, help=KEY_HELP)]
+
+NO_OPTIONS, AS_USUAL = JobOptions(), RunResultOptions()
+REFUSALS = (
+    *FILES,
+    *ASKED,
+    *PAID,
+    errors.UnsentFiles,
+    errors.NoSuchFunction,
+    errors.NotProvable,
+    errors.InexactFunction,
+    errors.ReadableActivations,
+    errors.BudgetSpent,
+    errors.CannotRunHere,
+    errors.ReservationInPast,
+    errors.AboveCapacity,
+    errors.NoCrowd,
+    errors.NoTicket,
+    errors.TicketSpent,
+    *WORLD,
+)
+RUN_PAGE = epilogue(
+    "quorate run sales.py --file sales.csv\nquorate run sales.py --file sales.csv --here\nquorate run study.py "
+    "--bundle study.zip\nquorate run fit.R --dir data --out results\nquorate run train.py --hours 6 -- --epochs 20\n"
+    "quorate run make figures\nquorate run words.wasm < book.txt > counts.txt\nquorate run main.go --dir notes --out "
+    'results\nquorate run old.ipynb --as-of commit\nquorate run 01_clean.py --then "02_fit.R 1000" --then '
+    "report.ipynb\nquorate run train.py --cores 4\nquorate run fit.py --runtime native --same-processor\nquorate run "
+    '--container tool.tar -- tool in.svg\nquorate run classifier.onnx --input photo.npy\nquorate run search "river '
+    'AND flood" --dir reports\nquorate run whisper-small talk.m4a --arg format=srt\nquorate run translate --arg '
+    "to=de < treaty.txt\nquorate run score.py at_least --arg income=90000 --arg debts=4000 \\\n    --arg years=9 "
+    "--arg bar=700 --proof stark\nquorate run risk.py --privacy shares --file clients.csv --arg weights=0.2,-0.5",
+    *REFUSALS,
+    errors.IdempotencyConflict,
+    errors.NoAttestedMachine,
+    errors.NoEvidence,
+    errors.JobStopped,
+    errors.ProofTooLong,
+    errors.BadProof,
+    errors.RerunDiffers,
+    *ENDED,
+    done="the program succeeded; its output is on standard output",
+)
+SUBMIT_PAGE = epilogue(
+    "quorate submit sales.py --file sales.csv\nquorate status --watch\nquorate result",
+    *REFUSALS,
+    errors.IdempotencyConflict,
+    errors.MatchTimeout,
+    done="the node has accepted the job, and will run it to its end",
+)
+QUOTE_PAGE = epilogue("quorate quote sales.py --file sales.csv --colluders 20%", *REFUSALS)
+
+
+def run(
+    *words: ProgramWords,
+    options: JobOptions = NO_OPTIONS,
+    result_options: Annotated[RunResultOptions, Parameter(group=WHAT)] = AS_USUAL,
+    here: Annotated[bool, Parameter(group=WHAT, help=HERE_HELP)] = False,
+    key: Key = "",
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Run a program here or on other machines, print its output, and save the files that it made."""
+    from quorate.cli.jobs.job_draft import tier_asked
+
+    if key:
+        _refuse_fetch(options, "with --key")
+    if result_options.bundle:
+        return _run_for_bundle(words, options, result_options, key, output)
+    if result_options.withhold:
+        raise errors.ContradictoryOptions("--withhold needs --bundle", field="withhold", fix="add --bundle FILE")
+    if runner := products.job_runner(tier_asked(options)):
+        return runner.run(options, words, result_options, here, key, output)
+    if not here and has_no_user(home_path()):
+        from quorate.cli.jobs.run_here import is_on_own_server
+
+        here = is_on_own_server(options, key)
+    if runner := products.function_runner(options, words, here):
+        return runner.run(options, words, result_options, here, key, output)
+    where = destination(result_options.out, older=options.wasm is not None)._replace(exit_code=result_options.exit_code)
+    with holding_notes():
+        return run_until_complete(words, options, where, here, key, output)
+
+
+def _refuse_fetch(options: JobOptions, what: str) -> None:
+    if options.fetch or options.fetch_private:
+        said = f"--fetch cannot be used {what}, because fetching needs a second run"
+        raise errors.ContradictoryOptions(said, field="fetch", fix="use quorate run without --key")
+
+
+def _run_for_bundle(
+    words: tuple[str, ...], options: JobOptions, result_options: RunResultOptions, key: str, output: OutputOptions
+) -> int:
+    from quorate.cli.jobs.bundle_making import BundleMaker
+
+    assert result_options.bundle is not None
+    maker = BundleMaker(result_options.bundle, result_options.withhold, options, words)
+    where = destination(result_options.out)._replace(exit_code=result_options.exit_code, bundle=maker)
+    with holding_notes():
+        return run_until_complete(words, maker.options, where, True, key, output)
+
+
+def run_until_complete(
+    words: tuple[str, ...], options: JobOptions, where: Destination, here: bool, key: str, output: OutputOptions
+) -> int:
+    """Run the program, and run it again for as long as a run has lacked files that the user agrees to send."""
+    from quorate.cli.jobs.job_draft import with_options
+    from quorate.client.drafting.request_to_job import builder_of
+    from quorate.client.drafting.unsent_files import RunAgain
+
+    if here:
+        from quorate.cli.jobs.run_here import forced_here, is_for_node, passing_on, stand_in
+        from quorate.client.local.local_run import in_lane_here
+
+        options = forced_here(options, key)
+    draft = _draft(options, words, key, output)
+    live = passing_on(draft, where) if here else None
+    reruns = RunAllowance(options.budget, options.file, options.dir)
+
+    def once() -> int:
+        ready = in_lane_here(draft) if live else draft
+        if live and (where.bundle or not is_for_node(ready)):
+            return stand_in(draft, ready, where, output, live)
+        return _run_as_job(ready, options, where, key, output, reruns)
+
+    with _reporting_cost(reruns, is_free=here):
+        while True:
+            # A key names one job, so there is no second one with more files.
+            where = where._replace(on_unsent=None if key else draft.on_unsent)
+            try:
+                return once()
+            except RunAgain as again:
+                request, lacked = again.request, again.lacked
+            options = dataclasses.replace(options, budget=reruns.next_budget(request))
+            how = "natively" if lacked == ROOM else "with them"
+            render.note_field(
+                "again", f"that run was missing {lacked}, so its result does not count; it runs again {how}"
+            )
+            if live:
+                live.again()
+            draft = with_options(builder_of(request), options, request)
+
+
+@contextlib.contextmanager
+def _reporting_cost(reruns: RunAllowance, *, is_free: bool) -> Iterator[None]:
+    try:
+        yield
+    finally:
+        if not is_free and (line := reruns.cost_line()):
+            render.note_field("paid", line)
+
+
+def _run_as_job(
+    draft: Draft, options: JobOptions, where: Destination, key: str, output: OutputOptions, reruns: RunAllowance
+) -> int:
+    from quorate.client.drafting.unsent_files import RunAgain
+
+    async def handed(client: Client, view: JobView, log: LiveLog | None = None) -> int:
+        try:
+            if view.outcome == "output_limit" and where.on_unsent:
+                view = await _with_price(client, view)
+                await _move_to_native(client, draft, view, reruns)
+            return await write_result(client, view, where, output, ran=True, live=log)
+        except RunAgain:
+            view = await _with_price(client, view)
+            raise
+        finally:
+            reruns.paid_micro.append(view.paid_micro if view.settled else None)
+
+    async def work(client: Client) -> int:
+        job, sent = await submitted(client, draft, key, output)
+        if sent.buy and sent.buy.way == "stoppable":
+            from quorate.cli.jobs.preemptible import followed_legs
+
+            return await handed(client, await followed_legs(client, job, sent, key, output, finished))
+        shown = transient_display(sys.stderr)
+        log = LiveLog(("stdout", "stderr") if sys.stdout.isatty() and not where.stdout else ("stderr",), shown.note)
+        view = await finished(client, job, output, shown, log)
+        try:
+            return await handed(client, view, log)
+        except errors.JobFailed as error:
+            if sent.hold == "shrunk" and view.outcome == "out_of_fuel":
+                blame_hold(error, "--budget")
+            raise
+
+    return _with_chosen_sender(work, draft, options, output, key)
+
+
+async def _move_to_native(client: Client, draft: Draft, view: JobView, reruns: RunAllowance) -> None:
+    """Raises RunAgain if the runtime native has room for the results, and the budget allows another run."""
+    from quorate.client.drafting.unsent_files import RunAgain
+    from quorate.client.native_reruns import find_native_request
+
+    is_allowed = reruns.allows_run_after(view.paid_micro if view.settled else None)
+    if is_allowed and (request := await find_native_request(client, draft, view)):
+        raise RunAgain(request, ROOM)
+
+
+async def _with_price(client: Client, view: JobView) -> JobView:
+    with contextlib.suppress(errors.WorldError):
+        return view if view.settled else await client.wait_settled(view.job, PRICE_WAIT_S)
+    return view
+
+
+def _with_chosen_sender(work: Work, draft: Draft, options: JobOptions, output: OutputOptions, key: str | None) -> int:
+    if senders := products.job_senders(options):
+        return senders[0].with_identity(work, draft, options, output, key)
+    return with_client(work)
+
+
+def _draft(options: JobOptions, words: tuple[str, ...], key: str, output: OutputOptions) -> Draft:
+    from quorate.cli.jobs.job_draft import draft_of, tier_asked
+
+    if tier_asked(options).is_split:
+        from quorate.cli.jobs.split_run import SplitCall
+
+        return SplitCall(options, words).draft(key, output)
+    draft = draft_of(options, words)
+    if job := options.resume:
+        return with_client(lambda client: client.resumed(draft, job))
+    return draft
+
+
+async def finished(client: Client, job: str, output: OutputOptions, shown: ProgressDisplay, live: LiveLog) -> JobView:
+    """Waits until the job has a result, and passes the program's log on. Only a terminal gets it live: pipes and files
+    get nothing but what was agreed on. Raises the error that ended the job."""
+    view = await follow(client, job, shown, log=live if sys.stderr.isatty() and not output.json else None)
+    if error := ending(view):
+        raise error
+    if not output.json and (log := live.rest("stderr", await client.logs(job))):
+        render.note(log.decode(errors="replace").removesuffix("\n"))
+    with contextlib.suppress(errors.WorldError):
+        view = view if view.settled else await client.wait_settled(job, SETTLING_S)
+    return view
+
+
+def submit(
+    *words: ProgramWords,
+    options: JobOptions = NO_OPTIONS,
+    here: Annotated[bool, Parameter(group=WHAT, help=SUBMIT_HERE_HELP)] = False,
+    key: Key = "",
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Start a job like `run`, but do not wait for it. Its id is the last word printed."""
+    from quorate.cli.jobs.job_draft import tier_asked
+
+    _refuse_fetch(options, "with quorate submit")
+    if here:
+        from quorate.cli.jobs.run_here import forced_here
+
+        options = forced_here(options, "")
+    if runner := products.job_runner(tier_asked(options)) or products.function_runner(options, words, here):
+        return runner.submit(options, words, key, output)
+    with holding_notes():
+        return submit_draft(_draft(options, words, key, output), options, key, output)
+
+
+def submit_draft(draft: Draft, options: JobOptions, key: str, output: OutputOptions) -> int:
+    async def work(client: Client) -> int:
+        job, sent = await submitted(client, draft, key, output)
+        if output.json:
+            render.say_json(_taken(job, sent) | client.sender_facts())
+            return 0
+        render.note_field("next", f"quorate status {render.short(job)} --watch")
+        render.say(job)
+        return 0
+
+    return _with_chosen_sender(work, draft, options, output, key)
+
+
+async def submitted(client: Client, draft: Draft, key: str, output: OutputOptions) -> tuple[str, Draft]:
+    """The id of the job, and the draft as it was fitted to the network."""
+    from quorate.client.drafting.defaults import SMALL_QUORUM
+    from quorate.client.user_warnings import print_warning
+
+    if draft.buy and draft.buy.way == "reserved":
+        from quorate.cli.jobs.preemptible import on_reserved
+
+        draft = await on_reserved(client, (await fitted_soon(client, draft)).draft, key, output)
+    known = bool(key) and await client.knows(key, draft)  # then it does not matter who could run it now
+    if known:
+        draft = await client.lanes.chosen(draft, key)
+    else:
+        draft, quoted = fitted = await fitted_soon(client, draft)
+        if not output.json:
+            announce(draft, quoted)
+            if draft.hold == "shrunk":
+                free = f"only {in_credits((await client.account()).balance_micro)} are available"
+                render.note_field(
+                    "credits",
+                    f"{free}, so the job reserves less and may have less time to run; --budget sets the amount",
+                )
+            if why := await unused_channel(client, fitted):
+                render.note_field("channel", why)
+    print_held_notes()
+    foreground.on_interruption("interrupted while submitting; quorate list shows whether the job was accepted")
+    replacements: list[str] = []
+    client.proposer.submitter.on_replacement = replacements.append
+    with TransferDisplay(json=output.json) as display:
+        client.report_uploads(display)
+        job = await client.submit(draft, key)
+    client.proposer.submitter.on_replacement = print_warning
+    for line in replacements:
+        draft = dataclasses.replace(draft, proof=SMALL_QUORUM)
+        render.note_field("again", line)
+    foreground.follow(job)
+    if known and not output.json:
+        render.note_field("again", f"this --key already belongs to job {render.short(job)}; no second job is started")
+    return job, draft
+
+
+def _taken(job: str, draft: Draft) -> dict[str, Any]:
+    return {
+        "job": job,
+        "private": draft.private,
+        **({"simulated": draft.tier.simulated} if draft.tier.simulated else {}),
+        "proof": draft.proof.method,
+        "replicas": draft.proof.replicas,
+        "elements": draft.elements,
+        "program": draft.program.digest.hex(),
+        **(draft.origin.runtime_as_data() if draft.origin else {}),
+    }
+
+
+def quote(
+    *words: ProgramWords,
+    options: JobOptions = NO_OPTIONS,
+    colluders: str = "20%",
+    details: bool = False,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Show a job's price, who can read your data, and the odds of a wrong result, before you pay.
+
+    Parameters
+    ----------
+    colluders
+        The share of providers that you assume to collude against you, such as 20% or 0.2.
+    details
+        Also show the escrow, the providers, other choices, and what you still trust. --json always includes these.
+    """
+    from quorate.cli.jobs.job_draft import tier_asked
+
+    if runner := products.job_runner(tier_asked(options)) or products.function_runner(options, words):
+        return runner.quote(options, words, colluders, details, output)
+    if tier_asked(options).follows_shares:
+        from quorate.cli.jobs.split_run import SplitCall
+
+        return SplitCall(options, words).quote_both(per_mille(colluders), details, output)
+    share, draft = per_mille(colluders), _draft(options, words, "", output)
+    return _with_chosen_sender(
+        lambda client: print_quote_of(client, draft, share, details, output), draft, options, output, None
+    )

@@ -1,0 +1,264 @@
+"""`quorate run --here`. If the user's node runs jobs, it gets this one like any other. If not, or if there is no
+network, the command stands in for it: the same jail and the same output, but no job is kept."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import time
+from collections.abc import Callable
+from concurrent.futures import Future
+from functools import partial
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from quorate.cli.jobs import run_summary
+from quorate.cli.jobs.bytecode_output import shown_call
+from quorate.cli.jobs.result_output import (
+    Destination,
+    bad_end,
+    ended,
+    ends_as_data,
+    files_of,
+    saved_as_data,
+    shown_model,
+    stdout_of,
+)
+from quorate.cli.jobs.streamed_output import PassingOn
+from quorate.cli.options.global_options import OutputOptions
+from quorate.cli.options.job_options import FOR_NETWORKS, JobOptions
+from quorate.cli.terminal import foreground, render
+from quorate.cli.terminal.output_files import write_whole
+from quorate.client.client import Client
+from quorate.client.draft import Draft
+from quorate.client.formatting.run_endings import AT_THE_CAP
+from quorate.client.local.local_run import Kept, RanHere, arun_here, move_to_native
+from quorate.client.local.machine_limits import find_engine_caps, find_machine_caps, with_machine_limits
+from quorate.client.records.run_record_check import RunRecord
+from quorate.client.results.array_elements import Element
+from quorate.client.results.result_files import SavedFile, save_files
+from quorate.errors import ContradictoryOptions, DiskFull, JobFailed, UnsentFiles, UserError, WorldError
+from quorate.execute.engine import Glimpse
+from quorate.model.contract_call import CALL_OUTCOME
+from quorate.model.network import LIMITS_MAX
+from quorate.model.offer import tiers_of
+from quorate.model.program import TIER_LIMITS
+from quorate.model.trap import RunStatus
+from quorate.node.config import home_folder, load_config
+from quorate.verify.methods import OWN
+
+NO_MORE_HERE = "split the work into smaller jobs, because this machine allows no higher limit"
+MORE_DISK = "free some disk space, or pass --out a directory on another disk"
+
+kept: Kept | None = None
+"""The workers of the warm process, in a fork of it."""
+
+
+class _Terms(NamedTuple):
+    memory_bytes_max: int
+    fuel_max: int
+    run_ms_max: int
+    output_bytes_max: int
+    output_media: str
+    job: str = ""
+
+
+class _Run(NamedTuple):
+    draft: Draft
+    ran: RanHere
+    elapsed_ms: int
+
+
+def _network_options(options: JobOptions, *others: str) -> list[str]:
+    return [name for name in (*FOR_NETWORKS, *others) if getattr(options, name) != getattr(JobOptions, name)]
+
+
+def is_on_own_server(options: JobOptions, key: str) -> bool:
+    """Whether a job that asks for nothing of a network was typed on a joined provider that is no small board. Such a
+    node takes no jobs of its owner, so the command stands in for it."""
+    config = load_config(home_folder() / "node" / "config.json")
+    is_small = config.device_profile or len(tiers_of(config.device_class)) < len(TIER_LIMITS)
+    return "provider" in config.roles and not (is_small or config.ray or key or _network_options(options, "privacy"))
+
+
+def refuse_network_options(options: JobOptions, key: str, *others: str) -> None:
+    given = _network_options(options, *others)
+    if given or key:
+        field = given[0].rstrip("_").replace("_", "-") if given else "key"
+        raise ContradictoryOptions(
+            f"--{field} cannot be used with --here, which runs the job without providers",
+            field=field,
+            fix="pass only one of them",
+        )
+
+
+def forced_here(options: JobOptions, key: str) -> JobOptions:
+    refuse_network_options(options, key, "privacy")
+    return dataclasses.replace(options, proof=OWN.method)
+
+
+def is_for_node(draft: Draft) -> bool:
+    """Whether the node on this machine is up and can run the draft. Local files are never copied to it."""
+    if draft.local_files:
+        return False
+
+    async def ask(client: Client) -> bool:
+        return client.placer.may_ask and bool(await client.quote(draft))
+
+    try:
+        config = load_config(home_folder() / "node" / "config.json")
+        return (config.runs_jobs or "provider" in config.roles) and foreground.with_client(ask)
+    except (UserError, WorldError):
+        return False
+
+
+def _run_shown(draft: Draft, live: PassingOn | None, destination: Path | None) -> RanHere:
+    async def watch(seen: Glimpse) -> None:
+        if live:
+            await asyncio.to_thread(live.show, seen)  # a slow reader must not stop the pool, which keeps the time
+
+    try:
+        return foreground.run(lambda: arun_here(draft, watch=watch, kept=kept, destination=destination))
+    except BaseException:
+        if live:
+            live.release()
+            live.finish()
+        raise
+    finally:
+        if live:
+            live.stop()
+
+
+def passing_on(draft: Draft, where: Destination) -> PassingOn:
+    return PassingOn(with_output=where.stdout is None and draft.model is None and draft.output_media != CALL_OUTCOME)
+
+
+def error_of(draft: Draft, parts: tuple[Element, ...], log: bytes, out: Path | None = None) -> JobFailed | None:
+    """Return the error of a run on this machine, with advice that stays within what the machine has."""
+    limits = draft.limits
+    terms = _Terms(limits.memory_bytes, limits.fuel, limits.run_ms, limits.output_bytes, draft.output_media)
+    caps = LIMITS_MAX if all(part.ok for part in parts) else find_machine_caps(draft, out)
+    error = bad_end(terms, caps, parts, log, draft.origin)
+    if error and error.fix == AT_THE_CAP:
+        from quorate.execute.sandbox.run import TOO_MUCH_PRINTED  # a run that succeeds should not wait for this
+
+        is_bound_by_disk = caps.output_bytes < find_engine_caps(draft).output_bytes and TOO_MUCH_PRINTED not in log
+        error.fix = MORE_DISK if is_bound_by_disk and parts[0].status == RunStatus.OUTPUT_LIMIT else NO_MORE_HERE
+    return error
+
+
+@foreground.interrupt_on_termination()
+def stand_in(draft: Draft, ready: Draft, where: Destination, output: OutputOptions, live: PassingOn) -> int:
+    """Run `ready`, which is `draft` in its lane, and hand out the result. A script that reaches a limit of WebAssembly
+    runs again natively, unless the user has chosen that limit or that runtime."""
+    run = _run_once(ready, where, output, live)
+    if (limit := _find_lane_limit(run)) and (native := move_to_native(draft)):
+        render.note_field("again", f"that run needed more {limit} than WebAssembly has; it runs again natively")
+        live.again()
+        run = _run_once(native, where, output, live)
+        if not live.fits(stdout_of(run.ran.elements)):
+            run.ran.close()
+            said = (
+                "the output printed so far came from the run in WebAssembly, and the native run printed something "
+                "different"
+            )
+            raise JobFailed(said, field="job", fix="run it again with --runtime native")
+    with contextlib.closing(run.ran):
+        return _hand_out(run, where, output, live)
+
+
+def _run_once(ready: Draft, where: Destination, output: OutputOptions, live: PassingOn) -> _Run:
+    draft = with_machine_limits(where.bundle.fix_recipe(ready) if where.bundle else ready, where.folder)
+    if not output.json:
+        run_summary.announce_packages(draft)
+    run_summary.print_held_notes()
+    began = time.monotonic()
+    ran = _run_shown(draft, None if output.json else live, where.folder)
+    return _Run(draft, ran, elapsed_ms=int(1000 * (time.monotonic() - began)))
+
+
+def _find_lane_limit(run: _Run) -> str:
+    """Return what a run in WebAssembly has run out of, unless the user has named that limit."""
+    draft = run.draft
+    if not draft.lanes or not draft.origin or draft.origin.is_native:
+        return ""
+    statuses = {part.status for part in run.ran.elements}
+    # An allocation beyond the 32 bits of WebAssembly fails inside the script, before the limit is reached.
+    failed_logs = (log for part, log in zip(run.ran.elements, run.ran.logs, strict=True) if not part.ok)
+    lacks_memory = RunStatus.MEMORY_LIMIT in statuses or any(map(_ends_with_memory_error, failed_logs))
+    if lacks_memory and "memory_bytes" in draft.left_open:
+        return "memory"
+    is_output_open = "output_bytes" in draft.left_open and draft.elements == 1
+    return "space for its results" if RunStatus.OUTPUT_LIMIT in statuses and is_output_open else ""
+
+
+def _ends_with_memory_error(log: bytes) -> bool:
+    return log.rstrip().rpartition(b"\n")[2].partition(b":")[0].endswith(b"MemoryError")
+
+
+def _save(parts: tuple[Element, ...], where: Destination, record: RunRecord) -> list[SavedFile]:
+    try:
+        return save_files(files_of(parts), where.folder, record.right_to_replace, record.is_expected)
+    except DiskFull as fault:
+        fault.fix = "free some disk space or pass --out a directory on another disk, and run it again"  # no job is kept
+        raise
+
+
+def _publish_early(publish: Callable[[], dict[str, Any]]) -> Callable[[], dict[str, Any]]:
+    """Write the bundle now, and return a function that tells how that went. A failure or Ctrl-C is raised only there,
+    so that the results are handed out first."""
+    outcome: Future[dict[str, Any]] = Future()
+    try:
+        outcome.set_result(publish())
+    except (Exception, KeyboardInterrupt) as fault:
+        outcome.set_exception(fault)
+    return outcome.result
+
+
+def _hand_out(run: _Run, where: Destination, output: OutputOptions, live: PassingOn) -> int:
+    draft, (parts, logs, fuel), elapsed_ms = run
+    log = b"".join(logs)
+    error, text = error_of(draft, parts, log, where.folder), log.decode(errors="replace")
+    if where.review:
+        where.review(parts[0])
+    record = RunRecord(draft.origin, parts)
+    record.require_complete(where.on_unsent)
+    if not live.fits(stdout_of(parts)):
+        said = (
+            "the output printed so far came from a run that was missing files, and with those files the output is "
+            "different"
+        )
+        raise UnsentFiles(said, fix="run it again, with --file or --dir for the files that the note above names")
+    facts: dict[str, Any] = {**record.as_data(), **(draft.origin.runtime_as_data() if draft.origin else {})}
+    if draft.model is not None:
+        parts, facts = shown_model(parts[0], draft.model.labels, where)
+    if draft.output_media == CALL_OUTCOME:
+        parts, facts, trap = shown_call(parts[0], with_notes=not output.json)
+        error = trap or error
+    notes = record.notes()  # before any file is written, which the run would seem to have lacked
+    maker = None if error else where.bundle
+    publish: Callable[[], dict[str, Any]] = (
+        partial(maker.publish, draft, run.ran, elapsed_ms, output) if maker else dict
+    )
+    if maker and where.folder is not None and draft.local_files:
+        # A result may replace a large input, and the bundle needs that as the run has read it.
+        publish = _publish_early(publish)
+    saved = _save(parts, where, record) if where.saves_files else []
+    if where.stdout is not None:
+        write_whole(where.stdout, stdout_of(parts), secret=True)
+    if output.json:
+        facts |= publish()
+        spent = {"elapsed_ms": elapsed_ms, "paid_micro": 0, "fuel": fuel, "log": text, "files": saved_as_data(saved)}
+        render.say_json({"state": "failed" if error else "completed", **ends_as_data(parts, None), **facts, **spent})
+        return ended(error, parts, where, output)
+    live.finish(stdout_of(parts) if where.stdout is None else b"", log)
+    for line in notes:
+        render.note_field("note", line)
+    if error is not None:
+        if saved:
+            render.note_field("saved", "; ".join(run_summary.files_parts(saved)))
+        return ended(error, parts, where, output)
+    render.note_field("done", "; ".join((run_summary.done_here(elapsed_ms), *run_summary.files_parts(saved))))
+    publish()
+    return 0

@@ -1,0 +1,235 @@
+"""The few lines that `run` and `submit` write to standard error, around the output of the program:
+
+    sealed   sales.py, sales.csv (340 kB); only the 4 providers that run it can read them
+    done     in 1.7 s; 4 of 4 agree; 0.13 credits; new file by_region.csv
+
+There are never more than ten. Everything else is in `explain` and in the receipt.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING
+
+from quorate.cli.terminal import render
+from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, QUORUM, SMALL_QUORUM
+from quorate.execute.kinds import kind_of
+from quorate.files.user_notes import ImportantNote, ProgressNote
+from quorate.market.amount_formatting import in_credits
+from quorate.model.attestation import UNTESTED
+from quorate.model.codec import decode
+from quorate.model.contract_call import CALL_OUTCOME
+from quorate.model.mpc_session import TWO_CAN_READ
+from quorate.model.workspace import PACKAGES, RUN_INPUT, RunInput
+from quorate.privacy.tiers import tier_in_view
+from quorate.verify.methods import method_named, method_of
+
+if TYPE_CHECKING:
+    from quorate.client.draft import Draft
+    from quorate.client.results.result_files import SavedFile
+    from quorate.model.views import JobView, Quote
+
+NAMES_MAX = 3
+NOTES_MAX = 4
+
+
+_held_notes: list[str] | None = None
+
+
+class FewNotes:
+    """Prints the first warnings about a program, and says so if there are more."""
+
+    def __init__(self) -> None:
+        self._count = 0
+
+    def __call__(self, line: str) -> None:
+        if not isinstance(line, ImportantNote | ProgressNote):
+            self._count += 1
+            if self._count > NOTES_MAX + 1:
+                return
+            line = line if self._count <= NOTES_MAX else "further notes are omitted"
+        if _held_notes is None or isinstance(line, ProgressNote):
+            render.note_field("note", line)
+        else:
+            _held_notes.append(line)
+
+
+@contextlib.contextmanager
+def holding_notes() -> Iterator[None]:
+    """Delay the notes about a program until `print_held_notes`, so that the output begins with its environment."""
+    global _held_notes
+    _held_notes = []
+    try:
+        yield
+    finally:
+        print_held_notes()
+
+
+def print_held_notes() -> None:
+    global _held_notes
+    lines, _held_notes = _held_notes or [], None
+    for line in lines:
+        render.note_field("note", line)
+
+
+def announce(draft: Draft, quote: Quote) -> None:
+    """Says what is sent, who can read it, and what it may cost if that matters."""
+    announce_packages(draft)
+    if draft.is_here:
+        return
+    if draft.tier.words.warning:
+        render.note(draft.tier.words.warning)
+    render.note_field("sealed" if draft.private else "public", sent_line(draft))
+    if quote.bond_fees_micro:
+        render.note_field(
+            "bond", f"costs {in_credits(quote.bond_fees_micro)} on top of the price, however the job ends"
+        )
+    if draft.model is not None:
+        (model,) = draft.dependencies or (draft.module,)
+        size = render.file_size(len(model)) + (" of its middle" if draft.split else "")
+        who = "the provider" if method_of(draft.proof).places == 1 else "the providers"
+        could_vote = method_of(draft.proof).is_checked_by_owner and not (draft.privacy or draft.buy)
+        hint = "; --proof quorum buys a vote, which costs more" if could_vote else ""
+        render.note_field("model", f"{size}, not sealed: {who} can keep it{hint}")
+    if draft.split:
+        from quorate.client.split.wording import cut_line
+
+        render.note_field("split", cut_line(draft.split.terms))
+    if limit_matters(draft):
+        render.note_field("price", favour_line(quote) if is_favour(draft) else price_line(quote))
+
+
+def announce_packages(draft: Draft) -> None:
+    """Say which interpreters and packages a native job has, and then print the notes that have waited for that."""
+    for label, line in draft.lanes.packing.summary if draft.lanes else ():
+        render.note_field(label, line)
+    print_held_notes()
+
+
+def limit_matters(draft: Draft) -> bool:
+    """The usual limit is the same for every program, and thousands of times what a small one costs. It tells the user
+    something only if the user has moved it, or if the job has prices of its own."""
+    is_usual = draft.hold == "usual" and draft.budget_micro <= BUDGET_DEFAULT_MICRO
+    has_own_prices = (
+        draft.buy or draft.model or kind_of(draft.program).has_own_prices or method_of(draft.proof).is_proved
+    )
+    return bool(has_own_prices) or not is_usual
+
+
+def is_favour(draft: Draft) -> bool:
+    return draft.buy is not None and draft.buy.way == "friend"
+
+
+def favour_line(quote: Quote) -> str:
+    """Only the friend knows its rule, and credit is counted at the standing prices."""
+    return f"free; on credit you would owe at most {in_credits(quote.most_micro)}"
+
+
+def price_line(quote: Quote) -> str:
+    proof_micro = quote.proving_most_micro
+    proving = f", of which up to {in_credits(proof_micro)} for the proof" if proof_micro else ""
+    return f"at most {in_credits(quote.most_micro + quote.attempts_micro)}{proving}"
+
+
+def operators_line(operators: Sequence[str], verb: str = "compute") -> str:
+    names = f": {', '.join(sorted(operators))}" if operators else ""
+    return f"3 operators {verb}{names}. {TWO_CAN_READ}"
+
+
+def sent_line(draft: Draft) -> str:
+    replicas, places = draft.proof.replicas, method_of(draft.proof).places
+    count = f"{replicas} or {places}" if places > replicas else str(replicas)
+    providers = "the provider that runs it" if places == 1 else f"the {count} providers that run it"
+    line = f"{_contents(draft)}{_data_sets(draft)}; {draft.tier.words.note.format(providers=providers)}"
+    if method_of(draft.proof).is_proved:
+        return f"{line}, and the proof shows them"
+    if draft.seeks_quorum and replicas < SMALL_QUORUM.replicas:
+        return f"{line}; the other providers run another engine, so these {replicas} must agree"
+    if draft.seeks_quorum and replicas < QUORUM.replicas:
+        return f"{line}; only {replicas} providers fit, so all {replicas} must agree"
+    return line
+
+
+def _contents(draft: Draft) -> str:
+    """What the input holds. A module is no part of it, so it is not named."""
+    if draft.split:
+        return f"activations ({render.file_size(len(draft.input))}), there and back"
+    if draft.output_media == CALL_OUTCOME:
+        return f"arguments and result of {draft.program.entry}"
+    if draft.input_media != RUN_INPUT:
+        return _input_and_result(len(draft.input))
+    sent = decode(draft.input, RunInput)
+    size = sum(map(len, sent.inputs))
+    files = [file for file in sent.workspace.files if not file.path.startswith(PACKAGES)]
+    if not files:
+        return _input_and_result(size)
+    script = [file.path for file in files if file.path == draft.name]
+    others = [file.path for file in files if file.path not in script]
+    if len(files) > NAMES_MAX:
+        others = list(dict.fromkeys("".join(path.partition("/")[:2]) for path in others))
+    names = _some([*script, *others, *(["input"] if size else [])])
+    total = render.file_size(size + sum(len(file.content) for file in files))
+    return f"{names} ({total})" + (" and result" if len(files) == 1 and not size else "")
+
+
+def _data_sets(draft: Draft) -> str:
+    size = render.file_size(sum(use.size_bytes for use in draft.data))
+    named = f", with {render.plural(len(draft.data), 'data set')} ({size}, sent before)" if draft.data else ""
+    if not draft.local_files:
+        return named
+    size = render.file_size(sum(file.size_bytes for file in draft.local_files))
+    return f"{named}, with {_some([file.path for file in draft.local_files])} ({size}, sent once as a data set)"
+
+
+def _input_and_result(size: int) -> str:
+    return f"input ({render.file_size(size)}) and result" if size else "input and result"
+
+
+def _some(names: Sequence[str]) -> str:
+    if len(names) <= NAMES_MAX:
+        return ", ".join(names)
+    return f"{', '.join(names[: NAMES_MAX - 1])} and {len(names) - NAMES_MAX + 1:,} more"
+
+
+def end_line(view: JobView, saved: Sequence[SavedFile], check_line: str = "") -> str:
+    """Time, vote, price and files of a job that has a result."""
+    method = method_named(view.proof)
+    if not method.is_bought:
+        return "; ".join((done_here(view.elapsed_ms), *files_parts(saved)))
+    attested = "SIMULATED attestation" if tier_in_view(view.privacy).simulated else f"attestation ({UNTESTED})"
+    alone = check_line or (attested if method.needs_enclave else "unchecked")
+    vote = view.vote_line if view.agreed > 1 else f"1 provider, {alone}"
+    paid = in_credits(view.paid_micro, rough=True) if view.settled else "not paid yet"
+    if method.is_checked_by_owner:
+        spent = f"in {render.duration(view.elapsed_ms)}, at {view.operator}, {paid}"
+        return "; ".join(filter(None, (spent, check_line, *files_parts(saved))))
+    where = f", at {view.operator}" if view.agreed == 1 and view.operator else ""
+    return "; ".join((f"in {render.duration(view.elapsed_ms)}{where}", vote, paid, *files_parts(saved)))
+
+
+def done_here(elapsed_ms: float) -> str:
+    return f"in {render.duration(elapsed_ms)}, here, free"
+
+
+def files_parts(saved: Sequence[SavedFile]) -> list[str]:
+    """What became of the result's files, one part for each fate."""
+    hint = "" if any(file.is_guarded for file in saved) else " (--out . replaces)"
+    forms = {
+        "new": "new {files} {places}",
+        "same": "{places} as before",
+        "replaced": "replaced {places}",
+        "beside": "kept your {paths} and wrote {places}" + hint,
+        "withheld": "left out {paths}, which your tools might run (quorate result --out NEW_DIRECTORY saves all)",
+    }
+    parts = []
+    for how, form in forms.items():
+        if files := [file for file in saved if file.how == how]:
+            places, paths = _some([str(file.place) for file in files]), _some([file.path for file in files])
+            parts.append(form.format(files="files" if len(files) > 1 else "file", places=places, paths=paths))
+    if any(re.match(r"outside/\d+/", file.path) for file in saved):
+        parts.append("outside/N/ has what the program wrote N directories above its working directory")
+    if backups := [str(file.backup) for file in saved if file.backup]:
+        parts.append(f"kept what was there as {_some(backups)}, since the job did not have it")
+    return parts

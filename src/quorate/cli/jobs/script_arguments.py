@@ -1,0 +1,204 @@
+"""Divides the words of `run`, `submit` and `quote` between Quorate and a script.
+
+Before the script's name an option is Quorate's, and behind `--` it is the script's. In between it is Quorate's if
+Quorate knows it, and otherwise the script's. If both know it, the user must say which is meant.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import inspect
+import itertools
+import os
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+from quorate.cli.options.converters import typed_path
+from quorate.cli.options.usage_errors import TAKE_PROGRAMS, WrongUsage
+from quorate.cli.terminal.confirmation import command_of
+
+if TYPE_CHECKING:
+    from quorate.scripts.languages.python.declared_options import DeclaredOptions
+
+_EVERYWHERE = {"--home": True, "--as": True, "--help": False, "--help-all": False, "-h": False, "--version": False}
+_INTERPRETER = re.compile(r"python(3(\.\d+)?)?|Rscript|bash|sh")
+_PYTHON_FLAGS = ("-u", "-B")
+"""A job behaves so anyway."""
+_ONLY_ON_SHARES = ("--rows", "--skip-rows", "--where", "--footnotes", "--hidden", "--uneven")
+"""Many scripts have options with these names, and got them under earlier releases."""
+_OTHER_KINDS = re.compile(r"--(container|wasm)(=.*)?|--privacy[= ]shares|--proof[= ]stark")
+
+
+class Phrase(NamedTuple):
+    """An option of Quorate with its value, or any other word. `option` is its name, if Quorate knows it."""
+
+    words: tuple[str, ...]
+    option: str = ""
+
+
+class Command(NamedTuple):
+    """`head` has all words before the program. `behind` is None without `--`."""
+
+    head: list[str]
+    program: list[str]
+    between: list[Phrase]
+    behind: list[str] | None
+
+    def words(self, theirs: Sequence[Phrase] = (), program: Sequence[str] = ()) -> list[str]:
+        """The same command without any doubt. `theirs` are options of Quorate that go to the script."""
+        ours = [item for item in self.between if item.option and item not in theirs]
+        rest = [*_words([item for item in self.between if item not in ours]), *(self.behind or ())]
+        if program:
+            return [*self.head, *_words(ours), "--", *program, *rest]
+        return [*self.head, *_words(ours), *self.program, *(["--", *rest] if rest else ())]
+
+
+def divided(given: list[str]) -> list[str]:
+    """The words as cyclopts needs them. Those for other programs stay as they are. Raises WrongUsage."""
+    at = 0
+    while at < len(given) and given[at].partition("=")[0] in ("--home", "--as", "compute"):
+        at += 2 if given[at] in ("--home", "--as") else 1
+    if at >= len(given) or (subcommand := given[at]) not in TAKE_PROGRAMS:
+        return given
+    known = _options_of(subcommand)
+    if not re.search("--privacy[= ]shares", " ".join(given)):
+        known = {name: takes_value for name, takes_value in known.items() if name not in _ONLY_ON_SHARES}
+    if not (command := _command(given, at + 1, known)):
+        return given
+    program = " ".join(command.program[-2:]) if command.program[-2:-1] == ["-m"] else command.program[-1]
+    is_plain = command.program == [program] and not any(item.words[0].startswith("-") for item in command.between)
+    program = typed_path(program)
+    if is_plain or not _is_script(program, list(_items(command.head, known))):
+        return given
+    _refuse_words_after_step(command, subcommand)
+    _refuse_doubts(command, program, known, subcommand)
+    if command.program[1:] and (version := re.fullmatch(r"python(3\.\d+)", command.program[0])):
+        command = command._replace(head=[*command.head, f"--python-version={version[1]}"])
+    return command.words(program=[program]) if _is_script(program, command.between) else given
+
+
+def _options_of(subcommand: str) -> dict[str, bool]:
+    """Whether each option takes a value. cyclopts knows that too, but asking it takes longer than sealing a job."""
+    from quorate.cli.jobs import run
+
+    defaults: dict[str, object] = {}
+    for name, parameter in inspect.signature(getattr(run, subcommand)).parameters.items():
+        if dataclasses.is_dataclass(parameter.default):
+            defaults |= {field.name: field.default for field in dataclasses.fields(parameter.default)}
+        elif parameter.kind is parameter.KEYWORD_ONLY:
+            defaults[name] = parameter.default
+    return _EVERYWHERE | {f"--{name.strip('_').replace('_', '-')}": one is not False for name, one in defaults.items()}
+
+
+def _items(words: Sequence[str], known: Mapping[str, bool]) -> Iterator[Phrase]:
+    at = 0
+    while at < len(words):
+        name, equals, _ = words[at].replace("_", "-").partition("=")
+        count = 2 if known.get(name) and not equals and not _is_option("".join(words[at + 1 : at + 2]), name) else 1
+        yield Phrase(tuple(words[at : at + count]), name if name in known else "")
+        at += count
+
+
+def _is_option(word: str, after: str) -> bool:
+    return word.startswith("--") and after != "--arg"
+
+
+def _command(given: list[str], start: int, known: Mapping[str, bool]) -> Command | None:
+    """None if no program is named, or an unknown option stands before it."""
+    end = given.index("--") if "--" in given else len(given)
+    at = start
+    for item in _items(given[start:end], known):
+        if not item.option:
+            break
+        at += len(item.words)
+    rest = given[at:end] if at < end else given[end + 1 :]
+    count = 0
+    if rest[1:] and _INTERPRETER.fullmatch(rest[0]) and not os.path.lexists(rest[0]):
+        count = next((place for place, word in enumerate(rest) if place and word not in _PYTHON_FLAGS), 0)
+    count += rest[count : count + 1] == ["-m"]
+    if count >= len(rest) or rest[count].startswith("-"):
+        return None
+    program, rest = rest[: count + 1], rest[count + 1 :]
+    if at >= end:
+        return Command(given[:at], program, [], rest)
+    return Command(given[:at], program, list(_items(rest, known)), given[end + 1 :] if "--" in given else None)
+
+
+def _is_script(program: str, items: Sequence[Phrase]) -> bool:
+    from quorate.client.drafting.input_sources import is_contract
+    from quorate.scripts.steps.job_step import MAKE, is_step
+
+    is_other = any(_OTHER_KINDS.match(" ".join(item.words)) for item in items if item.option)
+    return not is_other and (program == MAKE or is_step(program)) and not is_contract(Path(program))
+
+
+def _refuse_words_after_step(command: Command, subcommand: str) -> None:
+    """They look like the arguments of that step, but the first step would get them."""
+    items = itertools.dropwhile(lambda item: item.option != "--then", command.between)
+    if stray := next((item.words[0] for item in items if not item.option), None):
+        fix = f'quote it with its step, as in --then "fit.R {stray}", or put it before --then for the first step'
+        raise WrongUsage(f"it is not clear which step should get the argument {stray}", subcommand, fix=fix)
+
+
+def _refuse_doubts(command: Command, program: str, known: Mapping[str, bool], subcommand: str) -> None:
+    shared = [item for item in command.between if item.option and not _is_settled(item, command.behind)]
+    unknown = [item.words[0].partition("=")[0] for item in command.between if not item.option]
+    unknown = [name for name in unknown if name.startswith("--")]
+    if not (shared or unknown) or not (declared := _declared(program)):
+        return
+    name = command.program[-1]
+    if both := [item for item in shared if declared.takes(item.option) and not _is_alike(item, declared)]:
+        what = f"both Quorate and {name} accept {' and '.join(dict.fromkeys(item.option for item in both))}"
+        theirs, ours = command_of(command.words(both)), command_of(command.words())
+        raise WrongUsage(what, subcommand, fix=f"for the script, run `{theirs}`; for Quorate, run `{ours}`")
+    for option in (option for option in unknown if not declared.takes(option)):
+        fix = f"if it is for the script, run `{command_of(command.words())}`"
+        if meant := _meant(option, known):
+            raise WrongUsage(
+                f"Unknown option: {option}. Did you mean {meant}?", subcommand, fix=f"correct the option; {fix}"
+            )
+        if not declared.reads_arguments and not program.startswith("-m "):
+            what = f"Unknown option: {option}, and {name} reads no arguments"
+            raise WrongUsage(what, subcommand, fix=f"see quorate {subcommand} --help; {fix}")
+
+
+def _is_settled(item: Phrase, behind: Sequence[str] | None) -> bool:
+    """Whether the words behind `--` show that the option is Quorate's: the script has its options or this value there.
+    Before other words, `--` may as well be the script's own end of options."""
+    return behind is not None and (not behind or any(word.startswith("-") or word in item.words[1:] for word in behind))
+
+
+def _is_alike(item: Phrase, declared: DeclaredOptions) -> bool:
+    """Quorate sends the very file that the script reads without the option."""
+    return item.option in ("--file", "--dir") and item.words[1:] == (declared.default_of(item.option),)
+
+
+def _meant(option: str, known: Mapping[str, bool]) -> str:
+    from difflib import get_close_matches
+
+    close = get_close_matches(option[2:].lower(), [name[2:] for name in known], 1, 0.8)
+    return f"--{close[0]}" if close else next((name for name in known if option[5:] and name.startswith(option)), "")
+
+
+def _declared(program: str) -> DeclaredOptions | None:
+    """None if the script is not in Python, or has a fault. The command then reports that."""
+    from quorate.errors import UserError
+    from quorate.scripts.languages.python.declared_options import DeclaredOptions
+    from quorate.scripts.languages.python.entry_points import is_python, script_of
+    from quorate.scripts.languages.python.script import own_modules
+    from quorate.scripts.languages.python.source_analysis import PythonFile
+
+    if not is_python(program):
+        return None
+    try:
+        files = [module.file for module in own_modules(script_of(program)).found.values()]
+    except UserError:
+        return None
+    parsed = [file for file in files if isinstance(file, PythonFile)]
+    return DeclaredOptions(parsed) if isinstance(files[0], PythonFile) else None
+
+
+def _words(items: Sequence[Phrase]) -> list[str]:
+    return [word for item in items for word in item.words]

@@ -1,0 +1,57 @@
+"""Shows a doubt about a table as options to type, as fields for `--json`, or as a question at a terminal."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from quorate.cli.jobs.error_sentences import find_job_command
+from quorate.cli.terminal import confirmation, render
+from quorate.errors import BadTable
+from quorate.tables.doubts import UnclearTable
+
+
+def describe_choices(error: BadTable) -> dict[str, Any]:
+    """Reword the fix of a doubt for the shell, and return its choices for `--json`."""
+    if not isinstance(error, UnclearTable):
+        return {}
+    choices = []
+    for choice in error.choices:
+        arguments = _list_arguments(choice.options)
+        error.fix = error.fix.replace(choice.spellings, confirmation.quote_words(arguments))
+        choices.append({"options": dict(choice.options), "arguments": arguments, "meaning": choice.meaning})
+    return {"choices": choices}
+
+
+def ask_for_options(error: BadTable, given: Sequence[str]) -> list[str] | None:
+    """Ask the user to settle a doubt, and return the command with the chosen options. Return None without an answer."""
+    if not isinstance(error, UnclearTable):
+        return None
+    flags = [confirmation.quote_words(_list_arguments(choice.options)) for choice in error.choices]
+    answers = [f"{choice.meaning} ({typed})" for choice, typed in zip(error.choices, flags, strict=True)]
+    at = confirmation.choose(f"{error.field}: {error.message}", answers)
+    if at is None:
+        return None
+    render.note_field("chosen", flags[at])
+    return _replace_options(given, error.choices[at].options)
+
+
+def _list_arguments(options: Mapping[str, str]) -> list[str]:
+    """Return the words of a command for these keywords. A value with a leading hyphen must be joined to its flag."""
+    pairs = ((f"--{name.replace('_', '-')}", value) for name, value in options.items())
+    return [word for flag, value in pairs for word in ([f"{flag}={value}"] if value[:1] == "-" else [flag, value])]
+
+
+def _replace_options(given: Sequence[str], options: Mapping[str, str]) -> list[str]:
+    end = given.index("--") if "--" in given else len(given)
+    flags = {f"--{name.replace('_', '-')}" for name in options} - {"--skip-rows"}  # skipped rows stay skipped
+    kept = []
+    words = iter(given[:end])
+    for word in words:
+        if word in flags:
+            next(words, None)
+        elif word.partition("=")[0] not in flags:
+            kept.append(word)
+    command = find_job_command(kept)
+    at = len(kept) if command is None else command + 1  # before the program, they are surely Quorate's
+    return [*kept[:at], *_list_arguments(options), *kept[at:], *given[end:]]

@@ -1,0 +1,41 @@
+"""The options that every command has. They stand apart from those of a job, which need the model."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import Annotated
+
+from cyclopts import Group, Parameter
+
+from quorate.cli.terminal import render
+
+EVERYWHERE = Group("Global options", sort_key=100)
+HELP_ALL = "--help-all"
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class OutputOptions:
+    """The options that every command has."""
+
+    json: Annotated[bool, Parameter(group=EVERYWHERE)] = False
+    """Print one JSON document on standard output, even for errors."""
+
+    def answer(self, data: object, *lines: str) -> int:
+        """Prints the answer of a command that has succeeded, as JSON or for people. Returns the exit code."""
+        if self.json:
+            render.say_json(data)
+        else:
+            render.say("\n".join(lines))
+        return 0
+
+    def table(self, data: object, titles: Sequence[str], rows: Iterable[Sequence[object]], if_empty: str) -> int:
+        """Like `answer`, but people get a table, or the line `if_empty`."""
+        if self.json or not (listed := list(rows)):
+            return self.answer(data, if_empty)
+        render.say_table(titles, listed)
+        return 0
+
+
+PLAIN = OutputOptions()

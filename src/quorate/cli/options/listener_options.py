@@ -1,0 +1,52 @@
+"""The options that open a node's TCP listener. Every command that makes or starts a node has them."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import dataclass
+from pathlib import Path
+
+from cyclopts import Parameter
+
+from quorate.cli.terminal import render
+from quorate.errors import ContradictoryOptions
+from quorate.node.config import TcpListener, api_url
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class ListenerOptions:
+    """Later starts remember all four together."""
+
+    door: str | None = None
+    """Also serve the HTTP API at HOST:PORT, such as 127.0.0.1:7070. Later starts remember it; --door none turns it
+    off."""
+    door_certificate: str = ""
+    """A PEM file with the TLS certificate for --door. It is required for any address except loopback."""
+    door_key: str = ""
+    """The file with the private key of that certificate."""
+    door_origin: tuple[str, ...] = ()
+    """A web origin whose pages may call the API, such as https://app.example.org. Repeatable."""
+
+    def tcp_listener(self) -> TcpListener | None:
+        """None if nothing was asked for."""
+        files = [os.path.abspath(path) if path else "" for path in (self.door_certificate, self.door_key)]
+        if self.door and self.door != "none":
+            return TcpListener(self.door, files[0], files[1], self.door_origin)
+        if any(files) or self.door_origin:
+            raise ContradictoryOptions(
+                "--door-certificate, --door-key and --door-origin need an address for the API to listen on",
+                field="door",
+                fix="add --door HOST:PORT",
+            )
+        return None if self.door is None else TcpListener()
+
+
+def listener_json(home: Path) -> dict[str, str]:
+    """The address of the TCP listener, for `--json`. Empty if there is none."""
+    return {"url": url} if (url := api_url(home / "node")) else {}
+
+
+def say_listener(home: Path) -> None:
+    for url in listener_json(home).values():
+        render.say(f"API {url}, documented at /docs; callers need a token: quorate token new")

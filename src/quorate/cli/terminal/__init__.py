@@ -1,0 +1,1 @@
+"""Input and output of every command: printing, questions, progress, standard input and Ctrl-C."""

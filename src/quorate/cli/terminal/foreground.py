@@ -1,0 +1,118 @@
+"""Runs a command that waits for others, and remembers what to tell the user if the command is interrupted.
+
+One process runs one command, so there is one such message.
+"""
+
+from __future__ import annotations
+
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, TypeVar
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Iterator
+    from types import FrameType
+
+    from quorate.api.endpoints import Endpoint
+    from quorate.client.client import Client
+
+NOTHING_DONE = "interrupted; nothing was changed"
+_farewell = NOTHING_DONE
+_termination_signal = 0
+Q = TypeVar("Q")
+T = TypeVar("T")
+
+
+def on_interruption(text: str) -> None:
+    """Sets the message for an interruption from here on."""
+    global _farewell
+    _farewell = text
+
+
+def follow(job: str) -> None:
+    """Call this once a job exists (`job` is its id in hexadecimal). An interruption then says that the job goes on."""
+    from quorate.cli.terminal.render import short
+
+    name = short(job)
+    on_interruption(f"interrupted; the job keeps running: quorate status {name} (or stop it: quorate cancel {name})")
+
+
+def farewell() -> str:
+    """What the user is told when the command is interrupted."""
+    return _farewell
+
+
+def get_termination_signal() -> int:
+    """Return the signal that the exit code must report in the place of Ctrl-C, or 0."""
+    return _termination_signal
+
+
+@contextmanager
+def interrupt_on_termination(*, reports_signal: bool = True) -> Iterator[None]:
+    """Treat SIGTERM and SIGHUP as Ctrl-C, so that the command cleans up. Only the first one counts, because `timeout`
+    and a closing terminal send two. With `reports_signal`, the exit code is the one that a shell gives that signal."""
+    import signal
+    import threading
+
+    def interrupt(number: int, frame: FrameType | None) -> None:
+        global _termination_signal
+        _termination_signal = number if reports_signal else 0
+        for ending in endings:
+            signal.signal(ending, lambda *_: None)
+        handler = signal.getsignal(signal.SIGINT)  # that of an event loop cancels its work in good order
+        (handler if callable(handler) else signal.default_int_handler)(signal.SIGINT, frame)
+
+    numbers = (signal.SIGTERM, signal.SIGHUP) if threading.current_thread() is threading.main_thread() else ()
+    # A signal that is ignored stays ignored: `nohup` relies on it.
+    endings = [number for number in numbers if signal.getsignal(number) is not signal.SIG_IGN]
+    before = {number: signal.signal(number, interrupt) for number in endings}
+    try:
+        yield
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
+
+
+def run(work: Callable[[], Awaitable[T]]) -> T:
+    """Runs `work` like `asyncio.run`. An interruption waits until the event loop is there: in the middle of making it,
+    it would leave a page of warnings."""
+    import asyncio
+    import signal
+
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT, signal.SIGTERM, signal.SIGHUP})
+
+    async def interruptible() -> T:
+        signal.pthread_sigmask(signal.SIG_SETMASK, before)
+        return await work()
+
+    try:
+        return asyncio.run(interruptible())
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, before)
+
+
+def ask(endpoint: Endpoint[Q, T], request: Q, wait_ms: int = 0, process: str = "") -> T:
+    """Calls an endpoint of the node under QUORATE_HOME. This needs no key of a user, which a provider lacks.
+    `process` names another process of a local network."""
+    from quorate.client.node_address import api_client_for, api_client_of_process
+    from quorate.node.config import home_folder
+
+    async def inside() -> T:
+        api = api_client_of_process(home_folder(), process) if process else api_client_for(home_folder())
+        try:
+            return await api.ask(endpoint, request, wait_ms)
+        finally:
+            await api.close()
+
+    return run(inside)
+
+
+def with_client(work: Callable[[Client], Awaitable[T]], user: str = "") -> T:
+    """Runs `work` with a client of the network under QUORATE_HOME. `user` names another folder of keys."""
+    from quorate.client.client import aconnect
+    from quorate.client.keys.keyring import USER
+
+    async def inside() -> T:
+        async with await aconnect(user=user or USER) as client:
+            return await work(client)
+
+    return run(inside)

@@ -1,0 +1,74 @@
+"""Writes the files that a user asked for: the whole file or nothing."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from collections.abc import Iterable
+from pathlib import Path
+
+from quorate.errors import DISK_FULL_CODES, DiskFull, InvalidField
+
+SECRET_MODE = 0o600
+PUBLIC_MODE = 0o644
+
+
+def write_whole(path: Path, data: bytes | Iterable[bytes], *, secret: bool, field: str = "out") -> None:
+    """Replaces the file with `data`. If that fails, the file stays as it was. Raises DiskFull or InvalidField for
+    `field`. Pipes, devices and links are written in place."""
+    parts = [bytes(data)] if isinstance(data, bytes | bytearray | memoryview) else data
+    try:
+        if path.exists() and not path.is_file():
+            with path.open("wb") as file:  # a pipe or a device: there is nothing to replace
+                file.writelines(parts)
+            return
+        write = _write_through if path.is_symlink() else _replace
+        write(path, parts, SECRET_MODE if secret else PUBLIC_MODE)
+    except OSError as fault:
+        if isinstance(fault, BrokenPipeError) and os.path.samestat(path.stat(), os.fstat(1)):
+            return  # /dev/stdout is like all other output: `cli/terminal/broken_pipe.py`
+        if fault.errno in DISK_FULL_CODES:
+            raise DiskFull(
+                f"cannot write {path}: {fault.strerror}",
+                field=field,
+                fix="free some disk space, and run the command again",
+            ) from None
+        raise InvalidField(
+            f"cannot write {path}: {fault.strerror}",
+            field=field,
+            fix="choose a file in a directory that you may write to",
+        ) from None
+
+
+def require_place(path: Path) -> None:
+    """Raises InvalidField if `path` cannot become a file. Call it before anything is paid for."""
+    if path.is_dir() or not path.parent.is_dir():
+        why = "it is a directory" if path.is_dir() else "its directory does not exist"
+        raise InvalidField(
+            f"the file {path} cannot be written, because {why}",
+            field="out",
+            fix="pass --out a file in a directory that you may write to",
+        )
+
+
+def _write_through(link: Path, parts: Iterable[bytes], mode: int) -> None:
+    """The link may be /dev/stdout, so neither the link nor its target may be replaced."""
+    with os.fdopen(os.open(link, os.O_WRONLY | os.O_CREAT, mode), "wb") as file:
+        if mode == SECRET_MODE:
+            os.fchmod(file.fileno(), mode)
+        file.truncate()
+        file.writelines(parts)
+
+
+def _replace(path: Path, parts: Iterable[bytes], mode: int) -> None:
+    descriptor, temporary = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)
+    try:
+        with os.fdopen(descriptor, "wb") as file:
+            file.writelines(parts)
+            file.flush()
+            os.fchmod(file.fileno(), mode)
+            os.fsync(file.fileno())
+        os.replace(temporary, path)
+    except BaseException:
+        os.unlink(temporary)
+        raise

@@ -1,0 +1,71 @@
+"""Decides whether standard input is meant for the program, and reads the options that take a file or `-`.
+
+A command often inherits a pipe that nobody will ever write to or close, as under `ssh` or a test runner. Waiting for it
+would hang. A slow command in front of `|` looks the same at first, and going on without its data would give a wrong
+result. The two differ in that the second pipe is the standard output of a process.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import select
+import stat
+import sys
+from pathlib import Path
+
+from quorate.cli.terminal import render
+from quorate.files.saved_text import read_bytes
+
+PATIENCE_S = 1.0
+
+
+def is_redirected(descriptor: int = 0) -> bool:
+    """Whether a file or another command feeds this descriptor. It reads nothing, and says if a pipe stays silent."""
+    try:
+        found = os.fstat(descriptor)
+    except OSError:
+        return False
+    if stat.S_ISCHR(found.st_mode):  # a terminal or /dev/null
+        return False
+    if _is_ready(descriptor, PATIENCE_S):
+        return True
+    if stat.S_ISFIFO(found.st_mode) and _is_output_of_a_process(found):
+        render.note_field("waiting", "for standard input; to run without it, add < /dev/null")
+        return True
+    if _is_ready(descriptor, 0):  # the writer may have ended during the search
+        return True
+    render.note_field("warning", "no data has arrived on standard input, so none is sent; --input - waits for it")
+    return False
+
+
+def _is_ready(descriptor: int, seconds: float) -> bool:
+    watcher = select.poll()
+    watcher.register(descriptor, select.POLLIN)
+    return bool(watcher.poll(1000 * seconds))
+
+
+def _is_output_of_a_process(pipe: os.stat_result) -> bool:
+    if not os.path.exists("/proc/self"):
+        return True  # nobody can tell, and a wait is better than a wrong result
+    for pid in filter(str.isdecimal, os.listdir("/proc")):
+        with contextlib.suppress(OSError):
+            if os.path.samestat(os.stat(f"/proc/{pid}/fd/1"), pipe):
+                return True
+    return False
+
+
+def file_or_input(file: Path | str, option: str, bytes_max: int, fix: str) -> bytes:
+    """The bytes of a file, or of standard input for `-`. Raises UnreadableFile, or TooLarge with the advice `fix`."""
+    return read_bytes(sys.stdin.buffer if str(file) == "-" else file, option, bytes_max, fix)
+
+
+def warn_unless_utf8(lines: list[bytes], option: str) -> None:
+    """Such a line may be meant as bytes, or come from an editor that saves in a code page."""
+    for number, line in enumerate(lines, 1):
+        try:
+            line.decode()
+        except UnicodeDecodeError:
+            said = f"line {number} of --{option} is not UTF-8, and is treated as bytes; if it is text, save it as UTF-8"
+            render.note_field("warning", said)
+            return

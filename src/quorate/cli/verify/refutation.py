@@ -1,0 +1,54 @@
+"""Asks the node of this home directory whether a jury has refuted the job of a valid receipt.
+
+A receipt records only what happened at its time, so it stays valid. A node knows only about its own jobs.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from typing import TYPE_CHECKING
+
+from quorate import errors
+from quorate.cli.terminal import render
+from quorate.client.user_warnings import build_refutation_field
+from quorate.node.home import has_listener, home_path
+
+if TYPE_CHECKING:
+    from quorate.model.views import JobView
+    from quorate.receipt.verify import ReceiptCheck
+
+RESPONSE_S = 5
+"""A node that hangs must not hold up a check that needs no node."""
+
+
+def find_refutation(report: ReceiptCheck) -> dict[str, str]:
+    """Return the field `refuted_by` for --json, with the id of the jury's job, if the job of `report` was refuted.
+
+    The result is empty if no node runs here, or if it knows of no refutation.
+    """
+    if report.outcome == "invalid" or not report.job or not has_listener(home_path()):
+        return {}
+    from quorate.cli.terminal import foreground
+
+    with contextlib.suppress(errors.QuorateError, TimeoutError):
+        view = foreground.run(lambda: _fetch_status(report.job))
+        return build_refutation_field(view.refuted_by)
+    return {}
+
+
+async def _fetch_status(job: str) -> JobView:
+    """Request the state of `job` under the identity that submitted it, so that an anonymous job stays anonymous."""
+    import asyncio
+
+    from quorate.cli.jobs.job_ids import client_of_job
+    from quorate.client.client import aconnect
+
+    async with asyncio.timeout(RESPONSE_S), client_of_job(job) or await aconnect() as client:
+        return await client.status(job)
+
+
+def say_refutation(fields: dict[str, str]) -> None:
+    """Print the refutation that `find_refutation` has put into `fields`, if there is one."""
+    if jury := fields.get("refuted_by"):
+        said = f"your node reports that a jury has since refuted this result; the jury's result is in job {jury[:12]}"
+        render.say(f"\nREFUTED    {render.printable(said)}")

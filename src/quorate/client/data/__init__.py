@@ -1,0 +1,1 @@
+"""Data sets: large files that a user uploads once, for many jobs."""

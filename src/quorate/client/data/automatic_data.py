@@ -1,0 +1,64 @@
+"""Keeps the large inputs of jobs as data sets that the user has not named.
+
+Such a set is called `auto-` and a digest of the files' paths. So a second job with the same files finds it, and changed
+files replace it. Whenever a job uses one, the others are removed if they are old or too many, or if the node is full.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import re
+import time
+from collections.abc import Sequence
+
+from quorate.client.data.data_files import DataSource
+from quorate.client.data.datasets import DataProgress, DataSets
+from quorate.client.keys.keyring import Keyring
+from quorate.crypto.digests import digest
+from quorate.errors import DiskFull, UnknownData, WorldError
+from quorate.model.dataset import DataSet
+from quorate.model.large_files import LocalFile
+
+AUTOMATIC_NAME = re.compile("auto-[0-9a-f]{12}")
+SETS_KEPT = 4
+KEPT_S = 7 * 24 * 3600
+"""Providers keep their copies for as long."""
+RECENT_S = 600
+"""A set that was used so recently is never removed, because another process may be about to submit its job."""
+
+
+class AutomaticData:
+    """The automatic data sets of one user at one node."""
+
+    def __init__(self, sets: DataSets, keyring: Keyring) -> None:
+        self._sets = sets
+        self._keyring = keyring
+
+    async def upload(self, files: Sequence[LocalFile], progress: DataProgress | None) -> DataSet:
+        """Send what the node lacks of the files, and return their data set. Raises UnreadableFile and DiskFull."""
+        places = (os.fsencode(text) for file in files for text in (file.path, file.source))
+        name = f"auto-{digest('data content', *places).hex()[:12]}"
+        origin = files[0].source if len(files) == 1 else os.path.commonpath([file.source for file in files])
+        source = await asyncio.to_thread(DataSource, files, origin)
+        await self._remove_unused(name, SETS_KEPT - 1)
+        try:
+            return await self._sets.add_in_turn(source, name, progress)
+        except DiskFull:
+            if not await self._remove_unused(name, 0):
+                raise
+        return await self._sets.add_in_turn(source, name, progress)
+
+    async def _remove_unused(self, wanted: str, kept_count: int) -> bool:
+        """Remove the other automatic sets, except for the `kept_count` newest ones. Return whether any was removed.
+        The node keeps the chunks for as long as a job needs them."""
+        names = filter(AUTOMATIC_NAME.fullmatch, self._keyring.data_names())
+        ages = sorted((time.time() - self._keyring.data_used_s(name), name) for name in names if name != wanted)
+        has_removed = False
+        for place, (age_s, name) in enumerate(ages):
+            if age_s > (KEPT_S if place < kept_count else RECENT_S):
+                with contextlib.suppress(WorldError, UnknownData):  # another process uses or has removed it
+                    await self._sets.remove(name)
+                    has_removed = True
+        return has_removed

@@ -1,0 +1,113 @@
+"""Reads the files of a data set from this machine, one chunk at a time, and seals them.
+
+The first reading notes a digest of each chunk. Later readings seal a chunk only if it still has that digest. A key
+belongs to the `fingerprint` of these digests, so nothing that leaves this process has two contents under one nonce,
+whatever happens to the files. Several threads may work on different chunks at once.
+"""
+
+from __future__ import annotations
+
+import os
+from bisect import bisect_right
+from collections.abc import Sequence
+from itertools import accumulate
+
+from quorate.crypto.data_sealing import DataCipher
+from quorate.crypto.digests import blob_digest, digest
+from quorate.errors import InvalidField, TooLarge, UnreadableFile
+from quorate.model.dataset import CHUNK_BYTES, DATA_BYTES_MAX, DataFile, chunk_count
+from quorate.model.large_files import LocalFile
+from quorate.model.units import Digest
+from quorate.scripts.excluded_files import Sieve
+from quorate.scripts.job_files import Named, listed, placed
+
+
+class DataSource:
+    """The files of one data set, which must still have their size and modification time. `origin` names them in
+    messages, and `left_out` has what was found beside them."""
+
+    def __init__(self, found: Sequence[LocalFile], origin: str, left_out: Sequence[str] = ()) -> None:
+        self.origin = origin
+        self.left_out = tuple(left_out)
+        self._found = found
+        self._starts = [0, *accumulate(file.size_bytes for file in found)]
+        self._digests: dict[int, Digest] = {}
+        self.files = tuple(DataFile(file.path, file.size_bytes) for file in found)
+        self.size_bytes = self._starts[-1]
+        self.chunks = chunk_count(self.size_bytes)
+        if not self.size_bytes:
+            raise InvalidField(f"{origin} is empty", field="data", fix="pass a file or a directory that is not empty")
+        if self.size_bytes > DATA_BYTES_MAX:
+            what = f"{origin} has {self.size_bytes:,} bytes, which is too large for one data set"
+            raise TooLarge(what, field="data", limit=f"{DATA_BYTES_MAX:,} bytes", fix="split it into several data sets")
+        self.require_unchanged()
+
+    def note(self, number: int) -> bytes:
+        """Read a chunk for the first time, and return its plaintext."""
+        plaintext = self._read(number)
+        self._digests[number] = blob_digest(plaintext)
+        return plaintext
+
+    def fingerprint(self) -> Digest:
+        """Stands for the content, once all chunks are noted. It never leaves the client."""
+        self.require_unchanged()
+        return digest("data content", *(self._digests[number] for number in range(self.chunks)))
+
+    def sealed(self, cipher: DataCipher, number: int) -> bytes:
+        """Raises UnreadableFile if the chunk has changed since it was noted."""
+        plaintext = self._read(number)
+        if blob_digest(plaintext) != self._digests[number]:
+            raise _changed(self.origin)
+        return cipher.seal_chunk(number, plaintext)
+
+    def require_unchanged(self) -> None:
+        """Raises UnreadableFile if a file has another size or modification time than at first."""
+        for file in self._found:
+            if _size_and_time(file.source) != (file.size_bytes, file.modified_ns):
+                raise _changed(file.source)
+
+    def _read(self, number: int) -> bytes:
+        at = number * CHUNK_BYTES
+        end = min(self.size_bytes, (number + 1) * CHUNK_BYTES)
+        parts = []
+        while at < end:
+            place = bisect_right(self._starts, at) - 1
+            size = min(end, self._starts[place + 1]) - at
+            parts.append(_part(self._found[place], at - self._starts[place], size))
+            at += size
+        return b"".join(parts)
+
+
+def open_source(named: Named) -> DataSource:
+    """Return a file, or the files of a folder. The guest sees them under the same paths as with `--file` and
+    `--dir`."""
+    origin = placed(named)[1]
+    sieve = Sieve()
+    found = listed((), [named], sieve) if origin.is_dir() else listed([named])
+    files = [LocalFile(one.path, str(one.source), one.size_bytes, _size_and_time(one.source)[1]) for one in found]
+    return DataSource(files, str(origin), sieve.left_out)
+
+
+def _part(file: LocalFile, offset: int, size: int) -> bytes:
+    try:
+        with open(file.source, "rb") as stream:
+            stream.seek(offset)
+            part = stream.read(size)
+    except OSError as fault:
+        raise UnreadableFile(f"{file.source}: {fault.strerror}", field="data", fix="make the file readable") from None
+    if len(part) != size:
+        raise _changed(file.source)
+    return part
+
+
+def _size_and_time(source: str | os.PathLike[str]) -> tuple[int, int]:
+    try:
+        facts = os.stat(source)
+    except OSError:
+        raise _changed(source) from None
+    return facts.st_size, facts.st_mtime_ns
+
+
+def _changed(what: object) -> UnreadableFile:
+    fix = "wait until nothing writes to it, then try again"
+    return UnreadableFile(f"{what} changed while it was read", field="data", fix=fix)

@@ -1,0 +1,251 @@
+"""Adds, lists and removes the data sets of one user. Their keys and names stay in the user's keyring.
+
+Adding reads the files twice: to learn the digests of the sealed chunks, and to send the chunks that the node lacks.
+Unchanged content keeps its key, so adding it again goes on where it stopped, or mends what was damaged.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import re
+from collections import deque
+from collections.abc import Callable, Coroutine, Iterator
+from pathlib import Path
+from typing import Any, TypeAlias, TypeVar
+
+import msgspec
+
+from quorate.api.endpoints import data_sets, grants
+from quorate.api.endpoints.data_sets import DataLabel, DataPiece, NamedChunk
+from quorate.client.api_client import ApiClient
+from quorate.client.data.data_files import DataSource, open_source
+from quorate.client.grants import require_grant_id
+from quorate.client.keys.granted_data import opened_data
+from quorate.client.keys.keyring import DataKeys, Keyring, require_data_name
+from quorate.crypto.data_sealing import DataCipher, chunk_list, use_of
+from quorate.crypto.digests import KEY_BYTES, blob_digest, digest
+from quorate.crypto.signing import Identity, RandomBytes
+from quorate.errors import BadSeal, DiskFull, NameTaken, NoNetwork, UnknownData, WorldError, WrongKey
+from quorate.execute.engine import BlockSource
+from quorate.model.dataset import CHUNK_BYTES, DataOrder, DataSet
+from quorate.model.grant import did_of
+from quorate.model.units import DIGEST_BYTES, Digest
+from quorate.scripts.job_files import Named
+
+DataProgress: TypeAlias = Callable[[str, int, int], None]
+"""Gets the step (reading, sealing or sending), how many bytes of it are done, and the size of the set."""
+CHUNKS_AT_ONCE = 3
+LOCK_POLL_S = 0.2
+WAIT_FOR_OTHER = "wait until the other command finishes"
+_T = TypeVar("_T")
+
+
+class DataView(msgspec.Struct, frozen=True):
+    """A data set of this user. A program finds its files under `paths`. Jobs can use it if no chunk is missing.
+    The `source` of a granted set is its owner."""
+
+    name: str
+    digest: str
+    size_bytes: int
+    paths: tuple[str, ...]
+    source: str
+    chunks: int
+    missing_chunks: int
+
+
+class AddedData(DataView, frozen=True):
+    """`replaced` says that the name stood for another set before. `left_out` has the files of keys and the folders of
+    tools that a folder had."""
+
+    sent_bytes: int
+    replaced: bool
+    left_out: tuple[str, ...] = ()
+
+
+class DataSets:
+    """The data sets of one user at one node."""
+
+    def __init__(self, identity: Identity, keyring: Keyring, api: ApiClient, draw: RandomBytes) -> None:
+        self._identity = identity
+        self._keyring = keyring
+        self._api = api
+        self._draw = draw
+
+    async def add(self, path: Named, name: str, fresh: bool, progress: DataProgress | None) -> AddedData:
+        source = await asyncio.to_thread(open_source, path)
+        name = name or _name_for(Path(source.origin))
+        with self._alone(name):
+            return (await self._add(source, name, fresh, progress))[1]
+
+    async def add_in_turn(self, source: DataSource, name: str, progress: DataProgress | None) -> DataSet:
+        """Like `add`, but waits while another job sends a set of this name, and then finds it at the node."""
+        with contextlib.ExitStack() as held:
+            while True:
+                try:
+                    held.enter_context(self._alone(name))
+                    break
+                except WorldError as fault:
+                    if fault.fix != WAIT_FOR_OTHER:
+                        raise
+                await asyncio.sleep(LOCK_POLL_S)
+            return (await self._add(source, name, False, progress))[0].data
+
+    async def _add(
+        self, source: DataSource, name: str, fresh: bool, progress: DataProgress | None
+    ) -> tuple[DataKeys, AddedData]:
+        """The caller holds the lock of the name."""
+        before = None
+        with contextlib.suppress(UnknownData, WrongKey):
+            before = self._keyring.data(name)
+        keys = await self._sealed(source, None if fresh else before, progress)
+        # The node comes first: if it has no room, the earlier set of this name stays as it is.
+        await self._api.ask(data_sets.hold_data, DataOrder(label=self._label(name), chunks=chunk_list(keys.data)))
+        if keys != before:
+            self._keyring.save_data(name, keys)
+        is_new = before is None or before.data.key != keys.data.key
+        try:
+            sent = await self._send(source, keys.data, is_new, progress)
+        except NoNetwork as fault:
+            fault.fix += f"; the same command{' without --fresh' if fresh else ''} then continues the upload"
+            raise
+        await asyncio.to_thread(source.require_unchanged)  # a part that was sent already may have changed since
+        self._keyring.touch_data(name)
+        view = msgspec.structs.asdict(_view(name, keys, 0))
+        return keys, AddedData(**view, sent_bytes=sent, replaced=is_new and bool(before), left_out=source.left_out)
+
+    async def _sealed(self, source: DataSource, before: DataKeys | None, progress: DataProgress | None) -> DataKeys:
+        """Return the keys of the content. It is read once, or twice if it has changed but kept its size."""
+        origin = os.fsencode(Path(source.origin).absolute()).decode(errors="replace")
+        if before is not None and before.data.size_bytes == source.size_bytes:
+
+            async def note(number: int) -> None:
+                await asyncio.to_thread(source.note, number)
+
+            await _for_each_chunk(source, note, "reading", progress)
+            if before.fingerprint == await asyncio.to_thread(source.fingerprint):
+                return DataKeys(msgspec.structs.replace(before.data, files=source.files), before.fingerprint, origin)
+        key = self._draw(KEY_BYTES)
+        cipher = DataCipher(key, source.size_bytes)
+
+        def hash_sealed(number: int) -> Digest:
+            return blob_digest(cipher.seal_chunk(number, source.note(number)))
+
+        chunks = await _for_each_chunk(source, lambda at: asyncio.to_thread(hash_sealed, at), "sealing", progress)
+        fingerprint = await asyncio.to_thread(source.fingerprint)
+        return DataKeys(DataSet(key=key, files=source.files, chunks=tuple(chunks)), fingerprint, origin)
+
+    async def _send(self, source: DataSource, data: DataSet, is_new: bool, progress: DataProgress | None) -> int:
+        """Return how many bytes were sent. The node cannot have any chunk of a set whose key `is_new`."""
+        cipher = DataCipher(data.key, source.size_bytes)
+        public = _public(data)
+
+        async def send(number: int) -> int:
+            if not is_new and (await self._api.ask(data_sets.check_chunk, DataPiece(public, number))).is_sound:
+                return 0
+            chunk = await asyncio.to_thread(source.sealed, cipher, number)
+            await self._api.ask(data_sets.put_chunk, NamedChunk(public, number, chunk))
+            return len(chunk)
+
+        return sum(await _for_each_chunk(source, send, "sending", progress))
+
+    async def take(self, grant: str, name: str) -> DataView:
+        """Gives a granted set a name here. Nothing is copied: jobs read the chunks of its owner."""
+        require_grant_id(grant)
+        with self._alone(name):
+            if name in self._keyring.data_names():
+                raise NameTaken(
+                    f"a data set named {name} already exists",
+                    field="name",
+                    fix="choose another name, or remove that data set",
+                )
+            order = await self._api.ask(grants.granted_data, grants.GrantName(grant))
+            keys = DataKeys(
+                opened_data(order, grant, self._identity), Digest(bytes(DIGEST_BYTES)), did_of(order.grant.owner)
+            )
+            self._keyring.save_data(name, keys)
+        return _view(name, keys, 0)
+
+    async def listing(self) -> tuple[DataView, ...]:
+        missing = {held.digest: held.missing_chunks for held in await self._api.ask(data_sets.held_data, None)}
+        known = ((name, self._keyring.data(name)) for name in self._keyring.data_names())
+        return tuple(_view(name, keys, missing.get(_public(keys.data), len(keys.data.chunks))) for name, keys in known)
+
+    async def remove(self, name: str) -> None:
+        with self._alone(name):
+            await self._api.ask(data_sets.release_data, DataLabel(self._label(name).hex()))
+            self._keyring.drop_data(name)
+
+    def _label(self, name: str) -> Digest:
+        """The secret key is part of it, so that the node cannot guess the name."""
+        return digest("data label", self._identity.to_bytes(), name.encode())
+
+    @contextlib.contextmanager
+    def _alone(self, name: str) -> Iterator[None]:
+        require_data_name(name)
+        try:
+            lock = self._keyring.claim(f"\0data {name}")
+        except DiskFull:
+            raise
+        except WorldError:
+            raise WorldError(
+                f"another command is adding or removing the data set {name}", field="data", fix=WAIT_FOR_OTHER
+            ) from None
+        try:
+            yield
+        finally:
+            lock.release()
+
+
+def blocks_at_node(api: ApiClient, data: tuple[DataSet, ...]) -> BlockSource:
+    """Lets a guest on this machine read data sets from the user's node."""
+    sets = [(_public(one), DataCipher(one.key, one.size_bytes)) for one in data]
+
+    async def block(place: int, number: int) -> bytes:
+        public, cipher = sets[place]
+        sealed = await api.ask(data_sets.get_block, DataPiece(public, number))
+        try:
+            return cipher.open_block(number, sealed)
+        except BadSeal as fault:
+            raise BadSeal(fault.message, field="data", fix="repair it with `quorate data add PATH`") from None
+
+    return block
+
+
+async def _for_each_chunk(
+    source: DataSource, work: Callable[[int], Coroutine[Any, Any, _T]], step: str, progress: DataProgress | None
+) -> list[_T]:
+    """Return what `work` gives for each chunk. A few chunks are in work at once, so that reading, sealing and the
+    node's writing overlap."""
+    results: list[_T] = []
+    running: deque[asyncio.Task[_T]] = deque()
+    try:
+        while len(results) < source.chunks:
+            while len(running) < min(CHUNKS_AT_ONCE, source.chunks - len(results)):
+                running.append(asyncio.create_task(work(len(results) + len(running))))
+            results.append(await running.popleft())
+            if progress is not None:
+                progress(step, min(source.size_bytes, len(results) * CHUNK_BYTES), source.size_bytes)
+    except Exception:
+        await asyncio.gather(*running, return_exceptions=True)  # so that no request is still under way afterwards
+        raise
+    finally:
+        for task in running:
+            task.cancel()
+    return results
+
+
+def _name_for(origin: Path) -> str:
+    """`trips` for trips.csv."""
+    whole = Path(os.path.abspath(origin))
+    return re.sub(r"[^\w.-]+", "-", whole.name if whole.is_dir() else whole.stem).strip(".-")
+
+
+def _public(data: DataSet) -> str:
+    return use_of(chunk_list(data)).digest.hex()
+
+
+def _view(name: str, keys: DataKeys, missing_chunks: int) -> DataView:
+    data, paths = keys.data, tuple(file.path for file in keys.data.files)
+    return DataView(name, _public(data), data.size_bytes, paths, keys.source, len(data.chunks), missing_chunks)

@@ -1,0 +1,232 @@
+"""Packs the steps of a job for the runtime native: locks their packages, and makes the program and its settings."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from functools import cached_property
+from pathlib import Path
+from typing import get_args
+
+import msgspec
+
+from quorate.client.drafting.seeds import choose_seed
+from quorate.client.lanes import Choices, Packing
+from quorate.crypto.digests import blob_digest
+from quorate.environments.conda.system_packages import COMPILER_PROGRAMS, PACKAGE_OF_PROGRAM, PROGRAMS_OF_SHELL_TOOLS
+from quorate.errors import UserError
+from quorate.execute.native.editions import EDITIONS, FIRST_EDITION, Edition
+from quorate.execute.native.program import native_program
+from quorate.files.job_paths import name_of
+from quorate.files.user_notes import ImportantNote
+from quorate.model.codec import encode
+from quorate.model.environment_lock import EnvironmentLock
+from quorate.model.run_settings import SETTINGS_FILE, FileTime, Observer, RunSettings, Step
+from quorate.model.units import Millis
+from quorate.model.wheel_lock import WheelLock
+from quorate.model.workspace import PACKAGES, RunFile
+from quorate.scripts.job_files import listed
+from quorate.scripts.languages.python.entry_points import script_of
+from quorate.scripts.languages.python.script import ReadScript, read_script
+from quorate.scripts.languages.python.starter import file_patterns, starter_file
+from quorate.scripts.languages.r.notebook import read_code
+from quorate.scripts.languages.shell.differences import list_shell_differences
+from quorate.scripts.request import RunRequest, find_large_demand
+from quorate.scripts.settings.host_settings import JobSurroundings, own_code, subtracts_times
+from quorate.scripts.steps.entered_environments import describe_environment
+from quorate.scripts.steps.job_packages import JobNeeds, LockedPackages
+from quorate.scripts.steps.job_step import LANGUAGES, R_KINDS, JobStep, kind_of_file
+from quorate.scripts.steps.locking import lock_packages
+from quorate.scripts.steps.named_files import (
+    PYTHON_SUFFIXES,
+    is_mentioned,
+    modules_named_in,
+    programs_named_in,
+    text_of,
+)
+from quorate.scripts.steps.private_packages import require_consent
+
+_PROGRAMS_BEYOND_ROOT = frozenset({*PACKAGE_OF_PROGRAM, *COMPILER_PROGRAMS, *PROGRAMS_OF_SHELL_TOOLS, "Rscript"})
+
+
+class NativeJob:
+    """`files` are those of the user. The job may import `modules` although no source names them."""
+
+    def __init__(
+        self, request: RunRequest, steps: Sequence[JobStep], files: Sequence[RunFile], modules: Sequence[str]
+    ) -> None:
+        self._request = request
+        self._steps = steps
+        self._files = {file.path: file.content for file in files}
+        self._modules = modules
+
+    def pack(self, surroundings: JobSurroundings, makers: Sequence[str], note: Callable[[str], None]) -> Packing:
+        """The packing has one program for each of `makers`. Raises a UserError, or a WorldError if an index fails."""
+        needs, shell_text = self._needs()
+        locked = (self._request.lock_packages or lock_packages)(needs, note)
+        for line in locked.warnings:
+            note(ImportantNote(line))
+        if not self._request.is_uploaded:  # the variables of this process are not those of that user
+            for line in list_shell_differences(shell_text, self._request.environment):
+                note(line)
+        require_consent(self._request, locked)
+        imported = {path: content for read in needs.helpers for path, content in read.sources.files.items()}
+        files = (*locked.files, *(RunFile(*file) for file in imported.items() if file[0] not in self._files))
+        files += describe_environment(shell_text, needs, locked.versions, note)
+        packing = Packing(
+            choices=(),
+            files=files,
+            dependencies=locked.dependencies,
+            job=surroundings.folders,
+            packages=locked.versions,
+            named=locked.named,
+            summary=locked.summary,
+            private=locked.private,
+        )
+        settings = RunFile(SETTINGS_FILE, encode(self._settings(surroundings, files)))
+        packing_with_settings = packing._replace(files=(*files, settings), name=SETTINGS_FILE)
+        packings = [
+            packing_with_settings._replace(choices=_choices(locked.lock, locked.dependencies, makers, edition))
+            for edition in reversed(EDITIONS)
+            if edition.has_starter
+        ]
+        if first_edition := self._for_first_edition(packing, locked, surroundings, makers):
+            packings.append(first_edition)
+        if self._steps[0].kind == "function":  # an unfinished map of an earlier release must find its jobs again
+            return packings[-1]
+        return packings[0]._replace(older=tuple(packings[1:]))
+
+    def _for_first_edition(
+        self, packing: Packing, locked: LockedPackages, surroundings: JobSurroundings, makers: Sequence[str]
+    ) -> Packing | None:
+        """Return the same job for the providers of release 0.3.0, if they can run it."""
+        step, *later = self._steps
+        if later or locked.lock.conda or step.start is None or find_large_demand(self._request):
+            return None
+        start = step.start._replace(main=("_starter.ipython_notebook",)) if step.kind == "notebook" else step.start
+        files = (*(RunFile(*file) for file in self._files.items()), *packing.files)
+        place, parts = surroundings.place, {**surroundings.parts, **step.parts}
+        if step.kind != "function":  # a function keeps the settings that name its unfinished maps
+            place |= {"kind": step.kind, "skips_missing": self._request.needed == "skip"}
+            parts["missed_packages"] = None
+            if subtracts_times(own_code(step.path, files)):  # the shim of that edition does not record the clock
+                parts["static_findings"] = [*parts["static_findings"], "clock"]
+        starter = starter_file(start, place, parts, files, is_native=True)
+        choices = _choices(WheelLock(wheels=locked.lock.wheels), locked.dependencies, makers, FIRST_EDITION)
+        return packing._replace(choices=choices, files=(*packing.files, starter))
+
+    def _needs(self) -> tuple[JobNeeds, str]:
+        """Also returns the text of the shell scripts and Makefiles."""
+        first = self._steps[0]
+        sources = {path: content for step in self._steps for path, content in step.files.items()}
+        r_notebooks = {step.path: sources[step.path] for step in self._steps if step.kind == "r_notebook"}
+        sources |= {path: read_code(content) for path, content in r_notebooks.items()}
+        helpers = tuple(self._read_helpers(sources))
+        kinds = {path: kind_of_file(Path(name_of(path))) for path in sources}
+        kinds |= {step.path: step.kind for step in self._steps}
+        shell_texts = {path: text_of(sources[path]) for path in sources if kinds[path] in ("shell", "make")}
+        for read in (*(step.read for step in self._steps), *helpers):
+            notebook = read.script.notebook if read else None
+            # Most shell lines of notebooks need only the programs of the root, and so no conda packages.
+            if read and notebook and programs_named_in(notebook.shell_text) & _PROGRAMS_BEYOND_ROOT:
+                shell_texts[read.script.path] = notebook.shell_text
+        shell_text = "\n".join(shell_texts.values())
+        r_files = {path: sources[path] for path in sources if kinds[path] in R_KINDS} | r_notebooks
+        r_files |= {path: text.encode() for path, text in shell_texts.items() if "Rscript" in text}
+        own_names = {name.removesuffix(".py") for path in self._files for name in path.split("/")}
+        needs = JobNeeds(
+            folder=first.script.importer.folder if first.script else first.source and first.source.resolve().parent,
+            options=self._request.versions,
+            steps=tuple(step.read for step in self._steps if step.read),
+            helpers=helpers,
+            modules=(*self._modules, *sorted(modules_named_in(shell_text) - own_names - {"pip"})),
+            r_files=r_files,
+            programs=frozenset(programs_named_in(shell_text)) if shell_texts else None,
+            command_folders=self._find_folders([path for path in sources if kinds[path] in LANGUAGES]),
+        )
+        return needs, shell_text
+
+    def _find_folders(self, paths: Sequence[str]) -> dict[str, Path]:
+        """Return the folder on this machine of each of these files of the job."""
+        sources = {step.path: step.source for step in self._steps}
+        found = {path: sources.get(path) or self._local_files.get(path) for path in paths}
+        return {path: source.resolve().parent for path, source in found.items() if source}
+
+    @cached_property
+    def _local_files(self) -> dict[str, Path]:
+        return {file.path: file.source for file in listed(self._request.files, self._request.folders)}
+
+    def _read_helpers(self, sources: dict[str, bytes]) -> Iterator[ReadScript]:
+        """Add the source files of the job that a step may start to `sources`, and yield those in Python. A folder may
+        hold many scripts, so only those count that a step names, or that one of those names."""
+        if self._request.is_uploaded or self._steps[0].kind == "function":
+            return
+        others = {path: None for path in self._files if path not in sources and _is_source(path)}
+        text = "\n".join([*map(text_of, sources.values()), *self._request.arguments])
+        while mentioned := [path for path in others if is_mentioned(path, text)]:
+            for path in mentioned:
+                del others[path]
+                sources[path] = self._files[path]
+                if path.lower().endswith(PYTHON_SUFFIXES) and path in self._local_files:
+                    with suppress(UserError):  # the run reports a script that cannot be read, if it starts it
+                        yield self._read_helper(path, self._local_files[path])
+            text = "\n".join(text_of(sources[path]) for path in mentioned)
+
+    def _read_helper(self, path: str, source: Path) -> ReadScript:
+        script = script_of(source)._replace(versions=self._request.versions)
+        if script.path != path:  # it has another name in the job, so the modules beside it have no place there
+            script = script._replace(path=path, project=None)
+        return read_script(script, list(self._files), lambda line: None)
+
+    def _settings(self, surroundings: JobSurroundings, packages: Sequence[RunFile]) -> RunSettings:
+        request, parts = self._request, surroundings.parts
+        steps = tuple(map(_step_value, self._steps))
+        zone_name, zone = parts.get("native_zone", ("", b""))
+        sources = {**self._files, **{file.path: file.content for file in packages}}
+        file_times = (*parts.get("file_times", {}).items(), *surroundings.large_file_times)
+        return RunSettings(
+            steps=steps,
+            seed=choose_seed(request, steps, self._files),
+            clock_ms=Millis(0),
+            folder=surroundings.folders.folder,
+            home=surroundings.folders.home,
+            empty_folders=tuple(surroundings.empty_folders),
+            root_names=tuple(parts.get("root_names", ())),
+            import_folders=tuple(dict.fromkeys(folder for step in self._steps for folder in _later_folders(step))),
+            preloaded_modules=tuple(name for step in self._steps if step.start for name in step.start.needs),
+            patterns=tuple(file_patterns(content for path, content in sources.items() if _is_source(path))),
+            zone_name=zone_name,
+            zone=zone,
+            file_times=tuple(FileTime(*pair) for pair in file_times),
+            observers=tuple(name for name in get_args(Observer) if name in parts),
+            findings=tuple(parts["static_findings"]),
+            skips_missing=request.needed == "skip",
+        )
+
+
+def _is_source(path: str) -> bool:
+    is_code = path.lower().endswith(PYTHON_SUFFIXES) or kind_of_file(Path(name_of(path))) is not None
+    return is_code and not path.startswith(PACKAGES)
+
+
+def _step_value(step: JobStep) -> Step:
+    return Step(
+        kind=step.kind,
+        path="" if step.kind == "make" else step.path,
+        module=step.script.module if step.script and step.kind == "module" else "",
+        arguments=step.arguments,
+        import_folders=step.start.folders if step.start else (),
+    )
+
+
+def _later_folders(step: JobStep) -> Sequence[str]:
+    project = step.parts.get("project")
+    return project[0] if isinstance(project, tuple) else ()
+
+
+def _choices(
+    lock: WheelLock | EnvironmentLock, dependencies: Sequence[bytes], makers: Sequence[str], edition: Edition
+) -> Choices:
+    digests = tuple(map(blob_digest, dependencies))
+    programs = (native_program(lock, maker, edition) for maker in makers)
+    return tuple((msgspec.structs.replace(program, dependencies=digests), text) for program, text in programs)

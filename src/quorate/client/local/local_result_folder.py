@@ -1,0 +1,85 @@
+"""The folder that receives the large results of a run on this machine, until they are moved to their destination."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import shutil
+import tempfile
+import weakref
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.client.results.result_files import find_nearest_folder
+from quorate.errors import DISK_FULL_CODES, DiskFull, InvalidField
+from quorate.execute.native.result_folder import remove_tree
+from quorate.execute.native.store import NativeStore
+from quorate.execute.packages.cache import locked
+from quorate.scripts.excluded_files import RESULTS_FOLDER
+
+
+class PrivateFolder(NamedTuple):
+    """A destination for a run on confidential data. Nothing of that run is written anywhere else."""
+
+    path: Path
+
+
+class LocalResultFolder:
+    """An empty folder at `path`, on the file system of `destination` if possible, so that a rename can deliver its
+    files. It is removed by `close`, or with the last reference to it. It is locked meanwhile, so that a later run can
+    remove what a killed one has left."""
+
+    def __init__(self, destination: Path | PrivateFolder | None) -> None:
+        parent = (
+            destination.path / RESULTS_FOLDER if isinstance(destination, PrivateFolder) else _choose_parent(destination)
+        )
+        _sweep(parent)
+        lock = None
+        try:
+            while lock is None:
+                with suppress(FileNotFoundError):  # another run may remove the parent, or sweep, at this moment
+                    parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+                    self.path = Path(tempfile.mkdtemp(dir=parent))
+                    lock = locked(self.path, fcntl.LOCK_EX)
+        except OSError as fault:
+            said = f"{parent}: {fault.strerror}"
+            if fault.errno in DISK_FULL_CODES:
+                raise DiskFull(said, field="out", fix="free some space, and run it again") from None
+            raise InvalidField(said, field="out", fix="choose a directory that you can write to: --out DIR") from None
+        self.close = weakref.finalize(self, _remove, self.path, lock, os.getpid())
+
+
+def remove_leftovers(destination: Path | None) -> None:
+    """Remove what killed runs have left where the results for `destination` wait."""
+    _sweep(_choose_parent(destination))
+
+
+def _choose_parent(destination: Path | None) -> Path:
+    """The user's own folder is touched only if the store of runtimes is on another file system."""
+    store, nearest = NativeStore().folder.absolute(), find_nearest_folder(destination)
+    is_same_device = find_nearest_folder(store).stat().st_dev == nearest.stat().st_dev
+    return (store if is_same_device or not os.access(nearest, os.W_OK) else nearest) / RESULTS_FOLDER
+
+
+def _sweep(parent: Path) -> None:
+    if parent.is_symlink():  # a stranger's project must not make this function delete other folders
+        raise InvalidField(
+            f"{parent} is a symbolic link, so results cannot be stored there", field="out", fix="remove the link"
+        )
+    for left in parent.glob("*"):
+        with suppress(OSError):
+            if not left.is_symlink() and (lock := locked(left, fcntl.LOCK_EX)) is not None:
+                with suppress(OSError):
+                    remove_tree(lock)
+                shutil.rmtree(left, ignore_errors=True)
+                os.close(lock)
+
+
+def _remove(path: Path, lock: int, owner_pid: int) -> None:
+    if os.getpid() != owner_pid:  # a forked child has inherited the finalizer
+        return
+    shutil.rmtree(path, ignore_errors=True)
+    os.close(lock)
+    with suppress(OSError):  # another run may still use it
+        path.parent.rmdir()

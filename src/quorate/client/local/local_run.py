@@ -1,0 +1,310 @@
+"""Runs a draft on this machine, as a provider would: the same task in the same jail. Nothing is sent, voted on or
+paid."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AsyncExitStack
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any, NamedTuple, TypeAlias, TypeVar
+
+import msgspec
+
+from quorate.client.data.datasets import blocks_at_node
+from quorate.client.draft import Draft
+from quorate.client.drafting.lane_choice import LaneChoice, LanePlace, open_lanes, prepare_machine
+from quorate.client.keys.sealing import Parties, quoted_core
+from quorate.client.local.local_data import with_local_data
+from quorate.client.local.local_result_folder import LocalResultFolder, PrivateFolder
+from quorate.client.local.machine_limits import find_engine_caps, with_machine_limits
+from quorate.client.node_address import api_client_for
+from quorate.client.results.array_elements import Element, element_of
+from quorate.client.results.large_files import NO_SOURCE, ResultFiles, RunFolderSource
+from quorate.client.wall_clock import now_ms
+from quorate.errors import AboveCap, InvalidField, JobFailed, RunTimeout, UserError, WorldError, cause_and_fix
+from quorate.execute.arrays import Arrays
+from quorate.execute.containers.engine import Containers, temporary_place
+from quorate.execute.containers.task import ContainerTask
+from quorate.execute.engine import Engine, Execution, Glimpse, Module, RunEnd, Task
+from quorate.execute.functions.task import FunctionTask
+from quorate.execute.functions.worker import FunctionWorker
+from quorate.execute.kind import guest_of
+from quorate.execute.kinds import kind_of
+from quorate.execute.models.task import ModelTask
+from quorate.execute.models.workers import ModelWorker
+from quorate.execute.native.engine import NativeScripts
+from quorate.execute.native.program import lock_of
+from quorate.execute.native.store import NativeStore
+from quorate.execute.pool.placement import PoolSettings
+from quorate.execute.pool.pool import WorkerPool
+from quorate.execute.pool.worker_count import slots_default
+from quorate.execute.runtimes.published import runtime_of
+from quorate.execute.runtimes.store import RuntimeStore
+from quorate.execute.sandbox.engine import WithSandbox
+from quorate.execute.warm_workers.engine import WithWarmWorkers
+from quorate.files.user_notes import ProgressNote
+from quorate.model.job import JobCore
+from quorate.model.network import LIMITS_MAX
+from quorate.model.trap import RunStatus, is_votable
+from quorate.model.units import DIGEST_BYTES, Digest, Millis, NodeId
+from quorate.node.config import home_folder
+
+_ZEROS = Digest(bytes(DIGEST_BYTES))
+_NOBODY = Parties(_ZEROS, NodeId(_ZEROS), NodeId(_ZEROS))
+LOOK_S = 0.05
+SLOW_WHEELS_S = 1.5
+_Done = TypeVar("_Done")
+
+Watch: TypeAlias = Callable[[Glimpse], Awaitable[None]]
+"""Is told what a guest has written so far."""
+Kept: TypeAlias = Callable[[Task, Watch], Awaitable[Execution | None]]
+"""Runs a task on a worker that is there already, or returns None."""
+
+
+class _RunEnds(NamedTuple):
+    elements: tuple[Element, ...]
+    logs: tuple[bytes, ...]
+    fuel_used: int
+
+
+class RanHere(_RunEnds):
+    """How each element ended and what it logged, and the fuel of all. Programs unpack it into these three, so the
+    other attributes are no part of the tuple."""
+
+    memory_peak_bytes = 0
+    disk_peak_bytes = 0
+    result_folder: LocalResultFolder | None = None
+
+    def close(self) -> None:
+        """Remove the large files that were not saved. Otherwise they stay as long as anything refers to them."""
+        if self.result_folder:
+            self.result_folder.close()
+
+
+def run_here(draft: Draft, home: str | None = None) -> RanHere:
+    """`arun_here` without asyncio, and with the limits of this machine in place of those that the user left open."""
+    return _blocking(arun_here(with_machine_limits(in_lane_here(draft)), home))
+
+
+def in_lane_here(draft: Draft) -> Draft:
+    """The draft of a script in the lane that this machine gives it. Raises a UserError or a WorldError."""
+    return _blocking(_in_lane(draft)) if open_lanes(draft) else draft
+
+
+def move_to_native(draft: Draft) -> Draft | None:
+    """Return the draft of a script in the runtime native, or None if its options or this machine rule that out.
+    Its lane must still be open."""
+    if not (lanes := open_lanes(draft)) or lanes.native_loss or lanes.is_anonymous:
+        return None
+    try:
+        return in_lane_here(replace(draft, lanes=lanes._replace(forced_by="a limit of WebAssembly")))
+    except (UserError, WorldError):
+        return None
+
+
+async def _in_lane(draft: Draft) -> Draft:
+    async def operators(variant: Draft) -> set[str]:
+        runtime = runtime_of(variant.program.digest)
+        return {"here"} if runtime is None or RuntimeStore().has(runtime) else set()
+
+    if not (lanes := open_lanes(draft)):
+        return draft
+    choice = LaneChoice(draft, lanes, LanePlace(operators, partial(prepare_machine, lanes.note), is_this_machine=True))
+    return choice.chosen(await choice.packing())
+
+
+def _blocking(coroutine: Coroutine[Any, Any, _Done]) -> _Done:
+    """It has a thread of its own, because a notebook already runs a loop in this one."""
+    loop = asyncio.new_event_loop()
+    work = loop.create_task(coroutine)
+    try:
+        with ThreadPoolExecutor(1) as thread:
+            try:
+                return thread.submit(loop.run_until_complete, work).result()
+            finally:
+                loop.call_soon_threadsafe(work.cancel)  # after Ctrl-C, this ends the guest
+    finally:
+        loop.close()
+
+
+async def _unwatched(seen: Glimpse) -> None:
+    return None
+
+
+async def arun_here(
+    draft: Draft,
+    home: str | None = None,
+    watch: Watch = _unwatched,
+    kept: Kept | None = None,
+    note: Callable[[str], None] = lambda line: None,
+    destination: Path | PrivateFolder | None = None,
+) -> RanHere:
+    """Raises a UserError, or a JobError for an end that would be no vote. Only data sets need a node: the one under
+    `home` keeps their chunks. `note` is told of slow steps, unless the draft has lanes, which have their own.
+    Large results wait on the file system of `destination`, which is the current folder by default."""
+    draft = runnable_here(await _in_lane(draft))
+    core, kind = core_here(draft), kind_of(draft.program)
+    kind.admit(core)
+    guest = guest_of(core, draft.input, tuple(Module(*module) for module in draft.modules.items()), {})
+    slots = min(draft.elements, slots_default())
+    async with AsyncExitStack() as stack:
+        if guest.workspace.data:
+            api = api_client_for(home_folder(home or ""))
+            stack.push_async_callback(api.close)
+            guest = guest._replace(blocks=blocks_at_node(api, guest.workspace.data))
+        mounts_files = kind.allows_large(draft.program)
+        if draft.local_files and not mounts_files:
+            guest = with_local_data(guest, draft.local_files)
+        task, folder = kind.task(b"here", core, guest), None
+        if mounts_files:
+            folder = LocalResultFolder(destination) if draft.elements == 1 else None
+            task = msgspec.structs.replace(
+                task,
+                local_files=draft.local_files,
+                result_folder=str(folder.path) if folder else "",
+                keeps_files_on_disk=True,
+            )
+            stack.push(partial(_close_after_error, folder))
+        if kept and not kind.has_wheels and (execution := await kept(task, watch)):
+            return _ran(execution, core.run_ms_most)
+        engine = _engine(task, slots, stack)
+        stack.push_async_callback(engine.close)
+        await engine.start()
+        if isinstance(engine, NativeScripts):
+            if isinstance(destination, PrivateFolder):
+                engine.keep_copies_in(destination.path)
+            await _hold_wheels(engine, draft, stack, draft.lanes.note if draft.lanes else note)
+        arrays = Arrays(engine, slots)
+        execution = await watched(arrays.run(task, core.run_ms_most), lambda: arrays.glimpse(task.id), watch)
+        return _ran(execution, core.run_ms_most, folder)
+
+
+def _close_after_error(folder: LocalResultFolder | None, error_type: object, *_: object) -> None:
+    """A traceback would keep the folder alive. This is called once the engine has stopped writing to it."""
+    if folder and error_type:
+        folder.close()
+
+
+async def check_here(draft: Draft, engine: str, expected: bytes | None) -> tuple[RanHere, bool]:
+    """Calls a function, unless its own check confirms the `expected` output, and says whether it did. Raises a
+    UserError if this machine lacks the build that `engine` names."""
+    core = core_here(draft)
+    guest = guest_of(core, draft.input, (Module(draft.program.digest, draft.module),), {})._replace(engine=engine)
+    task = msgspec.structs.replace(kind_of(draft.program).task(b"here", core, guest), expected=expected)
+    async with AsyncExitStack() as stack:
+        workers = _engine(task, 1, stack)
+        stack.push_async_callback(workers.close)
+        await workers.start()
+        execution = await workers.run(task)
+    return _ran(execution, core.run_ms_most), execution.is_confirmed
+
+
+async def _hold_wheels(engine: NativeScripts, draft: Draft, stack: AsyncExitStack, note: Callable[[str], None]) -> None:
+    """Before the clock of the run starts."""
+    lock = lock_of(draft.module)
+    size_mb = max(1, sum(package.size_bytes for package in lock.packages) / 1e6)
+    line = ProgressNote(f"preparing its {'packages' if lock.conda else 'wheels'} ({size_mb:,.0f} MB), once")
+    slow = asyncio.get_running_loop().call_later(SLOW_WHEELS_S, note, line)
+    try:
+        await stack.enter_async_context(engine.prepare(lock))
+    finally:
+        slow.cancel()
+
+
+async def watched(running: Awaitable[Execution], glimpse: Callable[[], Glimpse | None], watch: Watch) -> Execution:
+    """Awaits a run, and calls `watch` whenever its guest has written more."""
+    work, shown = asyncio.ensure_future(running), (0, 0)
+    try:
+        while not (await asyncio.wait([work], timeout=LOOK_S))[0]:
+            if (seen := glimpse()) and (ends := (seen.stdout.end, seen.stderr.end)) != shown:
+                shown = ends
+                await watch(seen)
+        return work.result()
+    finally:
+        work.cancel()
+        await asyncio.gather(work, return_exceptions=True)
+
+
+def core_here(draft: Draft) -> JobCore:
+    """Return the core of a job that belongs to no network."""
+    return quoted_core(draft, _NOBODY, Millis(now_ms()))
+
+
+def runnable_here(draft: Draft) -> Draft:
+    """Return the draft with the first of its programs that this machine has. Raises a UserError."""
+    if draft.call is not None:
+        raise InvalidField(
+            "a contract call needs the ledger, so it cannot run on this machine alone",
+            field="here",
+            fix="submit it to the network",
+        )
+    caps = find_engine_caps(draft)
+    for name in caps.__struct_fields__:
+        asked, most = getattr(draft.limits, name), getattr(caps, name)
+        if asked > most:
+            is_for_native = caps is LIMITS_MAX and name.endswith("_bytes") and draft.origin and draft.origin.script
+            fix = "lower the limit, or use the runtime native" if is_for_native else "lower the limit"
+            raise AboveCap(
+                f"the requested limit of {asked} is above the maximum for a run on this machine",
+                field=name,
+                limit=str(most),
+                fix=fix,
+            )
+    for variant in draft.variants:
+        runtime = runtime_of(variant.program.digest)
+        if runtime is None or RuntimeStore().has(runtime):
+            return variant
+    assert runtime is not None
+    fix = f"run quorate runtime add {runtime.name}"
+    raise InvalidField(f"the runtime {runtime.name} is not installed on this machine", field="here", fix=fix)
+
+
+def pool_settings(slots: int, memory_bytes: int) -> PoolSettings:
+    return PoolSettings(slots=slots, memory_bytes_max=max(memory_bytes, PoolSettings().memory_bytes_max), niceness=0)
+
+
+def _engine(task: Task, slots: int, stack: AsyncExitStack) -> Engine:
+    if (native := NativeScripts(NativeStore(), slots)).takes(task):
+        return native
+    settings = pool_settings(slots, task.limits.memory_bytes)
+    pool = WorkerPool(settings, installed=RuntimeStore().files)
+    if isinstance(task, ModelTask | FunctionTask):
+        return WithWarmWorkers(pool, settings, ModelWorker, FunctionWorker)
+    if not isinstance(task, ContainerTask):
+        return pool
+    return WithSandbox(pool, Containers(Path(stack.enter_context(temporary_place())) / "roots", slots))
+
+
+def _ran(execution: Execution, run_ms: int, folder: LocalResultFolder | None = None) -> RanHere:
+    if execution.status is RunStatus.WALL_CLOCK:
+        fix = "increase --hours" if run_ms < LIMITS_MAX.run_ms else "do the work in parts: no run may take longer"
+        raise RunTimeout("the program ran out of time", field="here", limit=f"{run_ms / 1000:g} s", fix=fix)
+    if execution.status is RunStatus.CPU_SHARE:
+        said, fix = "the program ran out of time within its CPU share", "increase --hours or --cpu-cores"
+        raise RunTimeout(said, field="here", limit=f"{run_ms / 1000:g} s", fix=fix)
+    if execution.failure:
+        cause, fix = cause_and_fix(execution.failure)
+        raise WorldError(cause, field="here", fix=fix)
+    if not is_votable(execution.status):
+        raise JobFailed(
+            f"the run ended with {execution.status.replace('_', ' ')}: Quorate's runtime stopped, and not the script "
+            "itself",
+            field="here",
+        )
+    ends: tuple[RunEnd | Execution, ...] = execution.ends or (execution,)
+    source = RunFolderSource(folder.path, owner=folder) if folder else NO_SOURCE
+    elements = tuple(
+        element_of(place, str(end.status), end.exit_code, end.output, end.files, source)
+        for place, end in enumerate(ends)
+    )
+    ran = RanHere(elements, tuple(end.log for end in ends), execution.fuel_used)
+    ran.memory_peak_bytes = execution.memory_peak_bytes
+    ran.disk_peak_bytes = execution.disk_peak_bytes
+    ran.result_folder = folder
+    if not isinstance(elements[0].files, ResultFiles):
+        ran.close()
+    return ran

@@ -1,0 +1,72 @@
+"""Raises the limits that the user has left open to what this machine has, for a run that stays on it."""
+
+from __future__ import annotations
+
+import shutil
+from dataclasses import replace
+from pathlib import Path
+
+import msgspec
+
+from quorate.client.draft import Draft
+from quorate.client.drafting.defaults import FUEL, MEMORY_BYTES
+from quorate.client.local.local_result_folder import remove_leftovers
+from quorate.client.results.result_files import find_nearest_folder
+from quorate.execute.engine import LARGE_OUTPUT_BYTES_MAX
+from quorate.execute.kinds import kind_of
+from quorate.execute.pool.worker_count import slots_default
+from quorate.model.job import JobLimits
+from quorate.model.network import LIMITS_MAX
+from quorate.model.units import LARGE_MEMORY_BYTES_MAX, MIB
+from quorate.model.workspace import RUN_INPUT
+from quorate.node.roles.provider.available_memory import memory_for_a_guest
+
+
+def machine_memory_bytes(runs: int = 1) -> int:
+    """Return the memory for each of so many concurrent runs: a share of the machine's, or of its control group's."""
+    return max(MEMORY_BYTES, memory_for_a_guest(runs, 1))
+
+
+def find_engine_caps(draft: Draft) -> JobLimits:
+    """Return the highest limits that the engine of this program accepts."""
+    if not kind_of(draft.program).allows_large(draft.program):
+        return LIMITS_MAX
+    return _large_caps(draft)
+
+
+def find_machine_caps(draft: Draft, destination: Path | None = None) -> JobLimits:
+    """Return the most that this machine can give the draft. A script can always move to the runtime native for that."""
+    caps = _large_caps(draft) if draft.lanes else find_engine_caps(draft)
+    memory_bytes = min(caps.memory_bytes, machine_memory_bytes(min(draft.elements, slots_default())))
+    output_bytes = caps.output_bytes
+    if output_bytes > LIMITS_MAX.output_bytes:
+        free_bytes = shutil.disk_usage(find_nearest_folder(destination)).free
+        output_bytes = min(output_bytes, max(LIMITS_MAX.output_bytes, free_bytes - free_bytes % MIB))
+    return msgspec.structs.replace(caps, memory_bytes=memory_bytes, output_bytes=output_bytes)
+
+
+def with_machine_limits(draft: Draft, destination: Path | None = None) -> Draft:
+    """Return the draft, whose lane is chosen, with this machine's memory, the free space at `destination` for its
+    results, and the longest time. Models, functions for sale and modules without files keep their own defaults."""
+    if draft.input_media != RUN_INPUT or draft.program.function or draft.model:
+        return draft
+    engine = find_engine_caps(draft)
+    if engine.output_bytes > LIMITS_MAX.output_bytes:
+        remove_leftovers(destination)  # their space is free for this run
+    machine = find_machine_caps(draft, destination)
+    raised = {name: min(getattr(machine, name), getattr(engine, name)) for name in JobLimits.__struct_fields__}
+    if draft.elements > 1:
+        del raised["output_bytes"]  # the default is already a share of what all elements may return
+        raised["fuel"] = max(FUEL, raised["fuel"] // draft.elements)
+    if draft.resources.storage_bytes:
+        raised.pop("output_bytes", None)  # the storage that the user has named covers the default
+    limits = msgspec.structs.replace(draft.limits, **{name: raised[name] for name in raised.keys() & draft.left_open})
+    timeouts = draft.timeouts
+    if timeouts.run_ms == draft.limits.run_ms:  # otherwise the user has named a time for the whole array
+        timeouts = msgspec.structs.replace(timeouts, run_ms=limits.run_ms)
+    return replace(draft, limits=limits, timeouts=timeouts)
+
+
+def _large_caps(draft: Draft) -> JobLimits:
+    output_bytes = LARGE_OUTPUT_BYTES_MAX if draft.elements == 1 else LIMITS_MAX.output_bytes
+    return msgspec.structs.replace(LIMITS_MAX, memory_bytes=LARGE_MEMORY_BYTES_MAX, output_bytes=output_bytes)

@@ -1,0 +1,1 @@
+"""What a user signs to move money: transfers, payment channels and reservations."""

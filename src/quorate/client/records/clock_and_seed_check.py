@@ -1,0 +1,77 @@
+"""Judges what a run has recorded about the clock and about random numbers."""
+
+from __future__ import annotations
+
+import os
+from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
+
+from quorate.client.records.draft_origin import Origin
+from quorate.client.results.array_elements import Element
+from quorate.errors import BadScript
+from quorate.files.file_formatting import some
+from quorate.files.user_notes import ImportantNote
+
+NO_SECRET = "the script asked for secret random numbers, but they are no secret: whoever has its seed can compute them"
+_CLOCK = "the script read the clock, which is simulated: durations are not real, and names or seeds from it may repeat"
+
+Recorded = Mapping[str, Collection[str]]
+"""The texts of a record under each name."""
+
+
+def require_sound_run(recorded: Recorded, origin: Origin | None) -> None:
+    """Raises BadScript if the run has lost a result, or has drawn secret numbers that others can compute."""
+    if origin is None:
+        return
+    if (names := _overwritten(recorded)) and not origin.skips_missing:
+        said = (
+            f"the script overwrote its own {some(names)}, which is named by the time; computing takes no time in a job"
+        )
+        fix = "put the seconds or a counter into the name, or run it with --skip-missing if nothing is lost"
+        raise BadScript(said, field=origin.script, fix=fix)
+    if "secret" in recorded and origin.seed_kind == "derived":
+        said = "the script drew secret random numbers from a seed that is derived from its files"
+        fix = "write `import secrets` into the script to get a fresh seed, or pass --seed N if they need not be secret"
+        raise BadScript(said, field=origin.script, fix=fix)
+
+
+def list_notes(recorded: Recorded, origin: Origin | None, parts: Sequence[Element], *, in_python: bool) -> list[str]:
+    """Return what the user should know about the clock and the random numbers of a result that stands."""
+    command, option = ("call", "seed=N") if in_python else ("command", "--seed N")
+    repeated = f"the same {command} draws the same ones; {option} draws others"
+    lines: list[str] = []
+    if origin and origin.seed_kind == "fresh":
+        pass  # its numbers differ in each run, as they do on the user's machine
+    elif "secret" in recorded:
+        lines.append(ImportantNote(NO_SECRET))
+    elif "random" in recorded:
+        lines.append(f"the script drew random numbers, and {repeated}")
+    elif "suspected_random" in recorded:
+        lines.append(f"if the script drew random numbers inside a library, {repeated}")
+    if names := _overwritten(recorded):
+        lines.append(
+            ImportantNote(f"the script overwrote its own {some(names)}, which is named by the job's simulated time")
+        )
+    if "clock_seed" in recorded and (count := _count_equal_seeds(parts)) > 1:
+        said = f"{count} runs took the same seed from the clock, so they drew the same numbers"
+        lines.append(ImportantNote(f"{said}; omit the seed, or derive it from the input"))
+    elif "clock" in recorded:
+        lines.append(_CLOCK)
+    return lines
+
+
+def has_drawn_secrets(result: Element) -> bool:
+    return b"secret" in result.record.split(b"\0")[::2]
+
+
+def _overwritten(recorded: Recorded) -> list[str]:
+    return [text.lstrip("/") for text in recorded.get("overwritten", ()) if text]
+
+
+def _count_equal_seeds(parts: Sequence[Element]) -> int:
+    """Return the largest number of runs that took one and the same seed from the clock."""
+    counts = Counter[str]()
+    for part in parts:
+        words = os.fsdecode(part.record).split("\0")
+        counts.update({text for name, text in zip(words[::2], words[1::2], strict=False) if name == "clock_seed"})
+    return max(counts.values(), default=0)

@@ -1,0 +1,309 @@
+"""Compares what the starter has recorded in a run with this machine. Providers made these bytes: they can make the
+client look for a name, and never read or send a file."""
+
+from __future__ import annotations
+
+import glob
+import os
+import re
+import shlex
+import shutil
+import sys
+import time
+from collections.abc import Iterable, Iterator, Sequence
+from fnmatch import fnmatchcase
+from itertools import islice
+from pathlib import Path
+
+from quorate.client.records.clock_and_seed_check import list_notes, require_sound_run
+from quorate.client.records.draft_origin import OnUnsent, Origin, Unsent, accept_any_run
+from quorate.client.records.network_attempts import describe_attempts, list_attempts, stored_result_error
+from quorate.client.results.array_elements import Element
+from quorate.client.results.large_files import FileContent, LargeContent, list_contents
+from quorate.client.results.result_files import MayReplace
+from quorate.environments.projects.local_pythons import Environment
+from quorate.errors import BadScript, UnsentFiles
+from quorate.files.file_formatting import printable, some
+from quorate.files.job_paths import JobFolders, name_of
+from quorate.model.workspace import FILES_MAX
+from quorate.scripts.excluded_files import Sieve
+from quorate.scripts.file_consent import OPTIONS_MAX, missed_modules_fault
+
+TEXTS_MAX = 40_000
+"""More than the starter records: 5,000 of each kind."""
+_DATABASE = b"SQLite format 3\0"
+_ALWAYS_SOUGHT = re.compile(r"(^|/)(__pycache__/|(matplotlibrc|\.Rprofile|\.Renviron[^/]*)$)")
+"""Python, matplotlib and R look for these by themselves."""
+NOTES = {
+    "start_method": "a worker may see other values of your globals than here; multiprocessing.set_start_method decides",
+    "orphans": "the script left a process running, which was terminated 5 s after it ended; wait for it in the script",
+    "browser": "the script tried to open a browser, and a job has none; open the page yourself",
+    "machine": "the script asked about the machine, and got the job's simulated one: not your user or host name",
+    "narrow": "this runtime is 32-bit; your own integers have 64 bits, but those inside a library may overflow",
+}
+
+
+class RunRecord:
+    """The records of all runs of a job."""
+
+    def __init__(self, origin: Origin | None, parts: Sequence[Element]) -> None:
+        self._origin = origin
+        self._parts = parts
+        self._texts = dict[str, dict[str, None]]()
+        self._sent = set(origin.sent) if origin else set()
+        self._made = {path for part in parts for path in part.files}
+        self._sieve = Sieve()
+        # A folder that is gone has most likely been renamed, and the user works in it.
+        self._folder = os.fsdecode(origin.folder) if origin and os.path.isdir(origin.folder) else os.getcwd()
+        for record in {part.record: None for part in parts}:
+            words = os.fsdecode(record).split("\0", 2 * TEXTS_MAX)[:-1]
+            for name, text in zip(words[::2], words[1::2], strict=False):
+                self._texts.setdefault(name, {})[text] = None
+        # SQLite's ATTACH opens a file in C, which leaves no record.
+        made = {
+            path for part in parts for path, content in list_contents(part.files).items() if _is_database(path, content)
+        }
+        for name in sorted({*map(name_of, made - self._sent)} - {*self._of("copied")}):
+            self._texts.setdefault("missing", {})[name] = None
+
+    def unsent(self) -> list[Unsent]:
+        """The files and folders that `python` would have found here, and that the job has not."""
+        origin = self._origin
+        if origin is None or not origin.folder or origin.skips_missing:
+            return []
+        files = sorted(set(islice(self._found_here(origin, self._sought()), FILES_MAX + 1)))
+        return files or self._unsent_modules(origin)  # a file of the user's comes before a package of its name
+
+    def _unsent_modules(self, origin: Origin) -> list[Unsent]:
+        environment = Environment([Path(os.fsdecode(site)) for site in origin.sites])
+        names = {name for name in self._of("imports") if re.fullmatch(r"[a-zA-Z_]\w{0,99}", name)}
+        names -= {*origin.seen_modules, *sys.stdlib_module_names, "quorate"}
+        return [Unsent("", name, is_module=True) for name in sorted(names) if environment.place_of(name)]
+
+    def require_complete(self, on_unsent: OnUnsent | None) -> None:
+        """Without `on_unsent`, raises UnsentFiles if the job lacked files or the network."""
+        self._require_files(on_unsent)  # first, because a script may download only what it does not find
+        if (attempts := self.unreached()) and self._origin:
+            if on_unsent is None:
+                raise stored_result_error(self._origin.script, attempts)
+            on_unsent(attempts)
+        if on_unsent is not accept_any_run:
+            require_sound_run(self._texts, self._origin)
+            self._require_own_paths()
+
+    def _require_own_paths(self) -> None:
+        """Raises BadScript if a job that works in `/` has missed a file under the absolute path that it has here."""
+        origin = self._origin
+        if not origin or not origin.folder or origin.skips_missing or origin.job.folder != "/":
+            return
+        patterns = [*map(glob.escape, self._of("missing")), *self._of("globbed"), *self._of("listed")]
+        inside = (each for each in patterns if os.path.normpath(each).startswith(glob.escape(self._folder) + "/"))
+        if found := next((path for each in inside for path in glob.iglob(each, recursive=True)), ""):
+            said = (
+                f"the script looked for {some([found])}, but a script that saves its state or opens its files as "
+                "/NAME runs in /"
+            )
+            raise BadScript(said, field=origin.script, fix="use a relative path, or add --runtime native")
+
+    def unreached(self) -> list[Unsent]:
+        """What the run tried to reach over the network, unless the user has accepted that."""
+        return list_attempts(self._of) if self._origin and not self._origin.skips_missing else []
+
+    def _require_files(self, on_unsent: OnUnsent | None) -> None:
+        if not (unsent := self.unsent()):
+            return
+        if on_unsent:
+            on_unsent(unsent)
+            return
+        assert self._origin is not None
+        if unsent[0].is_module:
+            raise missed_modules_fault(self._origin.script, [each.source for each in unsent])
+        sources, folder = [each.source for each in unsent], self._folder
+        said = f"{self._origin.script} looked for {some(sources)}, which the job did not have"
+        kinds = ("--dir" if os.path.isdir(os.path.join(folder, source)) else "--file" for source in sources)
+        options = shlex.join(word for pair in zip(kinds, sources[:OPTIONS_MAX], strict=False) for word in pair)
+        options = "--send-needed" if sources[OPTIONS_MAX:] else printable(options)
+        raise UnsentFiles(
+            said, fix=f"start it again with {options}, or accept the result as it is: quorate result --skip-missing"
+        )
+
+    def notes(self, *, in_python: bool = False) -> list[str]:
+        """What the user should know of a result that stands."""
+        lines = list_notes(self._texts, self._origin, self._parts, in_python=in_python)
+        lines += [line for name, line in NOTES.items() if name in self._texts]
+        if attempts := list_attempts(self._of):
+            lines.insert(0, f"the script {describe_attempts(attempts)}, so the result may differ from yours")
+        if crashes := self._of("crashes"):
+            lines.insert(0, f"a process of the job crashed with {some(crashes)}, so the result may be incomplete")
+        if "zone" in self._texts and set(time.tzname) != {"UTC"}:
+            option = 'env={"TZ": ZONE}' if in_python else "--env TZ=ZONE"
+            lines.append(f"the job's local time was UTC, because your time zone was not sent; {option} sends one")
+        lines += self._list_machine_notes(in_python)
+        if locales := _locales(self._texts.get("locales", ())):
+            lines.append(f"a job has no locale {some(locales)}: numbers, dates and sorting follow the locale C")
+        if programs := [name for name in self._of("programs") if shutil.which(name)]:
+            lines.append(
+                f"the script tried to start the program {some(programs)}, which a job does not have; --container "
+                "brings programs"
+            )
+        if entered := self._of("entered"):
+            fix = "if they differ, activate it before you start the job, or list them in environment.yml"
+            lines.append(f"the job's own packages stood in for those of the environment {some(entered)}; {fix}")
+        job = self._origin.job if self._origin else JobFolders()
+        if removed := [path for path in map(_inner, self._of("removed")) if job.path_of(path) in self._sent]:
+            lines.append(
+                f"the script removed or renamed {some(removed)}, in the job only; on this machine that is not done"
+            )
+        if "scanned" in self._texts and (others := self._unscanned()):
+            lines.append(
+                f"a library listed a directory that was missing {some(others)}; if that matters, add --file or --dir"
+            )
+        if left := self._of("left"):
+            lines.append(f"the script left {some(left)} in the job: files under /tmp are not returned")
+        if unlisted := self.unlisted():
+            lines.append(
+                f"the script did not see {some(unlisted)}: keys, credentials and tool directories need --file or --dir"
+            )
+        return lines
+
+    def _list_machine_notes(self, in_python: bool) -> Iterator[str]:
+        if unsent := [name for name in self._of("variables") if name in os.environ]:
+            option = "env=" if in_python else f"--env {printable(unsent[0])}"
+            yield f"the script looked for the variable {some(unsent)}, which is set here only; {option} sends it"
+        elif "all_variables" in self._texts:
+            option = "env=" if in_python else "--env"
+            yield f"the script listed its environment variables, and a job has only those of yours that {option} names"
+        if others := [count for count in self._of("cores") if count != str(os.cpu_count())]:
+            said = (
+                f"the script asked for the number of cores and got {some(others)}, but this machine has "
+                f"{os.cpu_count()}"
+            )
+            yield f"{said}; if the result depends on it, write a number into the script"
+
+    def unlisted(self) -> list[str]:
+        """The keys, credentials and folders of tools that `unsent` has left out, and of which the user was not told."""
+        told = {os.path.normpath(name) for name in self._origin.left_out} if self._origin else set()
+        return sorted({os.path.relpath(name, self._folder) for name in self._sieve.left_out} - told)
+
+    def as_data(self) -> dict[str, list[str]]:
+        return {"notes": lines} if (lines := self.notes()) else {}
+
+    def lacked(self) -> list[str]:
+        """Like `unsent`. Of a job from uploads nobody knows what the user has: then it is all that was not found."""
+        if self._origin is None or self._origin.folder or self._origin.skips_missing:
+            return [each.source for each in (*self.unsent(), *self.unreached())]
+        paths = [_inner(path) for path in self._of("missing") if _inner(path) and not _ALWAYS_SOUGHT.search(path)]
+        paths += [each.source for each in self.unreached()]
+        patterns = [_inner(pattern) for pattern in (*self._of("globbed"), *self._of("listed")) if _inner(pattern)]
+        return paths + [pattern for pattern in patterns if not any(Path(path).match(pattern) for path in self._sent)]
+
+    def right_to_replace(self, path: str, place: Path) -> MayReplace:
+        """Whether the result's file `path` may replace the user's file at `place`: not if the job would have read it
+        here, or if the user has changed it since."""
+        origin, name = self._origin, name_of(path)
+        if os.path.realpath(os.path.join(self._folder, name)) != os.path.realpath(place):
+            return "yes"  # a folder for results, which the program does not read
+        if origin is None or path in origin.renamed:
+            return "unknown"
+        if max(place.lstat().st_mtime_ns, place.lstat().st_ctime_ns) > origin.read_ns:
+            return "no"
+        if path in self._sent:
+            return "yes"
+        sought = [glob.escape(_inner(missing)) for missing in self._of("missing")]
+        sought += [_inner(pattern).replace("**/", "*") for pattern in (*self._of("listed"), *self._of("globbed"))]
+        if any(fnmatchcase(name, each) or fnmatchcase(name, f"{each}/*") for each in sought):
+            return "no"
+        return "yes" if origin.script and not origin.script_folder else "unknown"
+
+    def is_expected(self, path: str) -> bool:
+        """Whether the script's own text, and not only the providers, names this file outside the current folder."""
+        is_here = self._origin is not None and self._origin.folder and self._folder == os.getcwd()
+        patterns = self._origin.writes if self._origin and is_here and not self._origin.script_folder else ()
+        return any(fnmatchcase(path, pattern) for pattern in patterns)
+
+    def _of(self, name: str) -> list[str]:
+        return [text for text in self._texts.get(name, ()) if text and "\0" not in text]
+
+    def _unscanned(self) -> list[str]:
+        if self._origin is None or not self._origin.folder or self._origin.skips_missing:
+            return []
+        found = self._found_here(self._origin, [(pattern, "globbed") for pattern in self._of("scanned")])
+        return sorted({one.source for one in islice(found, FILES_MAX) if one.path not in self._made})
+
+    def _sought(self) -> list[tuple[str, str]]:
+        patterns = [(glob.escape(path), "missing") for path in self._of("missing")]
+        patterns += [(pattern, name) for name in ("listed", "globbed", "files") for pattern in self._of(name)]
+        patterns += [(glob.escape(path), "folders") for path in self._of("folders")]
+        for stem in map(glob.escape, self._of("modules")):
+            patterns += [(f"{stem}.py", "globbed"), (f"{stem}/**/*.py", "globbed")]
+        return patterns
+
+    def _found_here(self, origin: Origin, patterns: list[tuple[str, str]]) -> Iterator[Unsent]:
+        has = {*self._sent, *(str(above) for path in self._sent for above in Path(path).parents)}
+        searches = ((*root, kind) for recorded, kind in patterns for root in _roots(origin, self._folder, recorded))
+        for root, in_job, pattern, kind in searches:
+            is_hidden_too = kind not in ("globbed", "files")
+            for inner in glob.iglob(pattern, root_dir=root, recursive=True, include_hidden=is_hidden_too):
+                path = origin.job.path_of(os.path.join(in_job, inner))
+                source = os.path.normpath(os.path.join(root, inner))
+                is_missed = bool(name_of(path).strip("./")) and path not in has and not _is_cached_code(inner)
+                if is_missed and self._is_needed(kind, Path(root), os.path.normpath(inner)):
+                    yield Unsent(path, _shown(source, self._folder), kind == "folders" and os.path.isdir(source))
+
+    def _is_needed(self, kind: str, root: Path, inner: str) -> bool:
+        """Whether a run needs what a text of this kind has matched. make lists a folder only to find files."""
+        if kind == "files" and not os.path.isfile(root / inner):
+            return False
+        return kind in ("missing", "folders") or self._would_travel(root, inner)
+
+    def _would_travel(self, root: Path, inner: str) -> bool:
+        """Whether `--dir` would send it. A script that lists a folder has not asked for the keys and tools in it."""
+        steps = [root / step for step in (*reversed(Path(inner).parents[:-1]), Path(inner))]
+        return all(self._sieve.passes(step, root, is_folder=step.is_dir()) for step in steps)
+
+
+def _roots(origin: Origin, folder: str, recorded: str) -> Iterator[tuple[str, str, str]]:
+    """What a recorded pattern may stand for: a folder here, the same one in the job, and the pattern below it. A script
+    from elsewhere lies in the working folder of its job."""
+    job, pattern = origin.job, _inner(recorded)
+    yield folder, job.folder, pattern
+    if recorded.startswith("/"):
+        of_package = _home_of_package(origin, folder, pattern.partition("/")[0])
+        for other in (*map(os.fsdecode, (origin.script_folder, *origin.module_folders)), of_package):
+            if other:
+                yield other, job.folder, pattern
+    whole, home = os.path.normpath(os.path.join(job.folder, pattern)), os.path.expanduser("~")
+    if job.home != home and whole.startswith(job.home + "/"):
+        yield home, job.home, whole.removeprefix(job.home + "/")
+
+
+def _is_database(path: str, content: FileContent) -> bool:
+    """A large file may not have been fetched yet, so only its name can tell."""
+    if isinstance(content, LargeContent):
+        return Path(path).suffix.lower() in (".db", ".db3", ".sqlite", ".sqlite3")
+    return content.startswith(_DATABASE)
+
+
+def _is_cached_code(path: str) -> bool:
+    """Python makes these files again from their sources."""
+    return "__pycache__" in Path(path).parts
+
+
+def _home_of_package(origin: Origin, folder: str, top: str) -> str:
+    """The folder above the working folder from which the modules in the job's folder `top` came, or empty."""
+    module = next((path for path in origin.renamed if path.startswith(f"{top}/") and path.endswith(".py")), "")
+    return next((str(above) for above in Path(folder).parents if module and os.path.isfile(above / module)), "")
+
+
+def _shown(file: str, folder: str) -> str:
+    return file if os.path.commonpath([file, folder]) == "/" != folder else os.path.relpath(file, folder)
+
+
+def _locales(chosen: Iterable[str]) -> list[str]:
+    """Those that differ from C. An empty name stands for the user's own."""
+    own = next(filter(None, map(os.environ.get, ("LC_ALL", "LC_NUMERIC", "LC_TIME", "LANG"))), "C")
+    return [name or own for name in chosen if not re.match(r"(C|POSIX)\b", name or own)]
+
+
+def _inner(path: str) -> str:
+    return path.lstrip("/")

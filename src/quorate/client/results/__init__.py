@@ -1,0 +1,1 @@
+"""Opens, checks, compares and saves the result of a job. Begin at `result`."""

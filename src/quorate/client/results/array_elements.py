@@ -1,0 +1,234 @@
+"""The elements of an array, for the client: inputs from a list or a file, and one result for each.
+
+An array of one input is an ordinary job: nothing is packed then.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import islice
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from quorate.client.results.large_files import NO_SOURCE, LargeContent, LargeSource, ResultFiles, list_large_files
+from quorate.errors import InvalidField, JobFailed, MalformedBytes, TooLarge
+from quorate.guest.starter import RECORD
+from quorate.model.codec import decode, encode
+from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
+from quorate.model.large_files import LARGE_RESULTS_FILE
+from quorate.model.output import ArrayInput, ArrayOutcome, ElementOutcome, Output
+from quorate.model.text_encodings import plain_bytes, utf8_blocks
+from quorate.model.trap import RunStatus
+from quorate.model.workspace import (
+    FILES_MAX,
+    RESUME_FILE,
+    TEXT_MAX,
+    TEXTS_MAX,
+    RunFile,
+    RunInput,
+    Workspace,
+    files_bytes,
+    require_paths,
+)
+
+
+class Given(NamedTuple):
+    """An input: the bytes to seal, the number of its elements, and whether any element is not empty."""
+
+    private: bool
+    content: bytes
+    elements: int
+    has_bytes: bool
+
+    @property
+    def items(self) -> tuple[bytes, ...]:
+        """The input of each element."""
+        return decode(self.content, ArrayInput).items if self.elements > 1 else (self.content,)
+
+
+@dataclass(frozen=True)
+class Element:
+    """How the run of one element ended. `status` is a word of `quorate.model.trap`. `exit_code` is 0 if the program set
+    none. `files` are the files that it made or changed, by their paths; a large one is read when it is looked up.
+    `record` is what the starter of a script has noted."""
+
+    place: int
+    status: str
+    exit_code: int
+    written: bytes = field(repr=False)
+    files: Mapping[str, bytes] = field(repr=False, default_factory=dict)
+    record: bytes = field(repr=False, default=b"")
+
+    @property
+    def ok(self) -> bool:
+        return self.status == "success"
+
+    @property
+    def error(self) -> JobFailed | None:
+        """The error of a failed run; None if it succeeded."""
+        if self.ok:
+            return None
+        ended = self.status.replace("_", " ") + (f" (exit code {self.exit_code})" if self.exit_code else "")
+        return JobFailed(f"element {self.place} ended with {ended}", field="elements")
+
+    @property
+    def output(self) -> bytes:
+        """What the run wrote to standard output, or returned. Raises JobFailed if the run failed. `written` has its
+        output even then."""
+        if self.error is not None:
+            raise self.error
+        return self.written
+
+
+def elements_of(opened: Output | ArrayOutcome, source: LargeSource = NO_SOURCE) -> tuple[Element, ...]:
+    """The elements in the order of their inputs. An ordinary job has one, whose large files are at `source`."""
+    if isinstance(opened, Output):
+        return (element_of(0, opened.status, opened.exit_code, opened.stdout, opened.files, source),)
+    outcomes = enumerate(opened.outcomes)
+    return tuple(element_of(place, end.status, end.exit_code, end.output, end.files) for place, end in outcomes)
+
+
+def element_of(
+    place: int, status: str, exit_code: int, written: bytes, files: Sequence[RunFile], source: LargeSource = NO_SOURCE
+) -> Element:
+    record = next((file.content for file in files if file.path == RECORD), b"")
+    return Element(place, status, exit_code, written, by_path(files, source), record)
+
+
+def joined_legs(stopped: Output | ArrayOutcome, later: Output | ArrayOutcome) -> Output | ArrayOutcome:
+    """The outcome of a job that was stopped and went on. Raises MalformedBytes if the two do not fit together."""
+    if isinstance(stopped, Output) and isinstance(later, Output):
+        files = {file.path: file for file in stopped.files if file.path != RESUME_FILE}
+        record = b"".join(file.content for file in (*stopped.files, *later.files) if file.path == RECORD)
+        files |= {file.path: file for file in later.files} | ({RECORD: RunFile(RECORD, record)} if record else {})
+        return replace(later, stdout=stopped.stdout + later.stdout, files=tuple(files[path] for path in sorted(files)))
+    if isinstance(later, Output):
+        later = ArrayOutcome(outcomes=(ElementOutcome(later.status, later.exit_code, later.stdout, later.files),))
+    ends, rest = stopped.outcomes if isinstance(stopped, ArrayOutcome) else (), iter(later.outcomes)
+    if sum(end.status == RunStatus.STOPPED for end in ends) != len(later.outcomes):
+        raise MalformedBytes(
+            "the result of the resumed job does not match the elements that the stopped job left unfinished",
+            field="result",
+        )
+    return ArrayOutcome(outcomes=tuple(next(rest) if end.status == RunStatus.STOPPED else end for end in ends))
+
+
+def by_path(files: Sequence[RunFile], source: LargeSource = NO_SOURCE) -> Mapping[str, bytes]:
+    """Return the contents of result files: a dict, or `ResultFiles` if `source` has large ones. Raises MalformedBytes
+    for paths that no honest provider returns."""
+    try:
+        require_paths([file.path for file in files])
+    except InvalidField as fault:
+        raise MalformedBytes(fault.message, field="result") from None
+    inline = {file.path: file.content for file in files if file.path not in (RECORD, LARGE_RESULTS_FILE)}
+    large = {file.path: LargeContent(file, source) for file in list_large_files(files)}
+    return ResultFiles(dict(sorted((inline | large).items()))) if large else inline
+
+
+def with_workspace(given: Given, workspace: Workspace, arguments: tuple[str, ...]) -> bytes:
+    """The input of a job with a workspace. Raises TooLarge."""
+    for name, texts in (("arguments", arguments), ("environment", workspace.environment)):
+        if len(texts) > TEXTS_MAX or sum(len(text.encode(errors="replace")) for text in texts) > TEXT_MAX:
+            limit = f"{TEXTS_MAX:,} entries, {TEXT_MAX:,} bytes"
+            raise TooLarge(
+                f"the job's {name} are too many or too long", field=name, limit=limit, fix="put them into a file"
+            )
+    if any("\0" in text for text in arguments):
+        raise InvalidField(
+            "an argument contains a NUL byte", field="arguments", fix="pass binary data as the job's input"
+        )
+    if len(workspace.files) > FILES_MAX:
+        raise TooLarge(
+            f"the job has {len(workspace.files):,} files, which is too many",
+            field="files",
+            limit=f"{FILES_MAX:,}",
+            fix="pack the files into one archive, and send that",
+        )
+    try:
+        return encode(RunInput(workspace=workspace, arguments=arguments, inputs=given.items))
+    except MalformedBytes:
+        size = files_bytes(workspace.files) + len(given.content)
+        raise TooLarge(
+            f"the job's files and input have {size:,} bytes, which is too large",
+            field="files",
+            limit=f"{INPUT_BYTES_MAX:,} bytes with headers",
+            fix="pass large files with --data PATH",
+        ) from None
+
+
+def packed(private: bool, inputs: Iterable[bytes | bytearray]) -> Given:
+    """Packs several inputs into one. Raises InvalidField for too few or too many inputs, and TooLarge for too many
+    bytes."""
+    items: list[bytes] = []
+    if isinstance(inputs, (bytes, bytearray, str)):
+        raise _no_array(f"the array must be a list, not a single {type(inputs).__name__}")
+    for item in islice(inputs, ELEMENTS_MAX + 1):
+        if not isinstance(item, (bytes, bytearray)):
+            raise _no_array(f"the array contains an item of type {type(item).__name__}")
+        items.append(bytes(item))
+    if not 1 <= len(items) <= ELEMENTS_MAX:
+        many = f"more than {ELEMENTS_MAX}" if items else "no"
+        raise InvalidField(
+            f"an array job, which runs the program once for each input, cannot have {many} elements",
+            field="array",
+            limit=f"1 to {ELEMENTS_MAX} elements",
+            fix="split the inputs over several jobs",
+        )
+    try:
+        content = items[0] if len(items) == 1 else encode(ArrayInput(items=tuple(items)))
+    except MalformedBytes:
+        content = b""
+    size = sum(map(len, items))
+    if size > INPUT_BYTES_MAX or (not content and size):
+        raise TooLarge(
+            f"the array's inputs have {size} bytes, which is too large for one job once headers are added",
+            field="array",
+            limit=f"{INPUT_BYTES_MAX} bytes",
+            fix="split the inputs over several jobs",
+        )
+    return Given(private, content, len(items), bool(size))
+
+
+def _no_array(what: str) -> InvalidField:
+    return InvalidField(
+        what, field="array", limit="a list of bytes", fix="pass a list with one bytes value for each element"
+    )
+
+
+def lines_of(data: bytes) -> list[bytes]:
+    """The inputs in a file: each line without its end. Blank lines after the last input are none; those before it keep
+    their places. Raises InvalidField for too many and TooLarge for too long ones, before they fill the memory."""
+    count, size = _measured(data)
+    if count > ELEMENTS_MAX:
+        fix = "split the file over several jobs, or let each run work on several lines"
+        raise InvalidField(
+            f"the array's input has {count:,} lines, which is too many for one job",
+            field="array",
+            limit=f"1 to {ELEMENTS_MAX} elements",
+            fix=fix,
+        )
+    if size > INPUT_BYTES_MAX:
+        raise TooLarge(
+            f"the array's input has {size:,} bytes as UTF-8, which is too large for one job",
+            field="array",
+            limit=f"{INPUT_BYTES_MAX:,} bytes",
+            fix="split the file over several jobs",
+        )
+    return plain_bytes(data).split(b"\n", count)[:count]
+
+
+def _measured(data: bytes) -> tuple[int, int]:
+    """The lines up to the last one that is not blank, or all if each is; and the bytes other than CR and LF."""
+    ends = {b"\n": 0, b"\r": 0}
+    ends_before_text: dict[bytes, int] = {}
+    size, block = 0, b""
+    for block in utf8_blocks(data):
+        size += len(block)
+        ends = {end: count + block.count(end) for end, count in ends.items()}
+        if text := block.rstrip():
+            ends_before_text = {end: count - block.count(end, len(text)) for end, count in ends.items()}
+    end = b"\n" if ends[b"\n"] else b"\r"
+    before_last = ends_before_text.get(end, ends[end] - block.endswith(end))
+    return before_last + 1 if size else 0, size - sum(ends.values())

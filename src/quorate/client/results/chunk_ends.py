@@ -1,0 +1,63 @@
+"""Reads how the calls of a chunk ended. Providers made these bytes, so they are data and nothing else."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import NamedTuple
+
+from quorate.client.results.array_elements import Element, element_of
+from quorate.errors import MalformedBytes
+from quorate.guest.chunks import ENDS
+from quorate.guest.values import unpack
+from quorate.model.trap import RunStatus
+from quorate.model.workspace import RunFile, path_fault
+
+_STATUSES = frozenset(RunStatus)
+
+
+class CallRun(NamedTuple):
+    """What a call would have left as a run of its own. The element has its place in the chunk."""
+
+    element: Element
+    log: bytes
+
+
+def runs_of_chunk(chunk: Element, log: bytes, calls: int) -> list[CallRun]:
+    """The runs of the first calls; the others have to run again. Empty if a chunk of several calls has died whole.
+    Raises MalformedBytes."""
+    if not chunk.ok or ENDS not in chunk.files:
+        return [CallRun(replace(chunk, place=0), log)] if calls == 1 else []
+    try:
+        ends = unpack(chunk.files[ENDS])
+    except (ValueError, ImportError):
+        ends = None
+    if type(ends) is not list or not 1 <= len(ends) <= calls or not all(map(_is_end, ends)):
+        raise MalformedBytes(
+            "the providers' result for these remote function calls is not a valid list of call outcomes",
+            field="result",
+            fix="check the receipt to see which providers agreed on it",
+        )
+    runs = [_run_of(place, *end) for place, end in enumerate(ends)]
+    # Calls that share an interpreter also share their files and their record.
+    last, logged = next((run for run in reversed(runs) if run.element.ok), runs[-1])
+    files = {path: content for path, content in chunk.files.items() if path != ENDS} | dict(last.files)
+    last = replace(last, written=last.written + chunk.written, files=files, record=last.record + chunk.record)
+    runs[last.place] = CallRun(last, logged + log)
+    return runs
+
+
+def _run_of(place: int, status: str, code: int, output: bytes, log: bytes, files: dict[str, bytes]) -> CallRun:
+    kept = [RunFile(path, files[path]) for path in sorted(files) if not path_fault(path)]
+    if len(kept) < len(files):
+        log += b"left out of the result: %d names that a result cannot have\n" % (len(files) - len(kept))
+    return CallRun(element_of(place, status, code, output, kept), log)
+
+
+def _is_end(end: object) -> bool:
+    return (
+        type(end) is tuple
+        and tuple(map(type, end)) == (str, int, bytes, bytes, dict)
+        and end[0] in _STATUSES
+        and end[1].bit_length() <= 32
+        and all(type(path) is str and type(content) is bytes for path, content in end[4].items())
+    )

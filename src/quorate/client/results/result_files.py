@@ -1,0 +1,208 @@
+"""Writes the files of a result into a folder of the user.
+
+Providers chose the paths, and the program may be a stranger's. So nothing is written through a link, and no file of the
+user is replaced unless the caller allows it. The folder in which the user works gets no file that tools would run
+unasked: a new `pandas.py` there would be imported by the next script.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import re
+import shutil
+import tempfile
+from collections.abc import Callable, Mapping
+from functools import partial
+from itertools import count
+from pathlib import Path
+from typing import Literal, NamedTuple, TypeAlias
+
+from quorate.client.results.large_files import (
+    FileContent,
+    LargeContent,
+    NodeSource,
+    RunFolderSource,
+    list_contents,
+    measure_content,
+)
+from quorate.client.results.partial_downloads import download_file, measure_partial
+from quorate.errors import DISK_FULL_CODES, DiskFull, InvalidField
+from quorate.files.job_paths import name_of
+from quorate.model.workspace import FILES_MAX, require_paths
+
+FOLDERS_MAX = 2 * FILES_MAX
+"""A folder takes two bytes of a result, and some kilobytes of the disk."""
+_RUN_UNASKED = re.compile(
+    r"(^|/)\.|\.(py|pyc|so|go|rs)$|(^|/)(site-packages|node_modules)/"
+    r"|(^|/)(HEAD|(GNUm|m|M)akefile|(Cargo|pyproject)\.toml|rust-toolchain(\.toml)?|go\.(mod|work)|package\.json)$"
+)
+"""Hidden files, modules, and the files of build tools. With a `HEAD`, git takes any folder for a repository."""
+MayReplace: TypeAlias = Literal["yes", "no", "unknown"]
+"""Whether a file may replace another. If nobody knows, it does, and the other one is kept under a new name."""
+
+
+class SavedFile(NamedTuple):
+    """Where the result's file `path` lies now. `beside`: under another name, because another file has its own.
+    `withheld`: nowhere, because tools might run it. `backup` is where the replaced file lies now.
+    It `is_guarded` if the user's file would stay even in `out`."""
+
+    path: str
+    place: Path
+    how: Literal["new", "same", "replaced", "beside", "withheld"]
+    backup: Path | None = None
+    is_guarded: bool = False
+
+
+def save_files(
+    files: Mapping[str, FileContent],
+    out: Path | None = None,
+    right: Callable[[str, Path], MayReplace] = lambda path, place: "yes",
+    is_expected: Callable[[str], bool] = lambda path: False,
+) -> list[SavedFile]:
+    """Writes the files, each completely or not at all, for the user's eyes only. In `out` they replace older files,
+    if they have the `right`. Without `out` they go to the current folder, where nothing is replaced. A file from above
+    the working folder goes there only if it `is_expected`, and else into `outside/`. Raises a UserError."""
+    files = list_contents(files)
+    require_paths(sorted(files), "result")
+    _require_few_folders(files)
+    try:
+        guarded = out is None or _is_worked_in(out)
+        paths = {_name(path, out, is_expected): path for path in sorted(files)}
+        if len(paths) < len(files):
+            raise InvalidField(
+                "two files of the result have the same name", field="result", fix="let the program rename one"
+            )
+        named = {name: files[path] for name, path in paths.items()}
+        saved = [_planned(name, named, out, guarded, partial(right, path)) for name, path in paths.items()]
+        unwritten = [file for file in saved if _needs_writing(file)]
+        downloaded_bytes = sum(measure_partial(named[file.path], file.place) for file in unwritten)
+        _require_space([named[file.path] for file in unwritten], out or Path(), downloaded_bytes)
+        for file in unwritten:
+            _write(file.place, named[file.path], file.backup)
+    except OSError as fault:
+        what = f"{fault.filename or out or '.'}: {fault.strerror}"
+        if fault.errno in DISK_FULL_CODES:
+            raise DiskFull(what, field="out", fix="free some space, then run quorate result") from None
+        raise _in_the_way(what) from None
+    return saved
+
+
+def find_nearest_folder(destination: Path | None) -> Path:
+    """Return the destination, or the nearest folder above it that exists. None stands for the current folder."""
+    whole = Path(os.path.abspath(destination or "."))
+    return next(folder for folder in (whole, *whole.parents) if os.path.isdir(folder))
+
+
+def _name(path: str, out: Path | None, is_expected: Callable[[str], bool]) -> str:
+    """The program may be a stranger's, so nothing lands in a folder of the system."""
+    if (name := name_of(path)).partition("/")[0] not in (".", ".."):
+        return name
+    above = Path(os.path.abspath("../" * Path(name).parts.count("..")))
+    is_near = len(above.parts) > 2 and os.path.realpath(out or ".") == os.getcwd()
+    return name if is_near and is_expected(path) else path.removeprefix(".")
+
+
+def _needs_writing(file: SavedFile) -> bool:
+    """A place `beside` another file is either free, or has the same content already."""
+    return file.how in ("new", "replaced") or (file.how == "beside" and not os.path.lexists(file.place))
+
+
+def _require_space(contents: list[FileContent], folder: Path, downloaded_bytes: int) -> None:
+    """Refuse large files before the first is transferred, if the disk cannot hold them all."""
+    large = [content for content in contents if isinstance(content, LargeContent)]
+    if not large:
+        return
+    nearest = find_nearest_folder(folder)
+    device = nearest.stat().st_dev
+    moved = [one for one in large if isinstance(one.source, RunFolderSource) and one.source.can_move(one.file, device)]
+    needed_bytes = sum(map(measure_content, contents)) - sum(map(measure_content, moved)) - downloaded_bytes
+    if needed_bytes > (free_bytes := shutil.disk_usage(nearest).free):
+        said = (
+            f"the files need {needed_bytes / 1e6:,.0f} MB in {folder}, whose disk has {free_bytes / 1e6:,.0f} MB free"
+        )
+        raise DiskFull(said, field="out", fix="free some space or choose another disk: quorate result --out DIR")
+
+
+def _require_few_folders(files: Mapping[str, FileContent]) -> None:
+    folders: set[str] = set()
+    for path in files:
+        folders.update(path[: slash.start()] for slash in re.finditer("/", path))
+        if len(folders) > FOLDERS_MAX:
+            fix = "let the program pack its files into an archive"
+            raise InvalidField("the result has too many directories", field="result", limit=f"{FOLDERS_MAX:,}", fix=fix)
+
+
+def _is_worked_in(out: Path) -> bool:
+    """Whether `out` is a repository, or holds the current folder or the home folder."""
+    real, *own = (Path(os.path.realpath(folder)) for folder in (out, ".", os.path.expanduser("~")))
+    return os.path.lexists(out / ".git") or any(folder.is_relative_to(real) for folder in own)
+
+
+def _planned(
+    path: str, files: Mapping[str, FileContent], out: Path | None, guarded: bool, right: Callable[[Path], MayReplace]
+) -> SavedFile:
+    root, inner = out or Path(), Path(path)
+    place = root / inner
+    if guarded and _RUN_UNASKED.search(re.sub(r"^(\.\./)+", "", path)):
+        return SavedFile(path, place, "withheld")
+    for folder in (root / parent for parent in inner.parents[:-1]):
+        if folder.is_symlink() or (folder.exists() and not folder.is_dir()):
+            raise _in_the_way(f"{folder} is a link or a file, and the result needs a directory there")
+    if not os.path.lexists(place):
+        return SavedFile(path, place, "new")
+    if _holds(place, files[path]):
+        return SavedFile(path, place, "same")
+    given = "no" if place.is_dir() else right(place)
+    may = "no" if out is None else given
+    if may == "yes":
+        return SavedFile(path, place, "replaced")
+    old = "" if may == "no" else ".old"
+    names = (inner.with_name(f"{inner.stem}{old}.{number}{inner.suffix}") for number in count(1))
+    places = (root / name for name in names if name.as_posix() not in files)
+    if may == "unknown":
+        return SavedFile(path, place, "replaced", next(other for other in places if not os.path.lexists(other)))
+    free = next(other for other in places if not os.path.lexists(other) or _holds(other, files[path]))
+    return SavedFile(path, free, "beside", is_guarded=given == "no")
+
+
+def _holds(place: Path, content: FileContent) -> bool:
+    if not place.is_file() or place.stat().st_size != measure_content(content):
+        return False
+    if not isinstance(content, LargeContent):
+        return place.read_bytes() == content
+    with place.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").digest() == content.file.sha256
+
+
+def _write(place: Path, content: FileContent, backup: Path | None) -> None:
+    place.parent.mkdir(parents=True, exist_ok=True)
+    if isinstance(content, LargeContent) and isinstance(content.source, NodeSource):
+        download_file(content.source, content.file, place, backup)
+        return
+    descriptor, temporary = tempfile.mkstemp(prefix=".quorate-", dir=place.parent)
+    try:
+        with os.fdopen(descriptor, "wb") as file:
+            if not isinstance(content, LargeContent):
+                file.write(content)
+            elif not _move(content, Path(temporary)):
+                content.write_into(file)
+        if backup:
+            os.rename(place, backup)
+        os.replace(temporary, place)
+    except BaseException:
+        os.unlink(temporary)
+        raise
+    if isinstance(content, LargeContent) and isinstance(content.source, RunFolderSource):
+        content.source.note_renamed(content.file, place)
+
+
+def _move(content: LargeContent, temporary: Path) -> bool:
+    if not isinstance(content.source, RunFolderSource) or not content.source.move(content.file, temporary):
+        return False
+    temporary.chmod(0o600)
+    return True
+
+
+def _in_the_way(what: str) -> InvalidField:
+    return InvalidField(what, field="out", fix="save the files elsewhere: quorate result --out DIR")

@@ -1,0 +1,120 @@
+"""Explains a split vote: opens two of the differing results, and says where they differ and what to do."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from itertools import chain
+from typing import NamedTuple
+
+from quorate.client.results.array_elements import Element, elements_of
+from quorate.client.results.result import FetchBlob, read_array, read_array_log, read_log, read_output
+from quorate.client.results.result_diff import LikelyCause, RunDifference, byte_differences, run_differences
+from quorate.errors import NoNetwork, QuorateError
+from quorate.execute.kinds import kind_of
+from quorate.guest.calling import RAISED, RETURNED
+from quorate.guest.chunks import ENDS
+from quorate.model.agreement import Agreement
+from quorate.model.claim import Opening, Vote
+from quorate.model.codec import decode
+from quorate.model.job import Job, JobCore
+from quorate.model.outcome import Delivered, Outcome, Receipt
+from quorate.model.units import JobId, MicroCredits
+from quorate.privacy.tier import JobKeys
+from quorate.verify.split_votes import list_split_voters
+
+AGAIN = "run it again"
+CURES: dict[LikelyCause, str] = {
+    "order": "sort before writing",
+    "digits": "round before writing",
+    "time": "keep times out of files, output and log",
+    "address": "write the object's value instead",
+    "binary": "sort its rows and round its numbers before writing",
+    "memory": "increase --memory-mib",
+    "fuel": "increase --hours",
+    "unknown": "keep threads, clocks and unseeded random numbers out of the result",
+}
+KEYWORDS = {
+    "--cores 1": "cores=1",
+    "--same-processor": "same_processor=True",
+    "--memory-mib": "memory_mib=",
+    "--hours": "hours=",
+    "before writing": "first",
+}
+"""How a fix reads for `@quorate.job`."""
+
+
+class _VotedRuns(NamedTuple):
+    elements: tuple[Element, ...]
+    logs: tuple[bytes, ...]
+
+
+async def cause_and_fix(receipt: Receipt, keys: JobKeys | None, fetch: FetchBlob) -> tuple[str, str]:
+    """Compares the two commonest votes whose results are as their members have claimed."""
+    core, terms = decode(receipt.job.body, Job).core, decode(receipt.agreement.body, Agreement)
+    rounds = (list_split_voters(terms, record.openings) for record in reversed(receipt.rounds))
+    voters: list[Opening] = next(filter(None, rounds), [])
+    counts = Counter(voter.body.vote for voter in voters)
+    opened: dict[Vote, _VotedRuns] = {}
+    for voter in sorted(voters, key=lambda voter: -counts[voter.body.vote]):
+        if len(opened) < 2 and voter.body.vote not in opened:
+            try:
+                opened[voter.body.vote] = await _opened(_outcome(terms.job, voter), core, keys, fetch)
+            except NoNetwork:
+                raise
+            except QuorateError:
+                continue
+    if len(opened) < 2:
+        return (
+            "the differing results cannot be compared, because fewer than two that match their claims are available",
+            AGAIN,
+        )
+    one, other = opened.values()
+    if (found := next(_differences(one, other), None)) is None:
+        return "the results are equal, but one provider claimed something else about its run", AGAIN
+    fix = ", or ".join(_fixes(found.cause, core))
+    if any(run.files.keys() & {RETURNED, RAISED, ENDS} for run in one.elements + other.elements):
+        for option, keyword in KEYWORDS.items():
+            fix = fix.replace(option, keyword)
+    return found.said, fix
+
+
+def _outcome(job: JobId, voter: Opening) -> Outcome:
+    """The outcome if this vote had won. With it, the copy passes the checks of an accepted result."""
+    return Outcome(
+        job=job,
+        agreement=voter.agreement,
+        ending="rejected",
+        vote=voter.body.vote,
+        delivered=(Delivered(voter.member, voter.body.result_digest, voter.body.log_digest),),
+        evidence=(),
+        paid_micro=MicroCredits(0),
+        settlement=b"",
+    )
+
+
+async def _opened(outcome: Outcome, core: JobCore, keys: JobKeys | None, fetch: FetchBlob) -> _VotedRuns:
+    if core.is_array:
+        array = await read_array(outcome, keys, fetch, core.elements)
+        return _VotedRuns(elements_of(array), await read_array_log(outcome, keys, fetch, core.elements))
+    output = await read_output(outcome, keys, fetch)
+    return _VotedRuns(elements_of(output), ((await read_log(outcome, keys, fetch)).stderr,))
+
+
+def _differences(one: _VotedRuns, other: _VotedRuns) -> Iterator[RunDifference]:
+    for place, runs in enumerate(zip(one.elements, other.elements, strict=True)):
+        where = f"in element {place}, " if len(one.elements) > 1 else ""
+        for found in chain(run_differences(*runs), byte_differences("the log", one.logs[place], other.logs[place])):
+            yield found._replace(said=where + found.said)
+
+
+def _fixes(cause: LikelyCause, core: JobCore) -> Iterator[str]:
+    """Names no option that the job has already, or cannot have."""
+    yield CURES[cause]
+    if cause in ("order", "digits", "binary", "unknown") and core.resources.cpu_cores > 1:
+        yield "--cores 1"
+    if cause in ("digits", "binary", "unknown") and kind_of(core.program).has_wheels:
+        from quorate.execute.native.editions import MAKERS
+
+        if not core.program.entry.endswith(MAKERS):
+            yield "--same-processor"

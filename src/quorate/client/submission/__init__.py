@@ -1,0 +1,1 @@
+"""Sends a draft to the network, and follows it until it has a result. Begin at `submitter`."""

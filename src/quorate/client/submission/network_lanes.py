@@ -1,0 +1,121 @@
+"""Asks the user's node what `drafting/lane_choice.py` has to know. It learns nothing of a lane that is not chosen."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+
+from quorate.client.draft import Draft
+from quorate.client.drafting.defaults import least_demanding, within_caps
+from quorate.client.drafting.lane_choice import ADD_IT, LaneChoice, LanePlace, open_lanes, packed_draft, prepare_machine
+from quorate.client.keys.keyring import Keyring
+from quorate.client.lanes import ScriptLanes
+from quorate.client.submission.submitter import Submitter
+from quorate.errors import (
+    CannotRunHere,
+    ContradictoryOptions,
+    IdempotencyConflict,
+    PeerError,
+    UserError,
+    WorldError,
+    cause_and_fix,
+)
+from quorate.execute.kinds import kind_of
+from quorate.model.job import JobLimits
+from quorate.model.resources import PLAIN
+from quorate.node.home import is_local
+from quorate.verify.methods import method_of
+
+OFFERED_WITHIN_S, LOOK_S = 30, 0.2
+"""Providers test a new root before they offer it."""
+
+
+class NetworkLanes:
+    def __init__(self, submitter: Submitter, keyring: Keyring, caps: JobLimits) -> None:
+        self._submitter = submitter
+        self._keyring = keyring
+        self._caps = caps
+
+    async def chosen(self, draft: Draft, key: str = "") -> Draft:
+        """The draft in its lane. Under a `key` that names a job, it is the lane of that job."""
+        if draft.vote:
+            return await self._voted_model(draft)
+        if key and draft.lanes and (known := await asyncio.to_thread(self._as_submitted, draft, draft.lanes, key)):
+            return known
+        if not (lanes := open_lanes(draft)):
+            return draft
+        prepare = partial(self._prepare, replace(draft, choices=lanes.native.probes), lanes.note)
+        if draft.is_here or (self._submitter.placer.may_ask and draft.proof == draft.usual_proof):
+            # A job that the user's own node can run must not be bought for the sake of its lane.
+            own = LaneChoice(draft, lanes, LanePlace(self._own_node, prepare))
+            with suppress(*(() if draft.is_here else (UserError, WorldError))):
+                packing = await own.packing()
+                if draft.is_here or await self._own_node(packed_draft(draft, packing)):
+                    return own.chosen(packing)
+        choice = LaneChoice(draft, lanes, LanePlace(self._operators, prepare, method_of(draft.proof).places))
+        return choice.chosen(await choice.packing())
+
+    async def _voted_model(self, draft: Draft) -> Draft:
+        """Raises a UserError. If nobody could run the model in any way, the job's own quote says why."""
+        from quorate.client.drafting.voted_models import native_draft
+
+        native = native_draft(draft)
+        kind_of(draft.program).require_options(self._submitter.placer.core(draft))
+        lack = await self._prepare(native, lambda line: None)
+        if not await self._operators(native) and (lack or await self._operators(draft)):
+            why, fix = cause_and_fix(lack or f"no provider offers it, or a policy forbids it; {ADD_IT}")
+            said = (
+                f"the proof method {draft.proof.method} compares the results of providers, but a model needs the "
+                f"runtime native for that: {why}"
+            )
+            raise ContradictoryOptions(
+                said, field="proof", fix=f"use --proof spot, or {fix}" if fix else "use --proof spot"
+            )
+        return native
+
+    def _as_submitted(self, draft: Draft, lanes: ScriptLanes, key: str) -> Draft | None:
+        with suppress(IdempotencyConflict):
+            if not self._keyring.submitted(key, draft.fingerprint):
+                return None
+        order = (lanes.native, lanes.webassembly) if lanes.prefers_native else (lanes.webassembly, lanes.native)
+        for lane in order[:1] if lanes.forced_by else order:
+            with suppress(UserError, WorldError):
+                for packing in (lane.pack(), *lane.pack().older):
+                    other = packed_draft(draft, packing, is_chosen=True)
+                    with suppress(IdempotencyConflict):
+                        if self._keyring.submitted(key, other.fingerprint):
+                            return other
+        return None
+
+    async def _operators(self, draft: Draft) -> set[str]:
+        """If no machine has the job's resources, its own quote says so."""
+        probe = replace(least_demanding(within_caps(draft, self._caps)), resources=PLAIN)
+        try:
+            return {offer.operator for offer in (await self._submitter.quote(probe, 0)).offers}
+        except (UserError, PeerError):  # an older node does not know the kind
+            return set()
+
+    async def _own_node(self, draft: Draft) -> set[str]:
+        with suppress(CannotRunHere):
+            if (await self._submitter.placer.placed([draft]))[0].is_here:
+                return {"own"}
+        return set()
+
+    async def _prepare(self, draft: Draft, note: Callable[[str], None]) -> str:
+        from quorate.execute.native.store import NativeStore
+
+        if not is_local(str(self._submitter.home)):
+            return ""
+        was_installed = NativeStore().is_installed()
+        if (lack := await prepare_machine(note)) or was_installed:
+            return lack
+        until = time.monotonic() + OFFERED_WITHIN_S
+        while time.monotonic() < until:
+            if max([len(await self._operators(probe)) for probe in draft.variants]) >= method_of(draft.proof).places:
+                break
+            await asyncio.sleep(LOOK_S)
+        return ""

@@ -1,0 +1,91 @@
+"""Decides for each draft whether the user's own node runs it (`market/placement.py`), and wraps its key for that
+node."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+import msgspec
+
+from quorate.api import endpoints
+from quorate.client.api_client import ApiClient
+from quorate.client.draft import Draft
+from quorate.client.drafting.defaults import within_caps
+from quorate.client.drafting.offered_limits import raise_limits
+from quorate.client.keys.sealing import Parties, quoted_core
+from quorate.client.submission.large_jobs import assume_data_set
+from quorate.crypto.digests import body_digest
+from quorate.market.placement import everyday_memory_bytes, hindrance, place, require_here
+from quorate.model.job import JobCore, JobLimits
+from quorate.model.units import Millis
+from quorate.model.views import OwnMachine
+from quorate.privacy.tier import SealedJob
+from quorate.privacy.tiers import tier_of
+from quorate.verify.methods import OWN
+
+NO_AGREEMENT = body_digest("agreement", b"")
+"""A job that runs here has no agreement. Its wrap and its tags name the empty one."""
+
+
+class Placer:
+    """`may_ask` says that the node runs jobs and is the user's own. Without it, an open draft is bought unasked."""
+
+    def __init__(self, parties: Parties, api: ApiClient, caps: JobLimits) -> None:
+        self.may_ask = False
+        self._parties = parties
+        self._api = api
+        self._caps = caps
+        self._machine: OwnMachine | None = None
+
+    async def machine(self) -> OwnMachine:
+        """Whoever signs in is at somebody else's node. If that node offers to run jobs, it only wants their keys."""
+        said = await self._api.ask(endpoints.own_machine, None)
+        self._machine = msgspec.structs.replace(said, offer=None) if self._api.signs_in else said
+        return self._machine
+
+    async def placed(self, drafts: Sequence[Draft]) -> Sequence[Draft]:
+        """The drafts with their places. Raises CannotRunHere for one that must run here and cannot."""
+        if not any(map(self._is_due, drafts)):
+            return drafts
+        machine = await self.machine()
+        found = []
+        for draft in drafts:
+            found.append(self._one(draft, machine))
+            machine = msgspec.structs.replace(machine, busy=machine.busy + found[-1].is_here)
+        return found
+
+    def _is_due(self, draft: Draft) -> bool:
+        return not draft.is_placed and (draft.is_here or (self.may_ask and draft.proof == draft.usual_proof))
+
+    def _one(self, draft: Draft, machine: OwnMachine) -> Draft:
+        if not self._is_due(draft):
+            return draft
+        variants = [self._sized(variant, machine) for variant in draft.variants]
+        rule = hindrance if draft.is_here else place
+        if fitting := next((one for one in variants if not rule(self.core(one), machine)), None):
+            return replace(fitting, proof=OWN, is_placed=True)
+        if draft.is_here:
+            require_here(self.core(variants[-1]), machine)
+        return replace(draft, is_placed=True)
+
+    def _sized(self, draft: Draft, machine: OwnMachine) -> Draft:
+        """Fits the limits that the user has left open."""
+        caps = self._caps
+        if machine.offer:
+            draft = raise_limits(draft, caps, machine.offer.memory_bytes_max, machine.offer.storage_bytes)
+            memory_bytes = min(caps.memory_bytes, everyday_memory_bytes(machine.offer))
+            caps = msgspec.structs.replace(caps, memory_bytes=memory_bytes, fuel=min(caps.fuel, machine.offer.fuel_max))
+        return within_caps(draft, caps)
+
+    def core(self, draft: Draft) -> JobCore:
+        return quoted_core(assume_data_set(draft), self._parties, Millis(0))
+
+    async def wrap(self, draft: Draft, sealed: SealedJob) -> bytes:
+        """The key of the input for the node. It is empty unless the node is to run a sealed job."""
+        if not draft.is_here or sealed.keys is None:
+            return b""
+        machine = self._machine or await self.machine()
+        require_here(sealed.job.core, machine)
+        assert machine.offer is not None
+        return tier_of(sealed.job.core).owner.wrap(sealed.job, sealed.keys, NO_AGREEMENT, machine.offer, 1)

@@ -1,0 +1,141 @@
+"""Goes on with a job that its provider has stopped (docs/adr/0116).
+
+Each leg is a job of its own, with its own receipt. Only the client can open what the last leg saved, and seal it as
+the input of the next. The keyring notes which job a leg continues, so that its result includes the earlier ones.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+from collections.abc import Awaitable, Callable
+from typing import Protocol
+
+from msgspec.structs import replace
+
+from quorate.client.draft import Draft
+from quorate.client.drafting.defaults import Fitted
+from quorate.client.job_hook import OnSubmitted, RunsJobs
+from quorate.client.results.array_elements import Element, packed, with_workspace
+from quorate.client.results.result import Result
+from quorate.errors import CohortTooLarge, InvalidField, JobStopped, MatchTimeout, NoDeal, QuotaReached, UnaffordableJob
+from quorate.model.buying import STOPPABLE
+from quorate.model.codec import decode
+from quorate.model.output import ArrayInput
+from quorate.model.trap import RunStatus
+from quorate.model.units import MicroCredits
+from quorate.model.workspace import NO_WORKSPACE, RUN_INPUT, RunFile, RunInput
+
+FRESH_STARTS_MAX = 5
+"""How often in a row a job starts again after it was stopped without a new save."""
+ROOM_TRIES, ROOM_PAUSE_S = 60, 5
+"""How often a stopped job looks for a provider with a free machine, or for room under a quota."""
+Leg = Callable[[Draft], Awaitable[str]]
+Wait = Callable[[str], Awaitable[Result]]
+OnStop = Callable[[str, int | None], None]
+"""Hears of each stop: the job, and what it was paid. None if it had saved nothing."""
+
+
+class RunsLegs(RunsJobs, Protocol):
+    async def fit(self, draft: Draft) -> Fitted: ...
+
+
+def is_stoppable(draft: Draft) -> bool:
+    return draft.buy is not None and draft.buy.hold == STOPPABLE
+
+
+async def run_legs(client: RunsLegs, draft: Draft, submitted: OnSubmitted | None) -> Result:
+    """`Client.run` for a stoppable job."""
+
+    async def leg(following: Draft) -> str:
+        job = await client.submit(following if following is draft else (await client.fit(following)).draft)
+        if submitted:
+            submitted(job, ())
+        return job
+
+    return await client.wait(await last_leg(draft, await leg(draft), client.wait, leg))
+
+
+async def last_leg(draft: Draft, job: str, wait: Wait, leg: Leg, stopped: OnStop | None = None) -> str:
+    """Waits for `job`, and lets `leg` start the next job after each stop. All legs share the budget of `draft`. Returns
+    the job that was not stopped. Raises JobStopped, and the errors of `wait`."""
+    fresh_starts = 0
+    tries = ROOM_TRIES
+    following = draft
+    while True:
+        try:
+            job = job or await leg(following)
+            result = await wait(job)
+        except (CohortTooLarge, MatchTimeout, NoDeal, QuotaReached, UnaffordableJob) as fault:
+            if not (fresh_starts or following.continues):
+                raise
+            if not tries or isinstance(fault, UnaffordableJob):
+                raise _given_up(f"and cannot resume: {fault.message.partition('; fix')[0]}", following) from None
+            job, tries = "", tries - 1
+            await asyncio.sleep(ROOM_PAUSE_S)
+            continue
+        except JobStopped:
+            paid_micro, fresh_starts = None, fresh_starts + 1
+            if fresh_starts == FRESH_STARTS_MAX:
+                raise _given_up(f"{fresh_starts} times in a row before it had saved its work", following) from None
+        else:
+            if result.status != RunStatus.STOPPED:
+                return job
+            paid_micro, fresh_starts = result.outcome.paid_micro, 0
+            budget_micro = MicroCredits(max(1, following.budget_micro - paid_micro))
+            following = dataclasses.replace(continued(following, result.own), budget_micro=budget_micro)
+        if stopped:
+            stopped(job, paid_micro)
+        job, tries = "", ROOM_TRIES
+
+
+def _given_up(why: str, draft: Draft) -> JobStopped:
+    fix = (
+        f"run it again with --resume {draft.continues[:12]}"
+        if draft.continues
+        else "call quorate.save in the script, or use --buy now"
+    )
+    return JobStopped(f"the job was stopped {why}", field="job", fix=fix)
+
+
+def resumed(draft: Draft, stopped: Result) -> Draft:
+    """What is left of `draft` after `stopped`, which may be the last of several legs. Raises InvalidField."""
+    if stopped.status != RunStatus.STOPPED:
+        raise InvalidField(
+            f"job {stopped.job[:12]} was not stopped, so it cannot be resumed",
+            field="resume",
+            fix="show its result with quorate result",
+        )
+    for leg in (*stopped.earlier, stopped.own):
+        draft = continued(draft, leg)
+    return draft
+
+
+def continued(draft: Draft, leg: Result) -> Draft:
+    """The next leg: the unfinished elements of an array, or else the same run with the files that it has left."""
+    has_files, parts = draft.input_media == RUN_INPUT, leg.elements()
+    if len(parts) != draft.elements:
+        what = f"job {leg.job[:12]} had {len(parts)} inputs, and this one has {draft.elements}"
+        raise InvalidField(what, field="resume", fix="pass the same program and input as before")
+    given = decode(draft.input, RunInput) if has_files else _as_run_input(draft)
+    left = [item for item, part in zip(given.inputs, parts, strict=True) if part.status == RunStatus.STOPPED]
+    items, workspace = packed(draft.private, left), given.workspace
+    if draft.elements == 1:
+        has_files, workspace = True, replace(workspace, files=_overlaid(workspace.files, parts[0]))
+    return dataclasses.replace(
+        draft,
+        input=with_workspace(items, workspace, given.arguments) if has_files else items.content,
+        input_media=RUN_INPUT if has_files else draft.input_media,
+        elements=items.elements,
+        continues=leg.job,
+    )
+
+
+def _as_run_input(draft: Draft) -> RunInput:
+    inputs = decode(draft.input, ArrayInput).items if draft.elements > 1 else (draft.input,)
+    return RunInput(workspace=NO_WORKSPACE, arguments=(), inputs=inputs)
+
+
+def _overlaid(files: tuple[RunFile, ...], part: Element) -> tuple[RunFile, ...]:
+    contents = {file.path: file.content for file in files} | dict(part.files)
+    return tuple(RunFile(path, contents[path]) for path in sorted(contents))

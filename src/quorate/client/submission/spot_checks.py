@@ -1,0 +1,287 @@
+"""Proof `spot`: the client learns the answer to one job in N in another way, and compares.
+
+The checked jobs are real ones, and the draw needs a secret of the client. So nothing that a provider gets shows whether
+its job will be checked. The check happens when the result is first opened. The known answer comes from the user's node,
+else from this process, else from other operators. A model is run again in `models/results.py`, after the same draw.
+
+Only this machine gets the answer that is to be checked. Another operator gets the input alone, so it can confirm an
+answer only by computing it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import NamedTuple, Protocol
+
+import msgspec
+
+from quorate.api import endpoints
+from quorate.api.error_codes import error_named
+from quorate.client.api_client import ApiClient
+from quorate.client.draft import PROTECTIONS, Draft
+from quorate.client.drafting.defaults import TRUST
+from quorate.client.drafting.sold_functions import voted_on
+from quorate.client.keys.job_keys import KeyFinder
+from quorate.client.results.array_elements import Element
+from quorate.client.results.large_files import list_contents
+from quorate.client.results.result import Result
+from quorate.client.submission.placement import Placer
+from quorate.crypto.digests import blob_digest, body_digest, digest
+from quorate.crypto.signing import Identity
+from quorate.errors import BadCommitment, JobError, JobFailed, QuorateError, WrongResult
+from quorate.execute.kinds import kind_of
+from quorate.market.placement import beyond_class, hindrance
+from quorate.model.codec import decode, encode
+from quorate.model.demands import OPERATORS_MAX
+from quorate.model.job import Job
+from quorate.model.large_files import LargeFiles
+from quorate.model.offer import FunctionOffer, Offer, build_engine
+from quorate.model.outcome import Receipt
+from quorate.model.output import ElementOutcome
+from quorate.model.program import Program
+from quorate.model.units import Digest, JobId, Millis
+from quorate.model.views import JobView, Quote
+from quorate.model.workspace import RunFile
+from quorate.privacy.tiers import tier_of
+from quorate.verify.methods import OWN, method_named
+
+DOUBTED = "DOUBTED: {operator} has returned a wrong result since its last correct one; run this job again"
+FAILED_CHECKS_MAX = 3
+"""Each try can cost attempt fees, and only the node says that one has failed."""
+SETTLED_WITHIN_S = 60
+SAME = (
+    *("program", "elements", "arguments", "input_media", "output_media", "limits", "resources", "data"),
+    *("budget_micro", "timeouts", "regions", "demands", "started_ms", "labels"),
+)
+"""What the second run takes from the job."""
+
+
+class Buyer(Protocol):
+    async def quote(self, draft: Draft) -> Quote: ...
+
+    async def submit(self, draft: Draft, key: str = "") -> str: ...
+
+    async def knows(self, key: str, draft: Draft) -> bool: ...
+
+    async def wait(self, job: str, *, final: bool = True) -> Result: ...
+
+    async def status(self, job: str) -> JobView: ...
+
+    async def wait_settled(self, job: str, timeout_s: float | None = None) -> JobView: ...
+
+    async def receipt(self, job: str) -> Receipt: ...
+
+
+class _Finding(NamedTuple):
+    """`by` names who knew the answer. `difference` is empty if the result is right."""
+
+    by: str
+    difference: str
+    how: str = "a second run"
+
+
+def is_drawn(identity: Identity, job: JobId, one_in: int) -> bool:
+    return one_in > 0 and int.from_bytes(digest("spot draw", identity.to_bytes(), job)) % one_in == 0
+
+
+class SpotChecks:
+    def __init__(self, buyer: Buyer, identity: Identity, api: ApiClient, placer: Placer, keys: KeyFinder) -> None:
+        self._buyer = buyer
+        self._identity = identity
+        self._api = api
+        self._placer = placer
+        self._keys = keys
+
+    async def checked(self, view: JobView, result: Result) -> Result:
+        """The same result with what is known about it. A wrong one raises WrongResult when it is read."""
+        if not method_named(view.proof).is_checked_by_owner:
+            return result
+        if view.check == "wrong":
+            is_harmless = not result.opens or (result.checks_itself and not result.ok)  # it shows no numbers
+            return result if is_harmless else _refused(view, result, "a spot check found a different result")
+        if not (view.check == "right" or result.is_checked or result.is_wrong or result.checks_itself):
+            result = await self._if_drawn(view, result)
+        if view.check != "right" and (result.is_checked or result.is_wrong):
+            with contextlib.suppress(QuorateError):  # the check is then made and reported again
+                await self._api.ask(endpoints.spot_checked, endpoints.SpotFinding(view.job, not result.is_wrong))
+        elif view.check == "right" and not result.checks_itself:
+            result.is_checked, result.check_line = True, "checked before"
+        elif view.check == "doubted":
+            result.is_doubted, result.check_line = True, DOUBTED.format(operator=view.operator)
+        return result
+
+    async def _if_drawn(self, view: JobView, result: Result) -> Result:
+        job_id = JobId(result.outcome.job)
+        job = await self._job(job_id)
+        if job.core.requester != self._identity.node_id or not is_drawn(self._identity, job_id, job.core.proof.one_in):
+            return result
+        try:
+            given, draft = result.elements(), await self._draft_of(job_id, job)
+            if draft.program.function:
+                found = await self._function_compared(draft, view, given, await self._sold(draft.program, result))
+            else:
+                found = await self._compared(draft, view, given)
+        except QuorateError as fault:
+            result.check_line = f"not checked, because no reference result could be obtained ({fault.message})"
+            return result
+        if found.difference:
+            return _refused(view, result, f"{found.by} ran the job again, and {found.difference}")
+        result.is_checked, result.check_line = True, f"checked by {found.how} of {found.by}"
+        return result
+
+    async def _job(self, job_id: JobId) -> Job:
+        keys = await self._keys.unless_public(job_id)
+        body = keys.body if keys else (await self._api.ask(endpoints.job_secrets, endpoints.JobName(job_id.hex()))).body
+        if JobId(body_digest("job", body)) != job_id:
+            raise BadCommitment(
+                "the node responded with a different job than the one requested",
+                field="job",
+                fix="report this to the operator of your node, which is faulty or dishonest",
+            )
+        return decode(body, Job)
+
+    async def _compared(self, draft: Draft, view: JobView, given: Sequence[Element]) -> _Finding:
+        machine = await self._placer.machine()
+        core = self._placer.core(draft)
+        program = draft.program
+        if not hindrance(core, machine):
+            _, known = await self._answer(replace(draft, proof=OWN), f"spot {view.job} here")
+            difference = difference_of(program, given, known)
+            if not (difference and program.may_split):  # else the program itself may be the cause
+                return _Finding("your node", difference)
+        if kind_of(program).runs_in_client and not beyond_class(core, machine.device_class) and not draft.data:
+            from quorate.client.local.local_run import arun_here
+
+            with contextlib.suppress(QuorateError):  # this machine may lack the runtime, or be too slow
+                return _Finding("this machine", difference_of(program, given, (await arun_here(draft)).elements))
+        return await self._by_others(draft, view, given)
+
+    async def _function_compared(
+        self, draft: Draft, view: JobView, given: Sequence[Element], sold: FunctionOffer
+    ) -> _Finding:
+        """Only the build that was `sold` knows the answer. This machine comes first, because it may need one pass."""
+        from quorate.client.local.local_run import check_here
+
+        draft = replace(draft, program=voted_on(draft.program)) if sold.exact else draft
+        machine, core, engine = await self._placer.machine(), self._placer.core(draft), build_engine(sold.build)
+        ran, is_confirmed = None, False
+        if not beyond_class(core, machine.device_class):
+            with contextlib.suppress(QuorateError):  # this machine may lack the build, or be too slow
+                ran, is_confirmed = await check_here(draft, engine, given[0].written if given[0].ok else None)
+        if ran:
+            found = _Finding("this machine", difference_of(draft.program, given, ran.elements))
+            return found._replace(how="one pass") if is_confirmed else found
+        own = machine.offer.function_for(draft.program) if machine.offer else None
+        if own and own.build == sold.build and not hindrance(core, machine):
+            _, known = await self._answer(replace(draft, proof=OWN), f"spot {view.job} here")
+            return _Finding("your node", difference_of(draft.program, given, known))
+        return await self._by_others(draft, view, given, engine)
+
+    async def _sold(self, program: Program, result: Result) -> FunctionOffer:
+        """The offer under which the result was made. Today's offer of that provider may have another build."""
+        await self._buyer.wait_settled(result.job, SETTLED_WITHIN_S)
+        makers = {copy.member for copy in result.outcome.delivered}
+        for signed in (await self._buyer.receipt(result.job)).offers:
+            if signed.signer in makers and (sold := decode(signed.body, Offer).function_for(program)):
+                return sold
+        raise BadCommitment(
+            "the receipt is missing the provider's offer, so the result cannot be spot-checked",
+            field="receipt",
+            fix="report this to the operator of your node, which is faulty or dishonest",
+        )
+
+    async def _by_others(self, draft: Draft, view: JobView, given: Sequence[Element], engine: str = "") -> _Finding:
+        """One more operator can confirm a result. To refute it, two must agree. `engine` names a function's build."""
+        second, known = await self._answer(_without(draft, view.operator), f"spot {view.job} 2", engine)
+        if not (difference := difference_of(draft.program, given, known)):
+            return _Finding(second, "")
+        third, last = await self._answer(_without(draft, view.operator, second), f"spot {view.job} 3", engine)
+        if not difference_of(draft.program, given, last):
+            return _Finding(third, "")
+        if difference_of(draft.program, known, last):
+            raise WrongResult(
+                f"the spot check cannot tell who is right, because {view.operator}, {second} and {third} returned "
+                "three different results"
+            )
+        return _Finding(f"{second} and {third}", difference)
+
+    async def _answer(self, draft: Draft, key: str, engine: str = "") -> tuple[str, Sequence[Element]]:
+        """The key makes sure that an interrupted check is not paid for twice."""
+        if (quote := await self._buyer.quote(draft)).error:
+            raise error_named(quote.error, quote.detail)
+        if engine and quote.engine not in ("", engine):
+            raise JobFailed(
+                "the result cannot be spot-checked, because the other operators have another build of "
+                f"{draft.program.function}"
+            )
+        for _ in range(FAILED_CHECKS_MAX):
+            if not await self._buyer.knows(key, draft):
+                return await self._bought(draft, key, engine)
+            with contextlib.suppress(JobError):  # a check that has failed must not keep the job unchecked for ever
+                return await self._bought(draft, key, engine)
+            key = digest("spot again", key.encode()).hex()
+        raise JobFailed(
+            f"{FAILED_CHECKS_MAX} attempts to spot-check the result have failed", field="proof", fix="run the job again"
+        )
+
+    async def _bought(self, draft: Draft, key: str, engine: str) -> tuple[str, Sequence[Element]]:
+        job = await self._buyer.submit(draft, key)
+        result = await self._buyer.wait(job, final=False)
+        operator = (await self._buyer.status(job)).operator
+        if engine and build_engine((await self._sold(draft.program, result)).build) != engine:
+            raise JobFailed(
+                f"the result cannot be spot-checked, because {operator} has another build of {draft.program.function}"
+            )
+        return operator, result.elements()
+
+    async def _draft_of(self, job_id: JobId, job: Job) -> Draft:
+        """The same work, down to the guest's clock."""
+        core = job.core
+        keys = await self._keys.unless_public(job_id)
+        module, *dependencies = [await self._blob(one) for one in (core.program.digest, *core.program.dependencies)]
+        return Draft(
+            module=module,
+            dependencies=tuple(dependencies),
+            input=tier_of(core).owner.input_in(job, keys, await self._blob(job.input_digest)),
+            private=job.private,
+            protections=frozenset(PROTECTIONS[: job.private * len(PROTECTIONS)]),
+            proof=TRUST,
+            expires_in_ms=Millis(core.expires_ms - core.started_ms),
+            listed_name=f"check of {job_id.hex()[:8]}",
+            **{name: getattr(core, name) for name in SAME},
+        )
+
+    async def _blob(self, name: Digest) -> bytes:
+        if blob_digest(data := await self._api.get(name)) != name:
+            raise BadCommitment(
+                "the node sent data for the spot check that does not match its digest",
+                field="blob",
+                fix="report this to the operator of your node, which is faulty or dishonest",
+            )
+        return data
+
+
+def _without(draft: Draft, *operators: str) -> Draft:
+    shunned = (*operators, *draft.demands.shunned)[:OPERATORS_MAX]
+    return replace(draft, demands=msgspec.structs.replace(draft.demands, shunned=shunned))
+
+
+def difference_of(program: Program, given: Sequence[Element], known: Sequence[Element]) -> str:
+    pairs = zip(map(_outcome, given), map(_outcome, known), strict=True)
+    return next(filter(None, (kind_of(program).difference(program, *pair) for pair in pairs)), "")
+
+
+def _outcome(run: Element) -> ElementOutcome:
+    """A large file is compared by its digest, so it is not downloaded."""
+    files = tuple(
+        RunFile(path, content if isinstance(content, bytes) else encode(LargeFiles(files=(content.file,))))
+        for path, content in sorted(list_contents(run.files).items())
+    )
+    return ElementOutcome(run.status, run.exit_code, run.written, files)
+
+
+def _refused(view: JobView, result: Result, why: str) -> Result:
+    fix = f"run it again; quorate list marks the other results of {view.operator} that are in doubt"
+    return Result(result.outcome, WrongResult(why, field="result", fix=fix))

@@ -1,0 +1,635 @@
+"""Submits drafts: seals them, signs them in batches, sends missing blobs, verifies each draw, wraps keys.
+
+The next batch is sealed and sent while the draws of earlier ones are still awaited. If a draw does not verify, no key
+is wrapped, the job is cancelled, and the error says which check failed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import secrets
+import time
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
+from functools import cached_property
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+import msgspec
+from cachetools import FIFOCache
+
+from quorate.api import endpoints
+from quorate.api.endpoints import JobName, NamedBlob, access
+from quorate.api.error_codes import error_named
+from quorate.client import wall_clock
+from quorate.client.api_client import ApiClient
+from quorate.client.draft import Draft, ModelTerms
+from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, QUORUM, SMALL_QUORUM
+from quorate.client.draw_verifier import Drawn, DrawVerifier
+from quorate.client.job_hook import JobHook
+from quorate.client.keys.job_keys import KeyFinder
+from quorate.client.keys.keyring import POLICIES_FILE, KeptModel, Keyring, owner_folder
+from quorate.client.keys.sealing import Parties, quoted_core, seal, wraps_of
+from quorate.client.models.split_files import OwnSplits
+from quorate.client.response_checks import error_without_result, status_of
+from quorate.client.submission.large_jobs import add_sealing_time, assume_data_set, attach_data_set
+from quorate.client.submission.placement import Placer
+from quorate.client.submission.spot_checks import is_drawn
+from quorate.client.user_warnings import print_warning
+from quorate.crypto.digests import KEY_BYTES
+from quorate.crypto.sealing import sealed_bytes
+from quorate.errors import (
+    CohortTooLarge,
+    IdempotencyConflict,
+    InvalidField,
+    PeerError,
+    QuorateError,
+    UnknownJob,
+    UserError,
+    WorldError,
+)
+from quorate.model.enclave import EvidenceOrder
+from quorate.model.job import Job
+from quorate.model.submission import Accepted, Await, Draws, JobIds, JobWraps, Order, QuoteRequest, Submission, Wraps
+from quorate.model.units import KIB, MIB, Digest, JobId, MicroCredits, Millis
+from quorate.model.views import Ids, JobView, Quote
+from quorate.privacy.tier import JobKeys, SealedJob, Tier
+from quorate.privacy.tiers import tier_of
+from quorate.verify.methods import method_of
+
+if TYPE_CHECKING:
+    from quorate.client.data.datasets import DataProgress
+    from quorate.client.policies import OwnPolicies
+    from quorate.model.dataset import DataSet
+    from quorate.model.large_files import LocalFile
+
+BATCH_JOBS = 64
+BATCH_BYTES = 8 * MIB
+INLINE_BYTES_MAX = 256 * KIB
+"""A larger blob is sent alone, before the submission that names it."""
+DRAW_WAIT_MS = 500
+FINISHED_MAX = 4_096
+KEY_CHARACTERS_MAX = 128
+THERE_NS = 24 * 3_600 * 10**9
+"""How long the client relies on it that the node still has a program. The node removes programs that nobody uses."""
+CLAIM_S, CLAIM_AGAIN_S = 60.0, 0.02
+MATCH_POLL_S = 0.1
+
+
+class Submitter:
+    """Submits jobs for one requester at one node."""
+
+    def __init__(
+        self,
+        parties: Parties,
+        draw_verifier: DrawVerifier,
+        keyring: Keyring,
+        api: ApiClient,
+        hook_for: Callable[[Tier], JobHook | None],
+        home: Path | None,
+    ) -> None:
+        self._parties = parties
+        self._draw_verifier = draw_verifier
+        self._keyring = keyring
+        self._api = api
+        self.draw = secrets.token_bytes
+        self._hook_for = hook_for
+        self.home = home or owner_folder(keyring.folder).parent
+        """Where the rules for enclaves and the policies are."""
+        self.keys = KeyFinder(draw_verifier.identity, keyring, api)
+        self.placer = Placer(parties, api, draw_verifier.genesis.caps.limits)
+        self.splits = OwnSplits(keyring.folder)
+        self.upload_progress: DataProgress | None = None
+        self.on_replacement: Callable[[str], None] = print_warning
+        """Gets a sentence for the user when a job for four providers is replaced by one for three."""
+        self._there: set[Digest] = set()
+        self._there_since_ns = time.time_ns()
+        self._fresh: dict[JobId, tuple[Job, JobKeys]] = {}
+        self._finished: FIFOCache[JobId, None] = FIFOCache(FINISHED_MAX)
+
+    @cached_property
+    def policies(self) -> OwnPolicies:
+        from quorate.client.policies import OwnPolicies
+
+        return OwnPolicies(self.home, self._api)
+
+    async def submit(self, draft: Draft, key: str = "") -> JobId:
+        """Submits one job, under the user's own `key` if there is one (R14). If the job ended before the draw, raises
+        its error."""
+        if len(key) > KEY_CHARACTERS_MAX:
+            limit = f"{KEY_CHARACTERS_MAX} characters"
+            raise InvalidField(
+                f"the client key has {len(key)} characters, which is too long",
+                field="key",
+                limit=limit,
+                fix="choose a shorter key",
+            )
+        async with self._claimed(key):
+            job = (await self._known(draft, key)) if key else None
+            draws = None
+            if job is None:
+                (draft,) = await self.placer.placed([draft])
+                job, draws = await self._send_one(draft, key)
+                if not (draws and draws.draws):
+                    job, draws = await self._replace_if_provider_lost(draft, job, key) or (job, draws)
+        if draws and draws.draws:
+            await self._wrap(draws, {job})
+        elif _is_drawn_for(draft):
+            views = await self.wrap_when_drawn([job])
+            if views and views[0].ended and not views[0].has_result:
+                raise error_without_result(views[0])
+        return job
+
+    async def _replace_if_provider_lost(self, draft: Draft, job: JobId, key: str) -> tuple[JobId, Draws | None] | None:
+        """Replace `job`, which was just submitted from `draft`, if it needs four providers and only three are left.
+
+        This applies only if the user left the proof open, so that `Client.fit` would now choose three. The first job is
+        cancelled before any provider has it, so only one is paid for. The user's `key` then names the second job.
+
+        Return the second job and its draw, if that is known already. Return None if the first job stays.
+        """
+        if not _may_shrink_quorum(draft):
+            return None
+        smaller = replace(draft, proof=SMALL_QUORUM)
+        if not await self._withdraw_for(job, smaller, key):
+            return None
+        self._fresh.pop(job, None)
+        if key:
+            self._keyring.doubt(key, job)
+        successor, draws = await self._send_one(smaller, key)
+        self.on_replacement(
+            f"only 3 of the 4 providers are left, so job {job.hex()[:12]} was withdrawn unpaid; job "
+            f"{successor.hex()[:12]} replaces it, and all 3 must agree"
+        )
+        return successor, draws
+
+    async def _withdraw_for(self, job: JobId, smaller: Draft, key: str) -> bool:
+        """Cancel `job` if too few providers can run it, but enough can run `smaller`. Return whether it ended unpaid.
+
+        The node has accepted the job, so a failed request must not hide its id from the caller. For example, a token
+        may lack the scope to read or cancel jobs, or a policy may demand four providers.
+        """
+        with contextlib.suppress(QuorateError):
+            if not await self._lacks_providers(job) or (await self.quote(smaller, 0)).error:
+                return False
+            if not await self._lacks_providers(job):  # the provider has returned during the quote
+                return False
+            if key:  # after a crash, a retry must tell this cancellation from one by the user
+                self._keyring.mark_withdrawal(key, job)
+            cancelled = await self._api.ask(endpoints.cancel, JobName(job.hex()))
+            # A job that was assigned at the last moment may cost something, so it gets no successor.
+            return cancelled.ended and not cancelled.round
+        return False
+
+    async def _lacks_providers(self, job: JobId) -> bool:
+        """Wait for the node's first attempt to match `job`, and return whether it found too few providers."""
+        while True:
+            view = await status_of(self._api, job.hex())
+            if view.rounds_max or view.round:  # it is matched
+                return False
+            if view.error or view.detail or view.ended:
+                return view.error == CohortTooLarge.__name__
+            await asyncio.sleep(MATCH_POLL_S)
+
+    async def _send_one(self, draft: Draft, key: str) -> tuple[JobId, Draws | None]:
+        try:
+            accepted = await self._send_batch([draft], key, _draw_wait_ms(draft))
+        except IdempotencyConflict:
+            # The job of a process that was killed may have reached the node only now.
+            if (job := await self._known(draft, key)) is None:
+                raise
+            return job, None
+        return JobId(accepted.jobs[0]), accepted.draws
+
+    async def submit_unwrapped(self, draft: Draft) -> JobId:
+        """For a job that needs the keys of others too."""
+        job = JobId((await self._send_batch([draft], "")).jobs[0])
+        del self._fresh[job]
+        return job
+
+    async def own_wraps(self, job: JobId, answer: Draws) -> JobWraps:
+        """Checks the draw and wraps this client's key, but sends nothing."""
+        value, keys = await self._loaded(job)
+        drawn = self._draw_verifier.check(answer.draws[0], self._draw_verifier.evidence(answer), value, job)
+        (await self._policy_check(answer))(value, drawn)
+        return self._wraps(value, keys, drawn)
+
+    @contextlib.asynccontextmanager
+    async def _claimed(self, key: str) -> AsyncIterator[None]:
+        """Allows one submission at a time under one client key. The second one then finds the job of the first."""
+        if not key:
+            yield
+            return
+        until = time.monotonic() + CLAIM_S
+        while True:
+            try:
+                lock = self._keyring.claim(key)
+                break
+            except WorldError:
+                if time.monotonic() > until:
+                    raise IdempotencyConflict(
+                        "another process is submitting with this idempotency key", field="key", fix="try again"
+                    ) from None
+                await asyncio.sleep(CLAIM_AGAIN_S)
+        try:
+            yield
+        finally:
+            lock.release()
+
+    async def submit_many(self, drafts: Sequence[Draft]) -> list[JobId]:
+        """Submits many jobs. Returns their ids in the order of `drafts`."""
+        jobs: list[JobId] = []
+        waiting: asyncio.Queue[list[JobId] | None] = asyncio.Queue()
+        wrapping = asyncio.create_task(self._wrap_from(waiting))
+        try:
+            for batch in _batches(await self.placer.placed(drafts)):
+                if wrapping.done():
+                    break
+                sent = await self._send_without_keys(batch)
+                jobs.extend(sent)
+                waiting.put_nowait([job for job, draft in zip(sent, batch, strict=True) if _is_drawn_for(draft)])
+            waiting.put_nowait(None)
+            await wrapping
+        finally:
+            wrapping.cancel()
+            await asyncio.wait([wrapping])
+        return jobs
+
+    async def _send_without_keys(self, batch: Sequence[Draft]) -> list[JobId]:
+        """Send jobs that have no idempotency keys, and return their ids. A replaced job has that of its successor."""
+        jobs = [JobId(job) for job in (await self._send_batch(batch, "")).jobs]
+        for position, draft in enumerate(batch):
+            if replaced := await self._replace_if_provider_lost(draft, jobs[position], ""):
+                jobs[position] = replaced[0]
+        return jobs
+
+    async def knows(self, draft: Draft, key: str) -> bool:
+        async with self._claimed(key):
+            return await self._known(draft, key) is not None
+
+    async def _known(self, draft: Draft, key: str) -> JobId | None:
+        """The job that was submitted under this key, if the node has it. The vault opens its secrets, so its
+        submission can go on."""
+        fingerprint = draft.fingerprint
+        if job := self._keyring.submitted(key, fingerprint):
+            if await self._stands_for(key, job):
+                return job
+            self._keyring.doubt(key, job)
+        for job in self._keyring.doubted(key, fingerprint):
+            if await self._stands_for(key, job):
+                self._keyring.remember(key, job, fingerprint)
+                return job
+        return None
+
+    async def _stands_for(self, key: str, job: JobId) -> bool:
+        """Return whether the node has `job`, and the client has not withdrawn it unpaid to replace it under `key`."""
+        try:
+            view = await self._api.ask(endpoints.status, JobName(job.hex()))
+        except UnknownJob:
+            return False
+        return not (view.state == "cancelled" and not view.round and job.hex() in self._keyring.list_withdrawals(key))
+
+    def _derive_node_key(self, key: str) -> str:
+        """Return the idempotency key that the node gets for the user's `key`.
+
+        The node keeps a key for its first job, so a replacement needs another. It is the same in every retry, so that
+        the node accepts only one replacement.
+        """
+        withdrawn = self._keyring.list_withdrawals(key) if key else []
+        return f"replacement-{len(withdrawn)}-{withdrawn[0]}" if withdrawn else key
+
+    async def quote(self, draft: Draft, colluders_per_mille: int) -> Quote:
+        if not 0 <= colluders_per_mille <= 1000:
+            limit = "0 to 1000 per mille"
+            raise InvalidField(
+                f"{colluders_per_mille} is not a valid share of colluding providers",
+                field="colluders",
+                limit=limit,
+                fix="pass a value such as 200",
+            )
+        core = quoted_core(self._prepared(assume_data_set(draft)), self._parties, Millis(wall_clock.now_ms()))
+        draft.tier.public.require_options(core)
+        if method_of(draft.proof).is_proved and (verifier := self._draw_verifier.genesis.verifier):
+            from quorate.verify.stark.network_system import load_network_system
+
+            load_network_system(verifier)  # nobody should pay for a proof that this client cannot check
+        if draft.split and draft.split.terms.epsilon_milli:
+            self.splits.affordable(draft.split.model, draft.split.terms.epsilon_milli)
+        sent_bytes = sealed_bytes(len(draft.input)) if draft.private else len(draft.input)
+        billed_bytes = sent_bytes if draft.program.function else 0
+        shown = draft.module if draft.tier.is_joint else b""
+        return await self._api.ask(endpoints.quote, QuoteRequest(core, shown, billed_bytes, colluders_per_mille))
+
+    async def within_quota(self, draft: Draft) -> Draft:
+        """The usual budget may be more than a tenant can spend in a day. It then becomes a quarter of that."""
+        if not self._api.signs_in or draft.budget_micro != BUDGET_DEFAULT_MICRO:
+            return draft
+        quotas = (await self._api.ask(access.who_calls, None)).quotas
+        if quotas is None or not quotas.spend_day_micro:
+            return draft
+        return replace(draft, budget_micro=MicroCredits(min(draft.budget_micro, -(-quotas.spend_day_micro // 4))))
+
+    def _prepared(self, draft: Draft) -> Draft:
+        hook = self._hook_for(draft.tier)
+        return hook.prepare(draft) if hook else add_sealing_time(draft)
+
+    async def _upload_local_files(self, drafts: Sequence[Draft]) -> list[Draft]:
+        """Return the drafts with data sets in the place of their local files."""
+        sets: dict[tuple[LocalFile, ...], DataSet | None] = {}
+        for draft in drafts:
+            if draft.local_files and draft.local_files not in sets:
+                sets[draft.local_files] = await self._upload(draft)
+        return [attach_data_set(draft, sets[draft.local_files]) if draft.local_files else draft for draft in drafts]
+
+    async def _upload(self, draft: Draft) -> DataSet | None:
+        from quorate.client.data.automatic_data import AutomaticData
+        from quorate.client.data.datasets import DataSets
+
+        if not any(file.size_bytes for file in draft.local_files):
+            return None
+        assume_data_set(draft)  # refuses a job that cannot have a data set, before anything is read
+        sets = DataSets(self._draw_verifier.identity, self._keyring, self._api, self.draw)
+        return await AutomaticData(sets, self._keyring).upload(draft.local_files, self.upload_progress)
+
+    async def _require_members(self, draft: Draft) -> None:
+        """Refuses a job that cannot get the operators that it needs, before anything of its input is sent."""
+        quoted = await self.quote(draft, 0)
+        if quoted.error:
+            raise error_named(quoted.error, quoted.detail)
+
+    async def _send_batch(self, drafts: Sequence[Draft], key: str, wait_ms: int = 0) -> Accepted:
+        """Seal, sign and send jobs."""
+        node_key = self._derive_node_key(key)
+        for draft in drafts:
+            if draft.tier.enclave:
+                from quorate.node.enclave_rules import require_family
+
+                require_family(draft.tier.enclave, self.home)
+            spends = draft.split and draft.split.terms.epsilon_milli
+            if draft.tier.is_joint or draft.demands.operators or spends or method_of(draft.proof).is_proved:
+                await self._require_members(draft)
+        complete = await self._upload_local_files(drafts)
+        if step_ms := max(draft.tier.step_ms for draft in drafts):
+            await asyncio.sleep((-time.time_ns() // 1_000_000) % step_ms / 1000)  # the jobs of all clients go together
+        sealed = await asyncio.to_thread(self._seal_all, complete)
+        if key:
+            self._keyring.remember(key, sealed[0].job_id, drafts[0].fingerprint)
+        try:
+            inline = await self._send_blobs(drafts, sealed)
+            wraps = [await self.placer.wrap(draft, made) for draft, made in zip(drafts, sealed, strict=True)]
+            signed, stamp = self._draw_verifier.sign_jobs([(job.job_id, job.body) for job in sealed])
+            submission = Submission(
+                orders=tuple(
+                    Order(job=job, key=node_key, name=draft.listed_name, kept=made.kept, wrap=wrap)
+                    for job, draft, made, wrap in zip(signed, drafts, sealed, wraps, strict=True)
+                ),
+                stamps=(stamp,),
+                bundles=(self._draw_verifier.identity.bundle,),
+                blobs=inline,
+                wait_ms=wait_ms,
+            )
+            accepted = await self._api.ask(endpoints.submit, submission, wait_ms)
+        except QuorateError as fault:
+            self._clean_up(sealed, key, fault)
+            raise
+        if accepted.jobs != tuple(job.job_id for job in sealed):
+            raise QuorateError(
+                "the node responded with other job ids than those submitted",
+                fix="use the same release of Quorate for the client and the node",
+            )
+        self.keys.remember((job.job_id, job.keys) for job in sealed if not method_of(job.job.core.proof).is_proved)
+        self._there.update(digest for draft in drafts for digest in draft.modules)
+        self._finish(job.job_id for job, draft in zip(sealed, drafts, strict=True) if not _is_drawn_for(draft))
+        return accepted
+
+    def _seal_all(self, drafts: Sequence[Draft]) -> list[SealedJob]:
+        vault = self._keyring.vault(self.draw) if any(draft.tier.wraps_keys for draft in drafts) else None
+        now = Millis(wall_clock.now_ms())
+        sealed = [seal(self._prepared(draft), self._parties, now, self.draw, vault) for draft in drafts]
+        for each, draft in zip(sealed, drafts, strict=True):
+            if draft.split:
+                self.splits.begin(each.job_id, draft.split)
+        bought = (each for each, draft in zip(sealed, drafts, strict=True) if not draft.is_here)
+        fresh = {each.job_id: (each.job, each.keys) for each in bought if each.keys is not None}
+        if names := {each.job_id: draft.name for each, draft in zip(sealed, drafts, strict=True) if draft.name}:
+            self._keyring.save_names(names)
+        if origins := {each.job_id: draft.origin for each, draft in zip(sealed, drafts, strict=True) if draft.origin}:
+            self._keyring.save_origins(origins)
+        for each, draft in zip(sealed, drafts, strict=True):
+            if hook := self._hook_for(draft.tier):
+                hook.save_sealed(draft, each)
+            if draft.continues:
+                self._keyring.save_earlier_leg(each.job_id, draft.continues)
+            if draft.model is not None:
+                self._keyring.save_model(each.job_id, self._kept_model(each.job_id, draft, draft.model))
+        self._fresh |= fresh
+        return sealed
+
+    def _kept_model(self, job: JobId, draft: Draft, terms: ModelTerms) -> KeptModel:
+        """Draws whether this client will run the job again. Nothing that is sent depends on the draw."""
+        terms = msgspec.structs.replace(terms, one_in=0) if draft.is_here else terms
+        is_kept = is_drawn(self._draw_verifier.identity, job, terms.one_in)
+        return KeptModel(terms, draft.program.digest, draft.limits, draft.input if is_kept else b"")
+
+    def _clean_up(self, sealed: Sequence[SealedJob], key: str, fault: QuorateError) -> None:
+        """Deletes the files of jobs that the node has refused. Keeps them if the node may have taken the jobs."""
+        if not isinstance(fault, (UserError, PeerError)):
+            return
+        for job in sealed:
+            self._keyring.drop(job.job_id)
+            self._fresh.pop(job.job_id, None)
+        if key:
+            self._keyring.forget(key)
+
+    async def _send_blobs(self, drafts: Sequence[Draft], sealed: Sequence[SealedJob]) -> tuple[bytes, ...]:
+        """Sends the large blobs that the node lacks, and returns the small ones for the submission itself. Dependencies
+        are always sent alone, because together they might not fit into one submission."""
+        modules = {digest: code for draft in drafts for digest, code in draft.modules.items()}
+        if abs(time.time_ns() - self._there_since_ns) > THERE_NS:
+            self._there, self._there_since_ns = set(), time.time_ns()
+        programs = {digest: code for digest, code in modules.items() if digest not in self._there}
+        libraries = {digest for draft in drafts for digest in draft.program.dependencies}
+        inputs = {digest: blob for each in sealed for digest, blob in zip(each.job.inputs, each.blobs, strict=True)}
+        large = {digest: blob for digest, blob in inputs.items() if len(blob) > INLINE_BYTES_MAX}
+        missing = await self._missing(programs | large)
+        inline = [blob for digest, blob in inputs.items() if digest not in large]
+        for digest, blob in missing.items():
+            if len(blob) > INLINE_BYTES_MAX or digest in libraries:
+                await self._api.ask(endpoints.put_blob, NamedBlob(digest.hex(), blob))
+            else:
+                inline.append(blob)
+        return tuple(dict.fromkeys(inline))
+
+    async def _missing(self, blobs: dict[Digest, bytes]) -> dict[Digest, bytes]:
+        if not blobs:
+            return {}
+        answer = await self._api.ask(endpoints.missing_blobs, Ids(tuple(digest.hex() for digest in blobs)))
+        lacking = set(answer.digests)
+        return {digest: blob for digest, blob in blobs.items() if digest.hex() in lacking}
+
+    # Draws and wraps --------------------------------------------------------------------------------------------------
+
+    async def _wrap_from(self, waiting: asyncio.Queue[list[JobId] | None]) -> None:
+        pending: dict[JobId, None] = {}
+        more = True
+        while more or pending:
+            while more and (not pending or not waiting.empty()):
+                jobs = await waiting.get()
+                more = jobs is not None
+                pending.update(dict.fromkeys(jobs or ()))
+            if pending:
+                done = await self._wrap_some(list(pending)[:BATCH_JOBS])
+                for job in done:
+                    pending.pop(job)
+
+    async def wrap_when_drawn(self, jobs: Iterable[JobId]) -> list[JobView]:
+        """Returns when each job has its wrapped keys or no longer needs them. Returns the views of the jobs that were
+        never drawn."""
+        pending = dict.fromkeys(jobs)
+        undrawn: list[JobView] = []
+        while pending:
+            done = await self._wrap_some(list(pending)[:BATCH_JOBS])
+            undrawn.extend(view for view in done.values() if view is not None)
+            for job in done:
+                pending.pop(job)
+        return undrawn
+
+    async def _wrap_some(self, jobs: list[JobId]) -> dict[JobId, JobView | None]:
+        """Wraps the keys of jobs that have been drawn. The answer has the jobs that need nothing more: None for a job
+        wrapped now, else its view."""
+        request = JobIds(jobs=tuple(jobs), wait_ms=DRAW_WAIT_MS)
+        answer = await self._api.ask(endpoints.draws, request, DRAW_WAIT_MS)
+        if answer.draws:
+            await self._wrap(answer, set(jobs))
+            return {JobId(draw.job): None for draw in answer.draws}
+        states = Await(jobs=tuple(jobs), wait_ms=0, final=True, results=False)
+        views = (await self._api.ask(endpoints.wait, states)).jobs
+        over = {JobId(bytes.fromhex(view.job)): view for view in views if view.ended or view.round}
+        return {job: view for job, view in over.items() if job in jobs}
+
+    async def _wrap(self, answer: Draws, asked: set[JobId]) -> None:
+        if any(draw.job not in asked for draw in answer.draws):
+            raise QuorateError(
+                "the node responded with a draw that was not requested: it sent the providers chosen for another job, "
+                "so it is faulty or dishonest",
+                field="draws",
+            )
+        jobs = [JobId(draw.job) for draw in answer.draws]
+        known = {job: self._fresh.pop(job) if job in self._fresh else await self._loaded(job) for job in jobs}
+        require_allowed = await self._policy_check(answer)
+        wraps, faults, unattested = await asyncio.to_thread(self._wrap_all, answer, known, require_allowed)
+        if unattested:
+            from quorate.client.enclave_checks import EVIDENCE_WAIT_MS, attested
+
+            order = EvidenceOrder(tuple(unattested), self.draw(KEY_BYTES), EVIDENCE_WAIT_MS)
+            gathered = await self._api.ask(endpoints.evidence, order, EVIDENCE_WAIT_MS)
+            for job in (job for job in unattested if job in gathered.waiting):
+                try:
+                    drawn = await asyncio.to_thread(
+                        attested, known[job][0], unattested[job], order.nonce, gathered, self.home
+                    )
+                    wraps.append(self._wraps(*known[job], drawn))
+                except QuorateError as fault:
+                    faults[job] = fault
+        for job in faults:
+            await self._give_up(job)
+        if wraps:
+            await self._api.ask(endpoints.wrap, Wraps(jobs=tuple(wraps)))
+            self._finish(JobId(each.job) for each in wraps)
+        for refusal in faults.values():
+            raise refusal
+
+    async def _policy_check(self, answer: Draws) -> Callable[[Job, Drawn], None]:
+        """Most homes have no policy, and their jobs do not wait for the rules to load."""
+        try:
+            (self.home / POLICIES_FILE).stat()
+        except OSError as fault:
+            if isinstance(fault, FileNotFoundError):  # `policies` reports any other fault
+                return lambda job, drawn: None
+        return await self.policies.for_draws(answer)
+
+    def _wrap_all(
+        self, answer: Draws, known: dict[JobId, tuple[Job, JobKeys]], require_allowed: Callable[[Job, Drawn], None]
+    ) -> tuple[list[JobWraps], dict[JobId, QuorateError], dict[JobId, Drawn]]:
+        """The wrapped keys for each valid draw, the error of each invalid one, and the valid draws whose members must
+        show evidence first."""
+        unattested: dict[JobId, Drawn] = {}
+        wraps: list[JobWraps] = []
+        faults: dict[JobId, QuorateError] = {}
+        try:
+            evidence = self._draw_verifier.evidence(answer)
+        except QuorateError as fault:
+            return [], {JobId(draw.job): fault for draw in answer.draws}, {}
+        for draw in answer.draws:
+            job = JobId(draw.job)
+            try:
+                value, keys = known[job]
+                drawn = self._draw_verifier.check(draw, evidence, value, job)
+                require_allowed(value, drawn)
+                if tier_of(value.core).enclave:
+                    unattested[job] = drawn
+                else:
+                    wraps.append(self._wraps(value, keys, drawn))
+            except QuorateError as fault:
+                faults[job] = fault
+        return wraps, faults, unattested
+
+    def _wraps(self, job: Job, keys: JobKeys, drawn: Drawn) -> JobWraps:
+        if hook := self._hook_for(tier_of(job.core)):
+            hook.save_draw(keys.job_id, drawn)
+        return wraps_of(job, keys, drawn)
+
+    async def _loaded(self, job: JobId) -> tuple[Job, JobKeys]:
+        keys = await self.keys.of(job)
+        return keys.job, keys
+
+    def _finish(self, jobs: Iterable[JobId]) -> None:
+        self._finished.update(dict.fromkeys(jobs))
+
+    def has_finished(self, job: JobId) -> bool:
+        """Whether this client remembers giving the node everything for `job`. It forgets old jobs."""
+        return job in self._finished
+
+    async def _give_up(self, job: JobId) -> None:
+        """Cancels a job whose draw was refused. A dishonest node may ignore this, but it never gets the key."""
+        with contextlib.suppress(QuorateError):
+            await self._api.ask(endpoints.cancel, JobName(job.hex()))
+
+
+class ClientParts(NamedTuple):
+    """The parts of a client, for code that signs or submits by itself: a proposer, an agent or a witness."""
+
+    draw_verifier: DrawVerifier
+    keyring: Keyring
+    courier: ApiClient
+    submitter: Submitter
+    draw: Callable[[int], bytes]
+
+
+def _is_drawn_for(draft: Draft) -> bool:
+    """Whether the job waits for wrapped keys after its draw."""
+    return draft.tier.wraps_keys and not draft.is_here
+
+
+def _draw_wait_ms(draft: Draft) -> int:
+    """Return how long the node may delay its response to a submission, so that the response includes the draw."""
+    return DRAW_WAIT_MS if _is_drawn_for(draft) else 0
+
+
+def _may_shrink_quorum(draft: Draft) -> bool:
+    """Return whether the job's four replicas were the client's choice, and a second job would spend nothing twice."""
+    return draft.seeks_quorum and draft.proof == QUORUM and not (draft.call or draft.split or draft.tier.is_joint)
+
+
+def _batches(drafts: Sequence[Draft]) -> Iterator[Sequence[Draft]]:
+    """Slices of at most BATCH_JOBS drafts and about BATCH_BYTES of input."""
+    start, size = 0, 0
+    for at, draft in enumerate(drafts):
+        size += min(len(draft.input), INLINE_BYTES_MAX)
+        if at > start and (at - start == BATCH_JOBS or size > BATCH_BYTES):
+            yield drafts[start:at]
+            start = at
+            size = len(draft.input)
+    if start < len(drafts):
+        yield drafts[start:]

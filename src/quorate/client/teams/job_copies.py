@@ -1,0 +1,347 @@
+"""Makes the draft of a changed copy from a job and its opened input.
+
+A copy keeps privacy, proof, limits, regions, labels and demands, so the data goes nowhere that its owner has ruled out.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from pathlib import Path
+
+import msgspec
+
+from quorate.client.draft import PROTECTIONS, Draft
+from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
+from quorate.client.drafting.lane_choice import packed_draft
+from quorate.client.drafting.request_to_job import RunRequest, builder_of
+from quorate.client.job_forms import upload_folder
+from quorate.client.records.draft_origin import Origin
+from quorate.client.teams.copied_packages import OriginalPackages, carried_packages, keep_carried_packages
+from quorate.errors import InvalidField, MalformedBytes, PolicyRefused
+from quorate.execute.kinds import kind_of
+from quorate.execute.native.edition_starter import settings_of
+from quorate.execute.native.program import lock_of
+from quorate.execute.runtimes.published import runtime_of
+from quorate.execute.starter_packing import STARTER
+from quorate.files.job_paths import name_of
+from quorate.model.codec import decode, encode
+from quorate.model.environment_lock import EnvironmentLock
+from quorate.model.job import JobCore
+from quorate.model.run_settings import SETTINGS_FILE, FileTime, RunSettings
+from quorate.model.tensors import TENSORS
+from quorate.model.units import AMOUNT_MAX, MIB, MicroCredits, Millis
+from quorate.model.workspace import PACKAGES, RUN_INPUT, RunFile, RunInput
+from quorate.privacy.tier import JobKeys
+from quorate.privacy.tiers import tier_of
+from quorate.scripts.languages.python.starter import starter_settings
+from quorate.scripts.steps.job_step import MAKEFILES, kind_of_file
+
+SETTINGS_BYTES_MAX = 2 * MIB
+SECOND_NS = 10**9
+
+
+@dataclass(frozen=True, kw_only=True)
+class CopyChanges:
+    """None keeps what the job has. `files` replace those with the same paths, or are added. The budget is
+    the usual one by default, since another person has chosen that of the job."""
+
+    arguments: Sequence[str] | None = None
+    files: Mapping[str, bytes] = field(default_factory=dict, repr=False)
+    input: bytes | None = field(default=None, repr=False)
+    budget_micro: int | None = None
+
+
+class _StarterSettings(msgspec.Struct):
+    script: str = ""
+    main: tuple[str, ...] = ()
+    empty: tuple[str, ...] = ()
+    parts: dict[str, object] = {}
+
+    @property
+    def file_times_ns(self) -> dict[str, int]:
+        try:
+            return msgspec.convert(self.parts.get("file_times"), dict[str, int])
+        except msgspec.ValidationError:
+            return {}
+
+
+@dataclass(frozen=True)
+class OriginalJob:
+    """`input` is plain. `modules` has the program, and then its dependencies. A public job has no `keys`."""
+
+    job: str
+    core: JobCore
+    input: bytes = field(repr=False)
+    modules: tuple[bytes, ...] = field(repr=False)
+    keys: JobKeys | None = None
+
+    @cached_property
+    def run_input(self) -> RunInput | None:
+        return decode(self.input, RunInput) if self.core.input_media == RUN_INPUT else None
+
+    @property
+    def is_public(self) -> bool:
+        return not tier_of(self.core).wraps_keys
+
+    @property
+    def arguments(self) -> tuple[str, ...]:
+        return (*self.core.arguments, *(self.run_input.arguments if self.run_input else ()))
+
+    @property
+    def files(self) -> dict[str, bytes]:
+        """Those of the user, without packages."""
+        return _own_files(self.run_input) if self.run_input else {}
+
+    @property
+    def script(self) -> str:
+        """The path of its script among `files`, or empty."""
+        name = self.settings.script or (self.run_input.workspace.name if self.run_input else "")
+        return name if name in self.files else ""
+
+    @cached_property
+    def lock(self) -> EnvironmentLock | None:
+        """The packages of a native job. Raises MalformedBytes."""
+        return lock_of(self.modules[0]) if kind_of(self.core.program).has_wheels else None
+
+    @cached_property
+    def run_settings(self) -> RunSettings | None:
+        """A job of the first native edition, or in WebAssembly, has none."""
+        try:
+            return settings_of(self.run_input.workspace) if self.run_input else None
+        except (InvalidField, MalformedBytes):
+            return None
+
+    @cached_property
+    def settings(self) -> _StarterSettings:
+        """What the job tells its starter, in the form of a job that carries one. A colleague made these bytes, so they
+        are never run."""
+        if settings := self.run_settings:
+            first = settings.steps[0]
+            parts: dict[str, object] = {"file_times": {one.path: one.modified_ns for one in settings.file_times}}
+            parts |= {"project": settings.import_folders} if settings.import_folders else {}
+            main = () if first.kind == "python" else (first.kind,)
+            return _StarterSettings(first.path, main, settings.empty_folders, parts)
+        files = self.run_input.workspace.files if self.run_input else ()
+        starter = next((file.content for file in files if file.path == STARTER), b"")
+        try:
+            return msgspec.convert(starter_settings(starter, SETTINGS_BYTES_MAX), _StarterSettings)
+        except (SyntaxError, ValueError, TypeError, MemoryError, RecursionError, msgspec.ValidationError):
+            return _StarterSettings()
+
+
+def require_copyable(core: JobCore) -> None:
+    """These need more of their sender's machine than the job holds."""
+    for is_one, what in (
+        (core.call, "a call of a contract"),
+        (core.disputes, "a jury"),
+        (core.cause, "a step of a case"),
+        (core.buy, "a job that was not bought at the standing prices"),
+        (core.output_media == TENSORS, "a run of a model"),
+        (core.privacy, f"a job with the privacy {', '.join(core.privacy)}"),
+    ):
+        if is_one:
+            raise PolicyRefused(f"{what} cannot be copied", field="job", fix="start it with its own command")
+
+
+def copy_of(original: OriginalJob, changes: CopyChanges, note: Callable[[str], None] = lambda line: None) -> Draft:
+    """Raises a UserError."""
+    core, before = original.core, original.files
+    if changes.input is not None and core.elements > 1:
+        raise InvalidField(
+            "the input of an array job cannot be replaced, because each run has its own",
+            field="input",
+            fix="omit this option",
+        )
+    budget_micro = BUDGET_DEFAULT_MICRO if changes.budget_micro is None else changes.budget_micro
+    if not 0 < budget_micro <= AMOUNT_MAX:
+        raise InvalidField(
+            f"{budget_micro} is not a valid budget",
+            field="budget",
+            limit=f"1 to {AMOUNT_MAX} micro-credits",
+            fix="omit this option",
+        )
+    draft = replace(_unchanged(original), budget_micro=MicroCredits(budget_micro))
+    if original.run_input is None:
+        if changes.files or (changes.arguments and draft.private):
+            raise InvalidField(
+                "this job cannot take files or sealed arguments in a copy, because its program reads only a single "
+                "input",
+                field="job",
+                fix="change its input instead",
+            )
+        arguments = draft.arguments if changes.arguments is None else tuple(changes.arguments)
+        return replace(draft, arguments=arguments, input=draft.input if changes.input is None else changes.input)
+    given = _changed(original.run_input, changes)
+    changed = [path for path, content in changes.files.items() if before.get(path) != content]
+    for path in changed:
+        note(f"{path} is replaced" if path in before else f"{path} is added, and replaces no file of the job")
+    if given.workspace.name in (STARTER, SETTINGS_FILE) and any(_is_code(path, original) for path in changed):
+        draft = _prepared_anew(original, given, draft, note)
+    else:
+        if original.run_settings:
+            given = _with_settings(given, _mark_as_newest(original.run_settings, changed))
+        else:
+            for path in sorted(original.settings.file_times_ns.keys() & changed):
+                note(f"the script may read modification times, and {path} keeps that of the file that it replaces")
+        draft = replace(draft, input=encode(given), arguments=draft.arguments if changes.arguments is None else ())
+    # No file came from this machine's folder, so the result may replace none there unasked.
+    sent = tuple(_own_files(given))
+    return replace(draft, origin=Origin(folder=b"", sent=sent, renamed=sent, read_ns=0), name=original.script)
+
+
+def _own_files(given: RunInput) -> dict[str, bytes]:
+    return {file.path: file.content for file in given.workspace.files if not file.path.startswith(PACKAGES)}
+
+
+def _is_code(path: str, original: OriginalJob) -> bool:
+    if path == original.script or path.lower().endswith((".py", ".ipynb")):
+        return True
+    if original.run_settings is None:
+        return False
+    if any(step.path == path for step in original.run_settings.steps):
+        return True
+    name = Path(name_of(path))
+    if name.suffix or name.name in MAKEFILES:
+        return kind_of_file(name) is not None
+    return original.files.get(path, b"").startswith(b"#!")
+
+
+def _mark_as_newest(settings: RunSettings, paths: Sequence[str]) -> RunSettings:
+    """With its old time, a replaced file would let `make` keep the results that came from the old content."""
+    times = {one.path: one.modified_ns for one in settings.file_times}
+    if times:
+        times |= dict.fromkeys(paths, max(times.values()) + SECOND_NS)
+    return msgspec.structs.replace(settings, file_times=tuple(FileTime(*pair) for pair in times.items()))
+
+
+def _with_settings(given: RunInput, settings: RunSettings) -> RunInput:
+    return _changed(given, CopyChanges(files={SETTINGS_FILE: encode(settings)}))
+
+
+def _unchanged(original: OriginalJob) -> Draft:
+    core = original.core
+    is_private = tier_of(core).wraps_keys
+    return Draft(
+        program=core.program,
+        module=original.modules[0],
+        dependencies=original.modules[1:],
+        input=original.input,
+        elements=core.elements,
+        private=is_private,
+        protections=frozenset(PROTECTIONS if is_private else ()),
+        arguments=core.arguments,
+        input_media=core.input_media,
+        output_media=core.output_media,
+        limits=core.limits,
+        resources=core.resources,
+        proof=core.proof,
+        budget_micro=core.budget_micro,
+        timeouts=core.timeouts,
+        expires_in_ms=Millis(core.expires_ms - core.started_ms),
+        regions=core.regions,
+        demands=core.demands,
+        labels=core.labels,
+        data=core.data,
+    )
+
+
+def _changed(given: RunInput, changes: CopyChanges) -> RunInput:
+    contents = {file.path: file.content for file in given.workspace.files} | dict(changes.files)
+    files = tuple(RunFile(*file) for file in sorted(contents.items()))
+    return RunInput(
+        msgspec.structs.replace(given.workspace, files=files),
+        given.arguments if changes.arguments is None else tuple(changes.arguments),
+        given.inputs if changes.input is None else (changes.input,),
+    )
+
+
+def _prepared_anew(original: OriginalJob, given: RunInput, draft: Draft, note: Callable[[str], None]) -> Draft:
+    """Packages and starter follow from a script's code, so other code cannot simply take its place."""
+    files, script, settings = _own_files(given), original.script, original.settings
+    is_plain = script and "/" not in script and (not settings.main or script.lower().endswith(".ipynb"))
+    is_one_step = original.run_settings is None or len(original.run_settings.steps) == 1
+    has_plain_paths = all(name_of(path) == path and "=" not in path for path in files)
+    if not (is_plain and is_one_step and has_plain_paths) or "project" in settings.parts:
+        said = "a copy can change code only if the job is one Python script in its working directory"
+        raise InvalidField(said, field="file", fix="save the job's files with quorate team files, and use quorate run")
+    note("the job's code has changed, so its time zone is chosen again, on this machine")
+    seed = settings.parts.get("unseeded_random")
+    replaced = {path for path, content in original.files.items() if files[path] != content}
+    with upload_folder(note) as (folder, plain_note):
+        write_files(files, folder)
+        request = RunRequest(
+            program=Path(folder, script),
+            arguments=given.arguments,
+            files=[f"{path}={folder}/{path}" for path in files if path != script],
+            data=given.workspace.data,
+            environment=dict(entry.split("=", 1) for entry in given.workspace.environment),
+            inputs=given.inputs,
+            runtime=_runtime_name(original.core),
+            lock_packages=_packages_of(original).lock_for_copy if original.lock else None,
+            public=not draft.private,
+            is_uploaded=True,
+            seed=seed if isinstance(seed, int) else None,
+            file_times_ns={path: ns for path, ns in settings.file_times_ns.items() if path not in replaced},
+            empty_folders=settings.empty,
+            needed="skip",  # the original may have lacked them too, and the result names those that it has missed
+            note=plain_note,
+        )
+        fresh = builder_of(request).build()
+    for line in fresh.lanes.packing.notes if fresh.lanes else ():
+        request.note(line)
+    fresh = _like_original(fresh, original)
+    transfer_ms = max(draft.timeouts.transfer_ms, fresh.timeouts.transfer_ms)  # it may have more packages now
+    return replace(
+        draft,
+        program=msgspec.structs.replace(fresh.program, given=draft.program.given),
+        module=fresh.module,
+        dependencies=fresh.dependencies,
+        input=fresh.input,
+        timeouts=msgspec.structs.replace(draft.timeouts, transfer_ms=transfer_ms),
+        expires_in_ms=max(draft.expires_in_ms, fresh.expires_in_ms),
+    )
+
+
+def _packages_of(original: OriginalJob) -> OriginalPackages:
+    assert original.lock is not None
+    assert original.run_input is not None
+    code = b"\n".join(content for path, content in original.files.items() if _is_code(path, original))
+    carried = carried_packages(original.run_input.workspace.files)
+    return OriginalPackages(original.lock, carried, original.modules[1:], code)
+
+
+def _like_original(fresh: Draft, original: OriginalJob) -> Draft:
+    """Return the draft in the edition of the original, so that the same providers can run it."""
+    assert original.run_input is not None
+    program = original.core.program
+    if original.lock is None:
+        fresh = next((one for one in fresh.variants if one.program.capabilities == program.capabilities), fresh)
+        given = decode(fresh.input, RunInput)
+        files = keep_carried_packages(original.run_input.workspace.files, given.workspace.files)
+        workspace = msgspec.structs.replace(given.workspace, files=files)
+        return replace(fresh, input=encode(msgspec.structs.replace(given, workspace=workspace)))
+    if old := original.run_settings:
+        given = decode(fresh.input, RunInput)
+        # The seed stands for the sender's --seed. Only the sender may have allowed a run that lacks a package.
+        kept = {"seed": old.seed, "clock_ms": old.clock_ms, "skips_missing": old.skips_missing}
+        settings = msgspec.structs.replace(settings_of(given.workspace), **kept)
+        fresh = replace(fresh, input=encode(_with_settings(given, settings)))
+    else:
+        assert fresh.lanes is not None
+        first_edition = fresh.lanes.packing.older[-1]
+        assert first_edition.name != SETTINGS_FILE
+        fresh = packed_draft(fresh, first_edition)
+    return replace(fresh, program=msgspec.structs.replace(fresh.program, entry=program.entry))
+
+
+def _runtime_name(core: JobCore) -> str:
+    return known.runtime.name if (known := runtime_of(core.program.digest)) else core.program.kind
+
+
+def write_files(files: Mapping[str, bytes], folder: Path) -> None:
+    """Into a new folder. `Workspace` has checked that no path leaves it."""
+    for path, content in files.items():
+        (folder / path).parent.mkdir(parents=True, exist_ok=True)
+        (folder / path).write_bytes(content)

@@ -1,0 +1,28 @@
+"""The words for the shares, comments and copies of a job."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from quorate.client.formatting.units import short
+from quorate.model.grant import DID
+
+if TYPE_CHECKING:
+    from quorate.client.teams.team import PostView
+
+SHARED = "its script, files, variables, data sets, result and comments"
+UNREADABLE = "(sealed: your keys do not decrypt it)"
+UNPROVEN = "{} left out because of an invalid or missing signature"
+
+
+def person(did: str, own: str = "") -> str:
+    return "you" if did == own else f"key {short(did.removeprefix(DID))}"
+
+
+def deed(post: PostView, own: str) -> str:
+    said = {
+        "share": f"shared it with {person(post.subject, own)}",
+        "comment": "wrote",
+        "copy": f"ran {short(post.subject)} as a copy of {short(post.job)}",
+    }
+    return f"{person(post.author, own)} {said[post.kind]}"

@@ -1,0 +1,235 @@
+"""Asks conda-forge for its packages, and solves for the platform of native jobs. Only this module knows rattler."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import hashlib
+import os
+import re
+import tempfile
+import time
+from collections.abc import Callable, Coroutine, Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import suppress
+from datetime import UTC, timedelta
+from functools import cache, cached_property
+from pathlib import Path
+from typing import Any, TypeVar
+from urllib.parse import unquote
+
+import rattler
+from rattler import exceptions
+from rattler.networking.middleware import AddHeadersMiddleware, RetryMiddleware
+
+from quorate.environments.conda.requirement import PYTHON, R_BASE
+from quorate.errors import MissingPackage, WorldError
+from quorate.execute.packages.conda import MIRROR_VARIABLE, download
+from quorate.execute.wasm.code_cache import cache_folder
+from quorate.files.user_notes import ProgressNote
+from quorate.model.environment_lock import CondaPackage
+
+SLOW_S, REQUEST_S, SOLVE_S = 1.5, 120, 60
+RETRIES = 1
+_SUBDIRS = ("linux-64", "noarch")
+_MACHINE = {"__glibc": "2.34", "__linux": "5.14", "__unix": "0"}
+"""What every provider offers to a job. Nothing of the client's own machine counts, and there is no CUDA."""
+_Result = TypeVar("_Result")
+
+
+class Build:
+    """One file of the channel."""
+
+    def __init__(self, record: Any) -> None:
+        self.record = record
+        self.name: str = record.name.normalized
+        self.order: Any = record.version
+        self.version = str(self.order)
+
+    @cached_property
+    def time_s(self) -> int:
+        """When the file was built. Most files from before 2018 do not say, and count as older than any date."""
+        built = self.record.timestamp
+        return int(built.replace(tzinfo=built.tzinfo or UTC).timestamp()) if built else 0
+
+    @cached_property
+    def depends(self) -> list[tuple[str, str]]:
+        """The name and the whole specification of each package that it needs."""
+        return [(re.split(r"[\s<>=!~\[]", spec, maxsplit=1)[0], spec) for spec in self.record.depends]
+
+    @cached_property
+    def interpreter(self) -> str:
+        """The name of the interpreter for which this is a package, or nothing."""
+        names = {name for name, _ in self.depends}
+        if self.name.startswith("r-"):
+            return R_BASE if R_BASE in names else ""
+        return PYTHON if PYTHON in names and self.name not in ("python_abi", R_BASE) else ""
+
+    @property
+    def minor(self) -> str:
+        return ".".join(self.version.split(".")[:2])
+
+    def matches(self, spec: str) -> bool:
+        return bool(_parse_spec(spec).matches(self.record))
+
+    def runs_on(self, interpreter: Build) -> bool:
+        return all(interpreter.matches(spec) for name, spec in self.depends if name == interpreter.name)
+
+
+class CondaForge:
+    """The channel, or the mirror of it that the user has set. Its methods raise WorldError if it does not answer."""
+
+    def __init__(self, note: Callable[[str], None]) -> None:
+        self._note = note
+        self._slow_at: float | None = time.monotonic() + SLOW_S
+        self._builds: dict[str, list[Build]] = {}
+        mirror, client = _connect_to(os.environ.get(MIRROR_VARIABLE, ""))
+        self._gateway = rattler.Gateway(cache_dir=_make_private_cache(), client=client)
+        try:
+            self._channel = rattler.Channel(mirror or "conda-forge")
+        except exceptions.InvalidChannelError as fault:
+            raise _unreachable(fault) from None
+
+    def load(self, names: Iterable[str]) -> None:
+        """Fetch the builds of several packages at once."""
+        missing = sorted(set(names) - self._builds.keys())
+        if not missing:
+            return
+        # A channel can refer to other channels. They are never followed.
+        query = self._gateway.query([self._channel], _SUBDIRS, missing, recursive=False, channel_relations="disabled")
+        builds = [Build(record) for records in self._wait_for(query) for record in records]
+        self._builds |= {name: [] for name in missing}
+        for build in sorted(builds, key=lambda build: (build.order, build.time_s)):
+            self._builds[build.name].append(build)
+
+    def builds_of(self, name: str) -> list[Build]:
+        """Return the builds of a package, the lowest version first."""
+        self.load([name])
+        return self._builds[name]
+
+    def has_file(self, spec: str, checksum: str) -> bool:
+        """Whether a build that matches has this MD5 or SHA-256. A build may exist in both formats of archives."""
+        query = self._gateway.query(
+            [self._channel],
+            _SUBDIRS,
+            [spec],
+            recursive=False,
+            channel_relations="disabled",
+            package_format_selection=rattler.PackageFormatSelection.BOTH,
+        )
+        records = [record for records in self._wait_for(query) for record in records]
+        stated = [record.md5 if len(checksum) == 32 else record.sha256 for record in records]
+        return bytes.fromhex(checksum) in stated or not all(stated)
+
+    def solve(self, specs: Sequence[str], constraints: Sequence[str], fixed: Sequence[Build]) -> list[Build] | None:
+        """Return None if there is no solution. The `fixed` builds are taken without a look at what they need."""
+        machine = [
+            rattler.GenericVirtualPackage(rattler.PackageName(name), rattler.Version(version), rattler.BuildString("0"))
+            for name, version in _MACHINE.items()
+        ]
+        solving = rattler.solve(
+            [self._channel],
+            [_parse_spec(spec) for spec in specs],
+            gateway=self._gateway,
+            platforms=_SUBDIRS,
+            pinned_packages=[_without_dependencies(build) for build in fixed],
+            virtual_packages=machine,
+            timeout=timedelta(seconds=SOLVE_S),
+            constraints=[_parse_spec(spec) for spec in constraints],
+            channel_relations="disabled",
+        )
+        try:
+            records = self._wait_for(solving)
+        except exceptions.SolverError as fault:
+            if "cancelled" in str(fault).lower()[:80]:
+                what = f"the search for matching versions of the conda packages timed out after {SOLVE_S} s"
+                raise MissingPackage(
+                    what, field="dependencies", fix="pin the version of Python or R, which narrows the search"
+                ) from None
+            return None
+        given = {build.name: build for build in fixed}
+        return [given.get(record.name.normalized) or Build(record) for record in records]
+
+    def describe(self, build: Build) -> CondaPackage:
+        """Return the entry of a lock. An old file whose SHA-256 the channel does not state is downloaded for it."""
+        record = build.record
+        package = CondaPackage(record.subdir, record.file_name, record.sha256 or bytes(32), record.size or 0)
+        if record.sha256:
+            return package
+        with tempfile.TemporaryDirectory(prefix="quorate-") as folder:
+            fault = self._wait_for(download(package, Path(folder)))
+            content = b"" if fault else Path(folder, package.file_name).read_bytes()
+        if fault or record.md5 not in (None, hashlib.md5(content, usedforsecurity=False).digest()):
+            what = (
+                f"{package.file_name} could not be downloaded from conda-forge: "
+                f"{fault or 'its MD5 is not the stated one'}"
+            )
+            raise WorldError(what, field="dependencies", fix="try again")
+        return CondaPackage(package.subdir, package.file_name, hashlib.sha256(content).digest(), len(content))
+
+    def _wait_for(self, work: Coroutine[Any, Any, _Result]) -> _Result:
+        thread = ThreadPoolExecutor(1)  # this thread may run an event loop already
+        try:
+            result = thread.submit(asyncio.run, work)
+            if self._slow_at is not None and not wait([result], max(0, self._slow_at - time.monotonic())).done:
+                self._slow_at = None
+                self._note(ProgressNote("choosing the packages from conda-forge; the next run will remember them"))
+            return result.result()
+        except (exceptions.GatewayError, exceptions.FetchRepoDataError, OSError) as fault:
+            raise _unreachable(fault) from None
+        finally:
+            thread.shutdown(wait=False)
+
+
+def _connect_to(mirror: str) -> tuple[str, Any]:
+    """Return the address without its login, which rattler would store, and a client that sends it as a header."""
+    found = re.fullmatch(r"(https?://)([^/:]*)(?::([^/]*))?@(\[[^/]*]|[^/:@]+)(.*)", mirror)
+    if not found:
+        return mirror, rattler.Client.default_client(max_retries=RETRIES, timeout=REQUEST_S)
+    scheme, user, password, own_host, rest = found.groups("")
+    login = base64.b64encode(unquote(f"{user}:{password}").encode()).decode()
+    add_login = AddHeadersMiddleware(
+        lambda host, _: {"Authorization": f"Basic {login}"} if host == own_host.lower() else None
+    )
+    return scheme + own_host + rest, rattler.Client([RetryMiddleware(RETRIES), add_login], timeout=REQUEST_S)
+
+
+def _make_private_cache() -> Path:
+    """rattler stores the address of each list that it has fetched, and a mirror may have a token in its path."""
+    folder = cache_folder() / "conda-forge"
+    with suppress(OSError):  # rattler reports a folder that it cannot use
+        folder.mkdir(parents=True, exist_ok=True, mode=0o700)
+        folder.chmod(0o700)
+    return folder
+
+
+def is_valid_spec(spec: str) -> bool:
+    try:
+        _parse_spec(spec)
+    except exceptions.InvalidMatchSpecError:
+        return False
+    return True
+
+
+@cache
+def _parse_spec(spec: str) -> Any:
+    return rattler.MatchSpec(spec)
+
+
+def _without_dependencies(build: Build) -> Any:
+    record = build.record
+    bare = rattler.PackageRecord(
+        name=build.name,
+        version=build.version,
+        build=record.build,
+        build_number=record.build_number,
+        subdir=record.subdir,
+    )
+    return rattler.RepoDataRecord(bare, record.file_name, record.url, record.channel)
+
+
+def _unreachable(fault: Exception) -> WorldError:
+    cause = re.sub(r"\(?\w+://\S+", "", str(fault).strip().rpartition("\n")[2])  # an address may hold a password
+    where = f"the mirror in {MIRROR_VARIABLE}" if os.environ.get(MIRROR_VARIABLE) else "conda-forge"
+    fix = f"check the network and try again, or set {MIRROR_VARIABLE} to a mirror of conda-forge"
+    return WorldError(f"the list of packages of {where} cannot be read: {cause[:120]}", field="dependencies", fix=fix)

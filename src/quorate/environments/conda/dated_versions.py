@@ -1,0 +1,96 @@
+"""Chooses the versions that were the newest on a date.
+
+Hiding all later files from the solver does not work: old files have no date, and old versions were often built again
+later for system libraries that still exist. So the date selects versions, and any build of them will do.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from datetime import UTC, datetime
+
+from quorate.environments.conda.channel import Build
+from quorate.environments.conda.requirement import PYTHON, R_BASE
+from quorate.environments.conda.search import Search, Wish
+
+LATER_VERSIONS_MAX = 6
+ROUNDS_MAX = 4
+MIGRATION_S = 183 * 24 * 3600
+"""conda-forge takes up to about half a year to build its packages for a new version of an interpreter."""
+_YEAR_OF_R = {"3.3": 2016, "3.4": 2017, "3.5": 2018, "3.6": 2019, "4.0": 2020, "4.1": 2021, "4.2": 2022, "4.3": 2023}
+"""R has a new minor version each spring. The channel's files for these have no date, or came months later."""
+
+
+def release_times(builds: Sequence[Build], *, by_minor: bool = False) -> dict[str, int]:
+    """Return when each version was first built, the lowest version first."""
+    times: dict[str, int] = {}
+    for build in builds:
+        version = build.minor if by_minor else build.version
+        times[version] = min(times.get(version, build.time_s), build.time_s)
+    if by_minor and builds and builds[0].name == R_BASE:
+        times |= {minor: _end_of_april(year) for minor, year in _YEAR_OF_R.items() if minor in times}
+    return times
+
+
+def _end_of_april(year: int) -> int:
+    return int(datetime(year, 4, 30, tzinfo=UTC).timestamp())
+
+
+class DatedVersions:
+    """Adds the wishes of a date to a search in which the project's pins are granted already."""
+
+    def __init__(self, search: Search, time_s: int) -> None:
+        self._search = search
+        self._channel = search.channel
+        self._time_s = time_s
+        self._bounded: set[str] = set()
+
+    def choose_interpreter(self, allowed: Sequence[Build], packages: Collection[str]) -> None:
+        """Fix the minor version of the date among the `allowed` builds, or the nearest one that has the `packages`."""
+        name = allowed[0].name
+        times = release_times(self._channel.builds_of(name), by_minor=True)
+        last_builds = {build.minor: build for build in allowed}
+        minors = list(last_builds)
+        current = max((place for place, minor in enumerate(minors) if times[minor] <= self._time_s), default=0)
+        is_young = self._time_s - times[minors[current]] < MIGRATION_S
+
+        def rank(place: int) -> tuple[int, ...]:
+            versions = [self._split_versions(package, last_builds[minors[place]]) for package in packages]
+            missing = sum(not earlier and not later for earlier, later in versions)
+            if place == current or (is_young and place == current - 1):
+                return missing, 0, sum(not earlier for earlier, _ in versions), current - place
+            return missing, 1, abs(place - current), place
+
+        ranked = sorted(range(len(minors)), key=rank)
+        self._search.grant_what_fits([Wish(name, [f"{name} {minors[place]}.*" for place in ranked])])
+
+    def bound_packages(self, interpreter: str, named: Sequence[str]) -> None:
+        """Bound the `named` packages first, and then the packages for the interpreter that they bring."""
+        due = [name for name in named if name in self._search.solution]
+        for _ in range(ROUNDS_MAX + 1):
+            solution = self._search.solution
+            due = [name for name in due if solution[name].interpreter == interpreter and name not in self._bounded]
+            self._channel.load(due)
+            self._search.grant_what_fits([self._wish_for(name) for name in due])
+            self._bounded.update(due)
+            due = sorted(self._search.solution)
+
+    def is_later(self, build: Build) -> bool:
+        """Whether this version, or this minor version of an interpreter, did not exist on the date."""
+        by_minor = build.name in (PYTHON, R_BASE)
+        times = release_times(self._channel.builds_of(build.name), by_minor=by_minor)
+        return times.get(build.minor if by_minor else build.version, 0) > self._time_s
+
+    def _wish_for(self, name: str) -> Wish:
+        solution = self._search.solution
+        earlier, later = self._split_versions(name, solution[solution[name].interpreter])
+        versions = (*earlier[-1:], *later[:LATER_VERSIONS_MAX])
+        return Wish(name, [f"{name} <={version}" for version in versions], installs=False)
+
+    def _split_versions(self, name: str, interpreter: Build) -> tuple[list[str], list[str]]:
+        """Return the versions that exist for the interpreter: those from up to the date, and those after it."""
+        builds = self._channel.builds_of(name)
+        times = release_times(builds)
+        versions = list(dict.fromkeys(build.version for build in builds if build.runs_on(interpreter)))
+        count = max((place + 1 for place, version in enumerate(versions) if times[version] <= self._time_s), default=0)
+        return versions[:count], versions[count:]

@@ -1,0 +1,166 @@
+"""Reads the files that describe a conda environment: environment.yml, and the lists that `conda list` writes."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from quorate.environments.conda.requirement import Requirement, parse_requirement
+from quorate.environments.project_layout import is_conda_list
+from quorate.errors import InvalidField
+from quorate.files.saved_text import read_text
+from quorate.model.units import MIB
+
+FILE_BYTES_MAX = 16 * MIB
+REPEATED_CHARACTERS_MAX = 100_000
+CONDA_FORGE, ANACONDA = "conda-forge", "defaults"
+_PARTS_OF_ANACONDA = re.compile(r"defaults?|anaconda|main|free|r|msys2|pro")
+_NO_CHANNELS = ("nodefaults", "pypi")
+"""An export lists `pypi` among the channels if pip has installed something."""
+_SUBDIR = re.compile(r"noarch|(linux|osx|win)-\w+")
+_ADDRESS = re.compile(
+    r"(?P<channel>\S+/(?P<subdir>[\w-]+))/(?P<name>[\w.-]+)-(?P<version>[\w.+!]+)-(?P<build>[\w.+]+)"
+    r"\.(?:conda|tar\.bz2)(?:#(?:sha256:)?(?P<checksum>[0-9a-f]{32}|[0-9a-f]{64}))?"
+)
+
+
+class EnvironmentFile(NamedTuple):
+    """`channels` has the short name of each channel that the file names. An explicit file lists the exact files of an
+    environment for Linux on x86-64, which conda installs without solving. `variables` are set on activation."""
+
+    path: Path
+    requirements: tuple[Requirement, ...]
+    channels: tuple[str, ...]
+    pip_lines: tuple[str, ...] = ()
+    is_explicit: bool = False
+    variables: tuple[str, ...] = ()
+
+    @property
+    def names_r(self) -> bool:
+        """Whether the file names R or one of its packages."""
+        return any(one.name == "r" or one.name.startswith("r-") for one in self.requirements)
+
+
+def read_environment_file(path: Path) -> EnvironmentFile:
+    """Raises a UserError if the file cannot be read or has another form."""
+    text = read_text(path, path.name, FILE_BYTES_MAX)
+    is_yaml = path.suffix.lower() in (".yml", ".yaml") and not is_conda_list(text)
+    return _read_yaml(path, text) if is_yaml else _read_list(path, text)
+
+
+def _read_yaml(path: Path, text: str) -> EnvironmentFile:
+    document = _parse_yaml(text, path.name)
+    channels = _texts_of(document.get("channels"), "channels", path.name)
+    entries = document.get("dependencies") or []
+    if not isinstance(entries, list):
+        raise InvalidField(
+            "in the conda environment file, `dependencies` is not a list",
+            field=path.name,
+            fix="begin each package with `- `",
+        )
+    specs, pip_lines = list[str](), list[str]()
+    for key, value in _flatten_entries(entries):
+        if key == "pip":
+            pip_lines += _texts_of(value, "pip", path.name)
+        elif key in ("", "sel(linux)", "sel(unix)") and isinstance(value, str):
+            specs += [value] if value else []
+        elif not key.startswith("sel("):
+            what = f"`dependencies` has an entry that is neither a package nor `pip:`: {key[:40] or 'a list'}"
+            raise InvalidField(what, field=path.name, fix="write each package like `- pandas=1.5.3`")
+    parsed = [parse_requirement(spec, path.name) for spec in specs]
+    named = [*(channels or [ANACONDA]), *(channel for channel, _ in parsed if channel)]
+    variables = document.get("variables")
+    return EnvironmentFile(
+        path=path,
+        requirements=tuple(requirement for _, requirement in parsed),
+        channels=_short_names(named),
+        pip_lines=tuple(pip_lines),
+        variables=tuple(variables) if isinstance(variables, dict) else (),
+    )
+
+
+def _parse_yaml(text: str, name: str) -> dict[str, object]:
+    import yaml  # most jobs have no such file, and the import takes 20 ms
+
+    try:
+        document = yaml.load(text, yaml.BaseLoader)  # this loader builds only texts, lists and mappings
+    except (yaml.YAMLError, RecursionError) as fault:
+        mark = getattr(fault, "problem_mark", None)
+        cause = f": line {mark.line + 1}: {getattr(fault, 'problem', '')}" if mark else ""
+        raise InvalidField(f"the file is not valid YAML{cause[:160]}", field=name, fix="correct the file") from None
+    if not isinstance(document, dict) or "dependencies" not in document:
+        fix = "list the packages under `dependencies:`, or choose another file with --packages-from"
+        raise InvalidField("the file does not describe a conda environment", field=name, fix=fix)
+    _require_few_repetitions(document, len(text), name)
+    return document
+
+
+def _require_few_repetitions(document: object, file_characters: int, name: str) -> None:
+    """An alias repeats a part of the file, so a small file can stand for millions of lines."""
+    due, size = [document], 0
+    while due:
+        value = due.pop()
+        if isinstance(value, dict):
+            due += [*value, *value.values()]
+        elif isinstance(value, list):
+            due += value
+        size += len(value) if isinstance(value, str | list | dict) else 0
+        if size > file_characters + REPEATED_CHARACTERS_MAX:
+            what = f"the file's YAML aliases repeat more than {REPEATED_CHARACTERS_MAX:,} characters"
+            raise InvalidField(what, field=name, fix="list each package once")
+
+
+def _flatten_entries(entries: list[object]) -> Iterator[tuple[str, object]]:
+    for entry in entries:
+        yield from entry.items() if isinstance(entry, dict) else [("", entry)]
+
+
+def _texts_of(value: object, key: str, name: str) -> list[str]:
+    items = value if isinstance(value, list) else [value] if value else []
+    texts = [item for item in items if isinstance(item, str)]
+    if len(texts) < len(items):
+        raise InvalidField(
+            f"in the conda environment file, `{key}` is not a list of names",
+            field=name,
+            fix="begin each entry with `- `",
+        )
+    return [text for text in texts if text]
+
+
+def _read_list(path: Path, text: str) -> EnvironmentFile:
+    requirements, channels, pip_lines = list[Requirement](), list[str](), list[str]()
+    is_explicit = "@EXPLICIT" in text
+    for line in map(str.strip, text.splitlines()):
+        if line.startswith("# pip "):  # conda-lock writes the wheels of an explicit list in this form
+            pip_lines.append(line.removeprefix("# pip "))
+        if not line or line.startswith(("#", "@")):
+            continue
+        if found := _ADDRESS.fullmatch(line):
+            version, checksum = f"=={found['version']}", found["checksum"] or ""
+            requirement = Requirement(found["name"], version, found["build"], "declared", path.name)
+            is_ours = _short_names([found["channel"]]) == (CONDA_FORGE,) and found["subdir"] in ("linux-64", "noarch")
+            requirements.append(replace(requirement, checksum=checksum) if is_ours else requirement)
+            channels.append(found["channel"])
+            is_explicit &= is_ours
+            continue
+        channel, requirement = parse_requirement(line.partition(" #")[0], path.name)
+        if requirement.build == "pypi_0":
+            pip_lines.append(requirement.name + requirement.version)
+        else:
+            requirements.append(requirement)
+            channels.append(channel or ANACONDA)
+    return EnvironmentFile(path, tuple(requirements), _short_names(channels), tuple(pip_lines), is_explicit)
+
+
+def _short_names(channels: list[str]) -> tuple[str, ...]:
+    """A channel may be written as an address, which may hold a password. Only its name is kept."""
+    names = []
+    for channel in channels:
+        parts = [part for part in channel.partition("/label/")[0].split("/") if part and not _SUBDIR.fullmatch(part)]
+        name = parts[-1].rpartition("@")[2].lower() if parts else channel
+        names.append(ANACONDA if _PARTS_OF_ANACONDA.fullmatch(name) else name)
+    return tuple(name for name in dict.fromkeys(names) if name not in _NO_CHANNELS)

@@ -1,0 +1,237 @@
+"""Locks the conda packages of a job: gathers what its project declares and its code needs, and has that solved."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Collection, Iterator, Mapping
+
+from quorate.environments.conda import system_packages
+from quorate.environments.conda.environment_files import ANACONDA, CONDA_FORGE, EnvironmentFile
+from quorate.environments.conda.needs import CondaLock, CondaNeeds
+from quorate.environments.conda.project import CondaProject
+from quorate.environments.conda.python_names import conda_name, pypi_name
+from quorate.environments.conda.question import Answer, Question
+from quorate.environments.conda.requirement import (
+    CONTAINER_FIX,
+    PYTHON,
+    R_BASE,
+    Requirement,
+    disagree,
+    merge_requirements,
+)
+from quorate.environments.conda.stored_answers import answer_question
+from quorate.environments.conda.summary import describe_interpreter, format_day, suggest_date
+from quorate.environments.version_options import UnmetPin, VersionOptions
+from quorate.errors import BadScript
+from quorate.files.file_formatting import some
+from quorate.scripts.languages.r.declarations import RDeclarations, read_active_environment, read_r_declarations
+from quorate.scripts.languages.r.local_installation import warn_of_other_r, warn_of_own_settings
+from quorate.scripts.languages.r.requirements import check_r_job, r_requirements
+from quorate.scripts.languages.r.usage import RUsage
+
+__all__ = ["CondaLock", "CondaNeeds", "lock_conda"]
+
+
+def lock_conda(
+    project: CondaProject, needs: CondaNeeds, options: VersionOptions, note: Callable[[str], None]
+) -> CondaLock:
+    """Raises UnmetPin or another UserError, or a WorldError if the channel does not answer."""
+    job = _CondaJob(project, needs, options)
+    question = job.question()
+    if all(one.need == "constraint" for one in question.requirements):
+        return CondaLock()
+    answer = answer_question(question, note)
+    versions = {package.package: package.version for package in answer.packages}
+    if project.folder and (advice := suggest_date(answer, job.undated_packages(answer), project.folder)):
+        note(advice)
+    return CondaLock(
+        packages=answer.packages,
+        python=versions.get(PYTHON, ""),
+        distributions={pypi_name(name): versions[name] for name in answer.for_python},
+        summary=tuple(job.summarise(answer, versions)),
+        warnings=(*job.warnings, *answer.warnings, *job.warn_of_missing(answer, versions), *job.compare_r(versions)),
+    )
+
+
+class _CondaJob:
+    """`requirements` has one for each package, in the order in which the job names them."""
+
+    def __init__(self, project: CondaProject, needs: CondaNeeds, options: VersionOptions) -> None:
+        self._project = project
+        self._needs = needs
+        self._options = options
+        self.warnings: list[str] = []
+        self.usage = RUsage(needs.r_files) if needs.r_files else None
+        self._environment = self._choose_environment()
+        self._declared = self._read_r_declarations()
+        wanted = list(self._environment_requirements(self._environment)) if self._environment else []
+        if self.usage:
+            self.warnings += check_r_job(self.usage, self._declared, options.nearest)
+            wanted = [*wanted, *r_requirements(self.usage, self._declared)]
+        wanted = self._with_python(wanted)
+        if needs.programs is not None:
+            wanted += self._program_requirements(needs.programs)
+        self.requirements = list(merge_requirements(wanted).values())
+
+    def question(self) -> Question:
+        environment, as_of = self._environment, self._options.as_of
+        times = {PYTHON: as_of, R_BASE: self._declared.snapshot or as_of}
+        names = {one.name for one in self.requirements}
+        is_export = environment is not None and system_packages.is_export(environment.requirements)
+        return Question(
+            requirements=tuple(sorted(self.requirements, key=lambda one: one.name)),
+            python_if_brought=self._python_requirement() if self._needs.python and PYTHON not in names else None,
+            times_s={name: int(time.timestamp()) for name, time in times.items() if time},
+            nearest=self._options.nearest,
+            may_be_foreign=is_export and environment is not None and ANACONDA in environment.channels,
+            is_explicit=environment is not None and environment.is_explicit,
+            recorded_r=self._recorded_r(),
+        )
+
+    def summarise(self, answer: Answer, versions: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+        environment, times_s = self._environment, self.question().times_s
+        is_foreign = environment is not None and (environment.channels[:1] != (CONDA_FORGE,) or answer.has_other_builds)
+        builds = ", in the builds of conda-forge" if is_foreign else ""
+        dates = {name: f", as of {format_day(time_s)}" for name, time_s in times_s.items()}
+        if environment and self._project.python_source and PYTHON in versions:
+            packages = {name: versions[name] for name in answer.for_python}
+            origin = environment.path.name + dates.get(PYTHON, "") + builds
+            yield "python", describe_interpreter(versions[PYTHON], packages, self.requirements, origin)
+        if self.usage:
+            packages = {name: version for name, version in versions.items() if name[:2] == "r-" and name != R_BASE}
+            has_r = environment is not None and environment.names_r
+            files = [*([environment.path.name] if environment and has_r else []), *self._declared.sources]
+            notebooks = [path for path, minor in self._recorded_r().items() if versions[R_BASE].startswith(f"{minor}.")]
+            files += notebooks[:1]
+            origin = " and ".join(files) or ("its library() calls" if self.usage.uses else CONDA_FORGE)
+            origin += dates.get(R_BASE, "") + (builds if has_r else "")
+            yield "R", describe_interpreter(versions[R_BASE], packages, self.requirements, origin)
+        programs = {system_packages.PACKAGE_OF_PROGRAM.get(name, "") for name in self._needs.programs or ()}
+        if named := sorted(programs & versions.keys()):
+            yield "programs", f"{some([f'{name} {versions[name]}' for name in named])}, from conda-forge"
+
+    def undated_packages(self, answer: Answer) -> list[Requirement]:
+        """Return the packages that the job names and whose version neither a pin nor a date has decided."""
+        if self._options.as_of or self._declared.snapshot:
+            return []
+        named = [one for one in self.requirements if not one.is_exact and (one.need != "optional" or one.if_missing)]
+        for_python = answer.for_python if self._project.python_source else ()
+        return [one for one in named if one.name.startswith("r-") or one.name in for_python]
+
+    def warn_of_missing(self, answer: Answer, versions: Mapping[str, str]) -> Iterator[str]:
+        for one in self.requirements:
+            if one.need == "optional" and one.if_missing and one.name not in versions:
+                reason = one.if_missing
+                if one.name in answer.unfitting:
+                    reason = f"conda-forge has no build of {one.title} that fits the other packages"
+                yield f"{one.source or 'dependencies'}: {reason}; the job fails if it needs that"
+        for package, origin in self.usage.origins.items() if self.usage else ():
+            if origin != "Bioconductor" and (version := versions.get(f"r-{package.lower()}")):
+                yield f"the code would install {package} from {origin}, but the job has {version} from conda-forge"
+
+    def compare_r(self, versions: Mapping[str, str]) -> list[str]:
+        """Return warnings about the user's own R. Its version matters only if nothing has decided the job's."""
+        if not (self.usage and self._project.folder):
+            return []
+        is_pinned = any(one.name == R_BASE and one.is_exact for one in self.requirements)
+        is_decided = is_pinned or self._options.as_of or self._declared.snapshot or self._recorded_r()
+        return [*([] if is_decided else warn_of_other_r(versions[R_BASE])), *warn_of_own_settings()]
+
+    def _recorded_r(self) -> dict[str, str]:
+        """What a notebook has recorded counts only if the project names neither a version of R nor a date."""
+        is_pinned = any(one.name == R_BASE and one.is_exact for one in self.requirements)
+        return self.usage.recorded_r if self.usage and not (is_pinned or self._declared.snapshot) else {}
+
+    def _choose_environment(self) -> EnvironmentFile | None:
+        """An environment file counts unless it is only for a language that the job does not use."""
+        environment, needs = self._project.environment, self._needs
+        if environment is None:
+            return None
+        is_for_python = needs.is_python_required and self._project.python_source is not None
+        is_for_r = self.usage is not None and environment.names_r
+        return environment if is_for_python or is_for_r or needs.programs is not None else None
+
+    def _read_r_declarations(self) -> RDeclarations:
+        if not self.usage:
+            return RDeclarations()
+        is_declared = self._project.r_files or (self._environment and self._environment.names_r)
+        if is_declared or self._options.packages_from or not self._project.folder:
+            return read_r_declarations(self._project.r_files)
+        return read_active_environment()
+
+    def _environment_requirements(self, environment: EnvironmentFile) -> Iterator[Requirement]:
+        source = environment.path.name
+        if others := some([name[:40] for name in environment.channels if name not in (CONDA_FORGE, ANACONDA)]):
+            if not self._options.nearest:
+                fix = "add --nearest-versions to take the same packages from conda-forge, or use --container"
+                raise UnmetPin(
+                    f"a job cannot use the channel {others}, only conda-forge, as a source of conda packages",
+                    field=source,
+                    fix=fix,
+                )
+            self.warnings.append(f"{source}: with --nearest-versions, conda-forge replaces the channel {others}")
+        if environment.variables:
+            self.warnings.append(f"{source}: its variables {some(environment.variables)} are not set; use --env")
+        requirements = list(environment.requirements)
+        is_export = system_packages.is_export(requirements)
+        is_for_other_system = any(system_packages.is_for_other_system(one.name) for one in requirements)
+        if is_export and (is_for_other_system or CONDA_FORGE not in environment.channels):
+            requirements, warnings = system_packages.without_system_packages(requirements)
+            self.warnings += warnings
+        unusable = [one.name for one in requirements if system_packages.is_unusable(one.name)]
+        if unusable and not is_export:
+            what = f"{some(unusable)} are left out, because a job runs on Linux and has no compiler"
+            self.warnings.append(f"{source}: {what}")
+        # conda runs pip last, so a version under `pip:` replaces the one that conda has installed.
+        pip_pins = (re.match(r"([\w.-]+)(?:\[.*\])? *==", line) for line in environment.pip_lines)
+        replaced = {pypi_name(conda_name(pin[1])) for pin in pip_pins if pin}
+        for one in requirements:
+            is_replaced = pypi_name(one.name) in replaced and not system_packages.is_program_or_library(one.name)
+            if one.name not in unusable and not is_replaced:
+                yield one
+
+    def _python_requirement(self) -> Requirement:
+        version = self._needs.python
+        if re.fullmatch(r"\d+(\.\d+)*", version):
+            version = f"=={version}" if version.count(".") > 1 else f"{version}.*"
+        return Requirement(PYTHON, version.replace(" ", ""), source=self._needs.python_from)
+
+    def _with_python(self, declared: list[Requirement]) -> list[Requirement]:
+        """The caller has weighed all files that name a version of Python, so its choice wins over the file's."""
+        needs, source = self._needs, "the list for pip"
+        wanted = list(declared)
+        is_governed = self._environment is not None and self._project.python_source is not None
+        if needs.is_python_required or needs.python_pins:
+            python = self._python_requirement()
+            wanted = [*(one for one in declared if one.name != PYTHON or not disagree(one, python)), python]
+        wanted += [
+            Requirement(conda_name(name, is_pinned=True), f"=={version}", source=source, label=name, is_from_pypi=True)
+            for name, version in needs.python_pins.items()
+        ]
+        wanted += [
+            Requirement(
+                conda_name(name), f"=={version}", need="constraint", source=source, label=name, is_from_pypi=True
+            )
+            for name, version in needs.python_constraints.items()
+        ]
+        if is_governed and needs.is_python_required:
+            # conda installs setuptools with every Python, and old packages import it without saying so.
+            listed = {pypi_name(one.name) for one in declared}
+            names = [conda_name(name) for name in (*needs.python_packages, "setuptools")]
+            wanted += [
+                Requirement(name, need="optional", is_from_pypi=True) for name in names if pypi_name(name) not in listed
+            ]
+        return wanted
+
+    def _program_requirements(self, programs: Collection[str]) -> Iterator[Requirement]:
+        if compilers := sorted(system_packages.COMPILER_PROGRAMS.intersection(programs)):
+            what = f"the program starts the compiler {compilers[0]}, which a job does not have"
+            raise BadScript(what, field="program", fix=CONTAINER_FIX)
+        # A Makefile often has a target for the paper beside those for the results.
+        for name in sorted(system_packages.LATEX_PROGRAMS.intersection(programs))[:1]:
+            self.warnings.append(f"a job does not have LaTeX, so it fails if it starts {name}")
+        for name in system_packages.SHELL_TOOLS:  # they are optional, so that they cannot conflict with a pin
+            yield Requirement(name, need="optional", if_missing=f"conda-forge does not have the package {name}")
+        for program in sorted(system_packages.PACKAGE_OF_PROGRAM.keys() & set(programs)):
+            name = system_packages.PACKAGE_OF_PROGRAM[program]
+            yield Requirement(name, need="optional", if_missing=f"conda-forge does not have the program {program}")

@@ -1,0 +1,125 @@
+"""Finds the files in which a project declares its conda environment and its R packages."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.environments.conda.environment_files import FILE_BYTES_MAX, EnvironmentFile, read_environment_file
+from quorate.environments.conda.requirement import PYTHON, R_BASE
+from quorate.environments.conda.system_packages import is_program_or_library
+from quorate.environments.project_layout import BINDER_FOLDERS, is_conda_list
+from quorate.environments.version_options import VersionOptions
+from quorate.model.text_encodings import plain_bytes
+
+_LISTS = ("conda-linux-64.lock", "spec-file.txt", "explicit.txt", "conda-requirements.txt", "requirements.txt")
+_ENVIRONMENTS = ("environment.yml", "environment.yaml")
+_R_FILES = ("renv.lock", "install.R", "install.r", "DESCRIPTION", "runtime.txt")
+
+
+class CondaProject(NamedTuple):
+    """`files_read` are the files that this package takes care of. `python_source` is the environment file, if it
+    governs Python. Then `python` is its specification of the version, such as `3.8.*`, `==3.8.5`, `>=3.7` or nothing,
+    and `pip_sections` has the lines for pip of each environment file. Their paths are relative to that file's folder.
+
+    `r_files` are read only for a job with R code, so that a fault in them does not stop other jobs. `folder` is the
+    nearest folder that was searched."""
+
+    files_read: tuple[Path, ...] = ()
+    python_source: Path | None = None
+    python: str = ""
+    pip_sections: tuple[tuple[Path, tuple[str, ...]], ...] = ()
+    environment: EnvironmentFile | None = None
+    r_files: tuple[Path, ...] = ()
+    folder: Path | None = None
+
+    @property
+    def names_r(self) -> bool:
+        return self.environment is not None and self.environment.names_r
+
+
+def read_conda_project(folders: Sequence[Path], options: VersionOptions) -> CondaProject:
+    """Search `folders`, the nearest first. Raises a UserError if the environment file cannot be read."""
+    if chosen := options.packages_from:
+        is_for_r = chosen.suffix.lower() == ".r" or chosen.name.endswith("renv.lock") or _is_r_file(chosen)
+        r_files: tuple[Path, ...] = (chosen,) if is_for_r else ()
+        is_environment = chosen.suffix.lower() in (".yml", ".yaml") or _is_conda_list(chosen)
+        paths = [chosen] if is_environment else []
+    else:
+        listings = [_list_files(folder) for folder in folders]
+        r_files = next(filter(None, map(_find_r_files, listings)), ())
+        paths = next(filter(None, map(_find_environments, listings)), [])
+    files = list(map(read_environment_file, paths))
+    environment = _merge_files(files)
+    project = CondaProject(
+        files_read=(*paths, *r_files), environment=environment, r_files=r_files, folder=next(iter(folders), None)
+    )
+    if environment is None or not _governs_python(environment):
+        return project
+    python = next((one.version for one in environment.requirements if one.name == PYTHON), "")
+    pip_sections = tuple((file.path, file.pip_lines) for file in files if file.pip_lines)
+    return project._replace(python_source=environment.path, python=python, pip_sections=pip_sections)
+
+
+def _list_files(folder: Path) -> dict[str, Path]:
+    """Return the files of the folder and of its folders for Binder by name. Those of the folder itself win."""
+    files: dict[str, Path] = {}
+    for subfolder in ("", *BINDER_FOLDERS):
+        if not subfolder or os.path.isdir(folder / subfolder):
+            paths = (folder / subfolder / name for name in (*_LISTS, *_ENVIRONMENTS, *_R_FILES))
+            files = {path.name: path for path in paths if os.path.isfile(path)} | files
+    return files
+
+
+def _find_r_files(files: dict[str, Path]) -> tuple[Path, ...]:
+    return tuple(files[name] for name in _R_FILES if name in files and _is_r_file(files[name]))
+
+
+def _find_environments(files: dict[str, Path]) -> list[Path]:
+    lists = [files[name] for name in _LISTS if name in files and _is_conda_list(files[name])]
+    return [*lists, *(files[name] for name in _ENVIRONMENTS if name in files)]
+
+
+def _merge_files(files: Sequence[EnvironmentFile]) -> EnvironmentFile | None:
+    """A list of exact packages comes first. The other files add what it lacks, and `locking` compares their pins."""
+    if not files:
+        return None
+    first, *others = files
+    for other in others:
+        first = first._replace(
+            requirements=(*first.requirements, *other.requirements),
+            channels=first.channels if first.is_explicit else tuple(dict.fromkeys(first.channels + other.channels)),
+            pip_lines=first.pip_lines + other.pip_lines,
+            variables=first.variables + other.variables,
+        )
+    return first
+
+
+def _governs_python(environment: EnvironmentFile) -> bool:
+    """A file that has only R and programs says nothing about Python. Any other package is likely to be for Python."""
+    names = [one.name for one in environment.requirements]
+    if environment.pip_lines or PYTHON in names:
+        return True
+    others = [name for name in names if name not in ("r", R_BASE) and not name.startswith(("r-", "bioconductor-"))]
+    return not all(map(is_program_or_library, others))
+
+
+def _is_conda_list(path: Path) -> bool:
+    return is_conda_list(_start_of(path, FILE_BYTES_MAX))
+
+
+def _is_r_file(path: Path) -> bool:
+    if path.name == "runtime.txt":
+        return _start_of(path).lstrip().startswith("r-")
+    if path.name == "DESCRIPTION":
+        return any(line.startswith(("Package:", "Imports:", "Depends:")) for line in _start_of(path).splitlines())
+    return path.name in _R_FILES
+
+
+def _start_of(path: Path, size_bytes: int = 4096) -> str:
+    with suppress(OSError), path.open("rb") as file:
+        return plain_bytes(file.read(size_bytes)).decode(errors="replace")
+    return ""

@@ -1,0 +1,152 @@
+"""One request for a conda package, and the syntax in which environment files write it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import Literal, get_args
+
+import msgspec
+
+from quorate.environments.version_options import UnmetPin
+from quorate.errors import InvalidField
+
+PYTHON, R_BASE = "python", "r-base"
+CONTAINER_FIX = "do without it, or run the program in an image with --container"
+Need = Literal["required", "declared", "optional", "constraint"]
+"""A job cannot run without a `required` package. A `declared` one is in the project's list, so only
+`--nearest-versions` may leave it out. An `optional` one is taken if it fits. A `constraint` installs nothing."""
+_SPEC = re.compile(r"(?:(?P<channel>\S+)::)?(?P<name>\w[\w.-]*)\s*(?P<rest>[^\[]*)(?:\[(?P<keys>.*)\])?", re.ASCII)
+_TERM = r"[<>=!~]{0,2}[\w.*+!]+"
+_VERSION_AND_BUILD = re.compile(rf"(?P<version>{_TERM}(?:[,|]{_TERM})*)(?:[= ](?P<build>[\w.*+]+))?", re.ASCII)
+
+
+class Requirement(msgspec.Struct, frozen=True):
+    """`version` is a version specification of conda, such as `==1.0.3` or `3.8.*`. `source` is the file or the line
+    that asks for the package, and `label` is the name that it has there, if that is not `name`. `checksum` is an MD5
+    or a SHA-256 in hexadecimal. If conda-forge lacks the package, the user is told `if_missing`, unless it is empty.
+    With `is_from_pypi`, the name is that of a Python package, and counts only if it is one on conda-forge too."""
+
+    name: str
+    version: str = ""
+    build: str = ""
+    need: Need = "required"
+    source: str = ""
+    label: str = ""
+    checksum: str = ""
+    if_missing: str = ""
+    is_from_pypi: bool = False
+
+    @property
+    def title(self) -> str:
+        """The name of the package in messages."""
+        return self.label or {R_BASE: "R", PYTHON: "Python"}.get(self.name, self.name)
+
+    @property
+    def spec(self) -> str:
+        return f"{self.version_spec} {self.build}".rstrip()
+
+    @property
+    def version_spec(self) -> str:
+        """The specification without the build."""
+        return f"{self.name} {self.version or '*'}"
+
+    @property
+    def shown(self) -> str:
+        """The name and the version in messages."""
+        return f"{self.title} {self.format_version(self.version.removeprefix('==').removesuffix('.*'))}".rstrip()
+
+    def format_version(self, version: str) -> str:
+        """Return a version of this package as its authors write it."""
+        return version.replace("_", "-") if self.name.startswith("r-") else version
+
+    @property
+    def is_exact(self) -> bool:
+        """Whether it names one version, or all that begin in one way."""
+        return bool(re.fullmatch(r"==[\w.+!]+|[\w.+!]+\.\*", self.version))
+
+
+def parse_requirement(text: str, source: str) -> tuple[str, Requirement]:
+    """Return the channel that the text names, if any, and the requirement. Raises InvalidField."""
+    found = _SPEC.fullmatch(text.strip()) if len(text) <= 300 else None
+    rest = re.sub(r"\s*([<>=!~,|]+)\s*", r"\1", " ".join(found["rest"].split())) if found else ""
+    parts = _VERSION_AND_BUILD.fullmatch(rest)
+    if not found or (rest and not parts):
+        fix = "write it like pandas=1.5.3, and list packages of PyPI under `pip:`"
+        raise InvalidField(f"{text[:60]!r} does not name a conda package", field=source, fix=fix)
+    keys = dict(re.findall(r"""(\w+)\s*=\s*["']?((?<=["'])[^"']*|[^,"']*)""", found["keys"] or ""))
+    version = keys.get("version") or (parts["version"] if parts else "")
+    build = keys.get("build") or (parts and parts["build"]) or ""
+    requirement = Requirement(found["name"].lower(), _normalise_version(version, build), build, "declared", source)
+    return keys.get("channel") or found["channel"] or "", requirement
+
+
+def _normalise_version(version: str, build: str) -> str:
+    """In conda, `=1.2` means any version 1.2.x, unless a build follows. A version without an operator is exact."""
+    plain = re.fullmatch(r"(={0,2})([\w.+!]*?)(\.?\*)?", version)
+    if not plain:
+        return re.sub(r"^=(?=[^=])", "", version)
+    if not plain[2]:
+        return ""
+    return f"{plain[2]}.*" if plain[3] or (plain[1] == "=" and not build) else f"=={plain[2]}"
+
+
+def r_requirement(package: str, need: Need, source: str, version: str = "") -> Requirement:
+    """Return the requirement for a package of CRAN. conda-forge writes the version 7.3-60 as 7.3_60."""
+    name = R_BASE if package == "R" else f"r-{package.lower()}"
+    return Requirement(name, version.replace("-", "_"), need=need, source=source, label=package)
+
+
+def merge_requirements(requirements: Iterable[Requirement]) -> dict[str, Requirement]:
+    """Return one requirement for each name, which asks for all that the given ones do. Raises UnmetPin if two of them
+    pin different versions."""
+    merged: dict[str, Requirement] = {}
+    for one in requirements:
+        merged[one.name] = _merge_pair(merged[one.name], one) if one.name in merged else one
+    return merged
+
+
+def disagree(first: Requirement, second: Requirement) -> bool:
+    """Whether both name a version, and no version is both. Ranges are left to the solver."""
+    if not (first.is_exact and second.is_exact):
+        return False
+    shorter, longer = sorted((first, second), key=lambda one: len(_parts_of(one)))
+    start, whole = _parts_of(shorter), _parts_of(longer)
+    if shorter.version.startswith("=="):
+        start += ["0"] * (len(whole) - len(start))
+    return whole[: len(start)] != start
+
+
+def _merge_pair(first: Requirement, second: Requirement) -> Requirement:
+    if disagree(first, second):
+        if first.source == second.source:
+            raise UnmetPin(
+                f"the file asks for {first.shown} and for {second.shown}", field=first.source, fix="remove one of them"
+            )
+        what = f"{first.source} asks for {first.shown}, but {second.source} asks for {second.shown}"
+        raise UnmetPin(what, field="dependencies", fix=f"choose the file to use: --packages-from {first.source}")
+    strongest = min(first, second, key=lambda one: get_args(Need).index(one.need))
+    narrow, wide = sorted((first, second), key=lambda one: (not one.is_exact, -_precision_of(one)))
+    version = narrow.version
+    if wide.version and not wide.is_exact and wide.version != version:
+        version = ",".join(f"({one.version})" if "|" in one.version else one.version for one in (narrow, wide))
+        version = narrow.version if narrow.version.startswith("==") else version
+    return Requirement(
+        name=first.name,
+        version=version,
+        build=narrow.build or wide.build,
+        need=strongest.need,
+        source=narrow.source if version else strongest.source,
+        label=first.label or second.label,
+        checksum=first.checksum or second.checksum,
+        if_missing=strongest.if_missing or first.if_missing or second.if_missing,
+        is_from_pypi=first.is_from_pypi and second.is_from_pypi,
+    )
+
+
+def _parts_of(requirement: Requirement) -> list[str]:
+    return re.findall(r"[a-zA-Z0-9]+", requirement.version)
+
+
+def _precision_of(requirement: Requirement) -> int:
+    return len(_parts_of(requirement)) + 100 * requirement.version.startswith("==")

@@ -1,0 +1,71 @@
+"""Builds a solution step by step: a wish is granted if it fits with all that were granted before it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from quorate.environments.conda.channel import Build, CondaForge
+from quorate.environments.conda.requirement import PYTHON, R_BASE
+from quorate.model.environment_lock import PYTHON_VERSIONS
+
+OLDEST_R = "3.5"
+"""conda-forge's older builds of R need libraries that only Anaconda's channel has."""
+SUPPORTED = {PYTHON: f"python >={PYTHON_VERSIONS[0]},<={PYTHON_VERSIONS[-1]}.999", R_BASE: f"r-base >={OLDEST_R}"}
+_ONLY_CPYTHON = 'python_abi[build="^.*_cp3[0-9]+m?$"]'
+"""This excludes PyPy and the builds without a GIL, which the wheels of a job do not fit."""
+
+
+class Wish(NamedTuple):
+    """`specs` are the specifications that would do, the best first. Without `installs`, the wish only constrains the
+    package in case another one needs it."""
+
+    name: str
+    specs: Sequence[str]
+    installs: bool = True
+
+
+class Search:
+    """`solution` has the builds that meet all wishes granted so far, and `roots` the packages that they install."""
+
+    def __init__(self, channel: CondaForge, fixed: Sequence[Build] = ()) -> None:
+        self.channel = channel
+        self.solution: dict[str, Build] = {}
+        self.roots: set[str] = set()
+        self._fixed = fixed
+        self._specs: list[str] = []
+        self._constraints = [*SUPPORTED.values(), _ONLY_CPYTHON]
+
+    def grant_all(self, wishes: Sequence[Wish]) -> bool:
+        """Grant the best specification of every wish, or change nothing and return False."""
+        if not all(wish.specs for wish in wishes):
+            return False
+        specs = [*self._specs, *(wish.specs[0] for wish in wishes if wish.installs)]
+        constraints = [*self._constraints, *(wish.specs[0] for wish in wishes if not wish.installs)]
+        if not all(map(self._is_met, wishes)):
+            builds = self.channel.solve(specs, constraints, self._fixed)
+            if builds is None:
+                return False
+            self.solution = {build.name: build for build in builds}
+        self._specs, self._constraints = specs, constraints
+        self.roots.update(wish.name for wish in wishes if wish.installs)
+        return True
+
+    def grant_each(self, wishes: Sequence[Wish]) -> Iterator[Wish]:
+        """Grant the wishes in their order, and yield those for which no specification fits. Halving the list finds
+        the few that conflict with few solves."""
+        if len(wishes) == 1:
+            if not any(self.grant_all([wishes[0]._replace(specs=[spec])]) for spec in wishes[0].specs):
+                yield wishes[0]
+        elif not self.grant_all(wishes):
+            yield from self.grant_each(wishes[: len(wishes) // 2])
+            yield from self.grant_each(wishes[len(wishes) // 2 :])
+
+    def grant_what_fits(self, wishes: Sequence[Wish]) -> list[str]:
+        """Return the names of the packages whose wishes were not granted."""
+        impossible = [wish.name for wish in wishes if not wish.specs]
+        return impossible + [wish.name for wish in self.grant_each([wish for wish in wishes if wish.specs])]
+
+    def _is_met(self, wish: Wish) -> bool:
+        build = self.solution.get(wish.name)
+        return build.matches(wish.specs[0]) if build else not wish.installs

@@ -1,0 +1,224 @@
+"""Answers a question: the pins come first, then the R of a notebook, then the date, then what is optional."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+
+from msgspec.structs import replace
+
+from quorate.environments.conda.channel import Build, CondaForge, is_valid_spec
+from quorate.environments.conda.dated_versions import DatedVersions, release_times
+from quorate.environments.conda.pinned_versions import PinnedVersions
+from quorate.environments.conda.question import Answer, Question
+from quorate.environments.conda.requirement import PYTHON, R_BASE, Requirement
+from quorate.environments.conda.search import Search, Wish
+from quorate.environments.conda.summary import format_day
+from quorate.environments.conda.system_packages import is_compiler, is_system_package, without_system_packages
+from quorate.environments.version_options import UnmetPin
+from quorate.errors import InvalidField
+from quorate.files.file_formatting import some
+
+_WITH_PYTHON_BINDINGS = ("glib", "glib-tools", "nlopt", "util-linux")
+"""These libraries need Python only for their bindings and tools. They would add a whole Python to many R jobs."""
+_FOR_BINDINGS = (PYTHON, "python_abi", "numpy", "packaging", "setuptools")
+
+
+def solve_question(question: Question, note: Callable[[str], None]) -> Answer:
+    """Raises a UserError, or a WorldError if the channel does not answer."""
+    python = question.python_if_brought
+    for one in (*question.requirements, *([python] if python else [])):
+        if not is_valid_spec(one.spec):
+            fix = "write it like pandas=1.5.3 or pandas>=1.5,<2"
+            raise InvalidField(
+                f"the conda requirement {one.spec[:80]!r} does not name a version", field=one.source, fix=fix
+            )
+    channel = CondaForge(note)
+    channel.load(one.name for one in question.requirements)
+    solver = _Solver(channel, question)
+    builds = solver.solve()
+    if python and PYTHON in builds and not builds[PYTHON].matches(python.spec):
+        solver = _Solver(channel, replace(question, requirements=(python, *question.requirements)))
+        builds = solver.solve()
+    return solver.describe(builds)
+
+
+class _Solver:
+    def __init__(self, channel: CondaForge, question: Question) -> None:
+        self._channel = channel
+        self._question = question
+        self._requirements = list(self._match_pypi_names(question.requirements))
+        self._warnings: list[str] = []
+        if question.may_be_foreign and self._lacks_system_packages():
+            self._requirements, self._warnings = without_system_packages(self._requirements)
+        self._search = Search(channel, list(self._listed_files()))
+        self._dated = {name: DatedVersions(self._search, time_s) for name, time_s in question.times_s.items()}
+
+    def solve(self) -> dict[str, Build]:
+        search = self._search
+        firm = [one for one in self._requirements if one.need != "optional"]
+        pins = PinnedVersions(search, firm, self._question.nearest)
+        pins.grant()
+        decided = [R_BASE] if self._question.recorded_r and self._choose_recorded_r(pins) else []
+        for name, dated in self._dated.items():
+            if name in search.roots and name not in decided:
+                named = [one.name for one in self._packages_for(name) if one.need != "optional" or one.if_missing]
+                dated.choose_interpreter(self._allowed_builds(name, pins), named)
+        self._add_optional()
+        for name, dated in self._dated.items():
+            if name in search.roots:
+                dated.bound_packages(name, [one.name for one in self._packages_for(name)])
+        # MKL is large, and chooses its code by the processor's vendor.
+        if "mkl" in search.solution and not any("mkl" in one.spec for one in firm):
+            search.grant_what_fits([Wish("libblas", ["libblas * *openblas"], installs=False)])
+        # Files from before 2019 ask for any libgfortran, but can load only the version of their time.
+        if any(spec == "libgfortran >=3.0" for build in search.solution.values() for _, spec in build.depends):
+            search.grant_what_fits([Wish("libgfortran", ["libgfortran 3.*"], installs=False)])
+        without_bindings = self._needed_builds(_FOR_BINDINGS)
+        return self._needed_builds(()) if PYTHON in without_bindings else without_bindings
+
+    def describe(self, builds: dict[str, Build]) -> Answer:
+        chosen = [(one, builds[one.name]) for one in self._requirements if one.name in builds]
+        return Answer(
+            packages=tuple(self._channel.describe(builds[name]) for name in sorted(builds)),
+            for_python=tuple(
+                name for name in sorted(builds) if builds[name].interpreter == PYTHON and PYTHON in builds
+            ),
+            unfitting=tuple(
+                one.name for one in self._requirements if one.name not in builds and self._is_candidate(one)
+            ),
+            released_s={one.name: self._release_time(build) for one, build in chosen},
+            has_other_builds=any(one.build and not build.matches(one.spec) for one, build in chosen),
+            warnings=(
+                *self._warnings,
+                *self._changed_pins(builds),
+                *self._changed_r(builds),
+                *self._later_versions(builds),
+            ),
+        )
+
+    def _match_pypi_names(self, requirements: Sequence[Requirement]) -> Iterator[Requirement]:
+        """PyPI takes `-` and `_` for the same, and conda does not. A constraint on a package of PyPI says nothing about
+        a C library with the same name."""
+        names = {one.name for one in requirements}
+        for one in requirements:
+            other = replace(one, name=one.name.replace("-", "_"))
+            if not one.is_from_pypi or self._is_candidate(one):
+                yield one
+            elif other.name not in names and self._is_candidate(other):
+                yield other
+            elif one.need == "required":
+                yield one
+
+    def _lacks_system_packages(self) -> bool:
+        """An export that lists conda-forge and Anaconda's channels shows only by its versions whose builds it had."""
+        pins = (one for one in self._requirements if is_system_package(one.name) and one.need == "declared")
+        return not all(any(build.matches(one.spec) for build in self._channel.builds_of(one.name)) for one in pins)
+
+    def _listed_files(self) -> Iterator[Build]:
+        """The channel corrects what old packages need, so the solver may reject an explicit list that conda takes."""
+        listed = [one for one in self._requirements if one.build and one.need != "optional"]
+        found = [[build for build in self._channel.builds_of(one.name) if build.matches(one.spec)] for one in listed]
+        for one, builds in zip(listed, found, strict=True):
+            if builds and one.checksum and not self._channel.has_file(one.spec, one.checksum):
+                what = f"the hash of {one.shown} is not that of the file on conda-forge"
+                raise UnmetPin(what, field=one.source, fix="write the list again with `conda list --explicit`")
+        if self._question.is_explicit and all(found):
+            yield from (builds[-1] for builds in found)
+
+    def _packages_for(self, interpreter: str) -> Iterator[Requirement]:
+        for one in self._requirements:
+            builds = self._channel.builds_of(one.name)
+            if builds and builds[-1].interpreter == interpreter and one.need != "constraint":
+                yield one
+
+    def _allowed_builds(self, interpreter: str, pins: PinnedVersions) -> list[Build]:
+        spec = next((one.spec for one in self._requirements if one.name == interpreter), interpreter)
+        allowed = [build for build in pins.usable_builds(interpreter) if build.matches(spec)]
+        return allowed or [self._search.solution[interpreter]]
+
+    def _choose_recorded_r(self, pins: PinnedVersions) -> bool:
+        """Fix the R of the first notebook, or the next one that has the packages that the code names. Return whether
+        there is such a version."""
+        recorded = _split_minor(next(iter(self._question.recorded_r.values())))
+        minors = dict.fromkeys(build.minor for build in self._allowed_builds(R_BASE, pins))
+        wishes = [Wish(R_BASE, [f"{R_BASE} {minor}.*"]) for minor in minors if _split_minor(minor) >= recorded]
+        optional = (one for one in self._packages_for(R_BASE) if one.need == "optional" and one.if_missing)
+        named = [Wish(one.name, [one.spec]) for one in optional]
+        attempts = ([wish, *packages] for packages in ([named, []] if named else [[]]) for wish in wishes)
+        return any(map(self._search.grant_all, attempts))
+
+    def _add_optional(self) -> None:
+        """An optional package must not take the job back to old versions. But the newest R often lacks packages that
+        the one before it has, so a package that the code names may move the job there."""
+        search = self._search
+        optional = [one for one in self._requirements if one.need == "optional" and self._is_candidate(one)]
+        if R_BASE in search.roots and R_BASE not in self._dated:
+            minors = list(release_times(self._channel.builds_of(R_BASE), by_minor=True))
+            earlier = minors[max(0, minors.index(search.solution[R_BASE].minor) - 1)]
+            search.grant_all([Wish(R_BASE, [f"{R_BASE} >={earlier}"])])
+        if PYTHON in search.roots:
+            kept = [one.name for one in self._packages_for(PYTHON) if one.name in search.roots]
+            floors = [Wish(name, [f"{name} >={search.solution[name].version}"]) for name in kept]
+            search.grant_all([Wish(PYTHON, [f"{PYTHON} {search.solution[PYTHON].minor}.*"])])
+            search.grant_all([] if PYTHON in self._dated else floors)
+        search.grant_what_fits(
+            [Wish(one.name, [one.spec]) for one in sorted(optional, key=lambda one: not one.if_missing)]
+        )
+
+    def _is_candidate(self, one: Requirement) -> bool:
+        """A name on PyPI may belong to something else on conda-forge, such as a C library."""
+        builds = self._channel.builds_of(one.name)
+        return bool(builds) and (not one.is_from_pypi or any(build.interpreter == PYTHON for build in builds))
+
+    def _needed_builds(self, skipped_by_libraries: Sequence[str]) -> dict[str, Build]:
+        """R asks for compilers only to build further packages. The libraries that they need stay."""
+        solution = self._search.solution
+        due, needed = set(self._search.roots), dict[str, Build]()
+        while due:
+            build = solution[due.pop()]
+            needed[build.name] = build
+            unused = skipped_by_libraries if build.name in _WITH_PYTHON_BINDINGS else ()
+            due.update(name for name, _ in build.depends if name in solution and name not in (*needed, *unused))
+        return {name: build for name, build in needed.items() if not is_compiler(name)}
+
+    def _release_time(self, build: Build) -> int:
+        return release_times(self._channel.builds_of(build.name), by_minor=True).get(build.minor, 0)
+
+    def _changed_pins(self, builds: dict[str, Build]) -> Iterator[str]:
+        changes: dict[str, list[str]] = {}
+        for one in self._requirements:
+            build = builds.get(one.name)
+            if build and not build.matches(one.spec if "*" in one.build else one.version_spec):
+                changes.setdefault(one.source, []).append(
+                    f"{one.shown} is replaced by {one.format_version(build.version)}"
+                )
+            elif not build and one.need == "declared":
+                changes.setdefault(one.source, []).append(f"{one.shown} is left out")
+        for source, lines in changes.items():
+            yield f"{source or 'dependencies'}: with --nearest-versions, {'; '.join(lines)}"
+
+    def _changed_r(self, builds: dict[str, Build]) -> Iterator[str]:
+        for path, minor in self._question.recorded_r.items():
+            if minor != builds[R_BASE].minor:
+                what = f"the notebook was saved with R {minor}, but runs on R {builds[R_BASE].version}"
+                yield f"{path}: {what}, which fits the job's packages and other steps; pin r-base to choose another"
+
+    def _later_versions(self, builds: dict[str, Build]) -> Iterator[str]:
+        asked = {one.name: one for one in self._requirements}
+        for name, dated in self._dated.items():
+            if name not in self._search.roots:
+                continue
+            packages = [build for build in builds.values() if build.interpreter == name]
+            packages.sort(key=lambda build: (build.name not in asked, build.name))
+            later = []
+            for build in (builds[name], *packages):
+                one = asked.get(build.name, Requirement(build.name, label=build.name.removeprefix("r-")))
+                if not one.is_exact and dated.is_later(build):
+                    later.append(f"{one.title} {one.format_version(build.version)}")
+            if later:
+                day = format_day(self._question.times_s[name])
+                yield f"conda-forge has no versions of {day} that fit, so these are later: {some(later, 10)}"
+
+
+def _split_minor(minor: str) -> tuple[int, ...]:
+    return tuple(map(int, minor.split(".")))

@@ -1,0 +1,39 @@
+"""Words the lines that tell the user what was chosen from conda-forge."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
+from pathlib import Path
+
+from quorate.environments.conda.question import Answer
+from quorate.environments.conda.requirement import Requirement
+from quorate.environments.version_options import last_commit_time, suggest_commit_date
+
+_WELL_KNOWN = ("pandas", "numpy", "r-tidyverse", "r-dplyr", "r-data.table", "r-ggplot2")
+
+
+def describe_interpreter(
+    version: str, packages: Mapping[str, str], requirements: Sequence[Requirement], origin: str
+) -> str:
+    """Return a line such as "4.5.3 with dplyr 1.1.4 and 61 more, from renv.lock". `packages` has the versions of the
+    interpreter's packages."""
+    named = [one for one in requirements if one.name in packages and (one.need != "optional" or one.if_missing)]
+    if not named:
+        return f"{version}, from {origin}"
+    ranks = {name: rank for rank, name in enumerate(_WELL_KNOWN)}
+    first = min(named, key=lambda one: ranks.get(one.name, len(ranks)))
+    title, shown = first.title.removeprefix("r-"), first.format_version(packages[first.name])
+    more = f" and {len(packages) - 1} more" if len(packages) > 1 else ""
+    return f"{version} with {title} {shown}{more}, from {origin}"
+
+
+def format_day(time_s: int) -> str:
+    return datetime.fromtimestamp(time_s, UTC).date().isoformat()
+
+
+def suggest_date(answer: Answer, unpinned: Sequence[Requirement], folder: Path) -> str:
+    """Return advice to use `--as-of` if one of the `unpinned` packages is newer than the project's last commit."""
+    commit = last_commit_time(folder) if unpinned else None
+    later = [one.title for one in unpinned if commit and answer.released_s.get(one.name, 0) > commit.timestamp()]
+    return suggest_commit_date(later, commit) if commit and later else ""

@@ -1,0 +1,71 @@
+"""Finds the versions of Python that the files of a project ask for."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.environments.project_layout import BINDER_FOLDERS
+from quorate.environments.projects.local_pythons import text_of
+
+VERSION_FILES = (".python-version", "runtime.txt")
+PATCHES_MAX = 40
+_PLAIN = re.compile(r"(?:==?\s*)?(\d+(?:\.\d+){0,2})(\.?\*)?")
+_IN_FILE = re.compile(r"(?:c?python[-@]?)?(\d+(?:\.\d+){0,2})(?:$|[-/])|([<>=~].*)")
+
+
+class PythonRequest(NamedTuple):
+    """`versions` is a version such as `3.8` or `3.8.5`, or a specifier. `place` is the file that has it."""
+
+    versions: str
+    place: str
+
+    def __str__(self) -> str:
+        return f"{self.place} asks for Python {self.versions}"
+
+    @property
+    def plain(self) -> str:
+        """The version, if the request names one and no range."""
+        found = _PLAIN.fullmatch(self.versions.strip())
+        return found[1] if found else ""
+
+    @property
+    def patch_release(self) -> str:
+        return self.plain if self.plain.count(".") == 2 else ""
+
+    def allows(self, minor: str) -> bool:
+        """Whether some patch release of a version such as `3.8` fits. An unreadable request allows nothing."""
+        if self.plain:
+            return all(one == other for one, other in zip(minor.split("."), self.plain.split("."), strict=False))
+        if lowest := re.fullmatch(r">= *3\.(\d+)(?:\.\d+)?(?:, *<4(?:\.0)*)?", self.versions):
+            return tuple(map(int, minor.split("."))) >= (3, int(lowest[1]))  # this saves the import of `packaging`
+        from packaging.specifiers import InvalidSpecifier, SpecifierSet
+
+        try:
+            choices = [SpecifierSet(choice) for choice in self.versions.split("|")]
+        except InvalidSpecifier:
+            return False
+        return any(choice.contains(f"{minor}.{patch}") for choice in choices for patch in range(PATCHES_MAX))
+
+
+def version_files(folders: Sequence[Path]) -> Iterator[Path]:
+    """Yield the nearest file of each kind. Binder's runtime.txt may name a version of R instead."""
+    for name in VERSION_FILES:
+        paths = (folder / inner / name for folder in folders for inner in ("", *BINDER_FOLDERS))
+        path = next(filter(os.path.isfile, paths), None)
+        if path and (name != "runtime.txt" or _first_line(path).startswith("python")):
+            yield path
+
+
+def request_in(path: Path) -> PythonRequest | None:
+    """Return None if the file names no version of CPython. pyenv also accepts the names of environments."""
+    found = _IN_FILE.match(_first_line(path))
+    return PythonRequest(found[1] or found[2], path.name) if found else None
+
+
+def _first_line(path: Path) -> str:
+    lines = (line.strip() for line in re.sub("[\0\ufeff\ufffd]", "", text_of(path)[:4096]).splitlines())
+    return next((line for line in lines if line and not line.startswith("#")), "")

@@ -1,0 +1,76 @@
+"""Names the environment files that a job has not read, and decides which files `--packages-from` can take."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Collection, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+from quorate.environments.projects.project_files import ProjectFiles
+from quorate.environments.version_options import UnmetPin, VersionOptions
+from quorate.errors import UserError
+
+if TYPE_CHECKING:
+    from quorate.environments.conda.project import CondaProject
+
+_UNREADABLE = re.compile(
+    r"(?i).*\.(py|cfg|ini|json|nix)|pixi\.lock|(?!.*pyproject|pylock\.).*\.toml|.*conda-lock\.ya?ml"
+    r"|.*requirements.*\.lock|dockerfile"
+)
+_READABLE = "a file such as requirements.txt, pyproject.toml, uv.lock, environment.yml or renv.lock"
+
+
+class JobLanguages(NamedTuple):
+    """What a job runs. Make counts as a shell."""
+
+    has_python: bool = True
+    has_r: bool = False
+    has_shell: bool = False
+
+    def use(self, conda: CondaProject) -> bool:
+        """Return whether the job has a use for the project's environment file of conda."""
+        return self.has_shell or (self.has_r and conda.names_r) or (self.has_python and bool(conda.python_source))
+
+
+def require_usable(options: VersionOptions, languages: JobLanguages) -> None:
+    """Raises a UserError if the file of `--packages-from` cannot be read, or if the job has no use for it."""
+    path = options.packages_from
+    if path is None:
+        return
+    if _UNREADABLE.fullmatch(path.name):
+        raise UnmetPin(f"Quorate cannot read packages from {path.name}", field="packages-from", fix=f"pass {_READABLE}")
+    conda = ProjectFiles(None, options).conda
+    if conda.environment:
+        is_used, what = languages.use(conda), "lists no package for the languages of this job"
+    elif conda.r_files:
+        is_used, what = languages.has_r, "is for R, which this job does not run"
+    else:
+        is_used, what = languages.has_python, "is for Python, which this job does not run"
+    if not is_used:
+        raise UnmetPin(f"{path.name} {what}", field="packages-from", fix="omit --packages-from, or pass another file")
+
+
+def describe_unread(
+    searched: Sequence[ProjectFiles], read: Collection[Path], languages: JobLanguages | None
+) -> list[str]:
+    """Return the warning, if there is one. Without `languages`, the job cannot take `--packages-from`."""
+    real = set(map(os.path.realpath, read))
+    found = {path: name for files in searched for path, name in files.environment_files().items()}
+    unread = {path: name for path, name in found.items() if os.path.realpath(path) not in real}
+    if not unread:
+        return []
+    line = f"these environment files are not read: {', '.join(unread.values())}"
+    if usable := [name for path, name in unread.items() if languages and _is_usable(path, languages)]:
+        which = "one of them" if len(usable) == len(unread) else " or ".join(usable)
+        line += f"; to use {which}, add --packages-from FILE"
+    return [line]
+
+
+def _is_usable(path: Path, languages: JobLanguages) -> bool:
+    try:
+        require_usable(VersionOptions(packages_from=path), languages)
+    except UserError:
+        return False
+    return True

@@ -1,0 +1,138 @@
+"""Runs uv so that it builds nothing, because a build would run a stranger's code outside any jail.
+
+`--only-binary` and `--no-build` give way to a setting or a line such as `no-binary`. So uv gets only those settings of
+a project that are known to be harmless, and no line that is an option. If it still wants to build, for example because
+of the user's own settings, it fails before any code runs: a file stands where it would create the build's folder."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import subprocess
+import tomllib
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from datetime import date, time
+from fnmatch import fnmatch
+from pathlib import Path
+from typing import Any
+
+from quorate.environments.projects.uv_settings import UV_S
+from quorate.errors import InvalidField, UserError
+from quorate.files.saved_text import read_text
+from quorate.model.units import MIB
+
+BUILDS_FOLDER = "builds-v0"
+SETTINGS_BYTES_MAX = 16 * MIB
+_PLACES = frozenset({"index", "index-url", "extra-index-url", "find-links"})
+_HARMLESS = frozenset(
+    {"no-index", "index-strategy", "keyring-provider", "allow-insecure-host", "native-tls", "system-certs", "offline"}
+    | {"http-proxy", "https-proxy", "no-proxy", "resolution", "prerelease", "prerelease-package", "fork-strategy"}
+    | {"exclude-newer", "exclude-newer-package", "dependency-metadata", "torch-backend"}
+    | {"constraint-dependencies", "override-dependencies", "exclude-dependencies"}
+)
+_WITHHELD = re.compile(r"UV_((NO_|ONLY_)?(BINARY|BUILD|CACHE).*|CONSTRAINT|OVERRIDE|PROJECT|WORKING_DIR.*)")
+
+
+def run_uv(
+    command: Sequence[str],
+    variables: Mapping[str, str],
+    cache: Path,
+    folder: Path,
+    given: bytes = b"",
+    timeout_s: float = UV_S,
+) -> subprocess.CompletedProcess[bytes]:
+    """Run the command in `folder`, with `given` as its standard input. Raises OSError and TimeoutExpired."""
+    cache.mkdir(parents=True, exist_ok=True, mode=0o700)
+    (cache / BUILDS_FOLDER).write_bytes(b"")
+    return subprocess.run(
+        [*command, f"--cache-dir={cache.absolute()}"],
+        input=given,
+        cwd=folder,
+        env={name: text for name, text in variables.items() if not _WITHHELD.fullmatch(name)},
+        capture_output=True,
+        timeout=timeout_s,
+    )
+
+
+def join_requirements(lines: Iterable[str]) -> str:
+    """Return the text of a file for uv. Raises InvalidField if uv could take a part of a line for an option."""
+    lines = list(lines)
+    for line in lines:
+        if not re.fullmatch(r"(\w|--find-links |--no-index$)[^\r\n]*", line.strip()):
+            what = "a package's name or address has a line break, or begins like an option"
+            raise InvalidField(what, field="dependencies", fix="correct the project's lock or requirements")
+    return "\n".join(lines)
+
+
+def read_project_settings(folder: Path | None) -> dict[str, Any]:
+    """Return the harmless settings in the file that uv would find from this folder. Raises a UserError."""
+    folders = [folder.absolute(), *folder.absolute().parents] if folder else []
+    tables = [_read_tool_table(each) for each in folders]
+    tops = (place for place, each in enumerate(folders) if _has_member(each, tables[place], folders[:place]))
+    start = next(tops, 0)
+    for each, table in zip(folders[start:], tables[start:], strict=True):
+        if os.path.isfile(each / "uv.toml"):
+            return _keep_harmless(_read_toml(each / "uv.toml"), each)
+        if table is not None:
+            return _keep_harmless(table, each)
+    return {}
+
+
+def write_settings(settings: Mapping[str, Any], scratch: Path) -> str:
+    """Return the option with which uv takes these for the project's settings. The user's own still count."""
+    lines = [f"{key} = {_format_toml(value)}" for key, value in settings.items()]
+    (scratch / "uv.toml").write_text("\n".join(lines), "utf-8")
+    return f"--project={scratch}"
+
+
+def _read_toml(path: Path) -> dict[str, Any]:
+    try:
+        return tomllib.loads(read_text(path, path.name, SETTINGS_BYTES_MAX))
+    except (tomllib.TOMLDecodeError, RecursionError):
+        raise InvalidField("the file is not valid TOML", field=path.name, fix="correct the file") from None
+
+
+def _read_tool_table(folder: Path) -> dict[str, Any] | None:
+    """Like uv, pass over a pyproject.toml that cannot be read. The reader of the project reports that."""
+    with suppress(UserError, LookupError, TypeError):
+        if os.path.isfile(folder / "pyproject.toml"):
+            table = _read_toml(folder / "pyproject.toml")["tool"]["uv"]
+            return table if isinstance(table, dict) else None
+    return None
+
+
+def _has_member(top: Path, table: Any, below: Sequence[Path]) -> bool:
+    """The members of a workspace have the settings of its top folder."""
+    with suppress(LookupError, TypeError, AttributeError):
+        members, others = (table["workspace"].get(key, ()) for key in ("members", "exclude"))
+        names = [each.relative_to(top).as_posix() for each in below]
+        is_member = any(fnmatch(name, os.path.normpath(pattern)) for name in names for pattern in members)
+        return is_member and not any(fnmatch(name, os.path.normpath(pattern)) for name in names for pattern in others)
+    return False
+
+
+def _keep_harmless(table: Mapping[str, Any], folder: Path) -> dict[str, Any]:
+    kept = {key: value for key, value in table.items() if key in _HARMLESS}
+    kept |= {key: _make_absolute(value, folder) for key, value in table.items() if key in _PLACES}
+    if isinstance(table.get("pip"), dict):
+        kept["pip"] = _keep_harmless(table["pip"] | {"pip": None}, folder)
+    return kept
+
+
+def _make_absolute(place: Any, folder: Path) -> Any:
+    """A path in a file of settings is relative to that file."""
+    if isinstance(place, list):
+        return [_make_absolute(one, folder) for one in place]
+    if isinstance(place, dict) and "url" in place:
+        return place | {"url": _make_absolute(place["url"], folder)}
+    return str(folder / place) if isinstance(place, str) and not re.match(r"\w+://|file:", place) else place
+
+
+def _format_toml(value: Any) -> str:
+    if isinstance(value, dict):
+        return "{" + ", ".join(f"{_format_toml(key)} = {_format_toml(one)}" for key, one in value.items()) + "}"
+    if isinstance(value, list):
+        return "[" + ", ".join(map(_format_toml, value)) + "]"
+    return json.dumps(value.isoformat() if isinstance(value, date | time) else value, ensure_ascii=False)

@@ -1,0 +1,143 @@
+"""Takes packages as they are installed on this machine. Only their metadata and their files are read."""
+
+from __future__ import annotations
+
+import ast
+import csv
+import os
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dataclasses import replace
+from importlib.metadata import PathDistribution
+from pathlib import Path
+
+from quorate.environments.projects.known_packages import ONLY_FASTER
+from quorate.environments.projects.local_pythons import Environment, text_of
+from quorate.environments.projects.project import normalised
+from quorate.environments.pure.package import COMPILED_FIX, Package, described, name_of
+from quorate.errors import BadScript, MissingPackage, UnreadableFile
+from quorate.execute.runtimes.published import PublishedRuntime
+from quorate.files.python_source import parsed
+from quorate.model.workspace import path_fault
+
+_LIBRARY = re.compile(r"\.(so(\.\d+)*|pyd|dylib)$")
+_LEFT_OUT = re.compile(r"(^|/)__pycache__/|\.(pyc|pth|js\.map)$|-info/(INSTALLER|RECORD|REQUESTED|direct_url\.json)$")
+LIBRARIES_MAX = 4
+"""A package with more is not searched for a way to do without them."""
+
+
+def owners_of(place: Path, environment: Environment) -> list[str]:
+    """The packages that have installed a top-level file or folder. Several can share a folder without __init__.py."""
+    module = place.name.partition(".")[0]
+    records = {name: record for name, record in environment.records.items() if record.parent == place.parent}
+    found = []
+    for name in sorted(records, key=lambda name: normalised(module) not in name):
+        listed = "\n" + text_of(records[name] / "RECORD")
+        if f"\n{place.name}/" in listed or f"\n{place.name}," in listed or module in _tops(records[name], listed):
+            found.append(name)
+            if place.is_file() or (place / "__init__.py").is_file():
+                break
+    return found
+
+
+def _tops(record: Path, listed: str) -> list[str]:
+    """The modules of a package without a list of files, as Linux distributions install them. An .egg-info beside a
+    project's own files belongs to an editable install."""
+    if listed.strip() or not record.parent.name.endswith("-packages"):
+        return []
+    return text_of(record / "top_level.txt").split() or [record.stem.partition("-")[0].lower()]
+
+
+def installed(name: str, environment: Environment) -> Package | None:
+    """None if it is not there. Raises MissingPackage if it is compiled."""
+    record = environment.records.get(name)
+    if record is None:
+        return None
+    site, listed = record.parent, text_of(record / "RECORD")
+    paths = [row[0] for row in csv.reader(listed.splitlines()) if row]
+    if not paths:
+        places = [site / (top + end) for top in _tops(record, listed) for end in ("", ".py")]
+        places += [path for top in _tops(record, listed) for path in site.glob(f"{top}.*so")]
+        paths = [path for place in (record, *places) for path in files_below(place)]
+    paths = [path for path in paths if not _LEFT_OUT.search(path) and not path_fault(f"packages/{path}")]
+    about = text_of(record / "METADATA") or text_of(record / "PKG-INFO") or text_of(record)
+    if record.suffix == ".egg-info":
+        about = "".join(f"Requires-Dist: {line}\n" for line in PathDistribution(record).requires or ()) + about
+    return with_files(replace(described(about), name=name), site, paths)
+
+
+def files_below(place: Path) -> Iterator[str]:
+    """The paths of a file, or of the files in a folder, from the folder above it."""
+    if place.is_file():
+        yield place.name
+    for folder, folders, names in os.walk(place):
+        folders[:] = [name for name in folders if name.isidentifier() or place.suffix or not name.startswith(".")]
+        yield from (os.path.relpath(os.path.join(folder, name), place.parent) for name in names)
+
+
+def with_files(package: Package, site: Path, paths: list[str]) -> Package:
+    """Leaves out a compiled part that only makes the package faster. Raises MissingPackage for any other."""
+    known = set(paths)
+    stems = [re.sub(r"\.[^/]*$", "", path) for path in filter(_LIBRARY.search, paths)]
+    alone = [stem for stem in stems if f"{stem}.py" not in known and not stem.endswith("__mypyc")]
+    if alone and package.name not in ONLY_FASTER:
+        read_ones = [path for path in paths if path.endswith(".py") and not re.search(r"(^|/)tests?/", path)]
+        sources = [text_of(site / path) for path in read_ones if len(alone) <= LIBRARIES_MAX]
+        if not all(_is_optional(stem.rpartition("/")[2], sources) for stem in alone):
+            raise MissingPackage(
+                f"{package} is compiled, so it cannot run in WebAssembly", field="dependencies", fix=COMPILED_FIX
+            )
+    places = {path: os.path.join(site, path) for path in sorted(known) if not _LIBRARY.search(path)}
+    sizes = {path: os.path.getsize(place) for path, place in places.items() if os.path.isfile(place)}
+
+    def read() -> dict[str, bytes]:
+        try:
+            return {path: Path(places[path]).read_bytes() for path in sizes}
+        except OSError as fault:
+            what = f"{fault.filename}: {fault.strerror}"
+            raise UnreadableFile(what, field="dependencies", fix=f"install {package.name} again") from None
+
+    return replace(package, sizes=sizes, read=read, origin=str(site))
+
+
+def _is_optional(library: str, sources: list[str]) -> bool:
+    """Whether some source goes on when the import of a compiled module fails, and none imports it unconditionally."""
+    statement = re.compile(rf"(?m)^(from|import) .*\b{re.escape(library)}\b")
+    sources = [source for source in sources if library in source]
+    if any(map(statement.search, sources)):
+        return False
+    for source in sources:
+        with suppress(BadScript):
+            for node in (node for node in ast.walk(parsed(library, source.encode())) if isinstance(node, ast.Try)):
+                gives_up = any(isinstance(part, ast.Raise) for each in node.handlers for part in ast.walk(each))
+                if node.handlers and not gives_up and any(statement.match(ast.unparse(each)) for each in node.body):
+                    return True
+    return False
+
+
+def with_needs(
+    wanting: Package, environment: Environment, runtime: PublishedRuntime, fixed: Mapping[str, Package]
+) -> dict[str, Package]:
+    """What `wanting` needs, and what that needs, unless the runtime or `fixed` has it. Like Python, this takes the
+    version that is there, and goes on without what is not. Raises MissingPackage."""
+    found: dict[str, Package] = {}
+    due = [wanting]
+    for user in due:
+        for need in user.needs_in(runtime):
+            name = name_of(need)
+            if name in runtime.packages or name == "quorate" or (name in found and need.extras <= found[name].extras):
+                continue
+            try:
+                package = found.get(name) or fixed.get(name) or installed(name, environment)
+            except MissingPackage:
+                what = f"{name} is compiled" if user is wanting else f"{user} needs {name}, which is compiled"
+                what += f", and the runtime {runtime.name} does not have it"
+                raise MissingPackage(what, field="dependencies", fix=COMPILED_FIX) from None
+            if package and not package.pythons.contains(runtime.runtime.version):
+                what = f"{package} needs Python {package.pythons}, but the runtime is {runtime.title}"
+                raise MissingPackage(what, field="dependencies", fix="install another version of it")
+            if package:
+                found[name] = replace(package, extras=package.extras | need.extras)
+                due.append(found[name])
+    return found

@@ -1,0 +1,150 @@
+"""Keeps a script out of a runtime in WebAssembly that would run other code than its project names. The versions of
+such a runtime are fixed, so the script then runs natively, or not at all."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Mapping
+from typing import TYPE_CHECKING
+
+from quorate.environments.projects.lock_files import hashes_in
+from quorate.environments.projects.project import Project, seems_to_limit
+from quorate.environments.projects.project_files import COMMAND, NEAREST, ProjectFiles
+from quorate.environments.projects.python_requests import PythonRequest
+from quorate.environments.projects.uv_settings import is_public_index
+from quorate.environments.version_options import UnmetPin
+from quorate.execute.runtimes.published import PublishedRuntime
+from quorate.files.file_formatting import some
+from quorate.files.user_notes import ImportantNote
+
+if TYPE_CHECKING:
+    from quorate.environments.pure.package import Package
+
+_BENEATH = {"numpy": "contourpy matplotlib pandas scikit-learn scipy statsmodels", "scipy": "scikit-learn statsmodels"}
+"""Each computes for the packages beside it, so its version counts although the script does not import it."""
+
+
+class OtherPython(UnmetPin):
+    """Only its version of Python rules out a runtime in WebAssembly. The user may decide for it by its name."""
+
+    def __init__(self, message: str, runtime: str) -> None:
+        self.way_out = f"accept the Python of WebAssembly with --runtime {runtime}"
+        super().__init__(message, field="python", fix=f"use the runtime native, or {self.way_out}")
+
+
+class PinChecks:
+    """The script imports the packages `imported`, and brings the `packages`. `kernel` is a notebook's Python. The job
+    must also have the packages that are `required`."""
+
+    def __init__(
+        self,
+        files: ProjectFiles,
+        imported: Collection[str],
+        packages: Mapping[str, Package],
+        kernel: PythonRequest | None,
+        required: Collection[str] = (),
+    ) -> None:
+        self._files = files
+        self._imported = {*imported, *(name for name, users in _BENEATH.items() if set(imported) & set(users.split()))}
+        self._imported.update(required)
+        self._packages = packages
+        self._kernel = kernel if kernel and kernel.plain else None
+        self._required = required
+
+    def fitting(
+        self, runtimes: list[PublishedRuntime], nearest: bool, note: Callable[[str], None], *, is_named: bool = False
+    ) -> list[PublishedRuntime]:
+        """Return those that honour the project. The best of `runtimes` is the first. Raises UnmetPin if none does,
+        unless the user accepts the `nearest` versions. A runtime that `is_named` decides on the version of Python."""
+        faults = {runtime.name: list(self._find_faults(runtime)) for runtime in runtimes}
+        pythons = {runtime.name: list(self._find_other_pythons(runtime)) for runtime in runtimes}
+        able = [runtime for runtime in runtimes if not faults[runtime.name]]
+        if fitting := [runtime for runtime in able if not pythons[runtime.name]]:
+            return self._prefer_recorded(fitting, note)
+        best = (able or runtimes)[0]
+        found = [*faults[best.name], *pythons[best.name]]
+        if able and is_named:
+            note(ImportantNote(f"with --runtime {best.name}, the job runs although {'; '.join(found)}"))
+        elif nearest:
+            note(ImportantNote(f"with --nearest-versions, the job runs although {'; '.join(found)}"))
+        elif able:
+            raise OtherPython(found[0], best.name)
+        else:
+            raise UnmetPin(found[0], field="dependencies", fix=f"use the runtime native, or accept that with {NEAREST}")
+        return [best]
+
+    def _prefer_recorded(self, runtimes: list[PublishedRuntime], note: Callable[[str], None]) -> list[PublishedRuntime]:
+        """What a notebook has recorded is no pin, so it rules out no runtime."""
+        kernel = self._kernel
+        same = [runtime for runtime in runtimes if not kernel or kernel.allows(runtime.runtime.version)]
+        if kernel and not same:
+            versions = " or ".join(runtime.runtime.version for runtime in runtimes)
+            note(
+                ImportantNote(f"the job runs on Python {versions}, not on {kernel.versions} as {kernel.place} records")
+            )
+        return same or runtimes
+
+    def _find_other_pythons(self, runtime: PublishedRuntime) -> Iterator[str]:
+        requests = self._files.python_requests
+        for request in requests:
+            if request.place != COMMAND and not request.allows(runtime.runtime.version):
+                yield f"{request}, but the runtime is {runtime.title}"
+        if self._kernel and self._kernel.versions.startswith("2") and not requests:
+            yield f"{self._kernel.place} is for Python {self._kernel.versions}, but the runtime is {runtime.title}"
+
+    def _find_faults(self, runtime: PublishedRuntime) -> Iterator[str]:
+        files = self._files
+        for request in files.python_requests:
+            if request.place == COMMAND and not request.allows(runtime.runtime.version):
+                yield f"{request}, but the runtime is {runtime.title}"
+        if files.python_source and (self._imported or self._packages):
+            yield f"{files.python_source.name} lists conda packages, which WebAssembly cannot run"
+        if project := files.project:
+            yield from self._find_other_versions(project, runtime)
+            yield from self._find_other_files(project)
+        if lacking := [name for name in self._required if name not in runtime.packages and name not in self._packages]:
+            yield f"the project requires {some(lacking, 3)}, which the job would lack in WebAssembly"
+
+    def _find_other_versions(self, project: Project, runtime: PublishedRuntime) -> Iterator[str]:
+        versions = {name: runtime.packages[name] for name in sorted(self._imported & runtime.packages.keys())}
+        versions |= {name: package.version for name, package in self._packages.items()}
+        for path, reason in project.lost_bounds[:1] if versions else ():
+            yield f"{path.name} may limit versions, but cannot be read in full: {reason}"
+        for name, version in versions.items():
+            yield from self._find_other_locked_versions(project, name, version)
+            if any(map(seems_to_limit, project.bound_lines(name))):
+                from quorate.environments.pure.package import allows, applies  # slow to import
+
+                for line in project.unreadable_lines(name)[:1]:
+                    yield f"the project has {line.partition('@')[0][:60]!r}, which is not a requirement"
+                unmet = [
+                    bound for bound in project.bounds(name) if applies(bound, runtime) and not allows(bound, version)
+                ]
+                for bound in unmet[:1]:
+                    yield f"the project asks for {name}{bound.specifier}, but WebAssembly would use {version}"
+
+    def _find_other_locked_versions(self, project: Project, name: str, version: str) -> Iterator[str]:
+        """The project's bounds have no pin from a further lock, or from one with a version for each Python."""
+        for lock in self._files.locks:
+            locked = [entry.version for entry in lock.entries if entry.name == name and entry.version]
+            is_among_bounds = any(f"{name}=={one}" in project.bound_lines(name) for one in locked[:1] if not locked[1:])
+            if locked and version not in locked and not is_among_bounds:
+                yield f"{lock.path.name} has {name} {' or '.join(locked)}, but WebAssembly would use {version}"
+
+    def _find_other_files(self, project: Project) -> Iterator[str]:
+        """These packages were fetched by name from the index of this machine's pip."""
+        for name, package in self._packages.items():
+            texts = [entry.text for lock in self._files.locks for entry in lock.entries if entry.name == name]
+            allowed = hashes_in(" ".join([project.hashes.get(name, ""), *texts]))
+            if package.sha256 and allowed and package.sha256 not in allowed:
+                yield f"the wheel of {package} for WebAssembly has a hash that the project does not list"
+            elif package.sha256 and not allowed and (name in project.own_indexes or _has_own_index(project)):
+                yield f"the project has its own index, but for WebAssembly {package} would come from that of pip"
+
+
+def _has_own_index(project: Project) -> bool:
+    indexes = [
+        address for kind, _, address in (one.partition("=") for one in project.options) if "index" in kind and address
+    ]
+    return (isinstance(project.uv_table, dict) and "index" in project.uv_table) or not all(
+        map(is_public_index, indexes)
+    )

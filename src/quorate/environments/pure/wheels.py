@@ -1,0 +1,166 @@
+"""Pure wheels from the index that the user's pip is set up for.
+
+pip fetches one wheel at a time, because it would resolve for this machine: it knows neither the platform of a runtime
+nor the packages in it. Each of its answers is kept, also a no, so a repeated resolution needs no pip and no network.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+import subprocess
+import tempfile
+import time
+import zipfile
+import zlib
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+from typing import Literal
+
+import msgspec
+from packaging.specifiers import SpecifierSet
+
+from quorate.crypto.digests import blob_digest
+from quorate.environments.pure.package import COMPILED_FIX, Package, described
+from quorate.environments.pure.sdists import as_wheel, unpacked_source
+from quorate.errors import MissingPackage, WorldError
+from quorate.execute.packages.pip import run_pip
+from quorate.execute.wasm.code_cache import cache_folder
+from quorate.model.workspace import path_fault
+
+PIP_S = 300
+_LIST = ("index", "versions", "-vv", "--ignore-requires-python")
+COMPILED_S = 3600
+"""For so long, a package that was compiled is not asked for again."""
+
+
+class NoWheel(msgspec.Struct):
+    """Why pip fetched nothing, and its last words. `source` is the archive's address, if no version has a wheel."""
+
+    cause: Literal["compiled", "python", "absent", "unreachable"]
+    said: str = ""
+    at_s: float = msgspec.field(default_factory=time.time)
+    source: str = ""
+
+
+class Index:
+    """With `asks_again`, a no of an earlier run does not count. `has_old_no` says whether one did."""
+
+    def __init__(self, *, asks_again: bool = False) -> None:
+        self._asks_again = asks_again
+        self._answers: dict[Path, Package | NoWheel] = {}
+        self.has_old_no = False
+
+    def newest(self, name: str, bounds: str, python: str) -> Package | NoWheel:
+        return self._answer(name, f"{bounds} {python}", lambda folder: _fetched(name, bounds, python, folder))
+
+    def from_source(self, name: str, address: str) -> Package | NoWheel:
+        return self._answer(name, f" @ {address}", lambda folder: _unpacked(name, address, folder))
+
+    def _answer(self, name: str, question: str, fetch: Callable[[Path], Path | NoWheel]) -> Package | NoWheel:
+        folder = cache_folder() / "wheels" / blob_digest(f"{name}{question}".encode()).hex()[:32]
+        if folder not in self._answers:
+            try:
+                answer = self._kept(folder) or fetch(folder)
+            except (OSError, subprocess.TimeoutExpired) as fault:
+                what = f"{name} could not be fetched: {fault}"
+                raise WorldError(what, field="dependencies", fix="try again") from None
+            self._answers[folder] = package_in(answer) if isinstance(answer, Path) else answer
+        return self._answers[folder]
+
+    def _kept(self, folder: Path) -> Path | NoWheel | None:
+        for wheel in sorted(folder.glob("*.whl")):
+            return wheel
+        try:
+            no = None if self._asks_again else msgspec.json.decode((folder / "no.json").read_bytes(), type=NoWheel)
+        except (OSError, msgspec.MsgspecError):
+            return None
+        self.has_old_no |= no is not None and (no.cause != "compiled" or time.time() - no.at_s > COMPILED_S)
+        return no
+
+
+def _fetched(name: str, bounds: str, python: str, folder: Path) -> Path | NoWheel:
+    pure = ["--only-binary=:all:", "--platform=any", "--abi=none", f"--python-version={python}"]
+    if re.search(r"[/\\]", name + bounds):
+        return NoWheel("absent", "a version cannot be a path")
+    wanted = f"{name} ({bounds})" if bounds else name  # pip would build a file that is called like `name===1.zip`
+    folder.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=folder.parent) as partial:
+        done = run_pip("download", "--no-deps", *pure, "--dest", partial, wanted, timeout_s=PIP_S)
+        for wheel in () if done.returncode else Path(partial).glob("*.whl"):
+            return wheel.replace(folder / wheel.name)
+    no = NoWheel("absent", done.stderr.strip().rpartition("\n")[2].removeprefix("ERROR: ")[:160])
+    if "Retrying (" in done.stderr:
+        return NoWheel("unreachable", no.said)
+    if "requires a different Python" in done.stderr:
+        no.cause = "python"
+    elif listed := re.search(r"Available versions: (.*)", run_pip(*_LIST, name, timeout_s=PIP_S).stdout):
+        version = next(iter(SpecifierSet(bounds).filter(listed[1].split(", "))), "")
+        no.cause = "compiled" if version else "absent"
+        no.source = _only_source(name, version, listed.string)
+    return _remembered(no, folder)
+
+
+def _only_source(name: str, version: str, listing: str) -> str:
+    """A package with wheels is compiled, or has a pure version that serves better."""
+    wheel = rf"(?i)/{re.sub('[-_.]', '[-_.]', name)}-\d[^/\s]*(?<!-py2-none-any)\.whl"
+    link = re.search(rf"(?m)Found link (\S+?)(?: .*)?, version: {re.escape(version)}$", listing)
+    return re.sub(r"//[^/]*@", "//", link[1]) if link and not re.search(wheel, listing) else ""
+
+
+def _unpacked(name: str, address: str, folder: Path) -> Path | NoWheel:
+    folder.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=folder.parent) as partial:
+        if not (source := unpacked_source(name, address, Path(partial), PIP_S)):
+            return NoWheel("compiled")  # not kept, as the next download may succeed
+        wheel = as_wheel(source, name, Path(partial))
+        return wheel.replace(folder / wheel.name) if wheel else _remembered(NoWheel("compiled"), folder)
+
+
+def _remembered(no: NoWheel, folder: Path) -> NoWheel:
+    (folder / "no.json").write_bytes(msgspec.json.encode(no))
+    return no
+
+
+@contextmanager
+def _opened(wheel: Path) -> Iterator[zipfile.ZipFile]:
+    try:
+        with zipfile.ZipFile(wheel) as archive:
+            yield archive
+    except (OSError, ValueError, EOFError, RuntimeError, zipfile.BadZipFile, zlib.error) as fault:
+        raise MissingPackage(
+            f"the package file {wheel.name} is damaged: {fault}", field="dependencies", fix=f"remove {wheel}"
+        ) from None
+
+
+def package_in(wheel: Path) -> Package:
+    with _opened(wheel) as archive:
+        entries = _placed(archive)
+        (about,) = (entry for path, entry in entries.items() if re.fullmatch(r"[^/]+\.dist-info/METADATA", path))
+        package = described(archive.open(about).read(2**20).decode(errors="replace").replace("\r\n", "\n"))
+    for path in entries:
+        if fault := "is compiled" if path.endswith(".so") else path_fault(f"packages/{path}"):
+            raise MissingPackage(f"{path[:80]!r} in {wheel.name} {fault}", field="dependencies", fix=COMPILED_FIX)
+
+    def read() -> dict[str, bytes]:
+        with _opened(wheel) as archive:
+            return {path: archive.open(entry).read(entry.file_size) for path, entry in entries.items()}
+
+    sizes = {path: entry.file_size for path, entry in entries.items()}
+    return replace(package, sizes=sizes, read=read, sha256=hashlib.sha256(wheel.read_bytes()).hexdigest())
+
+
+def _placed(archive: zipfile.ZipFile) -> dict[str, zipfile.ZipInfo]:
+    """Each file by the path from which Python imports it. A job reads no .pth file, so the folders that one names are
+    emptied into the top."""
+    entries = {re.sub(r"^[^/]+\.data/(pure|plat)lib/", "", each.filename): each for each in archive.infolist()}
+    entries = {
+        path: each for path, each in entries.items() if not each.is_dir() and not re.match(r"[^/]+\.data/", path)
+    }
+    for listing in [entry for path, entry in entries.items() if re.fullmatch(r"[^/]+\.pth", path)]:
+        for line in archive.open(listing).read(2**16).decode(errors="replace").splitlines():
+            folder = line.strip().removeprefix("./").rstrip("/") + "/"
+            entries = {path.removeprefix(folder): entry for path, entry in entries.items()}
+    return entries

@@ -1,0 +1,266 @@
+"""Lists the files that the package indexes have of a package. uv tells only which wheels it would install on one
+Python, but the choice of that Python, source archives and nearest versions need the whole list. The lists are kept, so
+a second use needs no network."""
+
+from __future__ import annotations
+
+import hashlib
+import html
+import os
+import re
+import threading
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import cached_property
+from pathlib import Path
+from typing import Any
+from urllib.parse import unquote, urljoin, urlsplit
+
+import msgspec
+from packaging.specifiers import SpecifierSet
+from packaging.version import InvalidVersion, Version
+
+from quorate.environments.projects.logins import hide_logins, without_login
+from quorate.environments.projects.project import normalised
+from quorate.environments.projects.uv_settings import is_public_index, is_same_index
+from quorate.environments.stored_json import store_json
+from quorate.environments.wheels.downloads import INDEX_FIX, Downloads, hash_of
+from quorate.environments.wheels.uv import FoundWheel, Uv
+from quorate.errors import WorldError
+from quorate.execute.wasm.code_cache import cache_folder
+
+SOURCE_SUFFIXES = (".tar.gz", ".zip", ".tar.bz2", ".tgz")
+PAGES_AT_ONCE = 8
+BEST_MATCH = "--index-strategy=unsafe-best-match"
+"""With this option the newest version on any index counts, as for pip. Otherwise the first index with the name does."""
+_FOR_JOBS = re.compile(r"(-any|manylinux\w*_x86_64|-linux_x86_64)\.whl$")
+_ANCHOR = re.compile(r"(?is)<a\s((?:[^>\"']|\"[^\"]*\"|'[^']*')*)>")
+_ATTRIBUTE = re.compile(r"""([\w-]+)(?:\s*=\s*(?:"([^"]*)"|'([^']*)'|([^\s>]+)))?""")
+
+
+class IndexFile(msgspec.Struct, frozen=True, array_like=True):
+    """An index may leave out any field but `name` and `address`. `yanked` is the reason why the file was withdrawn.
+    Providers are expected to find a file that `is_shared` on their own indexes."""
+
+    name: str
+    address: str
+    sha256: str = ""
+    size_bytes: int = 0
+    uploaded: str = ""
+    pythons: str = ""
+    yanked: str = ""
+    is_shared: bool = False
+
+    @property
+    def is_source(self) -> bool:
+        return self.name.endswith(SOURCE_SUFFIXES)
+
+
+class Release(msgspec.Struct, frozen=True):
+    version: str
+    files: tuple[IndexFile, ...]
+
+
+class Catalog:
+    """`options` name the indexes of a project. Without `remembers`, earlier lists do not count. It may be used by
+    several threads."""
+
+    def __init__(self, uv: Uv, options: list[str], *, remembers: bool = True) -> None:
+        self._uv = uv
+        self._options = options
+        self._remembers = remembers
+        self._releases: dict[tuple[str, str, str], list[Release]] = {}
+        self._pages: dict[str, list[IndexFile]] = {}
+        self._sources: dict[tuple[str, ...], list[tuple[str, str]]] = {}
+        self._asking_uv = threading.Lock()
+        self._downloads: dict[str, Downloads] = {}
+        self.has_remembered = False
+
+    def releases(self, name: str, bounds: str, index: str = "") -> list[Release]:
+        """Return those within the bounds, the newest first. With an `index`, no other counts. Raises WorldError."""
+        key = (name, bounds, index)
+        if key not in self._releases:
+            self._releases[key] = self._recall(*key) or self.list_again(*key)
+        return self._releases[key]
+
+    def is_known(self, name: str, bounds: str, index: str = "") -> bool:
+        return (name, bounds, index) in self._releases or bool(self._recall(name, bounds, index))
+
+    def list_again(self, name: str, bounds: str, index: str = "") -> list[Release]:
+        by_version: dict[Version, list[IndexFile]] = {}
+        is_exact = bool(re.fullmatch(r"===?[^,*]+", bounds))
+        for file in self._list_files(name, index):
+            if version := _version_in(file.name, name):
+                is_useful = is_exact or file.is_source or _FOR_JOBS.search(file.name)
+                by_version.setdefault(version, []).extend([file] if is_useful else [])
+        versions = sorted(SpecifierSet(bounds).filter(by_version), reverse=True)
+        found = [Release(str(version), tuple(map(_with_local_hash, by_version[version]))) for version in versions]
+        if found:
+            store_json(self._path_of(name, bounds, index), found)
+        return found
+
+    def has_failed(self, attempt: str) -> bool:
+        """Whether a build or a search on conda-forge has failed in an earlier run. Repeating it would take seconds."""
+        is_kept = self._remembers and self._path_of("failed", attempt, "").exists()
+        self.has_remembered |= is_kept
+        return is_kept
+
+    def record_outcome(self, attempt: str, *, has_failed: bool) -> None:
+        if has_failed:
+            store_json(self._path_of("failed", attempt, ""), [])
+        else:
+            with suppress(OSError):
+                self._path_of("failed", attempt, "").unlink()
+
+    def is_shared(self, index: str) -> bool:
+        """Whether this is the public index, or one that this machine uses for all projects."""
+        own = [address for kind, address in self._list_sources([]) if "index" in kind]
+        return is_public_index(index) or any(is_same_index(index, address) for address in own)
+
+    def find_private(self, wheels: Mapping[str, tuple[FoundWheel, str]], mirrors: Sequence[str]) -> list[str]:
+        """Return the packages whose version a private index has. Each wheel comes with the only index that may serve
+        it, if there is one. The user has declared the `mirrors` public. Raises WorldError."""
+        if not wheels:
+            return []
+        asked = [(name, found.wheel.version, without_login(index)) for name, (found, index) in wheels.items()]
+        path = self._path_of("private", repr((asked, mirrors)), "")
+        with suppress(OSError, msgspec.MsgspecError):
+            if self._remembers:
+                return msgspec.json.decode(path.read_bytes(), type=list[str])
+
+        def is_private(name: str) -> bool:
+            found, index = wheels[name]
+            sources = [("--index-url", index)] if index else self._list_sources(self._options)
+            private = (source for source in sources if self._is_private_source(source[1], mirrors))
+            return any(self._may_have_served(kind, address, name, found) for kind, address in private)
+
+        with ThreadPoolExecutor(PAGES_AT_ONCE) as threads:
+            names = [name for name, answer in zip(wheels, threads.map(is_private, wheels), strict=True) if answer]
+        store_json(path, names)
+        return names
+
+    def downloads(self, index: str = "") -> Downloads:
+        if index not in self._downloads:
+            self._downloads[index] = self._uv.downloads(self._options, [index])
+        return self._downloads[index]
+
+    def _is_private_source(self, address: str, mirrors: Sequence[str]) -> bool:
+        """A folder of this machine is no index. Its wheels are announced as local ones."""
+        if not address.startswith(("http:", "https:")) or any(is_same_index(address, one) for one in mirrors):
+            return False
+        defaults = [one for kind, one in self._list_sources([]) if kind == "--index-url"]
+        is_default = any(is_same_index(address, one) for one in defaults)
+        if is_default and not self.downloads(address).has_password(address):
+            return False
+        return not is_public_index(address)
+
+    def _may_have_served(self, kind: str, address: str, name: str, found: FoundWheel) -> bool:
+        """uv does not say which index it has used, and an index may keep its files on another host."""
+        try:
+            files = self._list_page(address, False) if kind == "--find-links" else self._list_index(address, name)
+        except WorldError:  # some indexes refuse every name that they lack
+            return not found.address or urlsplit(found.address).netloc == urlsplit(without_login(address)).netloc
+        return any(_version_in(file.name, name) == Version(found.wheel.version) for file in files)
+
+    def _recall(self, name: str, bounds: str, index: str) -> list[Release]:
+        with suppress(OSError, msgspec.MsgspecError):
+            if self._remembers:
+                found = msgspec.json.decode(self._path_of(name, bounds, index).read_bytes(), type=list[Release])
+                self._releases[name, bounds, index] = found
+                self.has_remembered = True
+                return found
+        return []
+
+    def _path_of(self, name: str, bounds: str, index: str) -> Path:
+        key = hashlib.sha256(self._settings + f"{name} {bounds} {without_login(index)}".encode()).hexdigest()
+        return cache_folder() / "locks" / f"releases-{key}.json"
+
+    @cached_property
+    def _settings(self) -> bytes:
+        return msgspec.json.encode((self._options, self._uv.settings_of(self._options)))
+
+    def _list_sources(self, options: list[str]) -> list[tuple[str, str]]:
+        key = tuple(options)
+        with self._asking_uv:
+            if key not in self._sources:
+                self._sources[key] = self._uv.list_sources(options)
+            return self._sources[key]
+
+    def _list_files(self, name: str, index: str) -> list[IndexFile]:
+        """A project that names the public index gets this machine's mirror of it."""
+        is_public = bool(index) and is_public_index(index)
+        if index and not is_public:
+            return self._list_index(index, name) or (self._list_page(index, False) if index.startswith("file:") else [])
+        sources = self._list_sources([] if is_public else self._options)
+        files: list[IndexFile] = []
+        for kind in ("--extra-index-url", "--index-url"):
+            for address in (address for each, address in sources if each == kind):
+                if not files or BEST_MATCH in self._options:
+                    files = files + self._list_index(address, name)
+        links = [address for kind, address in sources if kind == "--find-links"]
+        return files + [file for address in links for file in self._list_page(address, False)]
+
+    def _list_index(self, index: str, name: str) -> list[IndexFile]:
+        is_shared = not index.startswith("file:") and self.is_shared(index)
+        return self._list_page(f"{index.rstrip('/')}/{name}/", is_shared)
+
+    def _list_page(self, address: str, is_shared: bool) -> list[IndexFile]:
+        if address not in self._pages:
+            try:
+                self._pages[address] = [_file_of(table, base, is_shared) for base, table in self._read_page(address)]
+            except (ValueError, LookupError, TypeError, AttributeError, OSError):
+                what = f"the list of files at {hide_logins(address)[:120]} cannot be read"
+                raise WorldError(what, field="dependencies", fix=INDEX_FIX) from None
+        return self._pages[address]
+
+    def _read_page(self, address: str) -> Iterator[tuple[str, dict[str, Any]]]:
+        """Yield the address of the page, and each file as the JSON form of an index describes it."""
+        if address.startswith("file:"):
+            place = Path(unquote(urlsplit(address).path))
+            page = place if place.is_file() else place / "index.html"
+            if not page.is_file():
+                yield from ((address, {"url": path.as_uri()}) for path in sorted(place.glob("*.*")))
+                return
+            base, content = page.as_uri(), page.read_bytes()
+        else:
+            base, content = self.downloads().fetch_page(address)
+        if content.lstrip().startswith(b"{"):
+            yield from ((base, table) for table in msgspec.json.decode(content)["files"])
+            return
+        for anchor in _ANCHOR.findall(content.decode(errors="replace")):
+            found = {name.lower(): html.unescape("".join(texts)) for name, *texts in _ATTRIBUTE.findall(anchor)}
+            table = {"url": found.get("href", ""), "yanked": found.get("data-yanked") or "data-yanked" in found}
+            yield base, table | {key: found.get(f"data-{key}") for key in ("requires-python", "upload-time")}
+
+
+def _file_of(table: dict[str, Any], base: str, is_shared: bool) -> IndexFile:
+    address, _, fragment = table["url"].partition("#")
+    sha256 = table.get("hashes", {}).get("sha256") or (fragment[7:] if fragment.startswith("sha256=") else "")
+    yanked = table.get("yanked") or ""
+    return IndexFile(
+        name=os.path.basename(table.get("filename") or unquote(urlsplit(address).path)),
+        address=without_login(address if "://" in address else urljoin(base, address)),
+        sha256=sha256.lower() if len(sha256) == 64 else "",
+        size_bytes=int(table.get("size") or 0),
+        uploaded=str(table.get("upload-time") or ""),
+        pythons=str(table.get("requires-python") or ""),
+        yanked="no reason is given" if yanked is True else " ".join(str(yanked).split())[:120],
+        is_shared=is_shared,
+    )
+
+
+def _with_local_hash(file: IndexFile) -> IndexFile:
+    if file.sha256 or not file.address.startswith("file:"):
+        return file
+    return msgspec.structs.replace(file, sha256=hash_of(Path(unquote(urlsplit(file.address).path))))
+
+
+def _version_in(file_name: str, name: str) -> Version | None:
+    if normalised(file_name[: len(name) + 1]) != f"{name}-":
+        return None
+    rest = file_name[len(name) + 1 :]
+    stems = [rest.removesuffix(suffix) for suffix in SOURCE_SUFFIXES if rest.endswith(suffix)]
+    with suppress(InvalidVersion):
+        return Version(rest.partition("-")[0] if rest.endswith(".whl") else "".join(stems))
+    return None

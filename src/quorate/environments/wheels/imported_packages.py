@@ -1,0 +1,291 @@
+"""Finds the packages behind the imports of a native script.
+
+An installed pure package that is not well known travels among the job's files, as it does for WebAssembly. It may be
+private, or changed by hand, and an index may have a stranger's package of its name.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from contextlib import suppress
+from dataclasses import replace
+from difflib import SequenceMatcher
+from pathlib import Path
+from urllib.parse import unquote, urlsplit
+
+import msgspec
+from packaging.requirements import Requirement
+from packaging.version import Version
+
+from quorate.environments.import_reach import Reach
+from quorate.environments.projects.known_packages import EDITIONS, HEADLESS, LESS_USED, PACKAGE_OF, WELL_KNOWN
+from quorate.environments.projects.local_pythons import Environment, is_from_index, text_of
+from quorate.environments.projects.own_modules import advice_on_own
+from quorate.environments.projects.project import normalised
+from quorate.environments.projects.project_files import NEAREST
+from quorate.environments.pure.installed import files_below, installed, owners_of, with_files
+from quorate.environments.pure.package import Package, described, name_of
+from quorate.environments.version_options import UnmetPin
+from quorate.environments.wheels.declared_packages import DeclaredPackages
+from quorate.errors import MissingPackage
+from quorate.model.units import MIB
+
+CARRIED_BYTES_MAX = 8 * MIB
+"""Files travel with each job, and a wheel only once."""
+GUESSES_MAX = 8
+_OTHER_EXTRAS = re.compile(
+    r"(.*-)?(all|full|complete|dev|docs?|test(s|ing)?|lint|typing|build|clipboard|gui|qt\w*|aws|s3|gcp|gcs|azure|jupyter)"
+)
+"""These name everything at once, or are for developers, desktops and networks."""
+_UNDECLARED_OPTIONS = {"pandas": ("bottleneck", "numexpr")}
+"""Older versions use these when they are installed, without saying so in their metadata."""
+
+
+class WantedPackages:
+    """`extras` has each package to lock; the script can do without the `optional` ones. Those in `carried` travel as
+    files. `records` has the metadata of the installed copies that stand behind a package, and `preferred` the versions
+    of the user's Python. Those come only from the `trusted` ones among the `environments`; the others serve a module
+    that nothing else has. If conda brings packages, the job `may_have_any` module."""
+
+    def __init__(
+        self,
+        declared: DeclaredPackages,
+        environments: list[Environment],
+        trusted: list[Environment],
+        *,
+        may_have_any: bool = False,
+    ) -> None:
+        self.declared = declared
+        self.extras: dict[str, set[str]] = {}
+        self.optional: set[str] = set()
+        self.for_runner: set[str] = set()
+        """Those that run a notebook or a command, and that the project need not list."""
+        self.carried: dict[str, Package] = {}
+        self.records: dict[str, Path] = {}
+        self.preferred: dict[str, str] = {}
+        self.named = list(declared.block)
+        """Those that the script itself declares or surely imports."""
+        self.warnings: list[str] = []
+        self._environments = environments
+        self._trusted = trusted
+        self._may_have_any = may_have_any
+        self._imported_from: dict[str, Environment] = {}
+        for name in declared.block:
+            self.add(name)
+
+    def add_import(self, module: str, reach: Reach) -> bool:
+        """Returns whether a package for it is known. Raises MissingPackage."""
+        environment, place = self._place_of(module, reach)
+        owners = owners_of(place, environment) if environment and place else []
+        owners = [HEADLESS.get(name, name) for name in owners]
+        usual = [PACKAGE_OF[module]] if module in PACKAGE_OF else []
+        alike = [form.format(normalised(module)) for form in ("{}", "py{}", "python-{}")]
+        named = [name for name in (*EDITIONS.get(module, ()), *owners, *(usual or alike)) if self._is_named(name)]
+        if environment not in self._trusted and (named or usual or module in LESS_USED or self._may_have_any):
+            environment, place, owners = None, None, []
+        if place and not (owners or named or usual):
+            loose = with_files(Package(normalised(module)), place.parent, list(files_below(place)))
+            self.carried[loose.name] = loose
+            return True
+        if environment in self._trusted and not self.declared.is_closed:
+            self.preferred = _versions(environment) | self.preferred
+            self._imported_from |= dict.fromkeys(owners if environment.name else (), environment)
+        names = named or owners or usual or self._less_used(module)
+        for name in names[:1] if module in EDITIONS else names:
+            self.add(name, environment, is_optional=reach is not Reach.SURELY)
+            self.named += [name] if reach is Reach.SURELY else []
+        return bool(names)
+
+    def add_required(self) -> None:
+        """Add all that the project installs, because a library may find a package by itself. Raises UnmetPin."""
+        for name in self.declared.required:
+            self._add_listed(name, is_optional=False)
+
+    def add_locked_needs(self) -> None:
+        """Add what the wanted packages need according to the lock. Raises UnmetPin."""
+        declared = self.declared
+        sure = declared.with_locked_needs({*self.extras, *self.carried, *declared.required} - self.optional)
+        for name in sorted(declared.with_locked_needs({*self.extras, *sure})):
+            self._add_listed(name, is_optional=name not in sure)
+        if "ipython" in declared.entries.keys() & self.extras.keys() and "pexpect" not in declared.entries:
+            self.add_for_runner("pexpect", is_optional=True)  # a lock from Windows lacks it
+        if self.extras and Version(declared.python) < Version("3.12") and "setuptools" not in self.extras:
+            # Virtual environments of that time had it, so old packages import pkg_resources without saying so.
+            declared.bounds.setdefault("setuptools", [Requirement("setuptools<81")])
+            self.add_for_runner("setuptools", is_optional=True)
+
+    def add_for_runner(self, name: str, *, is_optional: bool) -> None:
+        self.for_runner.add(name)
+        self.add(name, is_optional=is_optional)
+
+    def add_optional_dependencies(self) -> None:
+        """Add what the imported packages and their needs use only if it is installed, as far as the user's environment
+        has it. The options of these options would bring most of a large environment, so they are left out."""
+        due = dict(self._imported_from)
+        names = list(due)
+        for name in names:
+            environment = due[name]
+            record = environment.records.get(name)
+            needs = described(text_of(record / "METADATA")).needs if record else ()
+            needed = {name_of(need) for need in needs if self.declared.holds(need.marker)} & environment.records.keys()
+            names += sorted(needed - due.keys())
+            due = dict.fromkeys(needed, environment) | due
+            options = {name_of(need) for need in needs if _is_for_computing(str(need.marker))}
+            for other in sorted(options.union(_UNDECLARED_OPTIONS.get(name, ())) & environment.records.keys() - needed):
+                self._add_option(other, environment)
+
+    def _add_option(self, name: str, environment: Environment) -> None:
+        own = None if is_from_index(environment.records[name]) else environment
+        if self._is_named(name) or not self.declared.hashes:
+            with suppress(MissingPackage):
+                self.add(HEADLESS.get(name, name), own, is_optional=True)
+
+    def _add_listed(self, name: str, *, is_optional: bool) -> None:
+        declared = self.declared
+        having = (each for each in self._trusted if name in each.records and not is_from_index(each.records[name]))
+        try:
+            self.add(name, next(having, None), is_optional=is_optional)
+        except MissingPackage as fault:
+            address = declared.addresses.get(name, "")
+            is_own_folder = address.startswith("file:") and os.path.isdir(unquote(urlsplit(address).path))
+            # The index is not asked instead, because its package of that name may be a stranger's.
+            if is_optional or is_own_folder or declared.nearest:
+                self.warnings.append(f"{name} is not installed in the job: it has only the modules that a step imports")
+            else:
+                fix = f"{fault.fix}; or leave it out with {NEAREST}"
+                raise UnmetPin(fault.message, field=declared.places.get(name, "dependencies"), fix=fix) from None
+
+    def add_mentioned(self, code: str) -> None:
+        """A text may name a listed package for a library to load, as an engine, a format or a driver."""
+        words = set(map(normalised, re.findall(r"""["'+]([a-z]\w{3,})(?:["']|://)""", code)))
+        for name in self.declared.project.lines if self.declared.project else ():
+            if words & {name, name.removeprefix("python-"), name.removesuffix("py"), name.removesuffix("-engine")}:
+                with suppress(MissingPackage):
+                    self.add(name, is_optional=True)
+
+    def add_if_used_here(self, name: str) -> None:
+        """For a package whose mere presence changes what another one computes. A project with pins has said whether
+        it is there, unless its own environment has it."""
+        declared = self.declared
+        if declared.entries or any(map(declared.pin, declared.required)):
+            is_used = not declared.hashes and any(each.name and name in each.records for each in self._trusted)
+        else:
+            is_used = self._is_named(name) or name in self.preferred
+        if is_used:
+            self.add(name, is_optional=True)
+
+    def guess(self, module: str) -> bool:
+        """Adds the listed packages that may have a module whose package is not known. Returns whether there is one."""
+        project = self.declared.project
+        if project and advice_on_own(module, [project.folder]):
+            return False
+        word = normalised(module)
+        names = [name for name in self.declared.names if name not in WELL_KNOWN and self._is_named(name)]
+        is_open = self._may_have_any or bool(self.declared.with_locked_needs(self.declared.required) - WELL_KNOWN)
+        names = [name for name in names if word in name] or ([] if is_open else names)
+        names.sort(key=lambda name: -SequenceMatcher(None, word, name).ratio())
+        for name in names[:GUESSES_MAX]:
+            with suppress(MissingPackage):
+                self.add(name, is_optional=True)
+        return is_open or bool(names)
+
+    def add(self, name: str, environment: Environment | None = None, *, is_optional: bool = False) -> None:
+        """`environment` is the Python in which the user has it."""
+        if name in self.carried or name == "quorate":
+            return
+        if name not in self.extras:
+            record = environment.records.get(name) if environment and name not in self.declared.block else None
+            if record and environment and self._takes_installed(name, record, environment):
+                return
+            if not is_wheel(self.declared.addresses.get(name, ".whl")):
+                self._carry_source(name)
+                return
+            self.optional.add(name)
+        self.extras[name] = self.declared.extras_of(name)
+        if not is_optional:
+            self.optional.discard(name)
+
+    def carry(self, name: str) -> bool:
+        """Lets the user's pure copy travel in place of a wheel, if there is one."""
+        is_settled = self.declared.pin(name) or name in self.declared.addresses
+        among = self._environments if is_settled else self._trusted
+        return name not in self.carried and any(self._carry_from(name, each) for each in among)
+
+    def _less_used(self, module: str) -> list[str]:
+        """A project that lists other packages may have the module from one of those."""
+        name, declared = LESS_USED.get(module, ""), self.declared
+        is_own = declared.folder and advice_on_own(module, [declared.folder])
+        has_other = any(normalised(module) in other for other in declared.names if other != name)
+        return [name] if name and (name in declared.names or not (is_own or has_other or declared.hashes)) else []
+
+    def _is_named(self, name: str) -> bool:
+        project = self.declared.project
+        return name in self.declared.names and not (project and name == project.name)
+
+    def _place_of(self, module: str, reach: Reach) -> tuple[Environment | None, Path | None]:
+        """An import that may fail counts only in the likeliest Python: there the user sees what the script does."""
+        for environment in self._environments[: None if reach else 1]:
+            if place := environment.place_of(module):
+                return environment, place
+        return None, None
+
+    def _takes_installed(self, name: str, record: Path, environment: Environment) -> bool:
+        if name in WELL_KNOWN:
+            return False
+        listed = text_of(record / "RECORD")
+        is_small = sum(map(int, re.findall(r"(?m),(\d+)$", listed))) <= CARRIED_BYTES_MAX
+        if is_small and ".so," not in listed and self._carry_from(name, environment):
+            return True
+        self.records[name] = record
+        if name not in self.declared.bounds:  # another version may be another author's
+            with suppress(ValueError):
+                self.declared.bounds[name] = [Requirement(f"{name}=={_version(record)}")]
+            with suppress(msgspec.DecodeError, LookupError, TypeError):
+                if text_of(record / "INSTALLER").strip() != "conda":  # conda leaves the folder of its build there
+                    self.declared.addresses[name] = msgspec.json.decode(text_of(record / "direct_url.json"))["url"]
+        return False
+
+    def _carry_source(self, name: str) -> None:
+        if not self.carry(name):
+            what = f"{name} is installed from a directory or a repository, and a job cannot build it"
+            fix = f"build it with `pip wheel`, and specify that file: {name} @ file:PATH.whl"
+            raise MissingPackage(what, field="dependencies", fix=fix)
+
+    def _carry_from(self, name: str, environment: Environment) -> bool:
+        try:
+            package = installed(name, environment)
+        except MissingPackage:
+            return False
+        if package is None or not self.declared.allows(name, package.version):
+            return False
+        self.carried[name] = package = replace(package, extras=frozenset(self.declared.extras_of(name)))
+        self.records[name] = environment.records[name]
+        self.extras.pop(name, None)
+        for need in package.needs:
+            other = name_of(need)
+            # The user's Python also runs without a dependency that is not installed.
+            if self.declared.holds(need.marker, package.extras) and other in environment.records:
+                if need.extras:
+                    self.declared.bounds.setdefault(other, []).append(need)
+                self.add(HEADLESS.get(other, other), environment)
+        return True
+
+
+def _is_for_computing(marker: str) -> bool:
+    return any(not _OTHER_EXTRAS.fullmatch(extra) for extra in re.findall(r'extra == "([^"]+)"', marker))
+
+
+def is_wheel(address: str) -> bool:
+    return re.split("[#?]", address)[0].endswith(".whl") and not address.startswith("git+")
+
+
+def _versions(environment: Environment) -> dict[str, str]:
+    versions = {HEADLESS.get(name, name): _version(record) for name, record in environment.records.items()}
+    return {name: version for name, version in versions.items() if version and re.fullmatch(r"\w[\w-]*", name)}
+
+
+def _version(record: Path) -> str:
+    """Without the mark of a local build. Empty if the folder's name has no standard one."""
+    found = re.search(r"-(\d+(\.\d+)*((a|b|rc|\.post|\.dev)\d+)*)($|[-+])", record.stem)
+    return found[1] if found else ""

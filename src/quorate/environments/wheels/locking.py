@@ -1,0 +1,585 @@
+"""Turns the packages that a job wants into wheels and conda packages.
+
+uv chooses among wheels only, so it never builds. Where it finds no solution, the missing piece is supplied, and uv is
+asked again. A version that the user has written down changes only with `--nearest-versions`. Each method whose name
+begins with `_try` may change the next question, and returns whether it did."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from typing import NamedTuple
+
+from msgspec.structs import replace
+from packaging.specifiers import InvalidSpecifier, SpecifierSet
+from packaging.version import InvalidVersion, Version
+
+from quorate.environments.conda.needs import CondaLock
+from quorate.environments.conda.python_names import pypi_name
+from quorate.environments.projects.known_packages import HEADLESS, ONLY_FASTER, WELL_KNOWN
+from quorate.environments.projects.lock_files import hashes_in
+from quorate.environments.projects.project_files import NEAREST
+from quorate.environments.version_options import UnmetPin
+from quorate.environments.wheels.catalog import Catalog, IndexFile, Release
+from quorate.environments.wheels.declared_packages import Hashes
+from quorate.environments.wheels.imported_packages import WantedPackages, is_wheel
+from quorate.environments.wheels.pinned_files import PinnedFiles, hash_mismatch, is_compiled
+from quorate.environments.wheels.refusals import Refusal
+from quorate.environments.wheels.source_archives import (
+    SourceBuild,
+    has_unconfirmed_needs,
+    made_wheel_path,
+    make_wheel,
+    needs_of,
+)
+from quorate.environments.wheels.uv import (
+    Described,
+    FoundWheel,
+    Uv,
+    UvAnswer,
+    UvQuestion,
+    local_wheel,
+    minor_of,
+    root_python,
+)
+from quorate.errors import MissingPackage
+from quorate.files.file_formatting import some
+
+VERSIONS_MAX = 3
+"""So many versions of one package are supplied at most."""
+INSTALLERS = ("pip", "setuptools", "wheel")
+"""Virtual environments have them, and lock files leave them out."""
+_BUILT_WITH_NUMPY = "pandas scipy scikit-learn scikit-image matplotlib statsmodels h5py tables pyarrow netcdf4 shapely"
+_WITHOUT_COMPILED_PARTS = "the job builds {} from source, without the optional compiled parts"
+_NUMPY_LIMITS = (("2021-01-30", "<1.24"), ("2024-03-30", "<2"))
+"""A wheel from before such a day does not say that a later numpy breaks it."""
+
+
+class PackageSources(NamedTuple):
+    """`lock_conda` takes the versions that must come from conda-forge, and those that hold if it brings a package. An
+    environment file of conda may be `in_charge`. Unpinned packages are from before `as_of`, a time in ISO 8601."""
+
+    uv: Uv
+    catalog: Catalog
+    lock_conda: Callable[[Mapping[str, str], Mapping[str, str]], CondaLock]
+    note: Callable[[str], None]
+    in_charge: bool = False
+    as_of: str = ""
+    nearest: bool = False
+
+
+class Locking:
+    """After `wheels`, `conda` has the conda packages, and `made` the packages whose wheels were made from source.
+    `has_other_versions` says whether a version of the user's Python could not be kept."""
+
+    def __init__(self, wanted: WantedPackages, sources: PackageSources) -> None:
+        self._wanted = wanted
+        self._declared = wanted.declared
+        self._sources = sources
+        self._files = PinnedFiles(wanted.declared, sources.catalog)
+        self._platform = f"Python {minor_of(wanted.declared.python)} on Linux x86-64"
+        self._excluded = {"quorate"}
+        self._fixed: dict[str, Described] = {}
+        self._offered: list[Described] = []
+        self._repaired: list[Described] = []
+        self._supplied: dict[tuple[str, Version], FoundWheel] = {}
+        self._made_paths: set[str] = set()
+        self._remarks: dict[str, str] = {}
+        self._tried: dict[str, list[str]] = {}
+        self._conda_pins: dict[str, str] = {}
+        self._own_dates: dict[str, str] = {}
+        self._overridden: list[str] = []
+        self._changed: dict[str, str] = {}
+        self._constraints: list[str] = []
+        self.conda = CondaLock()
+        self.made: set[str] = set()
+        self.left_out: list[str] = []
+        self.has_other_versions = False
+        self.notes: list[str] = []
+        self.warnings: list[str] = []
+
+    def wheels(self) -> dict[str, FoundWheel]:
+        """Return them by package. Raises a UserError, or a WorldError if an index fails."""
+        if self._sources.in_charge:
+            self._lock_conda()
+        self._settle_pins()
+        if not self.conda.packages:
+            self._lock_conda()
+        answer = self._sources.uv.answer(self._question())
+        while self._try_improving_question(answer):
+            answer = self._sources.uv.answer(self._question())
+        if answer.refusal:
+            raise Refusal(answer.refusal).error(self._declared)
+        found = {name: files for name, files in sorted(answer.packages.items()) if name not in self.conda.distributions}
+        wheels = {name: self._choose_file(name, files) for name, files in found.items()}
+        self.made = {name for name, one in wheels.items() if one.path in self._made_paths}
+        self._drop_cuda(wheels)
+        self._require_hashes(wheels)
+        self._report(wheels)
+        self._sources.uv.keep()
+        return wheels
+
+    def _lock_conda(self, *, is_loose: bool = False) -> None:
+        """conda-forge lacks some patch releases. If `is_loose`, it solves with others, and wheels take their place."""
+        declared = self._declared
+        names = declared.bounds.keys() - self._conda_pins.keys() if self._conda_pins or self._sources.in_charge else ()
+        pins = {name: pin for name in sorted(names) if (pin := declared.pin(name))}
+        conda = self._sources.lock_conda(
+            self._conda_pins, {name: f"{minor_of(pin)}.*" for name, pin in pins.items()} if is_loose else pins
+        )
+        if not all(_contains(f"=={pin}", conda.distributions.get(name, pin)) for name, pin in self._conda_pins.items()):
+            raise MissingPackage(
+                "conda-forge has only other versions of the Python packages than those that the project pins"
+            )  # the index may have a nearer one
+        others = {
+            name
+            for name in names
+            if not declared.allows(name, conda.distributions.get(name, "")) and name in conda.distributions
+        }
+        others = set() if self._sources.in_charge and not is_loose else others
+        self._wanted.extras |= {name: set() for name in others - self._wanted.extras.keys()}
+        self.conda = conda._replace(
+            packages=tuple(package for package in conda.packages if pypi_name(package.package) not in others),
+            distributions={name: version for name, version in conda.distributions.items() if name not in others},
+        )
+
+    def _settle_pins(self) -> None:
+        """uv would stop at the first pin without a wheel, and would not look at the origins that a lock names."""
+        declared, wanted = self._declared, self._wanted
+        wanted.add_locked_needs()
+        names = [name for name in sorted(wanted.extras) if name not in declared.addresses]
+        names = [name for name in names if declared.has_upper_bound(name)]
+        self._files.list_ahead(name for name in names if name not in self.conda.distributions)
+        for name in names:
+            if name not in self.conda.distributions and declared.pin(name):
+                self._settle_pin(name)
+        limits = {self._numpy_limit(name) for name in names if name in _BUILT_WITH_NUMPY.split()} - {""}
+        if limits and not (declared.pin("numpy") or "numpy" in self.conda.distributions):
+            self._constraints.append(f"numpy{min(limits)}")
+            if not self._sources.as_of:
+                self.notes.append(
+                    f"the job keeps numpy{min(limits)}, because the pinned packages were built before that"
+                )
+
+    def _settle_pin(self, name: str) -> None:
+        declared = self._declared
+        has_locked_needs = declared.has_locked_needs(name)
+        releases = self._files.releases(name)
+        if not releases and not has_locked_needs:  # uv knows further places, such as the builds of torch
+            return
+        for release in releases[:1]:
+            self._files.require_known_hashes(name, release)
+        newest = self._files.newest(name, "")
+        file = newest and self._files.wheel_in(name, newest)
+        if newest and file and has_locked_needs:
+            self._fixed[name] = Described(name, newest.version)
+            self._supplied[name, Version(newest.version)] = self._files.locked_wheel(name, file)
+        elif file and not file.is_shared and declared.index_of(name):
+            declared.addresses[name] = file.address + (f"#sha256={file.sha256}" if file.sha256 else "")
+        elif not (file or self._try_carrying(name) or self._try_supplying(name, "") or self._try_relaxing(name)):
+            raise self._unmet(name, releases)
+
+    def _numpy_limit(self, name: str) -> str:
+        newest = None if name in self.conda.distributions else self._files.newest(name, "")
+        uploaded = min((file.uploaded for file in newest.files if file.uploaded), default="") if newest else ""
+        return next((limit for day, limit in _NUMPY_LIMITS if uploaded and uploaded < day), "")
+
+    def _unmet(self, name: str, releases: list[Release]) -> UnmetPin:
+        declared = self._declared
+        asked = f"{name}{declared.limits(name)}"
+        fix = f"accept the nearest version that can run with {NEAREST}"
+        if not releases:
+            what = f"the package index has no {asked}"
+        elif name in declared.hashes and self._files.has_wheel_without_hash(releases[0]):
+            what = f"the file has no hash for the wheel of {asked} for {self._platform}"
+            fix = f"lock the project again for that platform, or accept the index's hash with {NEAREST}"
+        elif self._tried.get(name) and name in declared.hashes:
+            what = f"{asked} has no wheel for {self._platform}, and a job cannot build the file that its hash names"
+            fix = f"accept the build of conda-forge, or else the nearest version, with {NEAREST}"
+        elif self._tried.get(name):
+            what = (
+                f"{asked} has no wheel for {self._platform}, a job cannot build it, and conda-forge has none that fits"
+            )
+        else:
+            what = f"{asked} has no wheel for {self._platform}"
+        return UnmetPin(what, field=declared.places.get(name, "dependencies"), fix=fix)
+
+    def _question(self) -> UvQuestion:
+        declared = self._declared
+        fixed = self._fixed | dict(self._conda_packages())
+        addresses = {name: f" @ {address}" for name, address in declared.addresses.items() if is_wheel(address)}
+        excludes = self._excluded | (declared.addresses.keys() - addresses.keys())
+        excludes |= self.conda.distributions.keys() - fixed.keys()
+        addresses = {name: address for name, address in addresses.items() if name not in fixed}
+        requirements = [
+            f"{name}[{','.join(sorted(extras))}]{addresses.get(name, declared.limits(name))}"
+            for name, extras in sorted(self._wanted.extras.items())
+        ]
+        limits = {name: declared.limits(name) for name in declared.bounds} | addresses
+        preferred = self._wanted.preferred
+        if preferred.get("numpy", "").startswith("1.") and Version(declared.python) >= Version("3.13"):
+            # numpy 1 has no wheel for this Python, and libraries of its time do not say that numpy 2 breaks them.
+            preferred = {name: version for name, version in preferred.items() if name not in WELL_KNOWN}
+        undated = [name for name in (*declared.bounds, *preferred) if declared.pin(name) or name in preferred]
+        python = self.conda.python or declared.python
+        return UvQuestion(
+            requirements=requirements,
+            constraints=[name + limit for name, limit in sorted(limits.items()) if limit] + self._constraints,
+            excludes=sorted(excludes),
+            preferred=preferred,
+            options=declared.options,
+            overrides=declared.overrides + [name + declared.limits(name) for name in self._overridden],
+            own_indexes={
+                name: index for name, index in declared.own_indexes.items() if name not in {*fixed, *addresses}
+            },
+            python="" if python == root_python() else python,
+            fixed=[fixed[name] for name in sorted(fixed)],
+            offered=list(self._offered),
+            repaired=list(self._repaired),
+            as_of=self._sources.as_of,
+            own_dates=dict.fromkeys(undated, "") | self._own_dates if self._sources.as_of else {},
+        )
+
+    def _conda_packages(self) -> Iterator[tuple[str, Described]]:
+        for name, version in self.conda.distributions.items():
+            with suppress(InvalidVersion):
+                if re.fullmatch(r"[a-z0-9]([\w-]*[a-z0-9])?", name):
+                    yield name, Described(name, str(Version(version)))
+
+    def _try_improving_question(self, answer: UvAnswer) -> bool:
+        refusal = Refusal(answer.refusal)
+        needed = {*answer.packages, *refusal.absent}
+        if unbound := (needed & self._declared.own_indexes.keys()) - self._wanted.extras.keys() - self._excluded:
+            self._wanted.extras |= {name: set() for name in unbound}  # or uv would take them from another index
+            return True
+        if answer.refusal:
+            return self._try_mending(refusal) or self._try_keeping_both_pins(refusal) or self._try_relaxing_any(refusal)
+        return (
+            self._try_locked_entries(answer) or self._try_headless_editions(answer) or self._try_newer_versions(answer)
+        )
+
+    def _try_locked_entries(self, answer: UvAnswer) -> bool:
+        """A package outside the lock may need one that the lock has, with its own origin and hashes."""
+        names = sorted(answer.packages.keys() & self._declared.entries.keys() - self._wanted.extras.keys())
+        for name in names:
+            self._wanted.extras[name] = set()
+            if name not in self._declared.addresses and name not in self.conda.distributions:
+                self._settle_pin(name)
+        return bool(names)
+
+    def _try_mending(self, refusal: Refusal, *, may_use_conda: bool = True) -> bool:
+        """Supply a version that uv cannot use as the index has it. Returns whether there was one."""
+        return (
+            any(map(self._try_carrying, (*refusal.without_wheel, *refusal.absent)))
+            or any(self._try_repairing(name, refusal.bounds_on(name)) for name in refusal.invalid)
+            or any(self._try_supplying(name, refusal.bounds_on(name), may_use_conda) for name in refusal.without_wheel)
+            or any(self._try_later_date(name, refusal.bounds_on(name)) for name in refusal.too_new)
+        )
+
+    def _try_carrying(self, name: str) -> bool:
+        if name in self._excluded or not (name in self._wanted.carried or self._wanted.carry(name)):
+            return False
+        self._excluded.add(name)
+        return True
+
+    def _next_release(self, name: str, bounds: str) -> Release | None:
+        """Return the newest one that has not been tried yet."""
+        tried = self._tried.get(name, [])
+        if len(tried) >= VERSIONS_MAX or name in self._declared.addresses or name in self.conda.distributions:
+            return None
+        others = [] if self._declared.pin(name) else [bounds]
+        others += [f"!={version}" for version in tried]
+        try:
+            date = self._own_dates.get(name, self._sources.as_of)
+            return self._files.newest(name, date, ",".join(filter(None, others)))
+        except InvalidSpecifier:
+            return None
+
+    def _try_repairing(self, name: str, bounds: str) -> bool:
+        release = self._next_release(name, bounds)
+        if not (release and (file := self._files.wheel_in(name, release))):
+            return False
+        self._tried.setdefault(name, []).append(release.version)
+        self._repaired.append(Described(name, release.version, needs_of(self._files.fetch(name, file))))
+        return True
+
+    def _try_supplying(self, name: str, bounds: str, may_use_conda: bool = True) -> bool:
+        """Make a wheel from the source archive, or else take the same version from conda-forge. A build without the
+        compiled parts comes after that, because they may compute differently."""
+        release = self._next_release(name, bounds)
+        source = release and self._files.source_in(name, release)
+        if not (release and source) or self._files.wheel_in(name, release):
+            return False
+        self._tried.setdefault(name, []).append(release.version)
+        if (name in ONLY_FASTER or not is_compiled(release)) and self._try_making_wheel(name, release.version, source):
+            return True
+        # conda-forge's package is another file than a hash names, and may be a stranger's if the index is private.
+        is_private = not source.is_shared and bool(self._declared.index_of(name) or self._declared.options)
+        is_bound = is_private or (name in self._declared.hashes and not self._sources.nearest)
+        if not may_use_conda or name in self._wanted.optional:
+            return False
+        if not is_bound and self._try_conda_forge(name, release.version):
+            return True
+        if name not in ONLY_FASTER and self._try_making_wheel(name, release.version, source, is_fallback=True):
+            return True
+        return not is_bound and self._try_supplying(name, bounds)
+
+    def _try_conda_forge(self, name: str, version: str) -> bool:
+        catalog, declared = self._sources.catalog, self._declared
+        limits = sorted(name + declared.limits(name) for name in declared.bounds)
+        self._conda_pins[name] = version
+        for is_loose in (False, True):
+            attempt = f"conda {self._conda_pins} {declared.python} {limits} {self._sources.as_of} {is_loose}"
+            if not catalog.has_failed(attempt):
+                with suppress(MissingPackage):
+                    self._lock_conda(is_loose=is_loose)
+                    catalog.record_outcome(attempt, has_failed=False)
+                    return True
+                catalog.record_outcome(attempt, has_failed=True)
+        del self._conda_pins[name]
+        return False
+
+    def _try_making_wheel(self, name: str, version: str, source: IndexFile, *, is_fallback: bool = False) -> bool:
+        build = SourceBuild(name, version, minor_of(self._declared.python), is_fallback)
+        path = made_wheel_path(build, source.sha256)
+        catalog, attempt = self._sources.catalog, f"build {source.address} {source.sha256} {build}"
+        if not path.is_file():
+            if catalog.has_failed(attempt):
+                return False
+            made = make_wheel(self._files.fetch(name, source), build, catalog, self._sources.note)
+            catalog.record_outcome(attempt, has_failed=made is None)
+            if made is None:
+                return False
+            path = made
+        has_locked_needs = self._declared.has_locked_needs(name)
+        described = Described(name, version, () if has_locked_needs else needs_of(path))
+        if self._declared.pin(name):
+            self._fixed[name] = described
+        else:
+            self._offered.append(described)
+        self._supplied[name, Version(version)] = wheel = local_wheel(path)
+        self._made_paths.add(wheel.path)
+        if is_fallback:
+            self._remarks[wheel.path] = _WITHOUT_COMPILED_PARTS.format(f"{name} {version}")
+        elif has_unconfirmed_needs(path) and not has_locked_needs:
+            self._remarks[wheel.path] = (
+                f"the setup.py of {name} {version} computes what it needs, but could not run in a jail, so the job has "
+                "only the needs that its archive lists; fix: add any others to the project's requirements"
+            )
+        return True
+
+    def _try_later_date(self, name: str, bounds: str) -> bool:
+        """A pinned package, or the runner of a notebook, may need one that was published after the date."""
+        if name in self._own_dates or name in (*self._wanted.named, *self._declared.required):
+            return False
+        try:
+            releases = self._files.releases(name, bounds)
+        except InvalidSpecifier:
+            return False
+        files = (self._files.wheel_in(name, release) for release in reversed(releases))
+        first = next((file for file in files if file and file.uploaded > self._sources.as_of), None)
+        if first:
+            self._own_dates[name] = f"{first.uploaded[:10]}T23:59:59Z"
+        return first is not None
+
+    def _try_keeping_both_pins(self, refusal: Refusal) -> bool:
+        """Until 2020, pip installed versions that contradict each other, and `pip freeze` wrote them down."""
+        declared = self._declared
+        for user, name, bounds in refusal.needs:
+            is_frozen = all(declared.pin(each) and each not in declared.block for each in (user, name))
+            is_accepted = self._sources.nearest and declared.pin(name)
+            if (
+                (is_frozen or is_accepted)
+                and name not in self._overridden
+                and not _contains(bounds, declared.pin(name))
+            ):
+                self._overridden.append(name)
+                self.warnings.append(f"{user} asks for {name}{bounds}, but gets your pin {declared.pin(name)}")
+                return True
+        return False
+
+    def _try_relaxing_any(self, refusal: Refusal) -> bool:
+        wanted, declared = self._wanted, self._declared
+        for name in sorted(wanted.optional & wanted.extras.keys() & refusal.words):
+            del wanted.extras[name]
+            if name not in INSTALLERS:
+                self.notes.append(f"{name} is left out: {refusal.error(declared).message}")
+            return True
+        blamed = [
+            *refusal.absent,
+            *refusal.without_wheel,
+            *(name for _, name, _ in refusal.needs),
+            *sorted(refusal.words),
+        ]
+        written = [name for name in dict.fromkeys(blamed) if declared.limits(name) or name in declared.required]
+        return any(map(self._try_relaxing, written))
+
+    def _try_relaxing(self, name: str) -> bool:
+        """With `--nearest-versions`, take the nearest version with a wheel. If that does not fit either, any version
+        will do. The last resort is to leave out a package that no step imports."""
+        declared, wanted = self._declared, self._wanted
+        if name in wanted.optional and wanted.extras.pop(name, None) is not None:
+            self.notes.append(
+                f"{name}{declared.limits(name)} is left out, because it has no wheel for {self._platform}"
+            )
+            return True
+        if not self._sources.nearest:
+            return False
+        is_first = name not in self._changed
+        self._changed.setdefault(name, declared.limits(name))
+        self._fixed.pop(name, None)
+        if is_first and (version := self._files.nearest(name)):
+            declared.set_pin(name, version)
+        elif not is_first and declared.limits(name):
+            declared.set_pin(name, "")
+        elif name in wanted.named or wanted.extras.pop(name, None) is None:
+            return False
+        else:
+            self._excluded.add(name)
+        return True
+
+    def _try_newer_versions(self, answer: UvAnswer) -> bool:
+        """Without a word, uv goes back by years to a version that it can use, and whose needs it can use."""
+        question = self._question()
+        for name, newest in self._newest_versions(question, answer).items():
+            version = answer.packages[name][0].wheel.version if name in answer.packages else newest
+            if Version(version) >= Version(newest):
+                continue
+            probe = replace(question, requirements=[f"{name}=={newest}"])
+            refusal = Refusal(self._sources.uv.answer(probe).refusal)
+            is_listed = name in (*self._wanted.named, *self._declared.required)
+            if self._try_mending(refusal, may_use_conda=is_listed and bool(question.as_of or question.python)):
+                return True
+            is_told = is_listed or not question.as_of
+            if refusal.text and is_told and (refusal.without_wheel or not self._declared.required):
+                line = f"the job uses {name} {version}, not {newest}: {refusal.error(self._declared).message}"
+                self.notes += [] if line in self.notes else [line]
+        return False
+
+    def _newest_versions(self, question: UvQuestion, answer: UvAnswer) -> dict[str, str]:
+        """Today, well-known packages and their needs have wheels. At an earlier date, any package may lack one."""
+        settled = {*self._declared.addresses, *self.conda.distributions, *filter(self._declared.pin, answer.packages)}
+        if not question.as_of:
+            settled |= WELL_KNOWN.union(INSTALLERS)
+            rare = [line for line in question.requirements if line.partition("[")[0] not in settled]
+            alone = self._sources.uv.answer(replace(question, requirements=rare, follows_needs=False))
+            return {name: files[0].wheel.version for name, files in alone.packages.items()}
+        names = sorted(answer.packages.keys() - settled - question.own_dates.keys())
+        self._files.list_ahead(names)
+        return {name: release.version for name in names if (release := self._files.newest(name, question.as_of))}
+
+    def _try_headless_editions(self, answer: UvAnswer) -> bool:
+        """Another package may have asked for OpenCV with windows."""
+        names = HEADLESS.keys() & answer.packages.keys() - self._excluded - self.conda.distributions.keys()
+        for name in names:
+            self._excluded.add(name)
+            self._wanted.add(HEADLESS[name])
+        return bool(names)
+
+    def _choose_file(self, name: str, found: list[FoundWheel]) -> FoundWheel:
+        best = found[0].wheel
+        if found[0].is_stand_in:
+            return self._supplied[name, Version(best.version)]
+        hashes = self._declared.hashes.get(name)
+        if "#sha256=" in (address := self._declared.addresses.get(name, "")):
+            hashes = Hashes(hashes_in(address), "its address", address)
+        for one in found:
+            if not hashes or one.wheel.sha256.hex() in hashes.allowed:
+                return one
+        assert hashes is not None
+        raise hash_mismatch(best.file_name, best.sha256.hex(), hashes)
+
+    def _require_hashes(self, wheels: dict[str, FoundWheel]) -> None:
+        """A file with hashes is meant to be complete. What only the job's runner needs is merely named."""
+        declared, wanted = self._declared, self._wanted
+        if not declared.hashes:
+            return
+        place = next(iter(declared.hashes.values())).place
+        others = sorted(wheels.keys() - declared.hashes.keys() - declared.addresses.keys() - {*INSTALLERS})
+        if others and not self._sources.nearest:
+            question = self._question()
+            # pip refuses a line without a hash in a list that has hashes.
+            listed = {name for name in others if declared.places.get(name) == place and name not in declared.entries}
+            listed -= set(HEADLESS.values())
+            roots = {*declared.hashes, *listed, *(set(wanted.named) - declared.bounds.keys())} - wanted.for_runner
+            lines = [line for line in question.requirements if line.partition("[")[0] in roots]
+            needed = self._sources.uv.answer(replace(question, requirements=lines)).packages
+            if lacking := some(
+                [name for name in others if name in needed and (name in listed or name not in declared.bounds)]
+            ):
+                what = f"the file has hashes, but none for {lacking}, which the job needs"
+                raise UnmetPin(
+                    what, field=place, fix=f"lock the project again, or accept the index's files with {NEAREST}"
+                )
+        if others:
+            self.warnings.append(f"{place} has no hashes for {some(others)}, so their hashes are those of the index")
+
+    def _drop_cuda(self, wheels: dict[str, FoundWheel]) -> None:
+        """xgboost loads NCCL only for several GPUs. torch does not start without its CUDA libraries."""
+        cuda = [name for name in wheels if name.startswith("nvidia-") and name not in self._wanted.named]
+        size = f"{sum(wheels[name].wheel.size_bytes for name in cuda) / 1e6:,.0f} MB"
+        if "xgboost" in wheels and len(cuda) == 1 and "nccl" in cuda[0]:
+            del wheels[cuda[0]]
+            if self._sources.uv.new:
+                self.notes.append(f"xgboost's {cuda[0]} ({size}) is left out, because a job has no GPU")
+        elif cuda:
+            fix = "specify a build for CPUs; for torch, set UV_TORCH_BACKEND=cpu"
+            self.notes.append(f"each provider fetches {size} for CUDA, though a job has no GPU; fix: {fix}")
+
+    def _report(self, wheels: dict[str, FoundWheel]) -> None:
+        versions = {**{name: found.wheel.version for name, found in wheels.items()}, **self.conda.distributions}
+        changed = self._changed.items()
+        changes = [
+            f"{name} {versions[name]} (not {asked or 'as listed'})" for name, asked in changed if name in versions
+        ]
+        self.left_out = left_out = [name + asked for name, asked in changed if name not in versions]
+        from_conda = [f"{name} {version}" for name, version in self._conda_pins.items()]
+        slower = [f"{name} {versions[name]}" for name in sorted(self.made & ONLY_FASTER)]
+        later = [f"{name} {versions[name]}" for name in self._own_dates if name in versions]
+        usable = {(one.name, one.version) for one in (*self._offered, *self._repaired)} | self._conda_pins.items()
+        older = [
+            f"{name} {versions[name]} (not {tried[0]})"
+            for name, tried in self._tried.items()
+            if name in versions.keys() - {*self._changed, *self._fixed} and (name, tried[0]) not in usable
+        ]
+        others = list(self._other_versions(wheels))
+        self.has_other_versions = bool(others)
+        for form, names in (
+            ("with --nearest-versions, the job uses {}", changes),
+            ("with --nearest-versions, the job leaves out {}, because no version can run in a job", left_out),
+            (f"the job takes {{}} from conda-forge, because the index has no wheel for {self._platform}", from_conda),
+            (f"newer versions have no wheel for {self._platform} and cannot be built, so the job uses {{}}", older),
+            ("the job needs {}, although --as-of is earlier", later),
+            (
+                f"your versions have no wheels that fit {self._platform}, so the job uses {{}}",
+                some(others).splitlines(),
+            ),
+        ):
+            self.warnings += [form.format(", ".join(names))] if names else []
+        self.warnings += [self._remarks[found.path] for found in wheels.values() if found.path in self._remarks]
+        if slower:
+            self.notes.append(_WITHOUT_COMPILED_PARTS.format(some(slower)))
+        if ruled_out := some(list(self._ruled_out(wheels))):
+            self.notes.append(f"the job uses what the project asks for, not what your Python has: {ruled_out}")
+
+    def _other_versions(self, wheels: dict[str, FoundWheel]) -> Iterator[str]:
+        for name, found in sorted(wheels.items(), key=lambda item: item[0] not in self._wanted.named):
+            version = found.wheel.version.partition("+")[0]
+            own = self._wanted.preferred.get(name, version)
+            is_free = name not in (*self._declared.addresses, *INSTALLERS)
+            if own != version and is_free and self._declared.allows(name, own):
+                yield f"{name} {version} (not {own})"
+
+    def _ruled_out(self, wheels: dict[str, FoundWheel]) -> Iterator[str]:
+        for name in dict.fromkeys(self._wanted.named):
+            own = self._wanted.preferred.get(name)
+            if own and name in wheels and name not in self._changed and not self._declared.allows(name, own):
+                yield f"{name} {wheels[name].wheel.version} (not {own})"
+
+
+def _contains(bounds: str, version: str) -> bool:
+    try:
+        return SpecifierSet(bounds).contains(version, prereleases=True)
+    except (InvalidSpecifier, InvalidVersion):
+        return False

@@ -1,0 +1,214 @@
+"""Sends the user's own packages whole: pure ones as sealed files of the job, and the others as local wheels."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import configparser
+import csv
+import hashlib
+import os
+import re
+import textwrap
+import zipfile
+import zlib
+from collections.abc import Callable, Collection, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from quorate.crypto.digests import blob_digest
+from quorate.environments.projects.known_packages import WELL_KNOWN
+from quorate.environments.projects.local_pythons import text_of
+from quorate.environments.pure.package import Package, require_room, taken_line
+from quorate.environments.version_options import UnmetPin
+from quorate.environments.wheels.catalog import Catalog
+from quorate.environments.wheels.imported_packages import CARRIED_BYTES_MAX, WantedPackages
+from quorate.environments.wheels.source_archives import write_wheel
+from quorate.environments.wheels.uv import FoundWheel, local_wheel
+from quorate.errors import UnreadableFile
+from quorate.execute.wasm.code_cache import cache_folder
+from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
+from quorate.files.file_formatting import some
+from quorate.files.saved_text import RIGHT_FILE, read_bytes
+from quorate.files.user_notes import ImportantNote
+from quorate.model.program import DEPENDENCIES_MAX
+from quorate.model.workspace import PACKAGES, path_fault
+
+SHEBANG = b"#!/usr/bin/env python3"
+_FOR_PEOPLE = re.compile(r"(share/(man|doc|jupyter|applications|icons)|etc/jupyter|man)/|(LICEN[CS]E|README)[^/]*$")
+"""Data files at these places are for people and their desktops, so no computation reads them."""
+_ZIP_FAULTS = (OSError, ValueError, EOFError, RuntimeError, zipfile.BadZipFile, zlib.error)
+
+
+def take_sealed_files(
+    wanted: WantedPackages, wheels: dict[str, FoundWheel], made: Collection[str], note: Callable[[str], None]
+) -> dict[str, bytes]:
+    """Return the files of the packages that can be sealed, and take them out of `wheels`. An installed package with
+    data files is added there instead. The wheels of `made` came from source archives. Raises a UserError."""
+    contents: dict[str, dict[str, bytes]] = {}
+    carried = [package for name, package in wanted.carried.items() if name not in wheels]
+    require_room({package.name: package for package in carried})
+    for name, found in list(wheels.items()):
+        is_own = found.path.endswith("-none-any.whl") and (name in made or name not in WELL_KNOWN)
+        if is_own and (files := _installed_files(_read_small_wheel(Path(found.path)), is_public=name in made)):
+            contents[name] = files
+            del wheels[name]
+    for package in carried:
+        members = package.read() | dict(_other_members(wanted.records.get(package.name)))
+        if (files := _installed_files(members, is_public=False)) is None:
+            wheels[package.name] = _repack(package, members)
+        else:
+            contents[package.name] = files
+    if line := taken_line(carried):
+        note(ImportantNote(line))
+    sizes = {name: {path: len(content) for path, content in files.items()} for name, files in contents.items()}
+    require_room({name: Package(name, sizes=each) for name, each in sizes.items()})
+    return {path: content for files in contents.values() for path, content in files.items()}
+
+
+def send_wheels(local: list[FoundWheel], warn: Callable[[str], None]) -> list[bytes]:
+    """Put each into the user's store, for a run here and for a node on this machine to lend. Return those that fit
+    into the job."""
+    if not local:
+        return []
+    from quorate.execute.native.store import NativeStore  # it needs file locks, which not every client has
+
+    files = NativeStore().files
+    sent: list[bytes] = []
+    for found in sorted(local, key=lambda found: (found.wheel.package in WELL_KNOWN, found.wheel.size_bytes)):
+        if not files.path(found.wheel.sha256).exists():
+            with ThreadPoolExecutor(1) as thread:  # this one may run a loop already
+                thread.submit(asyncio.run, files.add(found.wheel, Path(found.path))).result()
+        if len(sent) < DEPENDENCIES_MAX and sum(map(len, sent)) + found.wheel.size_bytes <= GUARD.module_bytes:
+            sent.append(read_bytes(Path(found.path), "dependencies", GUARD.module_bytes, RIGHT_FILE))
+    names = some([found.wheel.package for found in local])
+    warn(f"taking the wheels of {names} from this machine; wheels are not sealed")
+    return sorted(sent, key=blob_digest)
+
+
+def require_same_as_installed(wanted: WantedPackages, wheels: Mapping[str, FoundWheel], catalog: Catalog) -> None:
+    """A package that the user has installed may be private, and the index may have a stranger's of the same name.
+    Compiled files differ between platforms, so only the Python sources are compared. Raises UnmetPin."""
+    for name, record in wanted.records.items():
+        found = wheels.get(name)
+        if not (found and found.address and record.stem.endswith(f"-{found.wheel.version}")):
+            continue
+        rows = [row for row in _rows_of(record) if row[0].endswith(".py") and not row[0].startswith("../")]
+        own = {path: digest for path, digest, *_ in rows if digest.startswith("sha256=")}
+        if not own or name in wanted.declared.hashes or text_of(record / "INSTALLER").strip() == "conda":
+            continue
+        path = catalog.downloads().fetch_file(found.address, found.wheel.file_name, found.wheel.sha256.hex())
+        theirs = dict(_source_digests(path))
+        has_same_tag = found.wheel.file_name.removesuffix(".whl").rpartition("-")[2].partition(".")[0] in text_of(
+            record / "WHEEL"
+        )
+        differing = sorted(inner for inner in own if own[inner] != theirs.get(inner))
+        # A build for another platform has a few generated sources of its own.
+        if len(differing) > (0 if has_same_tag else len(own) // 2):
+            what = f"the index's {name} {found.wheel.version} is not your installed one: {differing[0]} differs"
+            raise UnmetPin(
+                what, field="dependencies", fix=f"specify its index in the project, or its file: {name} @ file:PATH.whl"
+            )
+
+
+def _source_digests(wheel: Path) -> Iterator[tuple[str, str]]:
+    try:
+        with zipfile.ZipFile(wheel) as archive:
+            for entry in archive.infolist():
+                if entry.filename.endswith(".py") and entry.file_size <= CARRIED_BYTES_MAX:
+                    digest = base64.urlsafe_b64encode(
+                        hashlib.sha256(archive.open(entry).read(entry.file_size)).digest()
+                    )
+                    yield re.sub(r"^[^/]+\.data/\w+/", "", entry.filename), f"sha256={digest.decode().rstrip('=')}"
+    except _ZIP_FAULTS:
+        return
+
+
+def _rows_of(record: Path) -> list[list[str]]:
+    return [row for row in csv.reader(text_of(record / "RECORD").splitlines()) if len(row) > 1]
+
+
+def _read_small_wheel(path: Path) -> dict[str, bytes]:
+    """Return nothing for one that is large or damaged. Whoever unpacks it says what is wrong."""
+    try:
+        with zipfile.ZipFile(path) as archive:
+            entries = [entry for entry in archive.infolist() if not entry.is_dir()]
+            is_plain = not any(path_fault(PACKAGES + one.filename) or one.filename.endswith(".so") for one in entries)
+            if is_plain and sum(entry.file_size for entry in entries) <= CARRIED_BYTES_MAX:
+                return {entry.filename: archive.open(entry).read(entry.file_size) for entry in entries}
+    except _ZIP_FAULTS:
+        pass
+    return {}
+
+
+def _other_members(record: Path | None) -> Iterator[tuple[str, bytes]]:
+    """Yield the .pth files, scripts and data files of an installed package, with the paths that its wheel had."""
+    if record is None or '"editable": true' in text_of(record / "direct_url.json"):
+        return
+    for path, *_ in _rows_of(record):
+        outside = re.fullmatch(r"(?:\.\./)+(bin/)?(.+)", path)
+        if outside and (_FOR_PEOPLE.match(outside[2]) or path.endswith(".pyc")):
+            continue
+        name = f"{record.stem}.data/{'scripts' if outside[1] else 'data'}/{outside[2]}" if outside else path
+        if (
+            (outside or re.fullmatch(r"[^/]+\.pth", path))
+            and os.path.isfile(record.parent / path)
+            and not path_fault(name)
+        ):
+            try:
+                yield name, (record.parent / path).read_bytes()
+            except OSError as fault:
+                what = f"{fault.filename}: {fault.strerror}"
+                raise UnreadableFile(what, field="dependencies", fix="install its package again") from None
+
+
+def _installed_files(members: Mapping[str, bytes], *, is_public: bool) -> dict[str, bytes] | None:
+    """Return the members of a wheel by their paths among the job's packages. Return None if it has data files, which
+    belong below the interpreter's prefix."""
+    files = {}
+    for path, content in members.items():
+        scheme = re.fullmatch(r"[^/]+\.data/(\w+)/(.+)", path)
+        if not scheme or scheme[1] in ("purelib", "platlib"):
+            files[scheme[2] if scheme else path] = content
+        elif scheme[1] == "scripts":
+            files[f"bin/{scheme[2]}"] = re.sub(rb"\A#![^\n]*python[^\n]*", SHEBANG, content)
+        elif not (is_public and _FOR_PEOPLE.match(scheme[2])):
+            return None
+    for path in members:
+        if re.fullmatch(r"[^/]+-info/entry_points\.txt", path):
+            files.update(_console_scripts(members[path]))
+    return files
+
+
+def _console_scripts(entry_points: bytes) -> Iterator[tuple[str, bytes]]:
+    parser = configparser.RawConfigParser(delimiters=("=",), strict=False)
+    parser.optionxform = str  # type: ignore[assignment,method-assign]
+    try:
+        parser.read_string(textwrap.dedent(entry_points.decode(errors="replace")))
+    except configparser.Error:
+        return
+    for section in filter(parser.has_section, ("console_scripts", "gui_scripts")):
+        for name, target in parser.items(section):
+            if (found := re.match(r"([\w.]+)\s*:\s*((\w+)[\w.]*)", target)) and re.fullmatch(r"\w[\w.+-]*", name):
+                code = f"\nimport sys\nfrom {found[1]} import {found[3]}\n"
+                code += f'if __name__ == "__main__":\n    sys.exit({found[2]}())\n'
+                yield f"bin/{name}", SHEBANG + code.encode()
+
+
+def _repack(package: Package, members: dict[str, bytes]) -> FoundWheel:
+    """Make a wheel of an installed package again. Its installer will write the console scripts."""
+    info = next(path.partition("/")[0] for path in members if re.fullmatch(r"[^/]+\.dist-info/METADATA", path))
+    generated = {
+        path.removeprefix("bin/") for path, _ in _console_scripts(members.get(f"{info}/entry_points.txt", b""))
+    }
+    files = {
+        path: re.sub(rb"\A#![^\n]*python[^\n]*", b"#!python", content) if ".data/scripts/" in path else content
+        for path, content in members.items()
+        if path.partition(".data/scripts/")[2] not in generated
+    }
+    key = hashlib.sha256(repr(sorted(files.items())).encode()).hexdigest()
+    name = f"{package.name.replace('-', '_')}-{package.version}-py3-none-any.whl"
+    path = cache_folder() / "locks" / f"installed-{key}" / name
+    if not path.is_file():
+        write_wheel(path, files, info)
+    return local_wheel(path)

@@ -1,0 +1,233 @@
+"""Makes a wheel of a package that has only a source archive and needs no compiler.
+
+The metadata in most archives tells which files to install. For the others, and for those whose setup.py computes its
+needs, that script runs in a jail."""
+
+from __future__ import annotations
+
+import io
+import os
+import posixpath
+import re
+import tarfile
+import tempfile
+import zipfile
+import zlib
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
+from pathlib import Path
+from typing import IO, NamedTuple
+
+from packaging.requirements import InvalidRequirement, Requirement
+
+from quorate.environments.projects.known_packages import ONLY_FASTER
+from quorate.environments.pure.sdists import UNPACKED_BYTES_MAX, installed_files
+from quorate.environments.wheels.catalog import Catalog
+from quorate.environments.wheels.downloads import hash_of
+from quorate.environments.wheels.stored_needs import has_reliable_needs
+from quorate.errors import MissingPackage
+from quorate.execute.native import host_requirements
+from quorate.execute.wasm.code_cache import cache_folder
+from quorate.files.user_notes import ProgressNote
+from quorate.model.workspace import FILES_MAX, path_fault
+
+SETUPTOOLS = "70.3.0"
+"""It builds wheels without further packages, and still has the commands that old scripts extend."""
+_WHEEL = b"Wheel-Version: 1.0\nGenerator: quorate\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
+_FAULTS = (ValueError, KeyError, OSError, EOFError, RuntimeError, tarfile.TarError, zipfile.BadZipFile, zlib.error)
+_UNCONFIRMED = "unconfirmed-needs"
+_FOR_BUILD = re.compile(r"setup\.(py|cfg)|pyproject\.toml|.*\.(c|cpp|pyx)")
+_NEEDS_COMPILER = re.compile(rb"ext_modules|cffi_modules|cythonize|rust_extensions|use_2to3\W+True")
+
+
+class SourceBuild(NamedTuple):
+    """A release, and the minor version of the job's Python. If it `is_fallback`, the package has compiled parts, and
+    its own setup.py must do without them when it finds no compiler."""
+
+    name: str
+    version: str
+    python: str
+    is_fallback: bool = False
+
+    @property
+    def stem(self) -> str:
+        return f"{self.name.replace('-', '_')}-{self.version}"
+
+    @property
+    def info(self) -> str:
+        return f"{self.stem}.dist-info"
+
+
+def made_wheel_path(build: SourceBuild, sha256: str) -> Path:
+    """Return where the wheel for the archive with this hash is kept."""
+    folder = f"source-{sha256}-{build.python}{'-fallback' if build.is_fallback else ''}"
+    return cache_folder() / "locks" / folder / f"{build.stem}-py3-none-any.whl"
+
+
+def has_unconfirmed_needs(wheel: Path) -> bool:
+    """Whether a made wheel has the needs that its archive stores, although only a build could have told them."""
+    return wheel.with_name(_UNCONFIRMED).exists()
+
+
+def make_wheel(archive: Path, build: SourceBuild, catalog: Catalog, note: Callable[[str], None]) -> Path | None:
+    """Return None if the package needs a compiler, or cannot be built. Raises WorldError."""
+    path, metadata = made_wheel_path(build, hash_of(archive)), f"{build.info}/METADATA"
+    try:
+        members = _without_top_folder(read_archive(archive))
+        files, is_confirmed = _choose_files(members, build, partial(_built_files, members, build, catalog, note))
+        if files is None or any(inner.endswith(".so") for inner in files):
+            return None
+        # Without the tool that reads it from git, a build may not know its version.
+        version = f"Version: {build.version}".encode()
+        files[metadata] = re.sub(rb"(?m)^Version: [^\r\n]*", version, files[metadata], count=1)
+    except _FAULTS:
+        return None
+    path.parent.mkdir(parents=True, exist_ok=True)
+    if is_confirmed:
+        path.with_name(_UNCONFIRMED).unlink(missing_ok=True)
+    else:
+        path.with_name(_UNCONFIRMED).touch()
+    write_wheel(path, files, build.info)
+    return path
+
+
+def _choose_files(
+    members: dict[str, bytes], build: SourceBuild, run_build: Callable[[], dict[str, bytes] | None]
+) -> tuple[dict[str, bytes] | None, bool]:
+    """Return what to install, and whether its needs are those that a build gives."""
+    info, is_reliable = build.info, has_reliable_needs(members)
+    if listed := _listed_files(members, info):
+        if is_reliable or not (built := run_build()):
+            return listed, is_reliable
+        return listed | {f"{info}/METADATA": built[f"{info}/METADATA"]}, True
+    if build.name in ONLY_FASTER:
+        if built := run_build():
+            return built, True
+        # Its build does nothing but try to compile.
+        plain = {inner: members[inner] for inner in members if not _FOR_BUILD.fullmatch(inner)}
+        return _listed_files(plain, info), is_reliable
+    if build.is_fallback:
+        built = run_build() or {}
+        return built if any(inner.endswith(".py") for inner in built) else None, True
+    if _NEEDS_COMPILER.search(members.get("setup.py", b"")):
+        return None, True
+    built = run_build() or {}
+    return built if b"-none-any" in built.get(f"{info}/WHEEL", b"") else None, True
+
+
+def write_wheel(path: Path, files: Mapping[str, bytes], info: str) -> None:
+    """Write a pure wheel whose bytes depend only on the files. `info` is the name of its folder of metadata."""
+    files = {**files, f"{info}/WHEEL": _WHEEL, f"{info}/RECORD": b""}
+    files[f"{info}/RECORD"] = "".join(f'"{inner}",,\n' for inner in sorted(files)).encode()
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with tempfile.NamedTemporaryFile(dir=path.parent, delete=False) as file:
+        file.write(_zip(files))
+    os.replace(file.name, path)
+
+
+def needs_of(wheel: Path) -> tuple[str, ...]:
+    """Return what a wheel requires. Old ones have versions such as `2011k`, which no tool reads today. Such a version
+    loses its letters, and a bound that still cannot be read is dropped. Raises MissingPackage."""
+    try:
+        with zipfile.ZipFile(wheel) as archive:
+            (name,) = (name for name in archive.namelist() if re.fullmatch(r"[^/]+\.dist-info/METADATA", name))
+            headers = archive.open(name).read(2**20).decode(errors="replace").replace("\r", "").partition("\n\n")[0]
+    except _FAULTS as fault:
+        raise MissingPackage(
+            f"the package file {wheel.name} is damaged: {fault}", field="dependencies", fix=f"remove {wheel}"
+        ) from None
+    return tuple(filter(None, map(_repair, re.findall(r"(?mi)^Requires-Dist: *(.+)", headers))))
+
+
+def read_archive(source: Path | IO[bytes]) -> dict[str, bytes]:
+    """Return the regular files of a zip or tar archive. Raises ValueError if it is too large, and the errors of both
+    formats."""
+    files: dict[str, bytes] = {}
+    room_bytes = UNPACKED_BYTES_MAX
+    for count, (name, size_bytes, read) in enumerate(_members_of(source)):
+        room_bytes -= size_bytes
+        if room_bytes < 0 or count >= FILES_MAX:
+            raise ValueError("it is too large")
+        if read and not path_fault(name := name.removeprefix("./")):
+            files[name] = read()
+    return files
+
+
+def _members_of(source: Path | IO[bytes]) -> Iterator[tuple[str, int, Callable[[], bytes] | None]]:
+    if not isinstance(source, Path) or source.suffix == ".zip":
+        with zipfile.ZipFile(source) as archive:
+            for entry in archive.infolist():
+                yield (
+                    entry.filename,
+                    entry.file_size,
+                    None if entry.is_dir() else partial(archive.open(entry).read, entry.file_size),
+                )
+        return
+    with tarfile.open(source) as tar:
+        for member in tar:
+            file = tar.extractfile(member) if member.isfile() else None
+            yield member.name, member.size, file.read if file else None
+        # A link counts as a copy of the file in the archive that it points to.
+        files = {member.name: member for member in tar.getmembers() if member.isfile()}
+        for link in (member for member in tar.getmembers() if member.linkname):
+            target = posixpath.join(posixpath.dirname(link.name) if link.issym() else "", link.linkname)
+            if (original := files.get(posixpath.normpath(target))) and (file := tar.extractfile(original)):
+                yield link.name, original.size, file.read
+
+
+def _without_top_folder(members: dict[str, bytes]) -> dict[str, bytes]:
+    return {path.partition("/")[2]: content for path, content in members.items() if "/" in path}
+
+
+def _listed_files(members: dict[str, bytes], info: str) -> dict[str, bytes] | None:
+    """The metadata does not tell where scripts and data files belong."""
+    if re.search(rb"data_files|\bscripts\s*=", members.get("setup.py", b"") + members.get("setup.cfg", b"")):
+        return None
+    try:
+        with tempfile.TemporaryDirectory(prefix="quorate-") as scratch:
+            return installed_files(members, info, Path(scratch))
+    except (ValueError, KeyError):
+        return None
+
+
+def _built_files(
+    members: dict[str, bytes], build: SourceBuild, catalog: Catalog, note: Callable[[str], None]
+) -> dict[str, bytes] | None:
+    if host_requirements.lack() or not members.keys() & {"setup.py", "setup.cfg", "pyproject.toml"}:
+        return None
+    tools = [file for release in catalog.releases("setuptools", f"=={SETUPTOOLS}") for file in release.files]
+    tool = next((file for file in tools if file.name.endswith(".whl")), None)
+    if tool is None:
+        return None
+    from quorate.environments.wheels.jailed_build import build_in_jail  # it needs Linux
+
+    note(ProgressNote(f"building {build.name} {build.version} in a jail"))
+    setuptools = catalog.downloads().fetch_file(tool.address, tool.name, tool.sha256).read_bytes()
+    wheel = build_in_jail({"source.zip": _zip(members), "setuptools.whl": setuptools}, build.python, lambda line: None)
+    if wheel is None:
+        return None
+    files = read_archive(io.BytesIO(wheel))
+    return {re.sub(r"^[^/]+(?=\.(dist-info|data)/)", build.stem, path): content for path, content in files.items()}
+
+
+def _zip(files: Mapping[str, bytes]) -> bytes:
+    content = io.BytesIO()
+    with zipfile.ZipFile(content, "w") as archive:
+        for path in sorted(files):
+            entry = zipfile.ZipInfo(path)
+            entry.create_system = 3  # zipfile would record the system on which it runs
+            entry.external_attr = (0o100755 if ".data/scripts/" in path else 0o100644) << 16
+            archive.writestr(entry, files[path])
+    return content.getvalue()
+
+
+def _repair(line: str) -> str:
+    wish, mark, marker = line.partition(";")
+    without_letters = re.sub(r"([<>=~]=?\s*\d[\d.]*?)\.?[a-z*][\w.-]*", r"\1", wish)
+    bare = re.match(r"[\w.-]*(\s*\[[^\]]*\])?", wish.strip())
+    for form in (wish, without_letters, bare[0] if bare else ""):
+        try:
+            return str(Requirement(form + mark + marker))
+        except InvalidRequirement:
+            continue
+    return ""

@@ -1,0 +1,363 @@
+"""Lets uv resolve for the platform of native jobs. Its answers are kept, so the same script gets the same wheels
+tomorrow, without uv and without a network."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import re
+import subprocess
+import sys
+import tempfile
+import tomllib
+import zipfile
+from collections.abc import Iterable
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+from typing import Any
+from urllib.parse import unquote, urlsplit
+
+import msgspec
+from uv import find_uv_bin
+
+from quorate.environments.projects.logins import hide_logins, without_login
+from quorate.environments.projects.uv_settings import pip_options, uv_settings
+from quorate.environments.projects.uv_without_builds import (
+    BUILDS_FOLDER,
+    join_requirements,
+    read_project_settings,
+    run_uv,
+    write_settings,
+)
+from quorate.environments.stored_json import store_json
+from quorate.environments.wheels.downloads import INDEX_FIX, PASSWORD_FIX, Downloads, hash_of
+from quorate.errors import MissingPackage, WorldError
+from quorate.execute.native.rootfs import PYTHON_VERSION, root_packages
+from quorate.execute.native.wheel_tags import supported_tags
+from quorate.execute.wasm.code_cache import cache_folder
+from quorate.model.wheel_lock import Wheel
+
+NO_RANK = 10**6
+_COMPILE = (
+    *("pip", "compile", "--only-binary=:all:", "--no-python-downloads", "--color=never", "--quiet"),
+    *("--python-platform=x86_64-manylinux_2_34", f"--python={sys.executable}"),
+)
+_CHOOSES = re.compile(r"UV_.*(INDEX|LINKS|CONFIG|NEWER|TORCH|RESOLUTION|PRERELEASE)")
+_NEWER_FIELDS = ("python", "fixed", "offered", "repaired", "as_of", "own_dates")
+
+
+class Described(msgspec.Struct, frozen=True):
+    """What uv is told about one version of a package, in place of what an index says."""
+
+    name: str
+    version: str
+    needs: tuple[str, ...] = ()
+
+
+class UvQuestion(msgspec.Struct, frozen=True):
+    """`preferred` versions give way if they have no wheel. Each of the `options` has the form --NAME=VALUE. `python` is
+    a full version; without it, the root's counts.
+
+    A `fixed` package has no other version. An `offered` version competes with those of the index. For both, the answer
+    has a stand-in for a wheel. A `repaired` version keeps its wheels. Files that are younger than `as_of` do not
+    count, unless their package has one of the `own_dates`; an empty date lifts the limit."""
+
+    requirements: list[str]
+    constraints: list[str]
+    excludes: list[str]
+    preferred: dict[str, str]
+    options: list[str]
+    overrides: list[str] = []
+    own_indexes: dict[str, str] = {}
+    follows_needs: bool = True
+    python: str = ""
+    fixed: list[Described] = []
+    offered: list[Described] = []
+    repaired: list[Described] = []
+    as_of: str = ""
+    own_dates: dict[str, str] = {}
+
+
+class FoundWheel(msgspec.Struct, frozen=True):
+    """`path` is its file on this machine, if providers will not find it on their indexes. `address` is where an index
+    has it, and `uploaded` the time since when, in ISO 8601."""
+
+    wheel: Wheel
+    path: str = ""
+    changed_ns: int = 0
+    address: str = ""
+    uploaded: str = ""
+
+    @property
+    def is_stand_in(self) -> bool:
+        return not self.wheel.size_bytes
+
+
+class UvAnswer(msgspec.Struct, frozen=True):
+    """The wheels of each package that fit, the best first. Or else uv's `refusal`."""
+
+    packages: dict[str, list[FoundWheel]] = {}
+    refusal: str = ""
+
+
+class Uv:
+    """`folder` is where uv looks for the user's settings. Without `remembers`, earlier answers do not count."""
+
+    def __init__(self, folder: Path | None, *, remembers: bool = True) -> None:
+        self._folder = folder
+        self._remembers = remembers
+        self._kept = cache_folder() / "locks"
+        self._pip_options = pip_options()
+        self.new: dict[Path, UvAnswer] = {}
+        self.has_remembered = False
+
+    def answer(self, question: UvQuestion) -> UvAnswer:
+        """Raises WorldError or MissingPackage."""
+        if not question.requirements:
+            return UvAnswer()
+        path = self._kept / f"{self._key(question)}.json"
+        with suppress(OSError, msgspec.MsgspecError):
+            kept = msgspec.json.decode(path.read_bytes(), type=UvAnswer)
+            files = [one for found in kept.packages.values() for one in found if one.path]
+            if self._remembers and all(os.stat(one.path).st_mtime_ns == one.changed_ns for one in files):
+                self.has_remembered = True
+                return kept
+        try:
+            with tempfile.TemporaryDirectory(prefix="quorate-") as scratch:
+                self.new[path] = self._ask(question, Path(scratch))
+        except subprocess.TimeoutExpired:
+            raise WorldError(
+                "the request to the package index timed out", field="dependencies", fix=INDEX_FIX
+            ) from None
+        except OSError as fault:
+            raise WorldError(
+                f"the job's packages could not be locked: {fault}",
+                field="dependencies",
+                fix="correct that, and try again",
+            ) from None
+        return self.new[path]
+
+    def keep(self) -> None:
+        """Call it once a lock stands. Only the refusals on the way to one are worth keeping."""
+        for path, answer in self.new.items():
+            store_json(path, answer)
+
+    def downloads(self, options: list[str], indexes: Iterable[str] = ()) -> Downloads:
+        variables = {**os.environ, **uv_settings([*self._pip_options, *options])[0]}
+        return Downloads(variables, [*indexes, *self._pip_options], self._folder)
+
+    def list_sources(self, options: list[str]) -> list[tuple[str, str]]:
+        """Return the indexes and the pages of links that uv would ask with these options of a project, as pairs such as
+        ("--index-url", ADDRESS)."""
+        variables, lines = uv_settings([*self._pip_options, *options])
+        command = [find_uv_bin(), *_COMPILE, "-", "--offline", "--emit-index-url", "--emit-find-links", "--no-header"]
+        command.remove("--quiet")
+        with tempfile.TemporaryDirectory(prefix="quorate-") as scratch:
+            folder = self._folder if self._folder and os.path.isfile(self._folder / "uv.toml") else Path(scratch)
+            settings = read_project_settings(folder) if folder == self._folder else {}
+            command.append(write_settings(settings, Path(scratch)))
+            done = run_uv(command, os.environ | variables, _choose_cache(Path(scratch)), folder)
+        if done.returncode:
+            _refusal(done.stderr.decode(errors="replace"))
+        found = re.findall(
+            r"(?m)^(--(?:extra-)?index-url|--find-links) (.+)", "\n".join([done.stdout.decode(), *lines])
+        )
+        found = [(kind, text if "://" in text else (folder / text).absolute().as_uri()) for kind, text in found]
+        return [pair for pair in found if pair[0] == "--find-links" or "--no-index" not in lines]
+
+    def settings_of(self, options: list[str]) -> tuple[list[str], list[int]]:
+        """Return what decides on the indexes beside the options of a project, for the key of a stored answer."""
+        settings = [f"{name}={value}" for name, value in sorted(os.environ.items()) if _CHOOSES.match(name)]
+        settings += [option for option in self._pip_options if re.match(r"[\w-]*(index|links)", option)]
+        places = [option.partition("=")[2] for option in (*settings, *options)]
+        places += [str(self._folder / "uv.toml")] if self._folder else []
+        places.append(os.path.expanduser(f"{os.environ.get('XDG_CONFIG_HOME') or '~/.config'}/uv/uv.toml"))
+        return settings, sorted(os.stat(place).st_mtime_ns for place in places if os.path.exists(place))
+
+    def _key(self, question: UvQuestion) -> str:
+        """A question that release 0.3.0 could ask has the same key, so that an unfinished map finds its jobs again."""
+        fields = {
+            name: msgspec.Raw(msgspec.json.encode(value, order="deterministic"))
+            for name, value in msgspec.structs.asdict(question).items()
+            if value or name not in _NEWER_FIELDS
+        }
+        known = (PYTHON_VERSION, fields, *self.settings_of(question.options))
+        return hashlib.sha256(msgspec.json.encode(known)).hexdigest()
+
+    def _ask(self, question: UvQuestion, scratch: Path) -> UvAnswer:
+        variables, lines = uv_settings([*self._pip_options, *question.options])
+        if question.offered:
+            _write_stand_ins(question.offered, scratch / "offered")
+            lines.append(f"--find-links {(scratch / 'offered').as_uri()}")
+        (scratch / "requirements").write_text(join_requirements([*lines, *question.requirements]))
+        # uv prefers the versions that its output file has already.
+        pins = ", ".join(f'{{name = "{name}", version = "{version}"}}' for name, version in question.preferred.items())
+        (scratch / "pylock.toml").write_text(f'lock-version = "1.0"\ncreated-by = "quorate"\npackages = [{pins}]')
+        settings = _add_repairs(read_project_settings(self._folder), question.repaired)
+        command = [*_command_for(question, scratch), write_settings(settings, scratch)]
+        done = run_uv(command, os.environ | variables, _choose_cache(scratch), self._folder or scratch)
+        if done.returncode:
+            return UvAnswer(refusal=_refusal(done.stderr.decode(errors="replace")))
+        packages = tomllib.loads((scratch / "pylock.toml").read_text("utf-8")).get("packages", ())
+        return UvAnswer({package["name"]: self._wheels_of(package, question, scratch) for package in packages})
+
+    def _wheels_of(self, package: dict[str, Any], question: UvQuestion, scratch: Path) -> list[FoundWheel]:
+        minor = minor_of(question.python or PYTHON_VERSION)
+        files = package.get("wheels") or [package.get("archive", {})]
+        files = [file for file in files if rank_of(file_name_in(file), minor) < NO_RANK]
+        if not files:
+            what = f"{package['name']} has no wheel for Python {minor} on Linux x86-64"
+            raise MissingPackage(what, field="dependencies", fix="specify another version or file, or use --container")
+        files.sort(key=lambda file: rank_of(file_name_in(file), minor))
+        best = files[0]
+        address = urlsplit(best.get("url", ""))
+        if address.scheme in ("", "file"):
+            path = scratch / (best.get("path") or unquote(address.path))
+            is_stand_in = Path(os.path.normpath(path)).is_relative_to(scratch)
+            return [FoundWheel(Wheel(path.name, bytes(32), 0)) if is_stand_in else local_wheel(path)]
+        indexes = (*question.options, *question.own_indexes.values())
+        is_local = (
+            "archive" in package or "+" in package["version"] or any(str(address.hostname) in one for one in indexes)
+        )
+        if is_local or not _is_described(best):  # an index of plain HTML states no sizes
+            downloads = self.downloads(question.options, [*question.own_indexes.values(), *question.requirements])
+            path = downloads.fetch_file(best["url"], file_name_in(best), best.get("hashes", {}).get("sha256", ""))
+            found = local_wheel(path)
+            return [found if is_local else FoundWheel(found.wheel, address=without_login(best["url"]))]
+        return [_listed_wheel(file) for file in files if _is_described(file)]
+
+
+@cache
+def root_python() -> str:
+    """Return the full version of the root's Python."""
+    return next(package.version for package in root_packages() if package.package == "python")
+
+
+def minor_of(python: str) -> str:
+    return ".".join(python.split(".")[:2])
+
+
+def _choose_cache(scratch: Path) -> Path:
+    """The user's own cache of uv cannot serve, because `run_uv` makes builds impossible in the one that it gets."""
+    cache = cache_folder() / "uv"
+    with suppress(OSError):
+        cache.mkdir(parents=True, exist_ok=True, mode=0o700)
+    return cache if os.access(cache, os.W_OK) else scratch / "cache"
+
+
+def _add_repairs(settings: dict[str, Any], repaired: list[Described]) -> dict[str, Any]:
+    """uv takes them only from its file of settings."""
+    repairs = [{"name": one.name, "version": one.version, "requires-dist": list(one.needs)} for one in repaired]
+    stated = settings.get("dependency-metadata")
+    return settings | {"dependency-metadata": [*(stated if isinstance(stated, list) else ()), *repairs]}
+
+
+def _command_for(question: UvQuestion, scratch: Path) -> list[str]:
+    command = [find_uv_bin(), *_COMPILE, str(scratch / "requirements"), f"--output-file={scratch}/pylock.toml"]
+    command.append(f"--python-version={question.python or root_python()}")
+    if question.own_indexes:
+        (scratch / "pyproject.toml").write_text(_project_of(question))
+        command.append(str(scratch / "pyproject.toml"))
+    command += [] if question.follows_needs else ["--no-deps"]
+    if question.as_of:
+        command.append(f"--exclude-newer={question.as_of}")
+        command += [f"--exclude-newer-package={name}={date or 'false'}" for name, date in question.own_dates.items()]
+    fixed = _write_stand_ins(question.fixed, scratch / "fixed")
+    lists = {
+        "constraints": [*question.constraints, *fixed],
+        "excludes": question.excludes,
+        "overrides": question.overrides,
+    }
+    for name, lines in lists.items():
+        (scratch / name).write_text(join_requirements(lines))
+        command.append(f"--{name}={scratch / name}")
+    return command
+
+
+def _write_stand_ins(packages: list[Described], folder: Path) -> list[str]:
+    """Write wheels that have only metadata, and return a requirement for each."""
+    folder.mkdir()
+    lines = []
+    for one in packages:
+        stem = f"{one.name.replace('-', '_')}-{one.version}"
+        headers = ["Metadata-Version: 2.1", f"Name: {one.name}", f"Version: {one.version}"]
+        headers += [f"Requires-Dist: {need}" for need in one.needs]
+        path = folder / f"{stem}-py3-none-any.whl"
+        with zipfile.ZipFile(path, "w") as wheel:
+            wheel.writestr(f"{stem}.dist-info/METADATA", "\n".join(headers))
+            wheel.writestr(f"{stem}.dist-info/WHEEL", "Wheel-Version: 1.0\nTag: py3-none-any\n")
+            wheel.writestr(f"{stem}.dist-info/RECORD", "")
+        lines.append(f"{one.name} @ {path.as_uri()}")
+    return lines
+
+
+def _project_of(question: UvQuestion) -> str:
+    """uv binds a package to an index only for a project that depends on it."""
+    required = {re.split(r"[^\w-]", line)[0] for line in question.requirements}
+    names = sorted(required & question.own_indexes.keys())
+    lines = ["[project]", 'name = "quorate-job"', 'version = "0"', f"dependencies = {json.dumps(names)}"]
+    for name in names:
+        address = json.dumps(question.own_indexes[name])
+        lines += [f"[tool.uv.sources.{name}]", f'index = "{name}"']
+        lines += ["[[tool.uv.index]]", f'name = "{name}"', f"url = {address}", "explicit = true"]
+    return "\n".join(lines)
+
+
+def _refusal(said: str) -> str:
+    """Raises an error, unless uv has found that there is no solution."""
+    said = hide_logins(" ".join(said[max(0, said.find("error: ")) :].split()))
+    causes = said.removeprefix("error: ").partition(" hint: ")[0].split(" cause: ")
+    if BUILDS_FOLDER in said:
+        what = "your settings of uv ask it to build a package, which would run that package's code on this machine"
+        raise MissingPackage(what, field="dependencies", fix="remove `no-binary` from your own uv.toml")
+    if re.search(r"40[13] [UF]", said):
+        host = re.search(r"https?://([^/:\s]+)", said)
+        what = f"the index{f' at {host[1]}' if host else ''} needs a password, or rejects yours"
+        raise WorldError(what, field="dependencies", fix=PASSWORD_FIX)
+    if re.search(r"Failed to fetch|Request failed|error sending request|network was disabled", said):
+        what = f"the package index does not respond, or rejects this machine: {causes[-1][:120]}"
+        raise WorldError(what, field="dependencies", fix=INDEX_FIX)
+    if not causes[0].startswith("No solution found"):
+        what = ": ".join(dict.fromkeys((causes[0][:200], causes[-1][:200])))
+        raise MissingPackage(
+            f"uv cannot lock the job's packages: {what}", field="dependencies", fix="correct that, and try again"
+        )
+    return said.partition(" cause: ")[2] or said
+
+
+def file_name_in(file: dict[str, Any]) -> str:
+    """Return the name in the table that a lock has for a file."""
+    return os.path.basename(file.get("name") or file.get("path") or unquote(urlsplit(file.get("url", "")).path))
+
+
+def rank_of(file_name: str, minor: str) -> int:
+    """Return a lower number for a wheel that suits this version of Python better, and NO_RANK if it cannot run."""
+    parts = file_name.removesuffix(".whl").lower().split("-")
+    if not file_name.endswith(".whl") or len(parts) < 5:
+        return NO_RANK
+    ranks = _ranks(minor)
+    pythons, abis, platforms = (part.split(".") for part in parts[-3:])
+    tags = (f"{python}-{abi}-{platform}" for python in pythons for abi in abis for platform in platforms)
+    return min(ranks.get(tag, NO_RANK) for tag in tags)
+
+
+@cache
+def _ranks(minor: str) -> dict[str, int]:
+    return {str(tag): place for place, tag in enumerate(supported_tags(minor))}
+
+
+def _is_described(file: dict[str, Any]) -> bool:
+    return "size" in file and bool(re.fullmatch(r"[0-9a-f]{64}", file.get("hashes", {}).get("sha256", "")))
+
+
+def _listed_wheel(file: dict[str, Any]) -> FoundWheel:
+    wheel = Wheel(file_name_in(file), bytes.fromhex(file["hashes"]["sha256"]), file["size"])
+    uploaded = file["upload-time"].isoformat() if "upload-time" in file else ""
+    return FoundWheel(wheel, address=without_login(file["url"]), uploaded=uploaded)
+
+
+def local_wheel(path: Path) -> FoundWheel:
+    wheel = Wheel(path.name, bytes.fromhex(hash_of(path)), path.stat().st_size)
+    return FoundWheel(wheel, os.path.realpath(path), path.stat().st_mtime_ns)

@@ -1,0 +1,182 @@
+"""Says where a repeated run differs from the first one, and how far its numbers differ.
+
+`result_diff.py` looks for the cause of a split vote, in which no run is the first.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import io
+import math
+import re
+from collections.abc import Iterator
+from itertools import islice
+from typing import BinaryIO
+
+import msgspec
+
+from quorate.client.results.array_elements import Element
+from quorate.client.results.large_files import (
+    COPY_BYTES,
+    FileContent,
+    FolderSource,
+    hash_content,
+    list_contents,
+    measure_content,
+)
+from quorate.client.results.result_diff import count_common_bytes, text_near
+from quorate.files.file_formatting import plural, printable
+from quorate.files.job_paths import name_of
+
+EXCERPT_BYTES = 30
+"""So much of a line is quoted on each side of the difference."""
+NUMBER_BYTES_MAX = 8_000_000
+"""Numbers are compared only in so many bytes after the first difference, which takes a few seconds."""
+_NUMBER = re.compile(rb"((?<![\w.])[-+]?(?:\d{1,400}\.?\d{0,400}|\.\d{1,400})(?:[eE][-+]?\d{1,4})?)")
+
+
+class NumberDifferences(msgspec.Struct, frozen=True):
+    """The numbers that differ in lines whose other text is the same. `line` has the largest relative difference.
+    `other_lines` differ in more than numbers. Unless it `is_complete`, only a part of a large file was compared."""
+
+    count: int
+    absolute_max: float
+    relative_max: float
+    line: int
+    other_lines: int
+    is_complete: bool
+
+
+class Difference(msgspec.Struct, frozen=True, omit_defaults=True):
+    """`summary` quotes neither run, so it may be shown for a private one. `path` is empty for all but files."""
+
+    summary: str
+    path: str = ""
+    line: int = 0
+    first: str | None = None
+    again: str | None = None
+    numbers: NumberDifferences | None = None
+
+
+def find_differences(first: Element, again: Element) -> Iterator[Difference]:
+    """Yield one for each output that differs. How the runs ended comes first, because it explains the others."""
+    if (first.status, first.exit_code) != (again.status, again.exit_code):
+        ends = [f"{run.status} with exit code {run.exit_code}" for run in (first, again)]
+        yield Difference(f"the run ended as {ends[0]}, and now as {ends[1]}")
+    if first.written != again.written:
+        yield _compare("standard output", "", first.written, again.written)
+    old_files, new_files = list_contents(first.files), list_contents(again.files)
+    for path in sorted(old_files.keys() | new_files.keys()):
+        name = f"the file {printable(name_of(path))!r}"
+        if path not in old_files or path not in new_files:
+            yield Difference(f"{name} is {'missing now' if path in old_files else 'new'}", path)
+        elif _differ(old_files[path], new_files[path]):
+            yield _compare(name, path, old_files[path], new_files[path])
+
+
+def describe_numbers(numbers: NumberDifferences) -> str:
+    differ = "differs" if numbers.count == 1 else "differ"
+    scope = "" if numbers.is_complete else f"in the next {NUMBER_BYTES_MAX // 10**6} MB, "
+    others = f"; other text differs in {plural(numbers.other_lines, 'line')}" if numbers.other_lines else ""
+    return (
+        f"{scope}{plural(numbers.count, 'number')} {differ}, by at most {numbers.absolute_max:.3g}; "
+        f"the largest relative difference is {numbers.relative_max:.3g}, in line {numbers.line:,}{others}"
+    )
+
+
+def _differ(old: FileContent, new: FileContent) -> bool:
+    if isinstance(old, bytes) and isinstance(new, bytes):
+        return old != new
+    return (measure_content(old), hash_content(old)) != (measure_content(new), hash_content(new))
+
+
+def _compare(name: str, path: str, old: FileContent, new: FileContent) -> Difference:
+    """Describe two different contents. If a large one is not on this machine, only its digest is known."""
+    sizes = f"({measure_content(old):,} bytes then, {measure_content(new):,} now)"
+    with contextlib.suppress(OSError), _open_content(old) as old_file, _open_content(new) as new_file:
+        return _compare_streams(name, path, sizes, old_file, new_file)
+    digests = f"{hash_content(old).hex()[:12]} then, {hash_content(new).hex()[:12]} now"
+    return Difference(f"{name} has another SHA-256, {digests} {sizes}; this machine has no copy to compare", path)
+
+
+def _open_content(content: FileContent) -> BinaryIO:
+    """Raises OSError for a large file that is not on this machine."""
+    if isinstance(content, bytes):
+        return io.BytesIO(content)
+    if not isinstance(content.source, FolderSource):
+        raise FileNotFoundError(content.file.path)
+    return content.source.locate(content.file).open("rb")
+
+
+def _compare_streams(name: str, path: str, sizes: str, old: BinaryIO, new: BinaryIO) -> Difference:
+    place, line, line_start = _find_first_difference(old, new)
+    old_lines, new_lines = _count_lines(old), _count_lines(new)
+    if old_lines is None or new_lines is None:
+        return Difference(f"{name} differs at byte {place:,} {sizes}", path)
+    before = min(place, EXCERPT_BYTES)
+    first, again = (
+        printable(text_near(_read_at(file, place - before, 2 * EXCERPT_BYTES), before, EXCERPT_BYTES))
+        for file in (old, new)
+    )
+    numbers = None
+    if old_lines == new_lines:  # lines are paired by their position
+        size_bytes = NUMBER_BYTES_MAX + 1
+        numbers = _compare_numbers(_read_at(old, line_start, size_bytes), _read_at(new, line_start, size_bytes), line)
+    return Difference(f"{name} differs at byte {place:,}, in line {line:,} {sizes}", path, line, first, again, numbers)
+
+
+def _find_first_difference(old: BinaryIO, new: BinaryIO) -> tuple[int, int, int]:
+    """Return its offset, the number of its line, and the offset of that line."""
+    place, line, line_start = 0, 1, 0
+    while True:
+        one, other = old.read(COPY_BYTES), new.read(COPY_BYTES)
+        common = one if one == other else one[: count_common_bytes(one, other)]
+        if line_ends := common.count(b"\n"):
+            line += line_ends
+            line_start = place + common.rindex(b"\n") + 1
+        place += len(common)
+        if len(common) < COPY_BYTES:
+            return place, line, line_start
+
+
+def _count_lines(file: BinaryIO) -> int | None:
+    """Return None for a file that is no text."""
+    file.seek(0)
+    count = 0
+    while block := file.read(COPY_BYTES):
+        if b"\0" in block:
+            return None
+        count += block.count(b"\n")
+    return count
+
+
+def _read_at(file: BinaryIO, offset: int, size_bytes: int) -> bytes:
+    file.seek(offset)
+    return file.read(size_bytes)
+
+
+def _compare_numbers(old: bytes, new: bytes, first_line: int) -> NumberDifferences | None:
+    is_complete = max(len(old), len(new)) <= NUMBER_BYTES_MAX
+    old, new = old[:NUMBER_BYTES_MAX], new[:NUMBER_BYTES_MAX]
+    whole_lines = None if is_complete else min(old.count(b"\n"), new.count(b"\n"))
+    lines = islice(zip(io.BytesIO(old), io.BytesIO(new), strict=False), whole_lines)
+    count, absolute_max, relative_max, worst_line, other_lines = 0, 0.0, -1.0, 0, 0
+    for number, (one, other) in enumerate(lines, first_line):
+        pairs = [] if one == other else _pair_numbers(one, other)
+        other_lines += one != other and not pairs
+        for before, after in pairs:
+            relative = abs(before - after) / max(abs(before), abs(after))
+            count += 1
+            absolute_max = max(absolute_max, abs(before - after))
+            if relative > relative_max:
+                relative_max, worst_line = relative, number
+    return NumberDifferences(count, absolute_max, relative_max, worst_line, other_lines, is_complete) if count else None
+
+
+def _pair_numbers(one: bytes, other: bytes) -> list[tuple[float, float]]:
+    """Return the numbers that differ, if the lines differ in nothing else but the spaces that align them."""
+    old, new = _NUMBER.split(one), _NUMBER.split(other)
+    if [text.split() for text in old[::2]] != [text.split() for text in new[::2]]:
+        return []
+    pairs = zip(map(float, old[1::2]), map(float, new[1::2]), strict=True)
+    return [(before, after) for before, after in pairs if before != after and math.isfinite(before - after)]

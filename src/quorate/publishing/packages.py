@@ -1,0 +1,138 @@
+"""Gets the runtime and the packages of a recipe: from the reader's own indexes, or from where the reader has allowed.
+
+A package's code runs before the script does. So a file that merely lies in the cache is not enough, because a stranger
+may have put it there under a well-known name.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import tempfile
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+import msgspec
+
+from quorate.bundle.format import NativeRuntime, Recipe, sha256_of
+from quorate.bundle.job_values import build_lock, find_runtime
+from quorate.client.drafting.lane_choice import prepare_machine
+from quorate.client.package_download import from_peers
+from quorate.errors import MissingPackage, UnsupportedMachine, cause_and_fix
+from quorate.execute.native.install import copy_root_packages, list_root_files
+from quorate.execute.native.store import NativeStore
+from quorate.execute.packages.cache import for_each, in_thread
+from quorate.execute.packages.file_store import PackageFiles, PinnedPackage
+from quorate.execute.runtimes.install import Installer, wheel_of
+from quorate.execute.runtimes.store import RuntimeStore
+from quorate.files.private import world_error
+from quorate.node.roles.provider.available_memory import memory_available
+from quorate.publishing.recipe_runs import RecipeRun
+
+Note = Callable[[str], None]
+DOWNLOADS_AT_ONCE = 6
+
+
+async def carry_own_wheels(run: RecipeRun, sent: tuple[bytes, ...]) -> RecipeRun:
+    """Return the run with the wheels that a reader's index will not have. `sent` has those that its job has carried."""
+    runtime = run.recipe.runtime
+    if not isinstance(runtime, NativeRuntime):
+        return run
+    files = NativeStore().files
+    by_digest = {sha256_of(content): content for content in sent}
+    carried = {}
+    for wheel in build_lock(runtime).wheels:
+        path = files.path(wheel.sha256)
+        is_local = wheel.sha256.hex() in by_digest or (path.exists() and not files.is_public(wheel.sha256))
+        if is_local and await files.confirm_source(wheel):
+            carried[wheel.file_name] = by_digest.get(wheel.sha256.hex()) or path.read_bytes()
+    wheels = tuple(msgspec.structs.replace(one, carried=one.file_name in carried) for one in runtime.wheels)
+    return replace(run.with_runtime(msgspec.structs.replace(runtime, wheels=wheels)), wheels=carried)
+
+
+async def prepare_runtime(recipe: Recipe, archive: Path | None, note: Note) -> None:
+    """Install the runtime of the recipe if this machine lacks it. Raises a UserError or a WorldError."""
+    if isinstance(recipe.runtime, NativeRuntime):
+        if archive and not (store := NativeStore()).is_installed():
+            await copy_root_packages(store, archive)
+        if lack := await prepare_machine(note):
+            cause, _ = cause_and_fix(lack)
+            fix = "run `quorate doctor`, or let providers rerun the bundle with --network"
+            raise UnsupportedMachine(f"nothing was run: {cause}", field="runtime", fix=fix)
+        return
+    known = find_runtime(recipe.runtime)
+    if not (runtimes := RuntimeStore()).has(known):
+        source = _find_in_archive(archive, wheel_of(known)) if archive else None
+        await Installer(runtimes, known, note).add(source, memory_available(), from_peers)
+
+
+async def prepare_packages(run: RecipeRun, archive: Path | None, note: Note) -> None:
+    """Put each package of the run into the cache. Raises MissingPackage, or another UserError or WorldError."""
+    if not isinstance(run.recipe.runtime, NativeRuntime):
+        return
+    files = NativeStore().files
+    packages = build_lock(run.recipe.runtime).packages
+    await _add_carried_wheels(files, packages, run.wheels)
+    others = [package for package in packages if package.file_name not in run.wheels]
+    if archive:
+        for package in others:
+            await files.add(package, _find_in_archive(archive, package))
+        return
+    missing = [package for package in others if not files.is_confirmed(package)]
+    if missing:
+        note(f"downloading its packages ({max(1, sum(package.size_bytes for package in missing) / 1e6):,.0f} MB), once")
+
+    async def download(package: PinnedPackage) -> None:
+        if fault := await files.confirm_source(package):
+            said = f"nothing was run, because {package.file_name} could not be downloaded: {fault}"
+            fix = "try again, or ask the author for an archive (--save-packages), and pass it with --packages"
+            raise MissingPackage(said, field="packages", fix=fix)
+
+    await for_each(missing, download, DOWNLOADS_AT_ONCE)
+
+
+async def save_archive(run: RecipeRun, folder: Path) -> tuple[int, int]:
+    """Copy the runtime's files and the packages into `folder`. Return their number and their size in bytes."""
+    files, runtime = NativeStore().files, run.recipe.runtime
+    packages: list[PinnedPackage]
+    if isinstance(runtime, NativeRuntime):
+        packages = [*list_root_files(), *build_lock(runtime).packages]
+    else:
+        packages = [wheel_of(find_runtime(runtime))]
+    named = {package.file_name: package for package in packages if package.file_name not in run.wheels}
+    for name, package in named.items():
+        source = await files.fetch(package, from_peers)
+        await in_thread(partial(_copy_whole, source, folder / name))
+    return len(named), sum(package.size_bytes for package in named.values())
+
+
+def _copy_whole(source: Path, target: Path) -> None:
+    draft = target.with_name(f".{target.name}.part")
+    try:
+        target.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copyfile(source, draft)
+        os.replace(draft, target)
+    except OSError as fault:
+        raise world_error(fault, target, "writing") from None
+
+
+def _find_in_archive(archive: Path, package: PinnedPackage) -> Path:
+    if not (path := archive / package.file_name).is_file():
+        fix = "pass the directory that --save-packages wrote for this bundle"
+        raise MissingPackage(
+            f"nothing was run, because {archive} does not contain {package.file_name}", field="packages", fix=fix
+        )
+    return path
+
+
+async def _add_carried_wheels(
+    files: PackageFiles, packages: tuple[PinnedPackage, ...], wheels: Mapping[str, bytes]
+) -> None:
+    for package in packages:
+        if package.file_name in wheels:
+            with tempfile.NamedTemporaryFile() as copy:
+                copy.write(wheels[package.file_name])
+                copy.flush()
+                await files.add(package, Path(copy.name))

@@ -1,0 +1,229 @@
+"""Keeps files out of a bundle, and keeps secrets from being published by accident."""
+
+from __future__ import annotations
+
+import contextlib
+import io
+import os
+import re
+import zipfile
+import zlib
+from collections.abc import Collection, Mapping
+from dataclasses import replace
+from itertools import chain, islice
+from pathlib import Path
+
+import msgspec
+
+from quorate.bundle.code_files import is_code
+from quorate.bundle.format import (
+    DOCUMENT_BYTES_MAX,
+    InputFile,
+    NativeRuntime,
+    Opening,
+    decode_document,
+    encode_document,
+    sha256_of,
+)
+from quorate.bundle.large_folder import StampedFile
+from quorate.client.results.large_files import list_contents
+from quorate.errors import BadBundle, PolicyRefused, WrongKey
+from quorate.files.file_formatting import printable
+from quorate.files.job_paths import name_of
+from quorate.files.private import replace_file
+from quorate.files.saved_text import read_text
+from quorate.files.zip_archives import ZIP_MAGIC
+from quorate.model.workspace import PACKAGES
+from quorate.publishing.recipe_runs import RecipeRun
+from quorate.scripts.excluded_files import KEY_FILE_BYTES, PRIVATE_KEY, has_password_in_address, has_secret_name
+
+OPENING_SUFFIX = ".opening"
+SALT_BYTES = 32
+_SEARCHED_FILES_MAX, _SEARCHED_BYTES_MIN = 100, 64
+"""A search inside other files takes time, and finds a short text by chance."""
+_SECRET_VARIABLE = re.compile(r"(?i)(.*_)?(token|secret|passw(or)?d|pass|pwd|pat|(api|access|private|secret)_?key)s?")
+
+
+def opening_beside(bundle: Path) -> Path:
+    return bundle.absolute().with_suffix(OPENING_SUFFIX)
+
+
+def read_salts(path: Path) -> dict[str, str]:
+    """Raises a UserError."""
+    text = read_text(path, "opening", DOCUMENT_BYTES_MAX, "ask the author for the file that --withhold has written")
+    try:
+        return dict(decode_document(text.encode(), Opening, str(path)).salts)
+    except BadBundle as fault:
+        raise WrongKey(
+            f"{path} is not a valid opening file: {fault.message}", field="opening", fix="copy the file again"
+        ) from None
+
+
+def choose_salts(opening: Path, paths: Collection[str]) -> dict[str, str]:
+    """Return the salts of an existing opening, and new ones for further paths. An earlier bundle may have been
+    published already, and nobody could rerun it if its salts were lost."""
+    known = read_salts(opening) if opening.exists() else {}
+    return {path: os.urandom(SALT_BYTES).hex() for path in paths} | known
+
+
+def write_opening(path: Path, salts: Mapping[str, str]) -> None:
+    replace_file(path, encode_document(Opening("quorate opening 1", dict(sorted(salts.items())))))
+
+
+def withhold(run: RecipeRun, salts: Mapping[str, str], *, has_named_seed: bool) -> RecipeRun:
+    """Return the run with a salted digest for each path in `salts`."""
+    if not salts:
+        return run
+    inputs = tuple(
+        InputFile(one.path, _digest_salted(salts[one.path], run.files[one.path]), None) if one.path in salts else one
+        for one in run.recipe.inputs
+    )
+    run = replace(run, recipe=msgspec.structs.replace(run.recipe, inputs=inputs))
+    runtime = run.recipe.runtime
+    if not isinstance(runtime, NativeRuntime):
+        said = (
+            "a bundle in WebAssembly cannot withhold files: its random numbers are derived from the files, so they "
+            "would confirm a guess of a withheld one"
+        )
+        raise PolicyRefused(said, field="withhold", fix="omit --runtime")
+    if has_named_seed:
+        return run
+    # The default seed is a digest of the files, so without the salts it would confirm a guess of their content.
+    return run.with_native_settings(seed=sha256_of(runtime.settings.seed.encode(), *map(str.encode, salts.values())))
+
+
+def require_withheld_file(file: InputFile, content: bytes, salts: Mapping[str, str]) -> None:
+    """Raises WrongKey unless this is the file that the author had."""
+    name = printable(name_of(file.path))
+    if file.path not in salts:
+        raise WrongKey(
+            f"the opening file has no salt for {name}, so that withheld file cannot be checked against the bundle",
+            field="opening",
+            fix="ask the author for the opening file of this bundle",
+        )
+    if _digest_salted(salts[file.path], content) != file.sha256:
+        unix = content.replace(b"\r\n", b"\n")
+        if file.sha256 in (_digest_salted(salts[file.path], one) for one in (unix, unix.replace(b"\n", b"\r\n"))):
+            said = f"nothing was run, because {name} has other line endings than the author's file"
+            raise WrongKey(said, field="file", fix="copy it again without converting it")
+        said = (
+            f"nothing was run, because {name} is not the author's file, or the opening file belongs to another bundle"
+        )
+        raise WrongKey(said, field="file", fix="ask the author for both files again")
+
+
+def require_no_secret_inputs(run: RecipeRun) -> None:
+    """Raises PolicyRefused."""
+    for file in run.recipe.inputs:
+        if file.is_withheld and is_code(file.path, run.files[file.path]):
+            said = (
+                f"{printable(name_of(file.path))} is code, which readers must be able to see, so the bundle cannot "
+                "withhold it"
+            )
+            raise PolicyRefused(said, field="withhold", fix="withhold only data")
+        is_public = not file.is_withheld and not file.path.startswith(PACKAGES)
+        if is_public and (has_secret_name(file.path) or _has_private_key(_read_searched_part(run, file.path))):
+            name = printable(name_of(file.path))
+            said = f"{name} seems to contain a key or a password, and the bundle would publish it"
+            raise PolicyRefused(
+                said, field="bundle", fix=f"omit the file, or use quorate run --bundle --withhold {name}"
+            )
+    _require_no_passwords_in_addresses(run)
+    for name in (entry.partition("=")[0] for entry in run.recipe.variables):
+        if _SECRET_VARIABLE.fullmatch(name):
+            said = f"the variable {printable(name)} seems to contain a secret, and the bundle would publish it"
+            raise PolicyRefused(said, field="bundle", fix="omit the variable, or read the secret from a withheld file")
+
+
+def _read_searched_part(run: RecipeRun, path: str) -> bytes:
+    """Only the first block of a large input is searched for secrets."""
+    return next(run.large[path].read_blocks(), b"") if path in run.large else run.files[path]
+
+
+def _require_no_passwords_in_addresses(run: RecipeRun) -> None:
+    recipe = run.recipe
+    steps = recipe.runtime.settings.steps if isinstance(recipe.runtime, NativeRuntime) else ()
+    arguments = [*recipe.arguments, *(word for step in steps for word in step.arguments)]
+    texts = {"an argument": " ".join(arguments).encode(), "the standard input": run.stdin}
+    texts |= {f"the variable {entry.partition('=')[0]}": entry.encode() for entry in recipe.variables}
+    paths = (file.path for file in recipe.inputs if not file.is_withheld and not file.path.startswith(PACKAGES))
+    texts |= {name_of(path): run.files[path] for path in paths if path in run.files}
+    beginnings = ((name_of(path), _read_searched_part(run, path)) for path in run.large)
+    for name, content in chain(texts.items(), beginnings):
+        if has_password_in_address(content):
+            said = f"{printable(name)} has a password in a URL, and the bundle would publish it"
+            fix = "remove the password, or keep it in a data file and pass that to --withhold"
+            raise PolicyRefused(said, field="bundle", fix=fix)
+
+
+def require_no_copies(run: RecipeRun, stdout: bytes = b"", outputs: Mapping[str, bytes] = {}) -> None:
+    """Raises PolicyRefused if the bundle would contain a withheld file after all. Only exact copies are found.
+    Large files are left to `require_no_copies_in_large_file`."""
+    withheld = {file.path: run.files[file.path] for file in run.recipe.withheld}
+    if changed := min(withheld.keys() & outputs.keys(), default=""):
+        said = (
+            f"the run has written to {printable(name_of(changed))}, so its outputs would publish it although it is "
+            "withheld from the bundle"
+        )
+        raise PolicyRefused(said, field="withhold", fix="let the script work on a copy in /tmp")
+    public = {name_of(path): content for path, content in run.files.items() if path not in withheld}
+    contents = list_contents(outputs).items()
+    public |= {f"the output {name_of(path)}": content for path, content in contents if isinstance(content, bytes)}
+    public |= {"the standard input": run.stdin, "the standard output": stdout}
+    secrets = {content: path for path, content in withheld.items() if content}
+    for name, content in public.items() if secrets else ():
+        if copy := _find_copy(content, secrets):
+            raise _describe_copy(name, secrets[copy])
+
+
+def require_no_copies_in_large_file(run: RecipeRun, path: str, file: StampedFile) -> None:
+    """Raises PolicyRefused if the large input or output `path` contains a withheld file."""
+    secrets = {run.files[one.path]: one.path for one in run.recipe.withheld if run.files[one.path]}
+    if not secrets:
+        return
+    # The windows overlap by the longest secret, and are long enough that no byte is searched more than twice.
+    overlap_bytes = max(map(len, secrets))
+    window = b""
+    for block in file.read_blocks():
+        window += block
+        if len(window) >= 2 * overlap_bytes:
+            if copy := _find_plain_copy(window, secrets):
+                raise _describe_copy(name_of(path), secrets[copy])
+            window = window[-overlap_bytes:]
+    if copy := _find_plain_copy(window, secrets) or _find_zipped_copy(file.place, secrets):
+        raise _describe_copy(name_of(path), secrets[copy])
+
+
+def _describe_copy(name: str, withheld_path: str) -> PolicyRefused:
+    said = printable(f"{name} contains the withheld file {name_of(withheld_path)}")
+    return PolicyRefused(said, field="withhold", fix="withhold that too, or remove it from the run")
+
+
+def _find_copy(content: bytes, secrets: Collection[bytes]) -> bytes:
+    """Return the secret that `content` is or contains. It may be a zip, such as an earlier bundle."""
+    if content in secrets:
+        return content
+    if copy := _find_plain_copy(content, secrets):
+        return copy
+    return _find_zipped_copy(io.BytesIO(content), secrets) if content.startswith(ZIP_MAGIC) else b""
+
+
+def _find_plain_copy(content: bytes, secrets: Collection[bytes]) -> bytes:
+    searched = (secret for secret in islice(secrets, _SEARCHED_FILES_MAX) if len(secret) >= _SEARCHED_BYTES_MIN)
+    return next((secret for secret in searched if secret in content), b"")
+
+
+def _find_zipped_copy(source: Path | io.BytesIO, secrets: Collection[bytes]) -> bytes:
+    with contextlib.suppress(zipfile.BadZipFile, ValueError, RuntimeError, OSError), zipfile.ZipFile(source) as archive:
+        checksums = {(len(secret), zlib.crc32(secret)): secret for secret in secrets}
+        members = ((info.file_size, info.CRC) for info in archive.infolist())
+        return next((checksums[member] for member in members if member in checksums), b"")
+    return b""
+
+
+def _digest_salted(salt: str, content: bytes) -> str:
+    return sha256_of(bytes.fromhex(salt), content)
+
+
+def _has_private_key(content: bytes) -> bool:
+    return len(content) in KEY_FILE_BYTES and bool(re.search(PRIVATE_KEY, content))

@@ -1,0 +1,201 @@
+"""Writes the bundle of a run on this machine, or of a job that providers have voted on."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+
+from quorate.bundle import format as layout
+from quorate.bundle.format import (
+    DisclosedDataSet,
+    InputFile,
+    OutputFile,
+    ReceiptFile,
+    RunOutcome,
+    content_of,
+    encode_document,
+    name_by_content,
+    require_portable_paths,
+    sha256_of,
+)
+from quorate.bundle.large_folder import StampedFile
+from quorate.bundle.listing import is_bundle
+from quorate.bundle.reader import Bundle, open_bundle
+from quorate.bundle.signatures import Signing, check_signature, did_of_key, sign_outcome
+from quorate.bundle.verify import BundleCheck, check_bundle, require_publishable
+from quorate.bundle.writer import write_bundle
+from quorate.client.records.run_record_check import RunRecord
+from quorate.client.results.array_elements import Element
+from quorate.client.results.large_files import LargeContent, hash_content, list_contents, measure_content
+from quorate.client.user_warnings import describe_refutation
+from quorate.errors import AlreadyRefuted, BadBundle, InvalidField, NotFinished, PolicyRefused, QuorateError
+from quorate.model.codec import decode, encode
+from quorate.model.workspace import RunInput
+from quorate.publishing.large_copies import LargeFolderDraft, fetch_data_set, require_space_beside
+from quorate.publishing.needed_limits import lower_output_limit
+from quorate.publishing.packages import carry_own_wheels
+from quorate.publishing.recipe_runs import JobParts, RecipeRun, read_run, require_bundle_terms
+from quorate.publishing.withholding import require_no_copies, require_no_copies_in_large_file, require_no_secret_inputs
+from quorate.verify.methods import OWN, method_of
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+    from quorate.client.teams.job_copies import OriginalJob
+
+SETTLING_S = 30.0
+
+
+class VotedRun(NamedTuple):
+    """What a job has run and produced, and the file that ties its receipt to both."""
+
+    run: RecipeRun
+    result: Element
+    receipt_file: bytes
+
+
+def require_publishable_run(run: RecipeRun) -> None:
+    """Raises a UserError if a reader would refuse the run, or if it would publish a secret."""
+    require_no_secret_inputs(run)
+    require_no_copies(run)
+    try:
+        require_portable_paths((file.path for file in run.recipe.inputs), "file")
+        require_publishable(run.recipe)
+    except BadBundle as fault:
+        said = f"readers would reject the bundle: {fault.field}: {fault.message}"
+        raise PolicyRefused(
+            said, field="bundle", limit=fault.limit, fix=fault.fix or "correct that, and run the command again"
+        ) from None
+
+
+def require_free_place(path: Path, key: Ed25519PrivateKey, job: str = "") -> None:
+    """Raises InvalidField unless a new bundle can go to `path` without a loss. It may replace an earlier one, unless
+    that has the signature of somebody else, or the receipt of another job than `job`."""
+    if path.suffix.lower() != ".zip" or path.is_dir():
+        raise InvalidField(
+            f"{path} is not a valid name for a zip file", field="bundle", fix="choose a name such as study.zip"
+        )
+    if not path.parent.is_dir() or not os.access(path.parent, os.W_OK):
+        fix = "choose a file in a directory that you can write to"
+        raise InvalidField(f"{path.parent} is not a writable directory", field="bundle", fix=fix)
+    if not os.path.lexists(path):
+        return
+    what = "exists, and is not a valid bundle"
+    with contextlib.suppress(QuorateError), contextlib.ExitStack() as stack:
+        if is_bundle(path):
+            if not _has_other_evidence(stack.enter_context(open_bundle(path)), did_of_key(key), job):
+                return
+            what = "has receipts or other people's signatures, which would be lost"
+    raise InvalidField(f"{path} {what}", field="bundle", fix="choose another name, or move that file away")
+
+
+def _has_other_evidence(bundle: Bundle, did: str, job: str) -> bool:
+    if any(check_signature(bundle, name).did != did for name in bundle.signatures):
+        return True
+    return bool(bundle.receipts) and any(report.job != job for report in check_bundle(bundle).receipts)
+
+
+def describe_outcome(result: Element) -> RunOutcome:
+    files = tuple(
+        OutputFile(path, hash_content(content).hex(), measure_content(content), isinstance(content, LargeContent))
+        for path, content in sorted(list_contents(result.files).items())
+    )
+    return RunOutcome(result.status, result.exit_code, content_of(result.written), files)
+
+
+def publish(
+    draft: LargeFolderDraft, run: RecipeRun, result: Element, signing: Signing, receipt_file: bytes = b""
+) -> BundleCheck:
+    """Write the bundle of `draft` and its large files, and return what a reader will be told about it. Raises a
+    UserError or a WorldError."""
+    recipe_text = encode_document(run.recipe)
+    outcome = describe_outcome(result)
+    contents = list_contents(result.files)
+    signature = sign_outcome(sha256_of(recipe_text), outcome, signing)
+    files = {
+        layout.RECIPE: recipe_text,
+        layout.OUTCOME: encode_document(outcome),
+        layout.STDOUT: result.written,
+        name_by_content(layout.SIGNATURES, signature): signature,
+        **({layout.STDIN: run.stdin} if run.stdin else {}),
+        **({name_by_content(layout.RECEIPTS, receipt_file): receipt_file} if receipt_file else {}),
+        **{layout.INPUTS + one.path: run.files[one.path] for one in run.recipe.zipped_inputs},
+        **{layout.WHEELS + name: content for name, content in run.wheels.items()},
+        **{layout.OUTPUTS + name: content for name, content in contents.items() if isinstance(content, bytes)},
+    }
+    large: list[tuple[InputFile | OutputFile, StampedFile | LargeContent]] = [
+        *((file, run.large[file.path]) for file in run.recipe.large_inputs),
+        *((file, content) for file in outcome.files if isinstance(content := contents[file.path], LargeContent)),
+    ]
+    require_space_beside(draft.bundle, sum(file.size_bytes or 0 for file, _ in large if not draft.has(file)))
+    for file, source in large:
+        require_no_copies_in_large_file(run, file.path, draft.add(file, source))
+    report = _check_as_reader(files, draft.folder)
+    with draft.commit():
+        write_bundle(draft.bundle, files)
+    return report
+
+
+def _check_as_reader(files: Mapping[str, bytes], large_folder: Path) -> BundleCheck:
+    try:
+        return check_bundle(Bundle.in_memory(files, large_folder))
+    except BadBundle as fault:
+        said = f"nothing was written, because readers would reject the bundle: {fault.field}: {fault.message}"
+        raise PolicyRefused(said, field="bundle", limit=fault.limit) from None
+
+
+async def read_voted_run(client: Client, job: str, draft: LargeFolderDraft) -> VotedRun:
+    """The large inputs are stored in `draft`. Raises a UserError for a job that cannot become a bundle."""
+    view = await client.status(job)
+    if view.has_result and not view.settled:
+        view = await client.wait_settled(view.job, SETTLING_S)
+    if view.refuted_by:
+        raise AlreadyRefuted(describe_refutation(view), field="job", fix="run the job again")
+    if not view.has_result:
+        raise NotFinished(
+            "a bundle needs a result, and this job has none", field="job", fix="check the job with quorate status"
+        )
+    original = await client.team.open_job(view.job, require_bundle_terms)
+    found = await client.result(view.job)
+    (result,) = found.elements()
+    if found.earlier or not result.ok:
+        what = "has continued a stopped job" if found.earlier else "has failed"
+        raise InvalidField(
+            f"a bundle records one successful run, but this job {what}", field="job", fix="run the job again"
+        )
+    origin = client.origin_of(view.job)
+    RunRecord(origin, [result]).require_complete(None)
+    receipt = await client.receipt(view.job)
+    if receipt.verdict.rule == method_of(OWN).rule:
+        said = "the job ran on your own node, so no provider has voted on it"
+        raise InvalidField(
+            said, field="job", fix="create a bundle on this machine with quorate run SCRIPT --bundle FILE"
+        )
+    parts = JobParts(original.core, original.modules[0], original.input)
+    read_run(parts)  # it may refuse the job before anything large is fetched
+    sets = decode(original.input, RunInput).workspace.data
+    require_space_beside(draft.bundle, sum(data.size_bytes for data in sets))
+    sent_from = Path(os.fsdecode(origin.folder)) if origin else Path.cwd()
+    large = [file for data in sets for file in await fetch_data_set(client.api, data, draft, sent_from)]
+    run = replace(read_run(parts, large), large={file.path: draft.stamp(file) for file in large})
+    run = run.with_limits(lower_output_limit(run.recipe.limits, result))
+    require_publishable_run(run)
+    run = await carry_own_wheels(run, original.modules[1:])
+    return VotedRun(run, result, encode_receipt_file(encode(receipt), original, result))
+
+
+def encode_receipt_file(receipt: bytes, job: OriginalJob, result: Element) -> bytes:
+    """The salt and the key of the tag let anybody check input and output, but they decrypt nothing. The key of a data
+    set opens only the large inputs, which are published beside the bundle."""
+    keys = job.keys
+    salt, out_key = (keys.secret.salt, keys.out_key) if keys else (b"", b"")
+    sets = tuple(
+        DisclosedDataSet(data.key.hex(), tuple(file.path for file in data.files), tuple(map(bytes.hex, data.chunks)))
+        for data in decode(job.input, RunInput).workspace.data
+    )
+    return encode_document(ReceiptFile(receipt, salt, out_key, result.record, sets))

@@ -1,0 +1,139 @@
+"""Adds files that a script needs to its request: after a yes, or because the user has allowed it beforehand.
+
+Where nobody can be asked, the error says what to type. A file outside the working folder always needs a yes, and so
+does a file of keys that the script does not name.
+"""
+
+from __future__ import annotations
+
+import os
+import posixpath
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+from quorate.errors import TooLarge, UnsentFiles
+from quorate.files.file_formatting import file_size, plural, some
+from quorate.model.workspace import FILES_MAX
+from quorate.scripts.excluded_files import is_secret
+from quorate.scripts.job_files import AS_ARCHIVE, FoundFile, named_as
+
+if TYPE_CHECKING:
+    from quorate.scripts.request import RunRequest
+
+OPTIONS_MAX = 8
+
+
+class Need(NamedTuple):
+    """What a script asks for under the name `shown`. `options` would send it: each is `file` or `dir` with its value.
+    It `is_stated` if the script's own text has the name of each file."""
+
+    shown: str
+    files: list[FoundFile]
+    options: list[tuple[str, str]]
+    is_stated: bool = False
+    is_hearsay: bool = False
+    """Whether only the providers say that the script needs it."""
+    typed: Sequence[tuple[str, str]] = ()
+    """Options with the same effect that are easier to type."""
+
+
+def with_needs(request: RunRequest, script_name: str, needs: Sequence[Need]) -> RunRequest:
+    """After a no, the request has `needed="skip"`. Raises UnsentFiles with what to type, or TooLarge."""
+    if not needs or request.needed == "skip":
+        return request
+    _require_room(script_name, needs)
+    is_allowed = request.needed == "send" or not request.readers
+    doubtful = [need for need in needs if not is_allowed or _doubt(need) or (request.public and _warning(need))]
+    if doubtful and request.ask is None:
+        raise _unsent(request, script_name, needs, doubtful)
+    if doubtful and request.ask is not None:
+        end = f"{request.readers}. Send?" if request.readers else "The job stays on this machine. Let it read them?"
+        if not request.ask(f"{script_name} reads {_described(doubtful)}. {end}"):
+            request, needs = replace(request, needed="skip"), [need for need in needs if need not in doubtful]
+    if not request.readers and (taken := [need for need in needs if need not in doubtful]):
+        request.note(f"{script_name} reads {_described(taken)}: included; the job stays on this machine")
+    options = [option for need in needs for option in need.options]
+    files, folders = ([named for option, named in options if option == kind] for kind in ("file", "dir"))
+    return replace(request, files=[*request.files, *files], folders=[*request.folders, *folders])
+
+
+def _doubt(need: Need) -> str:
+    """Why only the user can decide on it. Empty if an option may."""
+    here = Path(os.path.realpath("."))
+    for file in need.files:
+        if here == here.parent or not Path(os.path.realpath(file.source)).is_relative_to(here):
+            return "outside this directory"
+    is_kept = not need.is_stated and any(is_secret(file.source, Path()) for file in need.files)
+    return "keys or credentials" if is_kept else "named only by the providers" if need.is_hearsay else ""
+
+
+def _files_of(needs: Iterable[Need]) -> list[FoundFile]:
+    return list({file.path: file for need in needs for file in need.files}.values())
+
+
+def _described(needs: Sequence[Need]) -> str:
+    """Names that call for care come first, so that none of them hides behind "and 3 more"."""
+    names = {need.shown: _doubt(need) or _warning(need) for need in needs}
+    careful = [f"{name} [{doubt}]" for name, doubt in names.items() if doubt]
+    shown = some([*careful, *(name for name, doubt in names.items() if not doubt)], max(5, len(careful)))
+    files = _files_of(needs)
+    return f"{shown} ({plural(len(files), 'file')}, {file_size(sum(file.size_bytes for file in files))})"
+
+
+def _warning(need: Need) -> str:
+    return "keys or credentials" if any(is_secret(file.source, Path()) for file in need.files) else ""
+
+
+def _require_room(script_name: str, needs: Sequence[Need]) -> None:
+    if len(_files_of(needs)) > FILES_MAX:
+        raise too_many(script_name, max(needs, key=lambda need: len(need.files)).shown)
+
+
+def common_name(files: Sequence[FoundFile]) -> str:
+    """The value of an option for the one file, or for the innermost folder that has them all."""
+    path = posixpath.commonpath([file.path for file in files])
+    source = files[0].source
+    for _ in range(len(Path(files[0].path).parts) - len(Path(path).parts)):
+        source = source.parent
+    return named_as(path, source)
+
+
+def too_many(script_name: str, shown: str) -> TooLarge:
+    what = f"the script reads {shown}, which is more than {FILES_MAX:,} files"
+    return TooLarge(what, field=script_name, limit=f"{FILES_MAX:,} files", fix=AS_ARCHIVE)
+
+
+def missed_modules_fault(script: str, modules: Sequence[str], *, is_function: bool = False) -> UnsentFiles:
+    said = f"{script} tried to import {some(modules)}, which your environment has but the job did not"
+    place = "function" if is_function else "script"
+    fix = f"write `import {modules[0]}` in the {place}, or list its package in requirements.txt"
+    option = "skip_missing=True" if is_function else "--skip-missing"
+    return UnsentFiles(said, fix=f"{fix}; or accept the result with {option}")
+
+
+def _unsent(request: RunRequest, script_name: str, needs: Sequence[Need], doubtful: Sequence[Need]) -> UnsentFiles:
+    options = list(dict.fromkeys(option for need in doubtful for option in need.typed or need.options))
+    words = [word for option, named in options for word in (f"--{option}", named)]
+    if len(options) > OPTIONS_MAX and request.needed == "ask" and request.readers:
+        named = (option for need in needs if _doubt(need) for option in need.typed or need.options)
+        words = ["--send-needed", *(word for option, value in named for word in (f"--{option}", value))]
+    readers = f". {request.readers} if you send them" if request.readers else ""
+    what = f"{script_name} reads {_described(doubtful)}, which the job does not have{readers}"
+    if request.command_with:
+        way = "pass --skip-missing in place of --send-needed" if request.needed == "send" else "add --skip-missing"
+        return UnsentFiles(what, fix=f"to run without them, {way}; to send them, type: {request.command_with(words)}")
+    lists = {
+        "files": [
+            *(os.fspath(named) for named in request.files),
+            *(named for option, named in options if option == "file"),
+        ],
+        "dirs": [
+            *(os.fspath(named) for named in request.folders),
+            *(named for option, named in options if option == "dir"),
+        ],
+    }
+    given = ", ".join(f"{name}={values!r}" for name, values in lists.items() if values)
+    given = "send_needed=True" if words == ["--send-needed"] else given
+    return UnsentFiles(what, fix=f"pass {given}, or skip_missing=True to run without them")

@@ -1,0 +1,181 @@
+"""Finds and reads the files that a job takes along.
+
+A file keeps its path if it lies below the current folder, so a script opens it under the same name here and there.
+Any other file or folder arrives under its last name. `NAME=PATH` gives it another one.
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+import stat
+import unicodedata
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import NamedTuple, TypeAlias
+
+from quorate.errors import InvalidField, TooLarge, UnreadableFile
+from quorate.files.tilde import expanded
+from quorate.model.job import INPUT_BYTES_MAX
+from quorate.model.workspace import FILES_MAX, RunFile, path_fault
+from quorate.scripts.excluded_files import Sieve
+
+Named: TypeAlias = str | os.PathLike[str]
+"""A path, or a text of the form NAME=PATH."""
+AS_ARCHIVE = "pack them into one archive, send that once with `quorate data add PATH`, then use --data NAME"
+
+
+class FoundFile(NamedTuple):
+    """A file of this machine, the path that the program sees, and the option that named it."""
+
+    path: str
+    source: Path
+    size_bytes: int
+    option: str
+
+
+def gathered(files: Iterable[Named], folders: Iterable[Named] = (), sieve: Sieve | None = None) -> tuple[RunFile, ...]:
+    """The files with their contents, sorted by path. Raises a UserError that names the file."""
+    return read_files(listed(files, folders, sieve))
+
+
+def read_files(found: Sequence[FoundFile]) -> tuple[RunFile, ...]:
+    """Read the files of a job's input. Raises TooLarge before it reads any, or UnreadableFile."""
+    size = sum(file.size_bytes for file in found)
+    if size > INPUT_BYTES_MAX:
+        largest = max(found, key=lambda file: file.size_bytes)
+        raise TooLarge(
+            f"the job's files have {size:,} bytes, which is too large; {largest.source} alone has "
+            f"{largest.size_bytes:,}",
+            field=largest.option,
+            limit=f"{INPUT_BYTES_MAX:,} bytes",
+            fix="send large files once with `quorate data add PATH`, then use --data NAME",
+        )
+    return tuple(RunFile(file.path, _content(file)) for file in found)
+
+
+def listed(files: Iterable[Named], folders: Iterable[Named] = (), sieve: Sieve | None = None) -> list[FoundFile]:
+    """Like `gathered`, but nothing is read yet. A file that is named twice counts once."""
+    by_name: dict[str, FoundFile] = {}
+    for file in _each(files, folders, sieve or Sieve()):
+        first = by_name.setdefault(unicodedata.normalize("NFC", file.path).casefold(), file)
+        if first.path != file.path:
+            what = f"{first.path} and {file.path} differ only by case or by the form of an accent"
+            raise InvalidField(what, field=file.option, fix="rename one: many systems treat them as the same file")
+        if first is not file and not first.source.samefile(file.source):
+            what = f"{first.source} and {file.source} would both be {file.path} in the job"
+            raise InvalidField(what, field=file.option, fix=f"give one another name: --{file.option} NAME=PATH")
+        if len(by_name) > FILES_MAX:
+            what = f"the job has more than {FILES_MAX:,} files, the last in {file.source.parent}"
+            raise TooLarge(what, field=file.option, limit=f"{FILES_MAX:,} files", fix=AS_ARCHIVE)
+    return sorted(by_name.values())
+
+
+def placed(named: Named) -> tuple[str, Path]:
+    """The path that the program sees, and the path on this machine. The first is empty for the current folder."""
+    text = expanded(named)
+    if "=" in text and not os.path.lexists(text):
+        name, _, source = text.partition("=")
+        return name, Path(expanded(source))
+    whole, here = Path(os.path.abspath(text)), Path.cwd()
+    below = whole.is_relative_to(here) and here != here.parent
+    return "/".join(whole.relative_to(here).parts) if below else whole.name, Path(text)
+
+
+def _each(files: Iterable[Named], folders: Iterable[Named], sieve: Sieve) -> Iterator[FoundFile]:
+    single, whole = [placed(named) for named in files], [placed(named) for named in folders]
+    for path, source in single:
+        yield _file(path, source, "file")
+    named = {path for path, _ in (*single, *whole)}
+    for path, source in whole:
+        yield from _Walk(source, named, sieve).below("" if path == "." else path, source, ())
+
+
+class _Walk(NamedTuple):
+    """Through the folder `top`. `named` has the paths in the job that options of their own fill."""
+
+    top: Path
+    named: set[str]
+    sieve: Sieve
+
+    def below(self, path: str, folder: Path, above: tuple[Path, ...]) -> Iterator[FoundFile]:
+        """The files in `folder`. `above` has the real paths of the folders that lead to it, from `top` on."""
+        try:
+            names = sorted(os.listdir(folder))
+        except OSError as fault:
+            fix = "pass a directory that you can read"
+            raise UnreadableFile(f"{folder}: {fault.strerror}", field="dir", fix=fix) from None
+        above = (*above, Path(os.path.realpath(folder)))
+        self.sieve.folders.append(path)
+        for name in names:
+            inner, source = f"{path}/{name}" if path else name, folder / name
+            is_folder, is_link = os.path.isdir(source), os.path.islink(source)
+            if inner in self.named and (is_link or not Sieve().passes(source, self.top, is_folder=is_folder)):
+                continue
+            if not self.sieve.passes(source, self.top, is_folder=is_folder):
+                continue
+            if is_link:
+                _require_inside(inner, source, above)
+            if is_folder:
+                _require_name(inner, "dir")
+                yield from self.below(inner, source, above)
+            else:
+                yield _file(inner, source, "dir")
+
+
+def _require_inside(path: str, link: Path, above: tuple[Path, ...]) -> None:
+    real = Path(os.path.realpath(link))
+    if real in above:
+        raise InvalidField(f"the symbolic link {link} forms a loop", field="dir", fix="remove the link")
+    if not real.is_relative_to(above[0]):
+        option = f"--{'dir' if real.is_dir() else 'file'} {shlex.quote(named_as(path, link))}"
+        fix = (
+            f"add {option} to send its target"
+            if real.exists()
+            else "remove the link, because its target does not exist"
+        )
+        raise InvalidField(f"the symbolic link {link} points outside the directory", field="dir", fix=fix)
+
+
+def named_as(path: str, source: Path) -> str:
+    """The shortest text that `placed` turns into these two."""
+    text = f"./{source}" if str(source).startswith("-") else str(source)
+    return text if placed(text)[0] == path else f"{path or '.'}={source}"
+
+
+def _file(path: str, source: Path, option: str) -> FoundFile:
+    try:
+        facts = source.stat()
+    except OSError as fault:
+        raise _unreadable(source, option, fault) from None
+    if stat.S_ISDIR(facts.st_mode):
+        raise InvalidField(f"{source} is a directory", field=option, fix=f"use --dir {source}")
+    if not stat.S_ISREG(facts.st_mode):
+        raise InvalidField(f"{source} is a pipe, a socket or a device", field=option, fix="send a regular file")
+    _require_name(path, option)
+    return FoundFile(path, source, facts.st_size, option)
+
+
+def _require_name(path: str, option: str) -> None:
+    if fault := path_fault(path):
+        raise InvalidField(
+            f"the name {path[:80]!r} {fault}", field=option, fix=f"rename the file, or use --{option} NAME=PATH"
+        )
+
+
+def _content(file: FoundFile) -> bytes:
+    try:
+        with file.source.open("rb") as stream:
+            written_ns = os.fstat(stream.fileno()).st_mtime_ns
+            content = stream.read(file.size_bytes + 1)
+            changed = os.fstat(stream.fileno()).st_mtime_ns != written_ns
+    except OSError as fault:
+        raise _unreadable(file.source, file.option, fault) from None
+    if changed or len(content) != file.size_bytes:
+        fix = "wait until nothing writes to it, or send a copy"
+        raise UnreadableFile(f"{file.source} changed while it was read", field=file.option, fix=fix)
+    return content
+
+
+def _unreadable(source: Path, option: str, fault: OSError) -> UnreadableFile:
+    return UnreadableFile(f"{source}: {fault.strerror}", field=option, fix="pass a file that you can read")

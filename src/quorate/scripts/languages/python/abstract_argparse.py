@@ -1,0 +1,61 @@
+"""Works out what a script's `argparse` parser makes of its arguments. Only plain values of the script are used."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Any, NoReturn
+
+from quorate.scripts.languages.python.file_calls import UNKNOWN, PathText
+
+_ACTIONS = ("store", "store_true", "store_false", "store_const", "append", "count", "extend")
+
+
+class _Silent(argparse.ArgumentParser):
+    def error(self, message: str) -> NoReturn:
+        raise ValueError(message)
+
+
+class ScriptParser:
+    """`types` has what each option gave as its `type`."""
+
+    def __init__(self) -> None:
+        self._parser = _Silent(add_help=False)
+        self._is_understood = True
+        self.types: dict[str, Any] = {}
+
+    def add(self, flags: list[Any], named: dict[str, Any]) -> None:
+        kept = {key: named[key] for key in ("nargs", "default", "dest", "const", "action") if key in named}
+        if kept.get("action", "store") not in _ACTIONS:
+            kept |= {"action": "store_const", "const": UNKNOWN}
+            kept.pop("nargs", None)
+        try:
+            self.types[self._parser.add_argument(*flags, **kept).dest] = named.get("type")
+        except (TypeError, ValueError, argparse.ArgumentError):
+            self._is_understood = False
+
+    def set_defaults(self, named: dict[str, Any]) -> None:
+        self._parser.set_defaults(**named)
+
+    def give_up(self) -> None:
+        self._is_understood = False
+
+    def parsed(self, words: Sequence[Any]) -> dict[str, Any]:
+        """Empty if that cannot be told."""
+        with suppress(TypeError, ValueError, AttributeError, argparse.ArgumentError):
+            values, rest = self._parser.parse_known_args(words)
+            if self._is_understood and not rest:
+                return vars(values)
+        return {}
+
+
+def converted(value: Any, kind: str) -> Any:
+    """`kind` is the full name of the option's type."""
+    if isinstance(value, list):
+        return [converted(each, kind) for each in value]
+    if not isinstance(value, str) or kind == "str":
+        return value
+    if kind == "int" and value.isdecimal() and len(value) < 20:
+        return int(value)
+    return PathText(value) if kind.startswith("pathlib.") else UNKNOWN

@@ -1,0 +1,125 @@
+"""The values that the abstract interpreter knows, and what Python's operators and builtins make of them."""
+
+from __future__ import annotations
+
+import ast
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from quorate.scripts.languages.python import file_calls
+from quorate.scripts.languages.python.abstract_argparse import ScriptParser, converted
+from quorate.scripts.languages.python.file_calls import ANY, UNKNOWN, PathText, is_known, joined, text_of
+
+ITEMS_MAX = 64
+_Definition = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
+
+
+@dataclass(eq=False)
+class Bindings:
+    """A module, a class, an object or a call. What it lacks is looked up in `outer`."""
+
+    values: dict[str, Any] = field(default_factory=dict)
+    outer: Bindings | None = None
+    path: str = ""
+    is_class: bool = False
+
+    def get(self, name: str, default: Any = UNKNOWN) -> Any:
+        return self.values[name] if name in self.values else self.outer.get(name, default) if self.outer else default
+
+
+class OwnFunction(NamedTuple):
+    node: _Definition
+    names: Bindings
+    bound: tuple[Any, ...] = ()
+
+
+class Foreign(NamedTuple):
+    """Something that the user has not written, by its full name. For a method, `owner` is its object."""
+
+    name: str
+    owner: Any = None
+
+
+class Several(NamedTuple):
+    """Any number of items, for each of which `item` stands."""
+
+    item: Any
+
+
+def truth_of(value: Any) -> bool | None:
+    return bool(value) if is_known(value) else None
+
+
+def held(value: Any) -> Any:
+    """A value of the running program as the rehearsal holds it."""
+    if isinstance(value, list | tuple) and len(value) <= ITEMS_MAX:
+        return [held(each) for each in value]
+    if isinstance(value, dict):
+        return {key: held(each) for key, each in value.items() if isinstance(key, str)}
+    return (
+        PathText(value) if hasattr(value, "__fspath__") else value if isinstance(value, str | int | None) else UNKNOWN
+    )
+
+
+def builtin_result(name: str, given: list[Any]) -> Any:
+    match name, given:
+        case "argparse.ArgumentParser", _:
+            return ScriptParser()
+        case "sorted" | "list" | "tuple" | "set" | "reversed" | "tqdm.tqdm", [list() | Several() as items]:
+            return list(items) if isinstance(items, list) else items
+        case "enumerate", [list(items), *_]:
+            return [[UNKNOWN, item] for item in items]
+        case "enumerate", [Several(item), *_]:
+            return Several([UNKNOWN, item])
+        case "len", [list(items)] if UNKNOWN not in items:
+            return len(items)
+        case "int", [str(text)]:
+            return converted(text, "int")
+        case "range", [*bounds] if 0 < len(bounds) < 3 and all(isinstance(each, int) for each in bounds):
+            return list(range(*bounds)) if bounds[-1] - sum(bounds[:-1]) <= ITEMS_MAX else UNKNOWN
+    return file_calls.built_name(name, given)
+
+
+def combined(left: Any, op: ast.operator, right: Any) -> Any:
+    if isinstance(op, ast.Div) and (isinstance(left, PathText) or isinstance(right, str)):
+        return PathText(joined(left, right))
+    if isinstance(op, ast.Mod) and isinstance(left, str):
+        return file_calls.percent_format(left, right if isinstance(right, list) else [right])
+    if isinstance(op, ast.Add) and (isinstance(left, str) or isinstance(right, str)):
+        return text_of(left) + text_of(right)
+    if isinstance(op, ast.Add) and type(left) is type(right) and isinstance(left, int | list):
+        return left + right
+    return left - right if isinstance(op, ast.Sub) and isinstance(left, int) and isinstance(right, int) else UNKNOWN
+
+
+def bounded(value: Any) -> Any:
+    return UNKNOWN if isinstance(value, str | list) and len(value) > 2000 else value
+
+
+def item_of(owner: Any, index: Any) -> Any:
+    if isinstance(owner, Several):
+        return owner if isinstance(index, slice) else owner.item
+    with suppress(TypeError, LookupError, ValueError):
+        if isinstance(owner, dict) or (isinstance(owner, list) and UNKNOWN not in owner) or is_known(owner):
+            return owner[index]
+    return UNKNOWN
+
+
+def forget(container: Any) -> None:
+    if isinstance(container, list):
+        container[:] = [UNKNOWN]
+    elif isinstance(container, dict):
+        container.clear()
+        container[ANY] = UNKNOWN
+
+
+def agreed_on(ends: list[dict[str, Any]]) -> dict[str, Any]:
+    """A name that only some of them have, such as a module that is imported with care, keeps its value."""
+    agreed: dict[str, Any] = {}
+    for values in ends:
+        for name, value in values.items():
+            first = agreed.setdefault(name, value)
+            if first is not value and not (isinstance(value, str | int) and first == value):
+                agreed[name] = first if isinstance(first, Foreign) and first.owner is None else UNKNOWN
+    return agreed

@@ -1,0 +1,272 @@
+"""Compares what a script does with files with what its job has, before anything is sent.
+
+It asks only for what the script surely or very probably reads. For the rest, the run records what it lacked.
+"""
+
+from __future__ import annotations
+
+import glob
+import os
+import posixpath
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from quorate.errors import BadScript, UnsentFiles
+from quorate.files.file_formatting import some
+from quorate.files.job_paths import OUTSIDE
+from quorate.guest.calling import FUNCTION
+from quorate.guest.values import unpack
+from quorate.model.workspace import FILES_MAX, PACKAGES, path_fault
+from quorate.scripts.excluded_files import Sieve, is_secret
+from quorate.scripts.file_consent import OPTIONS_MAX, Need, common_name, too_many
+from quorate.scripts.job_files import FoundFile, Named, listed, named_as, placed
+from quorate.scripts.languages.python.abstract_interpreter import Scene, file_uses
+from quorate.scripts.languages.python.abstract_values import ITEMS_MAX
+from quorate.scripts.languages.python.file_calls import ANY, SCRIPT_FOLDER, UNKNOWN, PathUse
+from quorate.scripts.languages.python.path_resolution import Locator, Target, base_after, covers, kind_of, matches
+from quorate.scripts.languages.python.script import Script
+from quorate.scripts.request import RunRequest
+from quorate.scripts.working_folder import usual_folders
+
+VALUE_BYTES_MAX = 20_000
+_HIDES_ARGUMENTS = rb"(?m)^\s*(import|from) .*\b(click|typer|fire|docopt|fileinput|optparse|getopt|cyclopts)\b"
+_OUTPUT_OPTION = r"(?i)-o|--?(out|dest|save|target|log|report|result|export|write|to)[\w-]*"
+
+
+class ScriptNeeds:
+    """`own` has the files that are sent with the script, and `in_data` the paths of the data sets. After `found`,
+    `request` also names the files that the user has given under another path."""
+
+    def __init__(self, request: RunRequest, script: Script, own: Mapping[str, bytes], in_data: Sequence[str]) -> None:
+        self.request = request
+        self.folders = set[str]()
+        self.sieve = Sieve()
+        self.listed_folders = set[str]()
+        self._script = script
+        self._name = script.function or script.module or script.path
+        self._given = listed(request.files, request.folders, walked := Sieve())
+        self._sources = {file.path: file.source for file in self._given}
+        self._has = {*self._sources, *own, *in_data}
+        self._has_folders = {*walked.folders, *(top for path in self._has for top in _folders_of(path))}
+        self._named = {os.path.abspath(placed(named)[1]): named for named in (*request.files, *request.folders)}
+        self._places = Locator(posixpath.dirname(script.path), script.folder, usual_folders(request))
+        source = "\n".join(script.notebook.cells).encode() if script.notebook else script.source
+        modules = {
+            path: text for path, text in own.items() if path.lower().endswith(".py") and not path.startswith(PACKAGES)
+        }
+        self._code = modules | {script.path: source}
+        stage = Scene(self._code, self._file_of, [script.path, *request.arguments], request.environment, self._answer)
+        uses = file_uses(stage, script.path, script.function, _calls(request, own) if script.function else ())
+        self._uses = list(self._placed(uses))
+        self._uses += self._placed(list(self._arguments()))
+
+    def _file_of(self, path: str) -> str:
+        return f"{SCRIPT_FOLDER}/{posixpath.relpath(path, self._places.inside or '.')}"
+
+    def _placed(self, uses: Sequence[PathUse]) -> Iterator[tuple[PathUse, Target]]:
+        base: str | None = SCRIPT_FOLDER if self._script.notebook and self._places.inside else ""  # as in Jupyter
+        for use in dict.fromkeys(uses):
+            if place := self._places.of(use, base):
+                yield use, place
+            base = base_after(use, base)
+
+    def _answer(self, called: str, name: str, uses: Sequence[PathUse]) -> bool | None:
+        """What `exists` and its kind would say to `python` here. None if the run decides that."""
+        if ANY in name or not re.search(r"(exists|is_?file|is_?dir)$", called) or len(uses) > 300:
+            return None
+        *before, (use, place) = [
+            (PathUse("mkdir", ""), Target("", Path())),
+            *self._placed([*uses, PathUse("check", name, "?")]),
+        ]
+        if use.pattern != "?" or any(_makes(each, where, place.path) for each, where in before[1:]):
+            return None
+        kind = "file" if place.path in self._has else "dir" if place.path in self._has_folders else ""
+        kind = kind or ("" if self.request.is_uploaded else kind_of(place.source))
+        return bool(kind) and called.endswith((kind, "exists"))
+
+    def _arguments(self) -> Iterator[PathUse]:
+        """Arguments that the rehearsal has lost sight of are probably what the script reads by unknown names."""
+        unknown = {use.kind for use, _ in self._uses if use.name.startswith(ANY)}
+        is_hidden = not self._script.source or any(re.search(_HIDES_ARGUMENTS, text) for text in self._code.values())
+        seen = {place.source for _, place in self._uses}
+        words = [
+            part for word in self.request.arguments for part in (word.split("=", 1) if word[:1] == "-" else [word])
+        ]
+        for before, word in zip(["", *words], words, strict=False):
+            if self.request.is_uploaded or re.fullmatch(_OUTPUT_OPTION, before) or not (kind := kind_of(Path(word))):
+                continue
+            is_sure = Path(os.path.normpath(word)) not in seen and word != ""
+            if kind == "file":
+                yield PathUse("read", word, is_sure=is_sure and (is_hidden or "read" in unknown))
+            elif is_sure and "list" in unknown:
+                yield PathUse("list", word, "**/*", sees_hidden=False)
+            if "write" in unknown or not self._script.source:  # a later argument may be the output
+                unknown = set()
+                is_hidden = False
+
+    def found(self) -> Iterator[Need]:
+        for at, (use, place) in enumerate(self._uses):
+            self._expect_folder(use, place)
+            if (
+                use.kind in ("write", "mkdir", "chdir")
+                or place.is_vague
+                or (place.pattern and not self._lists(use, place))
+            ):
+                continue
+            # What the script makes by itself need not be there before.
+            makers = [pair for pair in self._uses[: None if use.kind == "check" else at] if pair[0].kind == "write"]
+            files = self._with_named(self._unsent(use, place, makers), is_stated=not place.pattern)
+            if files and use.is_sure and self.request.needed != "skip":
+                self._has.update(file.path for file in files)
+                yield _need(place, files)
+
+    def expected_folders(self, request: RunRequest) -> set[str]:
+        """Return the folders that the job must have. `request` has the user's answer to the question about files."""
+        return self.folders | (set() if request.needed == "skip" else self.listed_folders)
+
+    def _lists(self, use: PathUse, place: Target) -> bool:
+        """Whether the matches of a pattern count. If the user has chosen among those that the script may pass over,
+        the run will tell."""
+        if not use.is_sure or (place.is_guess and use.kind not in ("read", "list")):
+            return False
+        if self.request.needed == "skip" and not place.is_outside:
+            return False
+        chosen = (path for path in self._has if path not in self._code and not path.startswith(PACKAGES))
+        return not (place.is_guess and any(covers(place, path) for path in chosen))
+
+    def _unsent(self, use: PathUse, place: Target, makers: list[tuple[PathUse, Target]]) -> list[FoundFile]:
+        files: list[FoundFile] = []
+        sees_hidden = use.sees_hidden and not place.is_guess
+        wants_secrets = not place.pattern or is_secret(
+            Path(posixpath.basename(place.pattern).replace("*", "x")), Path()
+        )
+        for inner in matches(place, sees_hidden=sees_hidden):
+            path, source = posixpath.join(place.path, inner).rstrip("/"), place.source / inner
+            if path in self._sources and not inner:
+                self._require_same(place)
+            if path in self._has or path_fault(path) or any(_makes(*maker, path) for maker in makers):
+                continue
+            if (kind := kind_of(source)) == "dir" and use.kind == "list":
+                self.listed_folders.add(path)
+            elif kind == "file" and (wants_secrets or self.sieve.passes(source, place.source, is_folder=False)):
+                files.append(FoundFile(path, source, source.stat().st_size, "file"))
+            if len(files) > FILES_MAX:
+                raise too_many(self._name, place.shown)
+        return sorted(files)
+
+    def _with_named(self, files: list[FoundFile], *, is_stated: bool) -> list[FoundFile]:
+        """Adds those that the user has named already, if under another path or only with their folder. Returns the
+        others."""
+        rest = []
+        given = {os.path.abspath(file.source) for file in self._given} if files else set()
+        for file in files:
+            whole = Path(os.path.abspath(file.source))
+            top = next((str(each) for each in (whole, *whole.parents) if str(each) in self._named), "")
+            is_left_out = is_stated and top and not (self.request.public and is_secret(file.source, Path()))
+            is_left_out = is_left_out and Path(os.path.realpath(whole)).is_relative_to(os.path.realpath(top))
+            if str(whole) not in given and not is_left_out:
+                rest.append(file)
+                continue
+            kept = [named for named in self.request.files if top != str(whole) or not self._is_spare(named, top)]
+            self.request = replace(self.request, files=[*kept, f"{file.path}={whole}"])
+            self._has.add(file.path)
+        return rest
+
+    def _is_spare(self, named: Named, source: str) -> bool:
+        """Whether this option has put an outside file under its last name, where the script does not look for it."""
+        if named != self._named[source] or not os.path.lexists(named) or Path(source).is_relative_to(Path.cwd()):
+            return False
+        return not any(place.path == placed(named)[0] or place.is_vague for _, place in self._uses)
+
+    def _expect_folder(self, use: PathUse, place: Target) -> None:
+        """Unless the script makes it, and may fail if it is there."""
+        is_inside = use.kind in ("write", "change") and not place.pattern
+        path, source = (posixpath.dirname(place.path), place.source.parent) if is_inside else place[:2]
+        if use.kind == "mkdir" or path_fault(path) or path in self._has or kind_of(source) != "dir":
+            return
+        is_made = any(each.kind == "mkdir" and each.is_sure and where.path == path for each, where in self._uses)
+        if not is_made:
+            self.folders.add(path)
+
+    def _require_same(self, place: Target) -> None:
+        sent = self._sources[place.path]
+        is_foreign = place.source.parts[:1] == ("..",) and kind_of(place.source) == "file"
+        if is_foreign and sent == Path(place.path) and not sent.samefile(place.source):
+            what = f"the script reads {place.source}, which would be the same file as {place.path} in the job"
+            raise BadScript(what, field=self._name, fix="run the command in a directory above both")
+
+    def outside_writes(self) -> Iterator[str]:
+        """Patterns for the paths of the files that the script's own text writes outside the working folder."""
+        for use, place in self._uses:
+            if use.kind in ("write", "change") and place.is_outside and not place.is_vague:
+                yield posixpath.join(glob.escape(place.path), place.pattern).rstrip("/")
+
+    def require_uploads(self) -> None:
+        """Without a folder to compare with, each name that the script is sure to read must be among the files."""
+        missing: dict[str, bool] = {}
+        for at, (use, place) in enumerate(self._uses):
+            if (
+                not use.is_sure
+                or use.kind in ("write", "mkdir", "chdir")
+                or place.is_vague
+                or not use.name + use.pattern
+            ):
+                continue
+            makers = [pair for pair in self._uses[:at] if pair[0].kind in ("write", "change", "mkdir")]
+            is_made = any(covers(place, where.path) or _makes(each, where, place.path) for each, where in makers)
+            if not is_made and place.path + place.pattern and not any(covers(place, path) for path in self._has):
+                name = (
+                    posixpath.join(place.path, place.pattern).rstrip("/")
+                    if use.name[:1] == SCRIPT_FOLDER
+                    else place.shown
+                )
+                missing[name] = missing.get(name) or (use.kind in ("read", "list") and not use.is_optional)
+        if self.request.needed != "skip" and (needed := [name for name, is_needed in missing.items() if is_needed]):
+            way = "use quorate run, which sends directories" if "/" in "".join(needed) else "choose it under Files"
+            what = f"{self._name} reads {some(needed)}, which is not among the files"
+            raise UnsentFiles(what, fix=f'{way}; or tick "run without missing files"')
+        if names := [name for name in missing if re.fullmatch(r"[^\s:]*[./][^\s:]*", name)]:
+            self.request.note(f"{self._name} looks for {some(names)}, and will not find that among the files")
+
+
+def _makes(use: PathUse, place: Target, path: str) -> bool:
+    return use.kind in ("write", "change", "mkdir") and (
+        place.path == path if use.kind == "mkdir" else covers(place, path)
+    )
+
+
+def _need(place: Target, files: list[FoundFile]) -> Need:
+    options = [("file", named_as(file.path, file.source)) for file in files]
+    typed = [("file", named_as(placed(file.source)[0], file.source)) for file in files if file.path.startswith(OUTSIDE)]
+    is_clear = len({placed(named)[0].casefold() for _, named in typed}) == len(files)
+    is_clear = is_clear and not any(os.path.lexists(file.source.name) for file in files)
+    if len(files) > OPTIONS_MAX and place.source.parts[:1] in (("..",), ("/",)):
+        typed = [("dir", common_name(files))]
+        is_clear = True
+    return Need(place.shown, files, options, is_stated=not place.pattern, typed=typed if is_clear else ())
+
+
+def _folders_of(path: str) -> Iterator[str]:
+    while path := posixpath.dirname(path):
+        yield path
+
+
+def searched_calls(inputs: Sequence[bytes]) -> list[bytes]:
+    """As much of a function's packed calls as is searched for names of files."""
+    return [packed if len(packed) < VALUE_BYTES_MAX else b"" for packed in inputs[:ITEMS_MAX]]
+
+
+def _calls(request: RunRequest, own: Mapping[str, bytes]) -> list[Any]:
+    """The globals of a function, then the arguments and the keywords of its first calls. Large values name no file."""
+
+    def value(packed: bytes, unknown: Any) -> Any:
+        with suppress(ValueError, TypeError, LookupError, ImportError):
+            return unpack(packed) if len(packed) < VALUE_BYTES_MAX else unknown
+        return unknown
+
+    calls = [value(packed, ((), {"**": UNKNOWN}))[:2] for packed in searched_calls(request.inputs)]
+    return [value(own.get(PACKAGES + FUNCTION, b""), [{}] * 4)[3], *calls]

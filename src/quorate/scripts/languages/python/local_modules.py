@@ -1,0 +1,317 @@
+"""Finds the user's own modules that a script imports, in the folders in which `python` would find them here.
+
+They come only from the working folder, the script's folder and its project. Each keeps its place beside the script.
+"""
+
+from __future__ import annotations
+
+import ast
+import os
+import re
+import sys
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from enum import IntEnum
+from fnmatch import fnmatchcase
+from functools import cache
+from importlib.machinery import FrozenImporter
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.environments.import_reach import Reach
+from quorate.environments.projects.known_packages import PACKAGE_OF
+from quorate.errors import BadScript, TooLarge
+from quorate.execute.runtimes.published import published
+from quorate.files.python_source import python_source, syntax_of
+from quorate.model.workspace import FILES_MAX, path_fault
+from quorate.scripts.languages.python.computed_names import ANY, ComputedNames
+from quorate.scripts.languages.python.import_paths import ImportFolders, modules_below, package_root
+from quorate.scripts.languages.python.source_analysis import PythonFile
+
+_BY_NAME = ("importlib.import_module", "__import__", "runpy.run_module", "importlib.util.find_spec", "pydoc.locate")
+_BY_PACKAGE = ("importlib.resources.", "importlib_resources.", "pkgutil.get_data", "pkgutil.resolve_name")
+_BY_PATH = ("run_path", "spec_from_file_location", "SourceFileLoader")
+_BY_FOLDER = ("pkgutil.iter_modules", "pkgutil.walk_packages")
+_ADDS_FOLDER = ("sys.path.insert", "sys.path.append", "sys.path.extend", "site.addsitedir")
+_COMPUTES = re.compile(rb"sys\b.*\bpath|import_?(lib|_)|runpy|pkgutil|pydoc|addsitedir|discover")
+_TELLING = re.compile(r"[^\W_]")
+"""A pattern without a letter or a digit would take along all that lies in the folder."""
+_EXAMPLE = re.compile(r"(?m)^\s*>>> (?:from ([\w.]+) )?import ([\w., ]+)")
+
+
+class Rank(IntEnum):
+    """Of a folder, as in `ImportFolders`."""
+
+    SPARE = 0
+    LAST = 1
+    FIRST = 2
+
+
+class WantedModule(NamedTuple):
+    """`name` may be a pattern. An import that `is_guessed` need not exist. A `relative` one has the file
+    that it names."""
+
+    name: str
+    place: str
+    reach: Reach
+    is_guessed: bool = False
+    relative: Path | None = None
+
+
+class OwnModule(NamedTuple):
+    local: Path
+    source: bytes
+    reach: Reach
+    file: PythonFile | BadScript
+
+
+class OwnModules:
+    """`found` has each by its path in the job. `foreign` has the imports that none of them serves. They lie in the
+    `used` folders. Their syntax `needs` a version of Python. A top-level module that `is_released` lies in the
+    user's site-packages, which Python searches before all but the first folders."""
+
+    def __init__(
+        self, layout: ImportFolders, is_released: Callable[[str], bool], *, has_doctests: bool = False
+    ) -> None:
+        self._is_released = cache(is_released)
+        self._layout = layout
+        self._has_doctests = has_doctests
+        self._roots = dict.fromkeys(layout.spare, Rank.SPARE) | dict.fromkeys(layout.last, Rank.LAST)
+        self._roots |= dict.fromkeys((layout.folder, *layout.first), Rank.FIRST)
+        self.tops: set[str] = set()
+        self._imports: dict[WantedModule, bool] = {}
+        self._due: deque[WantedModule] = deque()
+        self.found: dict[str, OwnModule] = {}
+        self.used: dict[Path, None] = {}
+        self.needs: tuple[int, ...] = ()
+        self.is_searching = False
+        """Whether a file adds something to `sys.path` that is no folder here, or that its text does not show."""
+
+    @property
+    def foreign(self) -> list[WantedModule]:
+        unserved = (one for one, is_own in self._imports.items() if not is_own and not one.is_guessed)
+        return [one for one in unserved if one.name not in self.tops]
+
+    @property
+    def shadowing(self) -> list[str]:
+        """The own modules that have the name of one of Python or of a runtime."""
+        return sorted(filter(is_provided, self.tops))
+
+    def start_at(self, file: PythonFile, local: Path, source: bytes, package: str) -> None:
+        self.found[file.path] = OwnModule(local, source, Reach.SURELY, file)
+        self._scan(self.found[file.path], file, package)
+        self._follow()
+
+    def add_module(self, name: str) -> None:
+        """A module that is imported if it exists."""
+        self._want([name])
+        self._follow()
+
+    def add_file(self, local: Path, reach: Reach) -> None:
+        """A file that is run by its path."""
+        if local.suffix == ".py" and os.path.isfile(local) and self._layout.holds(local):
+            root = package_root(local)
+            self._add_root(root, is_first=True)
+            for folder in local.parents[: len(local.relative_to(root).parts) - 1]:
+                self._read(folder / "__init__.py", root, reach)
+            self._read(local, root, reach)
+            self._follow()
+
+    def _follow(self) -> None:
+        while self._due:
+            one = self._due.popleft()
+            top = one.name.partition(".")[0]
+            if top == "quorate" or top in sys.builtin_module_names or FrozenImporter.find_spec(top):
+                continue
+            # The run decides between two folders of `sys.path` that have the module, so both travel.
+            for root, rank in sorted(self._roots.items(), key=lambda pair: -pair[1]):
+                may_win = rank is Rank.FIRST or not is_provided(top)
+                if may_win and (rank is not Rank.SPARE or self._may_be_installed(one, top)):
+                    self._look(one, root, rank)
+
+    def _may_be_installed(self, one: WantedModule, top: str) -> bool:
+        """A script that can do without a module must not get one that `python` would not find."""
+        others = (root for root, rank in self._roots.items() if rank is not Rank.SPARE)
+        is_needed = one.reach is not Reach.HARMLESS or top in self.tops
+        return is_needed and not any(any(_files_of(root, [top])) for root in others if ANY not in top)
+
+    def _look(self, one: WantedModule, root: Path, rank: Rank) -> None:
+        is_name = "." not in one.name and not one.is_guessed and not is_provided(one.name)
+        is_name = is_name and one.name not in PACKAGE_OF  # a package beats a folder of examples with its name
+        is_bare = is_name and not any(_files_of(root, [one.name]))  # it may be a folder without __init__.py
+        for local in _files_of(root, [one.name, ANY] if is_bare else one.name.split(".")):
+            top = local.relative_to(root).parts[0].removesuffix(".py")
+            if rank is not Rank.FIRST and self._is_released(top):
+                continue
+            wins = rank is Rank.FIRST and (local.parent == root or os.path.isfile(root / top / "__init__.py"))
+            if self._layout.holds(local) and (wins or not is_provided(top)):
+                self._read(local, root, min(one.reach, Reach.PERHAPS) if is_bare else one.reach)
+                self._imports[one], self.used[root] = True, None
+                self.tops.add(top)
+
+    def _read(self, local: Path, root: Path, reach: Reach) -> None:
+        path = self._layout.in_job(local)
+        if known := self.found.get(path):
+            if os.path.realpath(known.local) != os.path.realpath(local):
+                fix = f"run the command from {os.path.commonpath((known.local, local))}"
+                raise BadScript(f"{known.local} and {local} would have the same path in the job", field=path, fix=fix)
+            if known.reach >= reach:
+                return
+        if fault := path_fault(path):
+            if reach is not Reach.SURELY:
+                return
+            raise BadScript(
+                f"the path of this module {fault}",
+                field=path,
+                fix="rename the module, or run the command from another directory",
+            )
+        if len(self.found) > FILES_MAX:
+            raise TooLarge(
+                "the script imports too many local modules",
+                field=path,
+                limit=f"{FILES_MAX:,} files",
+                fix="import fewer modules",
+            )
+        source = python_source(local)
+        try:
+            syntax = syntax_of(path, source)
+        except BadScript as error:
+            self.found[path] = OwnModule(local, source, reach, error)
+            return
+        self.needs = max(self.needs, syntax.needs)
+        file = PythonFile(path, syntax.tree, is_main=False)
+        self.found[path] = OwnModule(local, source, reach, file)
+        self._scan(self.found[path], file, ".".join(local.relative_to(root).parts[:-1]))
+
+    def _scan(self, module: OwnModule, file: PythonFile, package: str) -> None:
+        for name, node in file.imports(package):
+            place, reach = f"{file.path}, line {node.lineno}", min(module.reach, file.reach[node])
+            if name.endswith(".*"):
+                name = name.removesuffix(".*")
+                self._want(f"{name}.{one}" for root in list(self._roots) for one in _exported(root, name))
+            self._add(WantedModule(name, place, reach, relative=_relative_file(module.local, node, name)))
+        if self._has_doctests or b"doctest" in module.source:
+            for start, names in _EXAMPLE.findall(module.source.decode(errors="replace")):
+                self._want(f"{start}.{one.split()[0]}".lstrip(".") for one in names.split(",") if one.strip())
+        if _COMPUTES.search(module.source):
+            self._scan_computed(module, file, package)
+
+    def _scan_computed(self, module: OwnModule, file: PythonFile, package: str) -> None:
+        name = package if module.local.stem == "__init__" else f"{package}.{module.local.stem}".lstrip(".")
+        known = {"__file__": str(module.local), "__name__": name, "__package__": package}
+        known |= {"__path__": str(module.local.parent), "sys.path": str(self._layout.folder)}
+        names = ComputedNames(file, known)
+        for node, reach in file.reach.items():
+            if isinstance(node, ast.Call) and (node.args or node.keywords):
+                place = WantedModule("", f"{file.path}, line {node.lineno}", min(module.reach, reach))
+                self._call(node, file, names, place)
+            elif isinstance(node, ast.Assign | ast.AugAssign):
+                target = node.targets[0] if isinstance(node, ast.Assign) else node.target
+                if file.dotted(target.value if isinstance(target, ast.Subscript) else target) == "sys.path":
+                    lists: list[ast.expr] = [part for part in ast.walk(node.value) if isinstance(part, ast.List)]
+                    added = [text for one in lists or [node.value] for text in names.values(one)]
+                    self._add_roots(added, isinstance(node, ast.Assign))
+
+    def _call(self, call: ast.Call, file: PythonFile, names: ComputedNames, place: WantedModule) -> None:
+        called, given = file.dotted(call.func), [*call.args, *(keyword.value for keyword in call.keywords)]
+        if called in _ADDS_FOLDER:
+            self._add_roots(names.values(given[-1]), called.endswith("insert"))
+        elif called in _BY_NAME or called.startswith(_BY_PACKAGE):
+            starts = names.values(given[-1]) if called.endswith("import_module") and given[1:] else [""]
+            wanted = [_absolute(name.partition(":")[0], start) for name in names.values(given[0]) for start in starts]
+            if called in _BY_NAME[:2] and isinstance(given[0], ast.Constant) and ANY not in wanted[0]:
+                self._add(WantedModule(wanted[0], place.place, min(place.reach, Reach.PERHAPS)))  # the run may write it
+            if not all(map(_TELLING.search, wanted)):
+                wanted = list(filter(_TELLING.search, wanted + _texts(file)))
+            self._want(f"{name}.__main__" if called.startswith("runpy") else name for name in wanted)
+            if called == "__import__" and given[1:]:
+                self._want(f"{name}.{one}" for name in wanted for one in names.values(given[-1]))
+        elif called.endswith(_BY_PATH):
+            for text in names.values(given[0 if called.endswith("run_path") else min(1, len(given) - 1)]):
+                self.add_file(Path(os.path.abspath(text)), min(place.reach, Reach.PERHAPS))
+        elif called in _BY_FOLDER and (listed := file.dotted(given[0])).endswith(".__path__"):
+            packages = [name for name, _ in file.imports("") if name.endswith(listed.split(".")[-2])]
+            deep = "**" if called.endswith("packages") else ANY
+            self._want(f"{name}.{deep}" for name in (listed.removesuffix(".__path__"), *packages))
+        elif called in _BY_FOLDER or called.endswith(".discover"):
+            pattern = "*.py" if called in _BY_FOLDER else "test*.py"
+            for folder in (Path(os.path.abspath(text)) for text in names.values(given[0])):
+                for local in modules_below(folder, pattern) if self._layout.holds(folder) else ():
+                    self.add_file(local, Reach.PERHAPS)
+
+    def _want(self, names: Iterable[str]) -> None:
+        for name in names:
+            self._add(WantedModule(name, "", Reach.PERHAPS, is_guessed=True))
+
+    def _add(self, one: WantedModule) -> None:
+        if one not in self._imports:
+            self._imports[one] = False
+            self._due.append(one)
+
+    def _add_roots(self, texts: list[str], is_first: bool) -> None:
+        for text in texts:
+            if os.path.isdir(text or "."):
+                self._add_root(Path(os.path.abspath(text)), is_first)
+            else:
+                self.is_searching = True
+
+    def _add_root(self, root: Path, is_first: bool) -> None:
+        if self._roots.get(root, -1) < (rank := Rank.FIRST if is_first else Rank.LAST):
+            self._roots[root] = rank
+            self._due.extend(self._imports)
+
+
+def _files_of(folder: Path, names: list[str]) -> Iterator[Path]:
+    """The files below `folder` that an import runs. A name may be a pattern, and `**` is all that lies below."""
+    if not names or not re.fullmatch(r"[\w* -]+", names[0]):
+        return
+    if names[0] == "**":
+        yield from modules_below(folder, "*.py")
+        return
+    for name in _matching(folder, names[0]) if ANY in names[0] else names[:1]:
+        if os.path.isfile(folder / name / "__init__.py"):
+            yield folder / name / "__init__.py"
+        elif os.path.isfile(folder / f"{name}.py"):
+            yield folder / f"{name}.py"
+            continue
+        if os.path.isdir(folder / name):
+            yield from _files_of(folder / name, names[1:])
+
+
+def _relative_file(importer: Path, statement: ast.stmt, name: str) -> Path | None:
+    """The file that a relative import of `name` asks for."""
+    if not isinstance(statement, ast.ImportFrom) or not statement.level:
+        return None
+    path = (statement.module or name.rpartition(".")[2]).replace(".", "/")
+    return Path(os.path.normpath(importer.joinpath(*[".."] * statement.level, f"{path}.py")))
+
+
+def _matching(folder: Path, pattern: str) -> list[str]:
+    try:
+        names = {entry.name.removesuffix(".py") for entry in os.scandir(folder) if not entry.is_symlink()}
+    except OSError:
+        return []
+    return sorted(name for name in names if fnmatchcase(name, pattern) and "." not in name)
+
+
+def _exported(root: Path, package: str) -> list[str]:
+    """The modules that `from package import *` may import: those in its `__all__`."""
+    start = root.joinpath(*package.split("."), "__init__.py")
+    text = python_source(start).decode(errors="replace") if os.path.isfile(start) else ""
+    stated = re.findall(r"__all__[^=\n]*=\s*[\[(]((?:\s*(?:#.*\n|[\"']\w+[\"']\s*,?))*)\s*[\])]", text)
+    return re.findall(r"\w+", " ".join(stated)) if len(stated) == text.count("__all__") else [ANY]
+
+
+def _absolute(name: str, package: str) -> str:
+    rest = name.lstrip(".")
+    return f"{package.rsplit('.', len(name) - len(rest) - 1)[0]}.{rest}".strip(".") if rest != name else name
+
+
+def _texts(file: PythonFile) -> list[str]:
+    """The constants that could be names of modules."""
+    values = (node.value for node in file.reach if isinstance(node, ast.Constant) and isinstance(node.value, str))
+    return [value.partition(":")[0] for value in values if re.fullmatch(r"[\w.:]{1,200}", value)]
+
+
+def is_provided(module: str) -> bool:
+    return module in sys.stdlib_module_names or any(module in each.modules for each in published())

@@ -1,0 +1,268 @@
+"""Gathers the packages of one job: from its block, from the user's Pythons, and from the list of its project.
+
+A name is fetched only if the user has written it down. The name of an import is never taken for that of a package.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from difflib import SequenceMatcher
+from functools import cached_property, partial
+from pathlib import Path
+
+from packaging.requirements import Requirement
+from packaging.specifiers import SpecifierSet
+
+from quorate.environments.import_reach import Reach
+from quorate.environments.projects.inline_metadata import declared
+from quorate.environments.projects.local_pythons import Environment
+from quorate.environments.projects.own_modules import advice_on_own
+from quorate.environments.projects.project import Project, normalised
+from quorate.environments.pure.importing_script import Importer
+from quorate.environments.pure.installed import files_below, installed, owners_of, with_files, with_needs
+from quorate.environments.pure.package import Package, allows, also_fit, applies, name_of, require_room, taken_line
+from quorate.environments.pure.resolution import Supply, resolved
+from quorate.environments.pure.wheels import Index
+from quorate.errors import MissingPackage, UserError, WorldError
+from quorate.execute.runtimes.published import PublishedRuntime, published
+from quorate.files.user_notes import ImportantNote
+from quorate.scripts.languages.python.preflight_checks import ImportedModule, ScriptFault
+from quorate.scripts.languages.python.unsupported_calls import obstacle_named
+
+TRIES_MAX = 8
+"""How many of a project's packages are fetched in search of a module that has the name of none."""
+_Take = Callable[[PublishedRuntime], dict[str, Package]]
+
+
+class PackageGathering:
+    """`runtimes` are those that are right with the packages so far, the smallest first."""
+
+    def __init__(self, script: Importer, project: Project | None, runtimes: list[PublishedRuntime]) -> None:
+        self._script, self._project = script, project
+        self._packages: dict[str, Package] = {}
+        self._index = Index()
+        self.runtimes = runtimes
+
+    @property
+    def packages(self) -> dict[str, Package]:
+        return self._packages
+
+    @property
+    def modules(self) -> set[str]:
+        return {module for package in self._packages.values() for module in package.modules}
+
+    @cached_property
+    def _environments(self) -> list[Environment]:
+        return self._script.environments()
+
+    def files(self) -> dict[str, bytes]:
+        return {path: content for package in self._packages.values() for path, content in package.read().items()}
+
+    def report(self, note: Callable[[str], None]) -> None:
+        """Says what is taken from this machine, and where the runtime's version of a package is not as asked."""
+        if taken := [package for package in self._packages.values() if package.origin]:
+            note(ImportantNote(taken_line(taken)))
+        has = self.runtimes[0].packages
+        needs = [(each, need) for each in taken for need in each.needs_in(self.runtimes[0]) if name_of(need) in has]
+        for each, need in [(each, need) for each, need in needs if not allows(need, has[name_of(need)])][:1]:
+            note(f"{each} asks for {need.name}{need.specifier}, and gets the runtime's {has[name_of(need)]}")
+
+    def add_block(self, compiled: set[str]) -> None:
+        """`compiled` has packages that the script surely imports, and that only a runtime can have."""
+        needs, pythons = declared(self._script.path, self._script.source)
+        folder = self._script.folder
+        needs = [need for need in needs if not (folder and os.path.isfile(folder / need.name / "__init__.py"))]
+        given = self.runtimes
+        self.runtimes = [each for each in given if pythons.contains(each.runtime.version)]
+        if not self.runtimes:
+            limit = ", ".join(each.title for each in given)
+            fix = "allow one of these versions"
+            raise MissingPackage(
+                f"no runtime has a Python version that matches {pythons}", field="requires-python", limit=limit, fix=fix
+            )
+        having = [each for each in given if compiled <= each.packages.keys()]
+        if having and not any(each in self.runtimes for each in having):
+            raise _excluded(pythons, having[0], f"only it has {min(compiled)}")
+        self.runtimes = [each for each in self.runtimes if each in having or not having]
+        wanting = Package(self._script.path, needs=tuple(needs))
+        try:
+            self.add_fetched(wanting)
+        except MissingPackage:
+            for other in (each for each in given if not pythons.contains(each.runtime.version)):
+                resolved(wanting, other, Supply(self._index, installed=self._pure_copy))
+                raise _excluded(pythons, other, "the dependencies can be met only there") from None
+            raise
+
+    def add_fetched(self, wanting: Package, reach: Reach = Reach.SURELY) -> None:
+        """Raises MissingPackage or TooLarge."""
+        try:
+            self._add(partial(self._resolved, wanting), wanting)
+        except MissingPackage:
+            if reach is not Reach.SURELY or not self._index.has_old_no:
+                raise
+            self._index = Index(asks_again=True)
+            self._add(partial(self._resolved, wanting), wanting)
+
+    def add_if_installed(self, wanting: Package) -> bool:
+        """Whether one Python of the user has all that is wanted, pure and in the right versions."""
+        before = self._packages
+        for environment in self._environments:
+            if not self._fault_of(partial(self._add_installed, wanting, environment)):
+                runtime = self.runtimes[0]
+                versions = {**{name: each.version for name, each in self._packages.items()}, **runtime.packages}
+                needs = [need for each in (wanting, *self._packages.values()) for need in each.needs_in(runtime)]
+                if all(
+                    not one.url and name_of(one) in versions and allows(one, versions[name_of(one)]) for one in needs
+                ):
+                    return True
+            self._packages = before
+        return False
+
+    def _add_installed(self, wanting: Package, environment: Environment) -> None:
+        self._add(lambda runtime: with_needs(wanting, environment, runtime, self._packages), wanting)
+
+    def add_imports(self, lacking: Sequence[ImportedModule]) -> dict[str, ScriptFault]:
+        """Returns, by module, why a package that was found cannot travel."""
+        refused = {}
+        for one in sorted(lacking, key=lambda one: (-one.reach, one.name)):
+            before, runtimes = self._packages, self.runtimes
+            try:
+                if one.name not in self.modules and not self._add_from_machine(one) and one.reach:
+                    self._add_from_project(one, before)
+            except (UserError, WorldError) as fault:
+                # For these, the usual advice is better.
+                if not obstacle_named(one.name) and not any(one.name in each.modules for each in published()):
+                    error = MissingPackage(fault.message, field=one.place, limit=fault.limit, fix=fault.fix)
+                    refused[one.name] = ScriptFault(one.reach, error)
+            if not one.reach:  # the script can do without it, so it must not cost a runtime
+                self.runtimes = runtimes
+        return refused
+
+    def add_required(self, names: Sequence[str]) -> None:
+        """Stops at the first that cannot travel, because the checks of the pins then refuse the job anyway. The
+        runtime's own packages come first, since they need no index."""
+        for name in sorted(names, key=lambda name: name not in self.runtimes[-1].packages):
+            wanting = self._wanting([name])
+            if name in self._packages or (name not in self.runtimes[-1].packages and self.add_if_installed(wanting)):
+                continue
+            if self._fault_of(partial(self.add_fetched, wanting, Reach.PERHAPS)):
+                return
+
+    def _add_from_machine(self, one: ImportedModule) -> bool:
+        """An import that may fail counts only in the likeliest Python: there the user sees what the script does."""
+        for environment in self._environments[: None if one.reach else 1]:
+            place = environment.place_of(one.name)
+            owners = owners_of(place, environment) if place else []
+            if place and not owners and place.parent.name.endswith("-packages"):
+                loose = with_files(Package(normalised(one.name)), place.parent, list(files_below(place)))
+                self._add(lambda _: {loose.name: loose}, loose)  # noqa: B023
+                return True
+            if owners:
+                self._add_owners(owners, environment, one.reach)
+                return True
+        return False
+
+    def _add_owners(self, owners: list[str], environment: Environment, reach: Reach) -> None:
+        """One that can travel is enough. If the project lists it, another version may take its place."""
+        is_listed = reach and self._project and owners[0] in self._project.lines
+        fetch = partial(self.add_fetched, self._wanting(owners[:1]), Reach.PERHAPS)
+        if is_listed and self._is_outdated(owners[0], environment) and not self._fault_of(fetch):
+            return
+        faults = [self._fault_of(partial(self._add_installed, self._wanting([one]), environment)) for one in owners]
+        if faults[0] and all(faults) and not (is_listed and reach is Reach.SURELY and not self._fault_of(fetch)):
+            raise faults[0]
+
+    def _is_outdated(self, name: str, environment: Environment) -> bool:
+        """Whether the project asks for another version than is installed."""
+        bounds = self._project.bounds(name) if self._project and name in self._project.lines else []
+        bounds = [bound for bound in bounds if applies(bound, self.runtimes[0])]
+        package = installed(name, environment) if bounds else None
+        return package is not None and not all(allows(bound, package.version) for bound in bounds)
+
+    def _add_from_project(self, one: ImportedModule, before: dict[str, Package]) -> None:
+        """Tries the project's packages, that with the most similar name first, until one brings the module."""
+        project, module = self._project, normalised(one.name)
+        if project is None or self._is_own(one.name, project) or any(one.name in each.modules for each in published()):
+            return
+        names = [name for name in project.lines if name not in self.runtimes[-1].packages and name not in before]
+        names = [name for name in names if not self._is_own(name.replace("-", "_"), project)]
+        names.sort(key=lambda name: (name != module, module not in name, -SequenceMatcher(None, module, name).ratio()))
+        if one.reach is not Reach.SURELY or advice_on_own(one.name, [project.folder]):
+            names = [name for name in names if module in (*name.split("-"), name, name.removeprefix("py"))]
+        runtimes = self.runtimes
+        first = None
+        for name in names[:TRIES_MAX]:
+            is_likely = module in name
+            reach = one.reach if is_likely else Reach.PERHAPS
+            fault = self._fault_of(partial(self.add_fetched, self._wanting([name]), reach))
+            if one.name in self.modules:
+                return
+            self._packages = before
+            self.runtimes = runtimes
+            first = first or (fault if is_likely else None)
+            if first and name == module:
+                break
+        if first:
+            raise first
+        for path, reason in project.faults[:1]:
+            what = f"no runtime has the module {one.name}, and {path.name} cannot be read: {reason}"
+            raise MissingPackage(what, fix=f"correct {path}")
+
+    def _is_own(self, module: str, project: Project) -> bool:
+        """Whether the user has code of that name. A package of the same name would be a stranger's."""
+        folders = (self._script.folder or project.folder, Path(), project.folder, project.folder / "src")
+        has_code = (os.path.isfile(each / f"{module}.py") or any((each / module).glob("*.py")) for each in folders)
+        return normalised(module) == project.name or any(has_code)
+
+    def _wanting(self, names: Iterable[str]) -> Package:
+        """The project with only these of its packages. The script imports them, whatever a marker says."""
+        project = self._project
+        needs = []
+        place = self._script.path
+        for name in names:
+            stated = project.bounds(name) if project else []
+            stated = [need for need in stated if applies(need, self.runtimes[0])] or [Requirement(name)]
+            needs += stated
+            place = project.places.get(name, place) if project else place
+        return Package(place, needs=tuple(needs))
+
+    def _resolved(self, wanting: Package, runtime: PublishedRuntime) -> dict[str, Package]:
+        supply = Supply(self._index, self._packages, installed=self._pure_copy)
+        return resolved(wanting, runtime, supply._replace(bounds=self._project.bounds) if self._project else supply)
+
+    def _pure_copy(self, name: str) -> Package | None:
+        with suppress(MissingPackage):
+            return next(filter(None, (installed(name, each) for each in self._environments)), None)
+        return None
+
+    def _add(self, take: _Take, wanting: Package) -> None:
+        """Adds what the smallest possible runtime needs. The refusal is that of the largest."""
+        for place, runtime in enumerate(self.runtimes):
+            try:
+                found = take(runtime)
+            except MissingPackage:
+                if runtime is self.runtimes[-1]:
+                    raise
+            else:
+                require_room(self._packages | found)
+                larger = [
+                    one for one in self.runtimes[place + 1 :] if also_fit([wanting, *found.values()], runtime, one)
+                ]
+                self._packages = self._packages | found
+                self.runtimes = [runtime, *larger]
+                return
+
+    @staticmethod
+    def _fault_of(step: Callable[[], None]) -> UserError | WorldError | None:
+        try:
+            step()
+        except (UserError, WorldError) as fault:
+            return fault
+        return None
+
+
+def _excluded(pythons: SpecifierSet, runtime: PublishedRuntime, why: str) -> MissingPackage:
+    what = f"{pythons} excludes the runtime {runtime.title}, but {why}"
+    return MissingPackage(what, field="requires-python", fix=f"allow {runtime.runtime.version}")

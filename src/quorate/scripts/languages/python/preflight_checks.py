@@ -1,0 +1,119 @@
+"""Finds what a script cannot do in a runtime, before it is sent. What a run surely reaches is refused. What it may
+reach gets a warning."""
+
+from __future__ import annotations
+
+import ast
+import re
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+from quorate.environments.import_reach import Reach
+from quorate.errors import BadScript, MissingPackage, UserError
+from quorate.scripts.languages.python import unsupported_calls
+from quorate.scripts.languages.python.source_analysis import PythonFile
+
+_JPEG_NAME = re.compile(r"(?i)(.*\.)?jpe?g")
+_OF_32_BITS = ("hash", "sys.getsizeof", "struct.calcsize")
+_PROCESSES = unsupported_calls.obstacle_named("subprocess.run")
+_C_LONG = re.compile(r"ctypes\.c_(u?long|s?size_t)")
+_TAKES_FORMAT = re.compile(r"array\.array|struct\.(Struct|(iter_)?(un)?pack(_from|_into)?)")
+_NATIVE_LONG = re.compile(r"(?=.*[lLnNP])@?[\d\s%{}xcbB?hHiIlLqQnNefdspP]+")
+
+
+class ScriptFault(NamedTuple):
+    reach: Reach
+    error: UserError
+
+
+class ImportedModule(NamedTuple):
+    """A top-level module that the runtime or a package must have, and the file and line that import it."""
+
+    name: str
+    place: str
+    reach: Reach
+
+    def missing(self, runtime: str) -> ScriptFault:
+        obstacle = unsupported_calls.obstacle_named(self.name)
+        fix = f"{obstacle.what}: {obstacle.instead}" if obstacle else unsupported_calls.where_to_get(self.name)
+        what = f"the runtime {runtime} has no module {self.name}"
+        return ScriptFault(self.reach, MissingPackage(what, field=self.place, fix=fix))
+
+
+def problems_in(
+    file: PythonFile, reach: Reach, sent: Iterable[str], lacks_starter: bool = False
+) -> Iterator[ScriptFault]:
+    """`reach` says how surely the file is imported. `sent` has the paths of the job's files. A script that
+    `lacks_starter` runs without the starter."""
+    obstacles = (
+        (*unsupported_calls.OBSTACLES, *unsupported_calls.WITHOUT_STARTER)
+        if lacks_starter
+        else unsupported_calls.OBSTACLES
+    )
+    yield from _for_shares(file)
+    has_jpeg = any(map(_JPEG_NAME.fullmatch, sent))
+    has_pillow = any(name.startswith(("PIL", "matplotlib")) for name, _ in file.imports(""))
+    methods = (node for node in file.reach if isinstance(node, ast.FunctionDef) and node.name == "__hash__")
+    unseen = {node for method in methods for node in ast.walk(method)}
+    tries = (node for node, surely in file.reach.items() if isinstance(node, ast.Try) and surely)
+    caught = {node for attempt in tries for node in ast.walk(attempt)}
+    for call in sorted((node for node in file.reach if isinstance(node, ast.Call)), key=lambda node: node.lineno):
+        name, surely = file.dotted(call.func), min(reach, file.reach[call])
+        obstacle = unsupported_calls.obstacle_named(name, obstacles)
+        if has_pillow and name.endswith(("Image.open", ".save", ".savefig", ".imread", ".imsave")):
+            texts = [_end_of(given) for given in (*call.args, *(keyword.value for keyword in call.keywords))]
+            if any(map(_JPEG_NAME.fullmatch, texts)):
+                obstacle = unsupported_calls.JPEG
+            elif has_jpeg and name.endswith("open") and not any(texts):
+                obstacle = unsupported_calls.JPEG
+                surely = min(surely, Reach.PERHAPS)
+        if obstacle is _PROCESSES and call in caught:  # the script would go on with its fallback
+            surely = min(reach, Reach.PERHAPS)
+        if (name in _OF_32_BITS and call not in unseen) or _has_c_long(file, name, call):
+            what = f"this runtime is 32-bit, so {name}() returns other numbers than on your machine"
+            yield ScriptFault(Reach.PERHAPS, BadScript(what, field=f"{file.path}, line {call.lineno}"))
+        if getattr(call.func, "attr", "") == "__subclasses__" and _names_root_class(file):
+            what = "a runtime may have loaded more modules than your Python, so __subclasses__() may find more classes"
+            yield ScriptFault(Reach.PERHAPS, BadScript(what, field=f"{file.path}, line {call.lineno}"))
+        if obstacle:
+            place = f"{file.path}, line {call.lineno}"
+            yield ScriptFault(surely, BadScript(obstacle.what, field=place, fix=obstacle.instead))
+
+
+def native_problems_in(file: PythonFile, reach: Reach) -> Iterator[ScriptFault]:
+    yield from _for_shares(file)
+
+
+def _for_shares(file: PythonFile) -> Iterator[ScriptFault]:
+    for module, statement in file.imports(""):
+        if f"{module}.".startswith("quorate.shares."):
+            what = (
+                "this script is written for secret shares, but in an ordinary job each provider would read your files"
+            )
+            place = f"{file.path}, line {statement.lineno}"
+            yield ScriptFault(Reach.SURELY, BadScript(what, field=place, fix="add --privacy shares"))
+
+
+def _names_root_class(file: PythonFile) -> bool:
+    """As a value. A base of a class, or what an `except` catches, does not count."""
+    calls = (node for node in file.reach if isinstance(node, ast.Call))
+    values = (value for call in calls for value in (*call.args, getattr(call.func, "value", None)))
+    return any(getattr(value, "id", "") in ("object", "BaseException", "Exception") for value in values)
+
+
+def _has_c_long(file: PythonFile, name: str, call: ast.Call) -> bool:
+    """A format that the call does not state may be any text of the file."""
+    if not (_TAKES_FORMAT.fullmatch(name) and call.args):
+        return bool(_C_LONG.fullmatch(name))
+    nodes = ast.walk(file.tree if isinstance(call.args[0], ast.Name | ast.Attribute) else call.args[0])
+    texts = [node.value for node in nodes if isinstance(node, ast.Constant) and isinstance(node.value, str)]
+    is_standard = isinstance(call.args[0], ast.JoinedStr | ast.BinOp) and any(
+        text[:1] in tuple("<>=!") for text in texts
+    )
+    return not is_standard and any(map(_NATIVE_LONG.fullmatch, texts))
+
+
+def _end_of(node: ast.expr) -> str:
+    """How a text ends, if the script states it."""
+    last = node.values[-1] if isinstance(node, ast.JoinedStr) and node.values else node
+    return last.value if isinstance(last, ast.Constant) and isinstance(last.value, str) else ""

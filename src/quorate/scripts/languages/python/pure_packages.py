@@ -1,0 +1,109 @@
+"""Decides which packages a script needs, and which runtimes are right with them.
+
+All that the script's block declares travels. Beyond that, a package travels if no runtime has it, and the script
+imports it or its project requires it.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+from quorate.environments.import_reach import Reach
+from quorate.environments.projects.known_packages import PACKAGE_OF
+from quorate.environments.projects.local_pythons import own_places, text_of
+from quorate.environments.projects.project import COMPILED, Project, nearest_project, normalised
+from quorate.environments.pure.importing_script import Importer
+from quorate.execute.runtimes.published import PublishedRuntime, published
+from quorate.scripts.languages.python.preflight_checks import ImportedModule, ScriptFault
+
+if TYPE_CHECKING:
+    from quorate.environments.pure.package import Package
+
+
+class ChosenPackages(NamedTuple):
+    """`files` belong into the job's packages. The best of `runtimes` is the last. `refused` says for a module why its
+    package cannot travel."""
+
+    files: dict[str, bytes]
+    runtimes: list[PublishedRuntime]
+    refused: dict[str, ScriptFault]
+    packages: Mapping[str, Package] = {}
+
+
+def packages_for(
+    script: Importer,
+    imported: Sequence[ImportedModule],
+    runtimes: list[PublishedRuntime],
+    required: Sequence[str],
+    note: Callable[[str], None],
+) -> ChosenPackages:
+    """`imported` has the imports that are not the user's own. `runtimes` has the smallest first. The packages that are
+    `required` travel as far as they can. Raises a UserError if the block cannot be honoured."""
+    strongest = {one.name: one for one in sorted(imported, key=lambda one: -one.reach)[::-1]}
+    foreign = [one for name, one in strongest.items() if _is_foreign(name)]
+    project = nearest_project(script.folder) if script.folder and not script.has_block else None
+    chosen = ChosenPackages({}, runtimes, {})
+    lacks_import = any(may_be_found(one, script) for one in foreign if _is_in_none(one.name, runtimes))
+    if script.has_block or lacks_import or set(required) - runtimes[-1].packages.keys():
+        from quorate.scripts.languages.python.package_collector import PackageGathering  # slow to import
+
+        gathering = PackageGathering(script, project, runtimes)
+        if script.has_block:
+            compiled = {package_of(one.name) for one in foreign if one.reach is Reach.SURELY} & COMPILED
+            gathering.add_block(compiled)
+        gathering.runtimes = _having_most(foreign, gathering.runtimes, gathering.modules)
+        lacking = [one for one in foreign if _is_in_none(one.name, gathering.runtimes)]
+        refused = gathering.add_imports(lacking) if script.folder else {}
+        gathering.add_required(required)
+        gathering.report(note)
+        chosen = ChosenPackages(gathering.files(), gathering.runtimes, refused, gathering.packages)
+    if "importlib" in strongest:
+        chosen.files.update(own_metadata(script, project))
+    return chosen
+
+
+def editable_places(script: Importer, modules: Iterable[str]) -> list[Path]:
+    """Where the user's own code lies for those of `modules` that no runtime has."""
+    unknown = {name for name in modules if _is_foreign(name) and _is_in_none(name, published())}
+    return list(own_places(sorted(unknown), script.environments())) if unknown else []
+
+
+def own_metadata(script: Importer, project: Project | None) -> dict[str, bytes]:
+    """An installed project often asks `importlib.metadata` for its own version."""
+    names = {*map(normalised, script.own), *([project.name] if project and project.name else [])}
+    files = {}
+    for environment in script.environments()[::-1] if names else ():
+        for name in names & environment.records.keys():
+            record = environment.records[name]
+            if record.suffix == ".egg-info" or (record / "direct_url.json").is_file():
+                about = text_of(record / "METADATA") or text_of(record / "PKG-INFO")
+                files[f"{name.replace('-', '_')}.dist-info/METADATA"] = about.partition("\n\n")[0].encode()
+    return files
+
+
+def may_be_found(one: ImportedModule, script: Importer) -> bool:
+    """Nothing is fetched for an import that may fail."""
+    return bool(script.folder and (one.reach or any(each.place_of(one.name) for each in script.environments()[:1])))
+
+
+def _is_foreign(module: str) -> bool:
+    return module not in sys.stdlib_module_names and module not in ("quorate", "__main__")
+
+
+def package_of(module: str) -> str:
+    """Of a module that a runtime has."""
+    return PACKAGE_OF.get(module, normalised(module))
+
+
+def _is_in_none(module: str, runtimes: Iterable[PublishedRuntime]) -> bool:
+    return not any(module in each.modules for each in runtimes)
+
+
+def _having_most(
+    imported: list[ImportedModule], runtimes: list[PublishedRuntime], brought: set[str]
+) -> list[PublishedRuntime]:
+    needed = {one.name for one in imported if one.reach} - brought
+    return [each for each in runtimes if not any(needed - each.modules > needed - other.modules for other in runtimes)]

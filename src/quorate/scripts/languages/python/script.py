@@ -1,0 +1,318 @@
+"""Packs a script for a job: with the modules beside it that it imports, its packages, and the runtimes that can run
+it."""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from functools import cached_property
+from pathlib import Path, PurePosixPath
+from typing import TYPE_CHECKING, NamedTuple
+
+from quorate import guest
+from quorate.environments.import_reach import Reach
+from quorate.environments.projects.known_packages import PACKAGE_OF
+from quorate.environments.projects.local_pythons import activated_python
+from quorate.environments.projects.own_modules import advice_on_own
+from quorate.environments.projects.project import normalised
+from quorate.environments.projects.project_files import ProjectFiles
+from quorate.environments.projects.python_requests import PythonRequest
+from quorate.environments.projects.unread_files import JobLanguages, describe_unread
+from quorate.environments.pure.importing_script import Importer
+from quorate.environments.pure.pin_checks import PinChecks
+from quorate.environments.pure.required_packages import find_required, may_import
+from quorate.environments.version_options import VersionOptions
+from quorate.errors import BadScript, MissingPackage
+from quorate.execute.runtimes.published import PublishedRuntime, published, runtime_named
+from quorate.files.python_source import python_source, syntax_of
+from quorate.files.user_notes import ImportantNote
+from quorate.model.workspace import PACKAGES, path_fault
+from quorate.scripts.job_files import Named, placed
+from quorate.scripts.languages.python.import_paths import ImportFolders, layout_of
+from quorate.scripts.languages.python.local_modules import OwnModule, OwnModules
+from quorate.scripts.languages.python.preflight_checks import (
+    ImportedModule,
+    ScriptFault,
+    native_problems_in,
+    problems_in,
+)
+from quorate.scripts.languages.python.pure_packages import editable_places, package_of, packages_for
+from quorate.scripts.languages.python.source_analysis import PythonFile
+
+if TYPE_CHECKING:
+    from quorate.environments.pure.package import Package
+    from quorate.scripts.languages.python.notebooks import Notebook
+
+WARNINGS_MAX = 3
+_IN_EVERY_JOB = sys.stdlib_module_names | {"quorate", "__main__"}
+_ASKS_FOR_NEWER = re.compile(rb"requires-python.*[>=]=? *3\.(1[2-9]|[2-9]\d)")
+MODULE = "-m"
+"""The path of a script that is a module of the runtime. It is also Python's first argument while it looks for one."""
+
+
+class Script(NamedTuple):
+    """`path` is its place in the job. It lies in `folder` on this machine, and in `package`. It `needs` modules that
+    its source does not name. A `function` has the `whole` source of its module. A script that `is_alone` gets no
+    package from its project or from this machine."""
+
+    path: str
+    source: bytes
+    folder: Path
+    function: str = ""
+    package: str = ""
+    whole: bytes = b""
+    needs: tuple[str, ...] = ()
+    is_alone: bool = False
+    project: ImportFolders | None = None
+    """Without it, imports start from `folder` alone."""
+    module: str = ""
+    """Its name, if it runs as `python -m` runs it."""
+    also: tuple[Path | str, ...] = ()
+    """Files and modules that it runs without an import, such as tests."""
+    notebook: Notebook | None = None
+    is_uploaded: bool = False
+    versions: VersionOptions = VersionOptions()
+
+    @property
+    def lacks_starter(self) -> bool:
+        return self.is_alone and not self.is_uploaded
+
+    @property
+    def layout(self) -> ImportFolders:
+        return self.project or ImportFolders(self.folder, self.path.rpartition("/")[0])
+
+    @property
+    def importer(self) -> Importer:
+        folder = None if self.is_alone else self.folder
+        return Importer(self.path, self.whole or self.source, folder, bool(self.function), versions=self.versions)
+
+
+class PackedScript(NamedTuple):
+    """The files to send, and the runtimes that can run them, the richest first. `own` has the parsed sources."""
+
+    files: dict[str, bytes]
+    runtimes: list[PublishedRuntime]
+    own: OwnModules
+
+
+class ReadScript(NamedTuple):
+    """A script with the user's modules, before any runtime is chosen. `foreign` has the imports that these do not
+    serve."""
+
+    script: Script
+    importer: Importer
+    sources: ScriptSources
+    foreign: list[ImportedModule]
+
+    @property
+    def code(self) -> str:
+        own = [module.source for path, module in self.sources.own.found.items() if path != self.script.path]
+        first = self.script.whole if self.script.notebook else self.script.source
+        return b"\n".join([first, *own]).decode(errors="replace")
+
+    @property
+    def recorded_python(self) -> PythonRequest | None:
+        """The version that the user has worked with: that of a notebook, or else that of the activated environment."""
+        notebook, importer = self.script.notebook, self.importer
+        if notebook and notebook.python_version:
+            return PythonRequest(notebook.python_version, self.script.path)
+        is_apart = importer.is_running or importer.has_block or importer.versions.packages_from or not importer.folder
+        activated = None if is_apart or importer.versions.python else activated_python()
+        return PythonRequest(*activated) if activated else None
+
+    def guest_files(self) -> dict[str, bytes]:
+        """The package `quorate` as a job has it, if the script needs it."""
+        if not (self.script.function or any(module.name == "quorate" for module in self.sources.imported)):
+            return {}
+        names = "*.py" if self.script.function else "__init__.py"
+        return {f"quorate/{path.name}": path.read_bytes() for path in Path(guest.__file__).parent.glob(names)}
+
+    def report(self, problems: Sequence[ScriptFault], note: Callable[[str], None]) -> None:
+        report_faults([_told(problem, self.script) for problem in problems], note)
+
+
+def script_at(named: Named) -> Script:
+    path, source = placed(named)
+    content = python_source(source)
+    path, folder = source.name if path_fault(path) else path, source.resolve().parent
+    return Script(path, content, folder, project=layout_of(folder, path.rpartition("/")[0]))
+
+
+def packed_script(script: Script, runtime: str, sent: Sequence[str], note: Callable[[str], None]) -> PackedScript:
+    """`runtime` is a name, or empty for any. `sent` has the paths of the job's other files. Raises BadScript or
+    MissingPackage."""
+    return packed_for(read_script(script, sent, note), runtime, note)
+
+
+def read_script(script: Script, sent: Sequence[str], note: Callable[[str], None]) -> ReadScript:
+    importer = script.importer
+    sources = _sources_of(script, importer, sent, note)
+    importer = importer._replace(own=frozenset(sources.own.tops))
+    own = {name for path in sent if path.endswith(".py") for name in path[:-3].split("/")}
+    own -= PACKAGE_OF.keys()  # a sent examples/polars.py is not what `import polars` finds
+    own |= {path[:-3].removesuffix("/__init__") for path in sent if path.endswith(".py")}
+    own |= set() if script.lacks_starter else {"multiprocessing"}  # the starter has it
+    return ReadScript(script, importer, sources, [module for module in sources.imported if module.name not in own])
+
+
+def packed_for(read: ReadScript, runtime: str, note: Callable[[str], None]) -> PackedScript:
+    """For the runtimes in WebAssembly."""
+    script, importer, sources, foreign = read
+    runtimes = _new_enough([runtime_named(runtime)] if runtime else list(published()), sources.own.needs, script.path)
+    project = ProjectFiles(importer.folder, importer.versions, is_closed=importer.has_block and not script.notebook)
+    required = _find_required(read, project, runtimes[-1])
+    packages, runtimes, refused, chosen = packages_for(importer, foreign, runtimes, required, note)
+    packages |= read.guest_files()
+    brought = {path.partition("/")[0].removesuffix(".py") for path in packages}
+    # The lists of the runtimes have only public modules.
+    needed = [module for module in foreign if module.name not in brought and not module.name.startswith("_")]
+    lacks = {each.name: [module for module in needed if module.name not in each.modules] for each in runtimes}
+    worst = {name: sorted((each.reach for each in found if each.reach), reverse=True) for name, found in lacks.items()}
+    best = [each for each in reversed(runtimes) if worst[each.name] == min(worst.values())]
+    missing = [refused.get(module.name) or _missing(module, best[0].name, script) for module in lacks[best[0].name]]
+    read.report([*missing, *sources.problems], note)
+    checks = _pin_checks(read, project, chosen, required)
+    best = checks.fitting(best, importer.versions.nearest, note, is_named=bool(runtime))
+    for line in describe_unread([project], project.python_paths, None if runtime else JobLanguages()):
+        note(ImportantNote(line))
+    files = sources.files | {PACKAGES + path: content for path, content in packages.items()}
+    return PackedScript(files, best, sources.own)
+
+
+def _find_required(read: ReadScript, project: ProjectFiles, runtime: PublishedRuntime) -> list[str]:
+    """A script that imports no package cannot notice that one is missing."""
+    imports = [one for one in read.foreign if one.name not in _IN_EVERY_JOB]
+    if not (any(one.reach for one in imports) or may_import([one.name for one in imports], project)):
+        return []
+    own = set(map(normalised, read.importer.own))
+    return [name for name in find_required(project, runtime) if name not in own]
+
+
+def _pin_checks(
+    read: ReadScript, project: ProjectFiles, packages: Mapping[str, Package], required: Sequence[str]
+) -> PinChecks:
+    modules = {one.name for one in read.foreign if one.reach} - _IN_EVERY_JOB
+    return PinChecks(project, set(map(package_of, modules)), packages, read.recorded_python, required)
+
+
+def report_faults(problems: list[ScriptFault], note: Callable[[str], None]) -> None:
+    for problem in problems:
+        if problem.reach is Reach.SURELY:
+            raise problem.error
+    lines = list(dict.fromkeys(str(problem.error) for problem in problems if problem.reach is Reach.PERHAPS))
+    for line in lines[:WARNINGS_MAX]:
+        note(line)
+    if rest := lines[WARNINGS_MAX:]:
+        note(f"{len(rest)} more warnings, the next at {rest[0].partition(': ')[0]}")
+
+
+class ScriptSources:
+    """The script and the user's modules that it imports. If it `is_newer` than this Python, its syntax may be too."""
+
+    def __init__(self, script: Script, sent: Sequence[str], is_newer: bool) -> None:
+        self.own = own_modules(script)
+        self.files = {path: module.source for path, module in self.own.found.items()}
+        if script.function or script.path == MODULE:
+            del self.files[script.path]
+        self.imported = [ImportedModule(name, script.function or MODULE, Reach.SURELY) for name in script.needs]
+        most = Reach.PERHAPS if self.own.is_searching else Reach.SURELY
+        self._lost: list[ScriptFault] = []
+        for name, place, reach, _, relative in self.own.foreign:
+            if relative:  # no package can bring it
+                if not any(relative.stem in path.removesuffix(".py").split("/") for path in sent):
+                    self._lost.append(ScriptFault(min(reach, most), _failed_relative_import(relative, place)))
+            elif not (script.notebook and script.notebook.provides(name)):
+                self.imported.append(ImportedModule(name.partition(".")[0], place, min(reach, most)))
+        self._sent = sent
+        self._is_newer = is_newer
+        self._lacks_starter = script.lacks_starter
+        self._magics = script.notebook.webassembly_obstacles if script.notebook else ()
+
+    @cached_property
+    def problems(self) -> list[ScriptFault]:
+        """Those in WebAssembly."""
+        return self.problems_of(is_native=False)
+
+    def problems_of(self, *, is_native: bool) -> list[ScriptFault]:
+        problems = [*self._lost, *(() if is_native else self._magics)]
+        for _, _, reach, file in self.own.found.values():
+            if isinstance(file, BadScript):
+                problems.append(ScriptFault(min(reach, Reach.PERHAPS) if self._is_newer else reach, file))
+            elif is_native:
+                problems += native_problems_in(file, reach)
+            else:
+                problems += problems_in(file, reach, self._sent, self._lacks_starter)
+        return problems
+
+
+def own_modules(script: Script) -> OwnModules:
+    """The script itself is the first of them."""
+    importer, package = script.importer, (script.module or script.package).partition(".")[0]
+    own = OwnModules(
+        script.layout,
+        lambda top: top != package and importer.has_release_of(top),
+        has_doctests=script.module in ("doctest", "pytest"),
+    )
+    local = script.folder / PurePosixPath(script.path).name
+    try:
+        syntax = script.notebook.syntax if script.notebook else syntax_of(script.path, script.source)
+    except BadScript as fault:
+        if re.search("Missing parentheses in call to '(print|exec)'", fault.message):
+            fault.fix = "this is Python 2, which a job cannot run: write it for Python 3, or use --container"
+        own.found[script.path] = OwnModule(local, script.source, Reach.SURELY, fault)
+        return own
+    own.needs = syntax.needs
+    own.start_at(PythonFile(script.path, syntax.tree, called=script.function), local, script.source, script.package)
+    for other in (script.module, *script.also):
+        if isinstance(other, Path):
+            own.add_file(other, Reach.PERHAPS)
+        elif other:
+            own.add_module(other)
+    return own
+
+
+def _sources_of(script: Script, importer: Importer, sent: Sequence[str], note: Callable[[str], None]) -> ScriptSources:
+    """An editable install is the user's own code, wherever it lies."""
+    is_newer = importer.has_block and bool(_ASKS_FOR_NEWER.search(importer.source))
+    sources, layout = ScriptSources(script, sent, is_newer), script.layout
+    places = editable_places(importer, (one.name for one in sources.imported))
+    if not (places := [place for place in places if place not in layout.within]):
+        return sources
+    note(ImportantNote(f"taking your own code from {', '.join(map(str, places))}"))
+    last, within = (*layout.last, *(place.parent for place in places)), (*(layout.within or [layout.folder]), *places)
+    return _sources_of(script._replace(project=layout._replace(last=last, within=within)), importer, sent, note)
+
+
+def _new_enough(runtimes: list[PublishedRuntime], needs: tuple[int, ...], path: str) -> list[PublishedRuntime]:
+    if able := [each for each in runtimes if tuple(map(int, each.runtime.version.split("."))) >= needs]:
+        return able
+    what = "the script has the syntax of Python {}.{}, which the runtime {} does not support".format(
+        *needs, runtimes[-1].name
+    )
+    raise BadScript(what, field=path, fix="allow a newer one with --runtime or requires-python")
+
+
+def _told(problem: ScriptFault, script: Script) -> ScriptFault:
+    if script.notebook:
+        problem.error.field = script.notebook.place(script.path, problem.error.field)
+    return problem
+
+
+def _failed_relative_import(file: Path, place: str) -> MissingPackage:
+    shown = os.path.relpath(file)
+    if os.path.isfile(file) or os.path.isdir(file.with_suffix("")):
+        what = f"this relative import cannot reach {shown.removesuffix('.py')}"
+        return MissingPackage(
+            what, field=place, fix="run it with -m PACKAGE.MODULE from the directory above the package"
+        )
+    what = f"this relative import needs {shown}, which does not exist"
+    return MissingPackage(what, field=place, fix="put the file there, or correct the import")
+
+
+def _missing(module: ImportedModule, runtime: str, script: Script) -> ScriptFault:
+    problem = module.missing(runtime)
+    if module.reach and not any(module.name in each.modules for each in published()):
+        problem.error.fix = advice_on_own(module.name, script.layout.within) or problem.error.fix
+    return problem

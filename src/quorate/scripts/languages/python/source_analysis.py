@@ -1,0 +1,66 @@
+"""Reads a Python file without running it: what it imports and calls, and how surely a run gets there."""
+
+from __future__ import annotations
+
+import ast
+from collections.abc import Iterator
+
+from quorate.environments.import_reach import Reach
+
+_Function = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
+_Branch = ast.If | ast.IfExp | ast.BoolOp | ast.Match | ast.ExceptHandler
+
+
+class PythonFile:
+    """One file. `is_main` says whether it runs as the script. `called` names a function that is called from outside."""
+
+    def __init__(self, path: str, tree: ast.Module, *, is_main: bool = True, called: str = "") -> None:
+        self.path = path
+        self.tree = tree
+        self._is_main = is_main
+        self._aliases: dict[str, str] = {}
+        for node in ast.walk(tree):
+            if isinstance(node, ast.Import):
+                self._aliases |= {alias.asname: alias.name for alias in node.names if alias.asname}
+            elif isinstance(node, ast.ImportFrom):
+                self._aliases |= {alias.asname or alias.name: f"{node.module}.{alias.name}" for alias in node.names}
+        self.reach: dict[ast.AST, Reach] = {}
+        self._follow(called)
+
+    def dotted(self, node: ast.AST) -> str:
+        """The full name behind an expression: `numpy.arange` for `np.arange`, and `.sum` for `(a + b).sum`."""
+        tail = ""
+        while isinstance(node, ast.Attribute):
+            tail, node = f".{node.attr}{tail}", node.value
+        return (self._aliases.get(node.id, node.id) if isinstance(node, ast.Name) else "") + tail
+
+    def imports(self, package: str) -> Iterator[tuple[str, ast.stmt]]:
+        """Each name that may be an imported module, with its statement."""
+        for node in ast.walk(self.tree):
+            if isinstance(node, ast.Import):
+                yield from ((alias.name, node) for alias in node.names)
+            elif isinstance(node, ast.ImportFrom):
+                start = package.rsplit(".", node.level - 1)[0] if node.level else ""
+                yield from ((".".join(filter(None, (start, node.module, alias.name))), node) for alias in node.names)
+
+    def _follow(self, called: str) -> None:
+        """Fills `reach`. The body of a function is surely reached if a call of it is."""
+        named = [node for node in ast.walk(self.tree) if isinstance(node, ast.FunctionDef)]
+        bodies = {node.name: node.body for node in named if node in self.tree.body or node.name == called}
+        due: list[tuple[ast.AST, Reach]] = [(node, Reach.SURELY) for node in (self.tree, *bodies.pop(called, ()))]
+        for node, reach in due:
+            self.reach[node] = max(reach, self.reach.get(node, reach))
+            if reach is Reach.SURELY and isinstance(node, ast.Call):
+                due += [(statement, reach) for statement in bodies.pop(self.dotted(node.func), ())]
+            due += [(child, min(reach, self._passed_on(node, child))) for child in ast.iter_child_nodes(node)]
+
+    def _passed_on(self, node: ast.AST, child: ast.AST) -> Reach:
+        if isinstance(node, ast.Try) and node.handlers and child in node.body + node.orelse:
+            return Reach.HARMLESS
+        if isinstance(node, ast.With) and "suppress(" in ast.unparse(node.items[0]):
+            return Reach.HARMLESS
+        if isinstance(node, ast.If) and child in node.body:
+            test = ast.unparse(node.test)
+            if test == "__name__ == '__main__'" or test.endswith("TYPE_CHECKING"):
+                return Reach.SURELY if self._is_main and "__main__" in test else Reach.HARMLESS
+        return Reach.PERHAPS if isinstance(node, _Function | _Branch) else Reach.SURELY

@@ -1,0 +1,1 @@
+"""R scripts, R Markdown and notebooks for IRkernel."""

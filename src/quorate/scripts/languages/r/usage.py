@@ -1,0 +1,257 @@
+"""Finds the packages that R code loads, and what it does that cannot work in a job.
+
+This only spares the user a job that would fail. The guard is at run time, where a missing package stops the job.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import PurePosixPath
+from typing import NamedTuple
+
+from quorate.model.text_encodings import plain_bytes
+from quorate.scripts.languages.r import known_packages
+from quorate.scripts.languages.r.markdown import Document, read_document
+from quorate.scripts.languages.r.notebook import NOTEBOOK_SUFFIX, is_r_notebook, read_cells, read_code, read_r_version
+from quorate.scripts.languages.r.syntax import Call, Statement, Token, parse_statements
+
+_STOPS_IF_MISSING = frozenset({"library", "loadNamespace"})
+_TAKES_BARE_NAME = frozenset({"library", "require"})
+_TAKES_MANY_NAMES = frozenset({"p_load", "shelf", "libraries"})
+_LOADERS = frozenset(
+    {*_STOPS_IF_MISSING, *_TAKES_BARE_NAME, *_TAKES_MANY_NAMES, "requireNamespace", "install.packages"}
+    | {"groundhog.library", "pkg_install", "install_cran", "check_installed"}
+)
+_REMOTE_INSTALLER = re.compile(r"install_(github|gitlab|bitbucket|git)|p_(load|install)_gh")
+_IN_SHELL = re.compile(r"""\b(?:library|require)\(\\?["']?([\w.]+)|(?<![\w.])([A-Za-z][\w.]*+):::?[\w.]++\(""")
+_NO_COMPILER = "needs a compiler, which a job does not have"
+_CONTAINER = "run the program in an image with --container"
+
+
+class Use(NamedTuple):
+    """`place` is a file and a line. If the use is sure, the job fails without the package."""
+
+    package: str
+    place: str
+    is_sure: bool
+
+
+class Obstacle(NamedTuple):
+    place: str
+    what: str
+    fix: str
+    is_sure: bool
+
+
+class RUsage:
+    """What the R code of a job uses. `guesses` are packages that it may need without naming them. `origins` says where
+    the code installs a package from, if that is not CRAN, and `versions` has those that it asks for.
+    `recorded_r` has the minor version of R that saved each notebook, by its path."""
+
+    def __init__(self, files: Mapping[str, bytes]) -> None:
+        self.uses: list[Use] = []
+        self.obstacles: list[Obstacle] = []
+        self.origins: dict[str, str] = {}
+        self.versions: dict[str, str] = {}
+        self.recorded_r: dict[str, str] = {}
+        texts = {path: plain_bytes(content).decode(errors="replace") for path, content in files.items()}
+        code = self._parse_files(texts)
+        statements = [statement for found in code.values() for statement in found]
+        self._assignments: dict[str, list[Statement]] = {}
+        for statement in statements:
+            self._assignments.setdefault(statement.target, []).append(statement)
+        self._assignments.pop("", None)
+        self._own_loaders = {one.target for one in statements if _defines_function(one) and _loads_computed_names(one)}
+        self._followed_names: set[str] = set()
+        self._sure_names: set[str] = set()
+        for path, found in code.items():
+            for statement in found:
+                self._read_statement(path, statement)
+        self.uses = [use for use in self.uses if _is_package(use.package)]
+        tokens = [token for statement in statements for token in statement.tokens]
+        words = {token.text for token in tokens}
+        words |= {"." + token.text.rpartition(".")[2] for token in tokens if token.kind == "string"}
+        self.guesses = known_packages.packages_on_demand(words)
+
+    def _parse_files(self, texts: Mapping[str, str]) -> dict[str, list[Statement]]:
+        """The first file is a step. Another file is also in the job if a comment mentions it, and may never run."""
+        code: dict[str, list[Statement]] = {}
+        mentioned = ""
+        for path, text in texts.items():
+            name = PurePosixPath(path).name
+            is_sure = name not in mentioned or _is_surely_started(name, code)
+            if path.lower().endswith(".rmd"):
+                document = read_document(text, is_sure)
+                self._read_document(path, document, is_sure, is_step=name not in mentioned)
+                code[path] = document.statements()
+            elif path.lower().endswith(NOTEBOOK_SUFFIX) and is_r_notebook(text.encode()):
+                code |= self._read_notebook(path, text.encode())
+                mentioned += read_code(text.encode()).decode()
+                continue
+            elif _is_r_script(path, text):
+                code[path] = parse_statements(text, is_sure=is_sure)
+            else:
+                commands = re.sub(r"(?m)^[ \t]*#.*", "", text)
+                self.uses += (Use(first or second, path, False) for first, second in _IN_SHELL.findall(commands))
+            mentioned += text
+        return code
+
+    def _read_notebook(self, path: str, content: bytes) -> dict[str, list[Statement]]:
+        """Return the statements of each cell by its name in messages."""
+        self.uses.append(Use("IRkernel", path, True))
+        if version := read_r_version(content):
+            self.recorded_r[path] = version
+        cells = read_cells(content)
+        return {f"{path}, cell {cell.number}": parse_statements(cell.code, is_sure=cell.is_sure) for cell in cells}
+
+    def _read_document(self, path: str, document: Document, is_sure: bool, is_step: bool) -> None:
+        """A program that renders the document can choose another format than the header has."""
+        self.uses.append(Use("rmarkdown", path, is_sure))
+        package, separator, _ = document.output_format.partition("::")
+        if separator:
+            self.uses.append(Use(package, path, is_step))
+        if known_packages.LATEX_FORMAT.fullmatch(document.output_format):
+            what = f"the output {document.output_format} needs LaTeX, which a job does not have"
+            self.obstacles.append(Obstacle(path, what, "put html_document first under `output:`", is_step))
+        for chunk in document.chunks:
+            place = f"{path}:{chunk.line - 1}"
+            if chunk.engine == "python":
+                self.uses.append(Use("reticulate", place, False))
+            elif chunk.engine in known_packages.COMPILED_ENGINES:
+                what = f"a chunk in {chunk.engine} {_NO_COMPILER}"
+                self.obstacles.append(Obstacle(place, what, _CONTAINER, chunk.is_sure))
+
+    def _read_statement(self, path: str, statement: Statement) -> None:
+        for token, following in zip(statement.tokens, statement.tokens[1:], strict=False):
+            if following.is_sign("::", ":::"):
+                self.uses.append(Use(token.text, f"{path}:{token.line}", token.is_sure))
+        names = _names_in(statement)
+        vector_items = _vector_items(statement)  # the first installer of Bioconductor uses them up
+        is_template = "substitute" in names  # then a bare name may stand for another
+        for call in statement.calls:
+            place = f"{path}:{call.function.line}"
+            is_sure = call.function.is_sure and call.function.text in _STOPS_IF_MISSING
+            self.uses += (Use(name, place, is_sure) for name in _stated_packages(call) if not is_template or is_sure)
+            self._read_installer(place, call, names, vector_items)
+            if call.function.text not in self._assignments:
+                self.obstacles += _obstacles_of(place, call)
+        if _loads_computed_names(statement) or names & self._own_loaders or (is_template and names & _LOADERS):
+            self.uses += self._computed_packages(path, statement)
+
+    def _read_installer(self, place: str, call: Call, words: set[str], vector_items: Iterator[str]) -> None:
+        function = call.function.text
+        strings = [tokens[0].text for _, tokens in call.arguments if _is_string(tokens)]
+        if function == "install_version" and strings[1:] and re.fullmatch(r"\d[\d.-]*", strings[1]):
+            self.uses.append(Use(strings[0], place, False))
+            self.versions[strings[0]] = strings[1]
+        elif function == "biocLite" or (function == "install" and "BiocManager" in words):
+            names = [*strings[:1], *vector_items]
+            self.origins |= dict.fromkeys(names, "Bioconductor")
+            self.uses += (Use(name, place, False) for name in names)
+        elif _REMOTE_INSTALLER.fullmatch(function) and strings:
+            package = re.split("[@#]", strings[0])[0].rstrip("/").rpartition("/")[2].removesuffix(".git")
+            self.origins[package] = "GitHub" if function.endswith(("github", "gh")) else "a git repository"
+            if call.function.is_sure and function != "p_load_gh":
+                what = f"{function}() takes {package[:60]} from {self.origins[package]}, which a job cannot reach"
+                fix = f"remove the call to get the release that conda-forge has, or {_CONTAINER}"
+                self.obstacles.append(Obstacle(place, what, fix, True))
+
+    def _computed_packages(self, path: str, statement: Statement) -> Iterator[Use]:
+        """Yield the strings that reach a statement which loads packages by computed names, as in
+        `lapply(packages, library, character.only = TRUE)`."""
+        place = f"{path}:{statement.tokens[0].line}"
+        is_plain = all(token.is_sure for token in statement.tokens) and "library" in _names_in(statement)
+        for call in statement.calls:
+            if call.function.text in self._own_loaders:
+                yield from (Use(tokens[0].text, place, False) for tokens in call.positional if _is_string(tokens))
+        own_names = _names_in(statement)
+        # Each name is followed once in the whole job, and once more when it first makes its packages sure.
+        newly_sure = {name for name in own_names - self._sure_names if is_plain and self._is_literal(name)}
+        self._sure_names |= newly_sure
+        self._followed_names -= newly_sure
+        due = [statement]
+        while due:
+            current = due.pop()
+            is_sure = is_plain and current.target in own_names and self._is_literal(current.target)
+            yield from (Use(name, place, is_sure) for name in _vector_items(current))
+            names = _names_in(current) - self._followed_names
+            self._followed_names |= names
+            due += (one for name in sorted(names) for one in self._assignments.get(name, ()) if _is_list_of_names(one))
+
+    def _is_literal(self, name: str) -> bool:
+        assignments = self._assignments.get(name, ())
+        return len(assignments) == 1 and len(assignments[0].calls) == 1
+
+
+def _is_r_script(path: str, text: str) -> bool:
+    """The other files are shell scripts and Makefiles that pass code to Rscript."""
+    suffix, first_line = PurePosixPath(path).suffix.lower(), text.partition("\n")[0]
+    if first_line.startswith("#!"):
+        return suffix == ".r" or "Rscript" in first_line
+    return suffix == ".r" or (suffix not in (".sh", ".bash", ".mk") and "Rscript" not in text)
+
+
+def _is_surely_started(name: str, code: Mapping[str, Sequence[Statement]]) -> bool:
+    tokens = (token for statements in code.values() for statement in statements for token in statement.tokens)
+    return any(token.is_sure and token.kind == "string" and token.text.endswith(name) for token in tokens)
+
+
+def _stated_packages(call: Call) -> Iterator[str]:
+    function = call.function.text
+    is_computed = any(token.text in ("T", "TRUE") for token in call.value_of("character.only"))
+    takes_names = function in (_TAKES_BARE_NAME | _TAKES_MANY_NAMES) and not is_computed
+    values = [call.value_of("package"), call.value_of("pkgs")] if function in _LOADERS else []
+    if function in _LOADERS:
+        values += call.positional if function in _TAKES_MANY_NAMES else call.positional[:1]
+    elif function in ("data", "system.file"):
+        values.append(call.value_of("package"))
+    yield from (tokens[0].text for tokens in values if _is_string(tokens) or (takes_names and len(tokens) == 1))
+
+
+def _obstacles_of(place: str, call: Call) -> Iterator[Obstacle]:
+    function, is_sure = call.function.text, call.function.is_sure
+    words = {token.text for _, tokens in call.arguments for token in tokens}
+    if function in known_packages.COMPILING_FUNCTIONS:
+        is_stored = function.startswith("brm") and call.value_of("file")  # brms then loads the fit of an earlier run
+        yield Obstacle(place, f"{function}() {_NO_COMPILER}", _CONTAINER, is_sure and not is_stored)
+    elif function in known_packages.CLUSTER_FUNCTIONS or known_packages.CLUSTER_ARGUMENTS.get(function) in words:
+        what = f"{function}() starts workers that connect over TCP, which a job does not have"
+        fix = "use forked workers: parallel::mclapply(), registerDoParallel(cores = 4) or plan(multicore)"
+        yield Obstacle(place, what, fix, is_sure)
+
+
+def _loads_computed_names(statement: Statement) -> bool:
+    calls = [call for call in statement.calls if call.function.text in _LOADERS]
+    if any(call.value_of("char") or not any(_stated_packages(call)) for call in calls):
+        return True
+    appliers = (call for call in statement.calls if re.fullmatch(r"[lsvm]apply|[Mm]ap\w*|walk", call.function.text))
+    return any(tokens[-1].text in _LOADERS for call in appliers for _, tokens in call.arguments if tokens)
+
+
+def _vector_items(statement: Statement) -> Iterator[str]:
+    for call in statement.calls:
+        if call.function.text in ("c", "list"):
+            yield from (tokens[0].text for _, tokens in call.arguments if _is_string(tokens))
+
+
+def _is_list_of_names(statement: Statement) -> bool:
+    """Whether the statement only builds or filters a vector. This keeps the search away from the analysis itself."""
+    harmless = ("c", "list", "unique", "sort", "setdiff", "union", "append", "rownames", "installed.packages")
+    return not _defines_function(statement) and all(call.function.text in harmless for call in statement.calls)
+
+
+def _defines_function(statement: Statement) -> bool:
+    return bool(statement.target) and any(token.text in ("function", "\\") for token in statement.tokens[2:3])
+
+
+def _names_in(statement: Statement) -> set[str]:
+    return {token.text for token in statement.tokens if token.kind == "name"}
+
+
+def _is_string(tokens: Sequence[Token]) -> bool:
+    return len(tokens) == 1 and tokens[0].kind == "string"
+
+
+def _is_package(name: str) -> bool:
+    return bool(known_packages.PACKAGE_NAME.fullmatch(name)) and name not in known_packages.BASE_PACKAGES

@@ -1,0 +1,226 @@
+"""What a script needs of the user's machine besides files: the time zone, times of change, and a seed.
+
+Each is a value for a part of the starter. It is part of the job's input, so it travels only where it can matter.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from quorate.errors import BadScript, InvalidField
+from quorate.files.file_formatting import some
+from quorate.files.job_paths import JobFolders
+from quorate.model.workspace import PACKAGES, RunFile
+from quorate.scripts.job_files import listed
+from quorate.scripts.request import RunRequest
+from quorate.scripts.settings.time_zone import LOCAL_FILE, utc_zone, zone_of
+from quorate.scripts.working_folder import root_names
+
+_READS_TIMES = (
+    rb"(get|st_|ST_)[mcaMCA](time|TIME)|\bl?stat\([^()]*\)(?!\.st_size)|filecmp|tarfile|make_archive"
+    rb"""|ZipFile\(.*["'][wax]["']"""
+)
+_MAY_DRAW = rb"urandom|uuid|secrets|networkx|statistics"
+"""These draw random numbers in a script that names neither `random` nor a library of numpy."""
+_MAY_FORMAT_TIMES = rb"strftime|date|pandas|logging"
+_COUNTS_CORES = rb"cpu_count|sched_getaffinity"
+_READS_VARIABLES = rb"environ|getenv|expandvars"
+_MEASURES = rb"perf_counter|(process|thread|fit|score)_time|timeit|c?[pP]rofile\.|getrusage|os\.times|monotonic"
+_READS_CLOCK = rb"\b(?:time(?:_ns)?|monotonic|(?:utc)?now)\("
+_HAS_DEADLINE = (
+    r"(?m)^\s*(while|if) (?=[^#\n]*[<>])[^#\n]*\b(time|monotonic|perf_counter|process_time)(_ns)?\(\)"
+    r"|^\s*while [^#\n]*\bnow\(|\.autorange\("
+)
+_MEETS_TIMEOUTS = rb"except .*Timeout|signal\.(alarm|setitimer)\(|\.(join|wait)\((timeout ?= ?)?\d"
+_SEEDS_FROM_MACHINE = rb"(?m)^[^#\n]*\b(seed|Random(State)?|default_rng)\([^#\n]*\b(time|now|getpid)\(\)"
+_FOLLOWS_LINKS = rb"\.resolve\(|realpath|samefile|is_symlink|islink|readlink"
+_SUBTRACTS = rb"[\w)\]] ?- ?(?!(\w+\.)?timedelta)[a-zA-Z_]"
+_ASKS_THE_MACHINE = (
+    rb"platform\.(node|uname|platform|processor|release)\(|os\.(uname|getlogin)|getuser\(|gethostname|psutil\."
+    rb"|os\.sysconf|getrlimit|mimetypes\.guess|disk_usage|(print\(.*|\{[\w.]*)cpu_count"
+    rb"""|(system|[pP]open|run|call|output)\([^)]*(["'](df|id|uname|who|whoami)\b|[ ,]["']?/(usr|etc|proc|bin)\b)"""
+)
+_DRAWS_IN_C = (rb"polars|duckdb|sqlite3|numba|torch", rb"(?i)\b(rand[\w.]*|sample|shuffle|uuid)\(|using sample")
+_LISTS_UNSORTED = rb"(?m)^(?!.*(sorted|len|set|sum)\()[^#\n]*\b(listdir|scandir|iterdir|[ir]?glob|os\.walk)\("
+_RANDOM_DEVICE = rb"(?m)^[^#\n]*/dev/u?random"
+_MAY_BE_LOCAL = (
+    rb"(?i)now\(\)|today|local_?time|fromtimestamp|astimezone|mktime|ctime|time\.(strftime|tzname|timezone)"
+    rb"|\.timestamp\(|current_(date|time)|timestamptz"
+)
+_ZONE_OF_C = {
+    "SQLite's 'localtime'": rb"""(?i)^[^#\n]*\b(date|\w*time|julianday|unixepoch)\(.*,\s*\\?["']localtime\\?["']""",
+    "SQLite's 'utc'": (
+        rb"(?i)^[^#\n]*(?<![.\w])(date|(date|strf)?time|julianday|unixepoch)"
+        rb"""\(([^()\n]|\([^()\n]*\))*,\s*\\?["']utc\\?["']"""
+    ),
+    "numpy's 'today'": rb"""^[^#\n]*datetime64\(\s*["']today["']""",
+    "numpy's timezone='local'": rb"""^[^#\n]*datetime_as_string\(.*["']local["']""",
+}
+"""These ask the C library, which knows only UTC in WebAssembly."""
+
+
+class JobSurroundings(NamedTuple):
+    """What a job finds around its files. `parts` has a value for each part of the starter that needs one."""
+
+    folders: JobFolders
+    empty_folders: list[str]
+    variables: dict[str, str]
+    parts: dict[str, Any]
+    seed_of_calls: int | None = None
+    """The hidden seed of a function. It is no part, because the parts name an unfinished map."""
+    large_file_times: tuple[tuple[str, int], ...] = ()
+    """They are no part either, because the first native edition cannot set the time of a large input."""
+
+    @property
+    def place(self) -> dict[str, object]:
+        """The settings of the working folder, for a starter that the job carries."""
+        folder, home = self.folders
+        seed = {} if self.seed_of_calls is None else {"seed": self.seed_of_calls}
+        return {"folder": folder, "home": home, "empty": self.empty_folders, "environment": self.variables, **seed}
+
+
+def own_code(script: str, files: Iterable[RunFile]) -> bytes:
+    """`files` are those of the job, and `script` is the path of one."""
+    return b"\n".join(file.content for file in files if file.path == script or _is_own_code(file.path))
+
+
+def world_parts(
+    request: RunRequest, code: bytes, files: Iterable[RunFile], *, is_native: bool = False, has_commands: bool = False
+) -> dict[str, object]:
+    """A job that `has_commands` runs R, a shell or make, which may compare the times of files. Raises a UserError."""
+    contents = {file.path: file.content for file in files}
+    is_secret = request.public or request.anonymous
+    # A native script records that it has read the wall clock. Most functions run in the first edition, which cannot.
+    is_function = any(path.startswith(PACKAGES) and _is_own_code(path) for path in contents)
+    _note_made_up(request, code, is_clock_observed=is_native and not is_function)
+    if re.search(_FOLLOWS_LINKS, code) and (links := _list_links(request)):
+        request.note(f"the symbolic link {some(links)} is sent as a copy, so the job cannot tell where it points")
+    parts = _native_parts(request, code, is_secret) if is_native else _zone(request, code, is_secret)
+    if not is_native and re.search(_MAY_FORMAT_TIMES, code):
+        parts["time_patterns"] = None  # after the zone, whose strftime it wraps
+    if re.search(_COUNTS_CORES, code):
+        parts["processor_count"] = None
+    if has_commands and not is_secret and not request.is_uploaded:
+        parts["file_times"] = dict(sorted(_times_of_change(request, contents)))
+    elif re.search(_READS_TIMES, code):
+        if is_secret:
+            request.note(
+                "a public or anonymous job gets no modification times: each file has the time of the job there"
+            )
+        elif request.is_uploaded:
+            parts["file_times"] = dict(request.file_times_ns)
+            request.note(
+                "an upload includes no modification times: each new or replaced file has the time of the job there"
+            )
+        else:
+            parts["file_times"] = dict(sorted(_times_of_change(request, contents)))
+    # The random bytes of a job follow from its whole input, so a seed only has to be in it.
+    if request.seed is not None or re.search(_MAY_DRAW, code):
+        parts["unseeded_random"] = request.seed
+    if re.search(_READS_VARIABLES, code):
+        parts["variables"] = None
+    return parts
+
+
+def _list_links(request: RunRequest) -> list[str]:
+    return [file.path for file in listed(request.files, request.folders) if os.path.islink(file.source)]
+
+
+def with_seed_part(parts: Mapping[str, object], seed: int) -> dict[str, object]:
+    """Return the parts with this seed, in the order of `world_parts`."""
+    last = {name: value for name, value in parts.items() if name == "variables"}
+    return {name: value for name, value in parts.items() if name not in last} | {"unseeded_random": seed} | last
+
+
+def _is_own_code(path: str) -> bool:
+    return path.lower().endswith(".value" if path.startswith(PACKAGES) else (".py", ".ipynb"))
+
+
+def works_against_time(code: str) -> bool:
+    """Whether it seems to compute until a time is up. Computing moves the clock only in WebAssembly."""
+    return bool(re.search(_HAS_DEADLINE, code)) and "sleep(" not in code
+
+
+def subtracts_times(code: bytes) -> bool:
+    """Whether it seems to measure a duration with the wall clock. This is for runtimes that cannot observe that."""
+    return len(re.findall(_READS_CLOCK, code)) > 1 and bool(re.search(_SUBTRACTS, code))
+
+
+def _note_made_up(request: RunRequest, code: bytes, *, is_clock_observed: bool) -> None:
+    if works_against_time(code.decode(errors="replace")):
+        request.note(
+            "the job's clock is simulated: a loop that runs until a deadline may take far longer or shorter; count "
+            "rounds"
+        )
+    elif re.search(_MEASURES, code) or (not is_clock_observed and subtracts_times(code)):
+        request.note(
+            "the job's clock is simulated, so that all providers agree: durations that it measures are not real"
+        )
+    if (seeding := re.search(_SEEDS_FROM_MACHINE, code)) and (seeding[3] == b"getpid" or not is_clock_observed):
+        request.note("a seed from a job's clock or process id may be the same in all its runs; omit the seed")
+    if re.search(_ASKS_THE_MACHINE, code):
+        request.note(
+            "the script asks about the machine, and gets the job's simulated one: not your user, programs or hardware"
+        )
+    if re.search(_LISTS_UNSORTED, code) and b".sort(" not in code:
+        request.note("a job lists directories by name, and your disk in an order of its own; sorted() makes both alike")
+    has_own_hash_seed = os.environ.get("PYTHONHASHSEED", "") not in ("", "0", "random") and not request.is_uploaded
+    if has_own_hash_seed and "PYTHONHASHSEED" not in request.environment:
+        request.note("your PYTHONHASHSEED was not sent, so sets may have another order; --env PYTHONHASHSEED sends it")
+
+
+def _native_parts(request: RunRequest, code: bytes, is_secret: bool) -> dict[str, object]:
+    if re.search(_MEETS_TIMEOUTS, code):
+        request.note("the script's timeouts run in real time, so slow or busy providers get less done before them")
+    draws = all(re.search(words, code) for words in _DRAWS_IN_C) and not re.search(rb"(?i)seed|random_state", code)
+    foreseen = ["random"] if draws or re.search(_RANDOM_DEVICE, code) else []
+    parts: dict[str, object] = {"static_findings": foreseen}
+    if names := root_names(code):
+        parts["root_names"] = names
+    found = _zone(request, b"", is_secret)  # no word of the code is an obstacle here
+    if isinstance(zone := found.get("zone"), tuple):
+        name = request.environment.get("TZ", os.environ.get("TZ", LOCAL_FILE)).removeprefix(":")
+        name = os.path.realpath(name).partition("/zoneinfo/")[2] if name.startswith("/") else name
+        parts["native_zone"] = (name, zone[0])
+    elif found and re.search(_MAY_BE_LOCAL, code):
+        foreseen.append("zone")
+    return parts
+
+
+def _zone(request: RunRequest, code: bytes, is_secret: bool) -> dict[str, object]:
+    given = request.environment.get("TZ")
+    if given is None and is_secret:
+        return {"zone": None}  # also in UTC, which would tell something too
+    try:
+        zone = zone_of(given)
+    except InvalidField:
+        if given is None:
+            return {"zone": None}
+        raise
+    if zone is None:
+        return {"zone": tuple(utc_zone())} if b"tzset" in code else {}
+    for what, pattern in _ZONE_OF_C.items():
+        if re.search(pattern, code, re.MULTILINE):
+            fix = "take local time from the module datetime, or run in UTC with --env TZ=UTC"
+            raise BadScript(f"{what} would be UTC in the job, not your time zone", field="program", fix=fix)
+    return {"zone": tuple(zone)}
+
+
+def _times_of_change(request: RunRequest, contents: Mapping[str, bytes]) -> Iterator[tuple[str, int]]:
+    """Of the user's files, and of the folders that they lie in."""
+    sources = {file.path: file.source for file in listed(request.files, request.folders)}
+    beside = Path(request.program).parent
+    for path in contents.keys() - sources.keys():  # the script, and what it imports or needs
+        for source in () if path.startswith(PACKAGES) else (beside / path, Path(path)):
+            if source.is_file() and source.stat().st_size == len(contents[path]):
+                sources[path] = source
+    folders: dict[str, Path] = {}
+    for path, source in sorted(sources.items()):
+        folders.update(zip(map(str, Path(path).parents[:-1]), source.absolute().parents, strict=False))
+    for path, source in (sources | folders).items():
+        if path in contents or path in folders:
+            yield path, max(0, os.stat(source).st_mtime_ns)

@@ -1,0 +1,164 @@
+"""Recognises the programs that can be a step of a job, and reads their sources."""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.errors import InvalidField, UnreadableFile
+from quorate.files.saved_text import read_bytes
+from quorate.model.job import INPUT_BYTES_MAX
+from quorate.model.run_settings import StepKind
+from quorate.model.text_encodings import as_utf8, plain_bytes
+from quorate.model.workspace import path_fault
+from quorate.scripts.job_files import Named, placed
+from quorate.scripts.languages.python.entry_points import is_python
+from quorate.scripts.languages.python.script import MODULE, ReadScript, Script
+from quorate.scripts.languages.python.starter import Start
+from quorate.scripts.languages.r.notebook import NOTEBOOK_SUFFIX, is_r_notebook
+
+MAKE = "make"
+MAKEFILES = ("GNUmakefile", "makefile", "Makefile")
+"""In the order in which GNU make looks for them."""
+INTERPRETER = re.compile(r"python(3(\.\d+)?)?|Rscript|bash|sh")
+"""Users may type these words before a script. The kind of a step follows from its file."""
+R_KINDS = ("r", "r_markdown", "r_notebook")
+LANGUAGES = {
+    "r": "an R script",
+    "r_markdown": "R Markdown",
+    "r_notebook": "a notebook in R",
+    "shell": "a shell script",
+    "make": "make",
+}
+_KIND_OF_SUFFIX: Mapping[str, StepKind] = {
+    ".r": "r",
+    ".rmd": "r_markdown",
+    ".sh": "shell",
+    ".bash": "shell",
+    ".mk": "make",
+}
+_SHEBANGS: Mapping[StepKind, bytes] = {"shell": rb"#![^\n]*[/ ](ba|da)?sh\b", "r": rb"#![^\n]*[/ ]Rscript\b"}
+_MAKE_OPTION = re.compile(r"(?:-([fC])|--(file|makefile|directory)=?)(.*)")
+
+
+class JobStep(NamedTuple):
+    """`path` is its file in the job, and `source` that file on this machine. `files` has the sources that are sent
+    without a question. The other fields are for Python; `read` is None if the step cannot run natively."""
+
+    kind: StepKind
+    path: str
+    source: Path | None
+    files: Mapping[str, bytes]
+    arguments: tuple[str, ...] = ()
+    script: Script | None = None
+    start: Start | None = None
+    parts: Mapping[str, object] = {}
+    read: ReadScript | None = None
+
+    @property
+    def name(self) -> str:
+        """What messages call it."""
+        return (self.script.function or self.script.module or self.path) if self.script else self.path
+
+
+def kind_of_file(path: Path) -> StepKind | None:
+    """Return the kind of a file that is R, R Markdown, a shell script or a Makefile."""
+    if path.name in MAKEFILES:
+        return "make"
+    if kind := _KIND_OF_SUFFIX.get(path.suffix.lower()):
+        return kind
+    if path.suffix or not (os.path.isfile(path) and os.access(path, os.R_OK)):
+        return None
+    with path.open("rb") as file:
+        start = as_utf8(file.read(256))
+    return next((kind for kind, shebang in _SHEBANGS.items() if re.match(shebang, start)), None)
+
+
+def command_kind(program: Named, arguments: Sequence[str] = ()) -> StepKind | None:
+    """Return the kind of a step that is not written in Python. Without a Makefile, `make` is the name of a function."""
+    if os.fspath(program) == MAKE and not os.path.isfile(MAKE):
+        return "make" if makefile_of(arguments) else None
+    return "r_notebook" if _has_r_kernel(Path(program)) else kind_of_file(Path(program))
+
+
+def _has_r_kernel(path: Path) -> bool:
+    if path.suffix.lower() != NOTEBOOK_SUFFIX or not (os.path.isfile(path) and os.access(path, os.R_OK)):
+        return False
+    with path.open("rb") as file:
+        return is_r_notebook(file.read(INPUT_BYTES_MAX))
+
+
+def is_step(program: Named, arguments: Sequence[str] = ()) -> bool:
+    return command_kind(program, arguments) is not None or is_python(program)
+
+
+def makefile_of(arguments: Sequence[str]) -> Path | None:
+    """Return the file that `make` reads first with these arguments, if it exists."""
+    folder, names = Path(), list[str]()
+    for word, following in zip(arguments, [*arguments[1:], ""], strict=False):
+        if option := _MAKE_OPTION.fullmatch(word):
+            if option[1] == "C" or option[2] == "directory":
+                folder /= option[3] or following
+            else:
+                names.append(option[3] or following)
+    return next(filter(os.path.isfile, (folder / name for name in names or MAKEFILES)), None)
+
+
+def command_step(kind: StepKind, program: Named, arguments: Sequence[str]) -> JobStep:
+    """`arguments` are needed to find a Makefile. The caller adds them to the step. Raises a UserError."""
+    is_make_command = os.fspath(program) == MAKE
+    path, source = placed((is_make_command and makefile_of(arguments)) or program)
+    if is_make_command and not Path(os.path.abspath(source)).is_relative_to(Path.cwd()):
+        raise InvalidField(
+            f"{source} is outside the current directory", field="program", fix="run the command in a directory above it"
+        )
+    if not os.path.lexists(source):
+        raise UnreadableFile(f"{source} does not exist", field="program", fix="pass a file that you can read")
+    path = source.name if path_fault(path) else path
+    own_arguments = ("-f", path) if kind == "make" and not is_make_command else ()
+    content = command_source(source)
+    if kind == "r_notebook":
+        from quorate.scripts.languages.python.notebooks import repair_notebook  # nbformat is slow to import
+
+        content = repair_notebook(path, content)
+    return JobStep(kind, path, source, {path: content}, own_arguments)
+
+
+def command_source(source: bytes | Path) -> bytes:
+    """Return the text as UTF-8 with LF line ends, because bash and make read a BOM or a CR as part of a word."""
+    return plain_bytes(read_bytes(source, "program", INPUT_BYTES_MAX, "move its data into files"))
+
+
+def split_command(command: str) -> tuple[str, tuple[str, ...]]:
+    """Return the program and the arguments in the value of `--then`. Raises InvalidField."""
+    try:
+        words = [command] if os.path.lexists(command) else shlex.split(command)
+    except ValueError as fault:
+        raise InvalidField(
+            f"{command[:80]!r} cannot be parsed: {fault}", field="then", fix="close the quotes"
+        ) from None
+    if words[1:] and INTERPRETER.fullmatch(words[0]) and not os.path.lexists(words[0]):
+        if "." in words[0]:
+            fix = "write python, and set the version for the whole job with --python-version"
+            raise InvalidField(
+                f"a step cannot have its own {words[0]}, because all steps of a job use the same Python version",
+                field="then",
+                fix=fix,
+            )
+        del words[0]
+    if words[1:] and words[0] == MODULE:
+        words[:2] = [f"{MODULE} {words[1]}"]
+    if not words or not is_step(words[0], words[1:]):
+        limit = "Python, a notebook, R, R Markdown, a shell script or make"
+        fix = 'pass its file, with its arguments in the same quotes: --then "fit.R 100"'
+        raise InvalidField(
+            f"{command[:80]!r} cannot be a step of the job, because it does not name a supported kind of script",
+            field="then",
+            limit=limit,
+            fix=fix,
+        )
+    return words[0], tuple(words[1:])

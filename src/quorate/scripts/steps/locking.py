@@ -1,0 +1,279 @@
+"""Chooses the interpreters of a native job and locks its packages."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+from quorate.environments.conda.needs import CondaLock, CondaNeeds
+from quorate.environments.conda.project import CondaProject
+from quorate.environments.projects.local_pythons import Environment, activated_python, environments
+from quorate.environments.projects.project import normalised
+from quorate.environments.projects.python_requests import PythonRequest
+from quorate.environments.version_options import last_commit_time, suggest_commit_date
+from quorate.environments.wheels.catalog import Catalog
+from quorate.environments.wheels.declared_packages import Declarations
+from quorate.environments.wheels.imported_packages import WantedPackages
+from quorate.environments.wheels.locking import Locking, PackageSources
+from quorate.environments.wheels.own_wheels import require_same_as_installed, send_wheels, take_sealed_files
+from quorate.environments.wheels.python_choice import AS_OF, USABLE_SINCE, PythonChoice, choose_python, python_of_date
+from quorate.environments.wheels.summary import describe_python
+from quorate.environments.wheels.uv import FoundWheel, Uv, minor_of, root_python
+from quorate.environments.wheels.yanked_files import warn_of_yanked
+from quorate.errors import BadScript, MissingPackage, UserError
+from quorate.files.newer_syntax import OlderText
+from quorate.model.environment_lock import PYTHON_VERSIONS, EnvironmentLock
+from quorate.model.workspace import PACKAGES, RunFile
+from quorate.scripts.languages.python.pure_packages import own_metadata
+from quorate.scripts.steps.job_packages import JobNeeds, LockedPackages
+from quorate.scripts.steps.private_packages import take_private_wheels
+from quorate.scripts.steps.step_imports import ImportFault, add_needs, needs_python
+from quorate.scripts.steps.step_projects import StepProjects
+
+FUNCTION_PYTHON_MIN = "3.11"
+
+
+class _Attempt(NamedTuple):
+    """The packages for one version of Python."""
+
+    choice: PythonChoice
+    wanted: WantedPackages
+    locking: Locking
+    wheels: dict[str, FoundWheel]
+    faults: list[ImportFault]
+
+
+def lock_packages(needs: JobNeeds, note: Callable[[str], None]) -> LockedPackages:
+    """Choose the interpreters and lock the packages of a job. Raises a UserError, or a WorldError if an index fails."""
+    if not (needs_python(needs) or needs.options.python):
+        projects = StepProjects(needs, has_python=False)
+        conda = _lock_conda(projects.conda_project(), CondaNeeds(), needs, note)
+        lock, warnings = EnvironmentLock(conda=conda.packages, wheels=()), (*conda.warnings, *projects.warn_of_unread())
+        return LockedPackages(lock, versions=_versions_in(conda), summary=conda.summary, warnings=warnings)
+    for read in needs.steps:
+        read.report(read.sources.problems_of(is_native=True), note)
+    job = _PythonJob(needs, note, remembers=True)
+    try:
+        return job.lock()
+    except UserError:
+        if not job.has_remembered:
+            raise
+    return _PythonJob(needs, note, remembers=False).lock()  # the index may have changed
+
+
+class _PythonJob:
+    """Without `remembers`, earlier answers of the indexes do not count."""
+
+    def __init__(self, needs: JobNeeds, note: Callable[[str], None], *, remembers: bool) -> None:
+        self._needs = needs
+        self._note = note
+        self._projects = projects = StepProjects(needs, has_python=True)
+        self._files, folder = projects.python, projects.folder
+        blocks = [read.importer for read in (*needs.steps, *needs.helpers) if read.importer.has_block]
+        self._declarations = Declarations(self._files, blocks, folder, needs.options.nearest, needs.unneeded)
+        self._is_function = any(read.importer.is_running for read in needs.steps)
+        self._environments = environments(folder, is_running=self._is_function) if folder else []
+        self._active = None if projects.is_closed or needs.options.packages_from else self._find_active_environment()
+        self._uv = Uv(self._declarations.folder, remembers=remembers)
+        self._catalog = Catalog(self._uv, self._declarations.index_options, remembers=remembers)
+
+    @property
+    def has_remembered(self) -> bool:
+        return self._uv.has_remembered or self._catalog.has_remembered
+
+    def lock(self) -> LockedPackages:
+        attempt = self._find_packages()
+        choice, wanted, locking, wheels, faults = attempt
+        declared, conda = wanted.declared, locking.conda
+        versions = {name: package.version for name, package in wanted.carried.items()}
+        versions |= {name: found.wheel.version for name, found in wheels.items()} | dict(conda.distributions)
+        for read in self._needs.steps:
+            own = [(module, fault) for step, module, fault in faults if step is read]
+            read.report([fault for module, fault in own if normalised(module) not in versions], self._note)
+        require_same_as_installed(wanted, wheels, self._catalog)
+        warnings = [*choice.warnings, *declared.warnings, *wanted.warnings, *locking.warnings, *conda.warnings]
+        warnings += [*warn_of_yanked(wheels, declared, self._catalog), *self._warn_of_choices(choice)]
+        for line in (*locking.notes, *self._suggest_date(attempt)):
+            self._note(line)
+        private = take_private_wheels(wheels, declared, self._catalog, self._note)
+        files = take_sealed_files(wanted, wheels, locking.made, self._note)
+        for read in self._needs.steps:
+            files |= read.guest_files()
+            if any(one.name == "importlib" for one in read.foreign):
+                files |= own_metadata(read.importer, declared.project)
+        dependencies = send_wheels([found for found in wheels.values() if found.path], warnings.append)
+        named = tuple(name for name in dict.fromkeys(wanted.named or wanted.extras) if name in versions)
+        return LockedPackages(
+            lock=EnvironmentLock(conda=conda.packages, wheels=tuple(wheels[name].wheel for name in sorted(wheels))),
+            files=tuple(RunFile(PACKAGES + path, content) for path, content in files.items()),
+            dependencies=tuple(dependencies),
+            versions=_versions_in(conda) | versions,
+            named=named,
+            summary=(
+                ("python", self._describe(attempt, versions, named)),
+                *(one for one in conda.summary if one[0] != "python"),
+            ),
+            warnings=tuple(dict.fromkeys(warnings)),
+            private=private,
+            local_wheels=tuple(found.wheel.file_name for found in wheels.values() if found.path),
+            python=choice,
+            left_out=tuple(locking.left_out),
+        )
+
+    def _find_packages(self) -> _Attempt:
+        """A function stays on the root if its packages can, because the providers of release 0.3.0 have only that."""
+        active, as_of = self._active, self._needs.options.as_of
+        hints = [PythonRequest(active.python, active.name)] if active and active.python else []
+        if self._is_function and hints:
+            with suppress(MissingPackage):
+                attempt = self._attempt([])
+                if not attempt.locking.has_other_versions or attempt.choice.is_required:
+                    return attempt
+        notebooks = [
+            (read.script.notebook, read.script.path)
+            for read in (*self._needs.steps, *self._needs.helpers)
+            if read.script.notebook
+        ]
+        hints += [
+            PythonRequest(notebook.python_version, path) for notebook, path in notebooks if notebook.python_version
+        ]
+        hints += [python_of_date(as_of)] if as_of else []
+        return self._attempt([*self._find_started_python(), *hints, *self._find_activated_python()])
+
+    def _find_started_python(self) -> list[PythonRequest]:
+        """A shell script or a Makefile may start `python3.8`, or the Python in the folder of an environment."""
+        programs = self._needs.programs or frozenset[str]()
+        versions = [name.removeprefix("python") for name in programs if name.removeprefix("python") in PYTHON_VERSIONS]
+        if len(versions) == 1:
+            return [PythonRequest(versions[0], f"the command python{versions[0]}")]
+        entered = (each for each in self._environments if each.python and f"{each.name}/bin/python" in programs)
+        return [PythonRequest(each.python, each.name) for each in entered]
+
+    def _find_activated_python(self) -> list[PythonRequest]:
+        """It counts although the job imports nothing from that environment, because versions compute differently."""
+        needs = self._needs
+        is_apart = self._is_function or self._projects.is_closed or needs.options.packages_from or not needs.folder
+        activated = None if is_apart else activated_python()
+        return [PythonRequest(*activated)] if activated else []
+
+    def _attempt(self, hints: Sequence[PythonRequest]) -> _Attempt:
+        options, in_charge = self._needs.options, self._files.python_source is not None
+        syntax, follows_pins = list(self._syntax_needs()), self._needs.follows_pins and not in_charge
+        choice = choose_python(self._declarations, syntax, hints, self._catalog, follows_pins=follows_pins)
+        if in_charge and not choice.is_required:
+            choice = self._let_conda_choose(choice)
+        declared = self._declarations.for_python(choice.assumed_version)
+        trusted = self._environments
+        if in_charge or options.as_of or options.packages_from or not choice.is_root:
+            trusted = [self._active] if self._active and not in_charge else []
+        wanted = WantedPackages(declared, self._environments, trusted, may_have_any=in_charge)
+        faults = add_needs(wanted, self._needs)
+
+        def lock_conda(pins: Mapping[str, str], constraints: Mapping[str, str]) -> CondaLock:
+            asked = CondaNeeds(
+                python=root_python() if choice.is_root and pins and not in_charge else choice.version,
+                is_python_required=in_charge or not choice.is_root or bool(pins),
+                python_packages=sorted({*wanted.named, *wanted.for_runner} - {*declared.bounds, *wanted.carried}),
+                python_pins=dict(pins),
+                python_constraints=constraints,
+                python_from=choice.place,
+            )
+            return _lock_conda(self._projects.conda_project(), asked, self._needs, self._note)
+
+        as_of = options.as_of and max(
+            options.as_of.strftime("%Y-%m-%dT%H:%M:%SZ"), f"{USABLE_SINCE[choice.minor]}T00:00:00Z"
+        )
+        sources = PackageSources(
+            self._uv, self._catalog, lock_conda, self._note, in_charge, as_of or "", options.nearest
+        )
+        locking = Locking(wanted, sources)
+        return _Attempt(choice, wanted, locking, locking.wheels(), faults)
+
+    def _let_conda_choose(self, choice: PythonChoice) -> PythonChoice:
+        """The packages of an environment file may exist for only some versions of Python."""
+        assert self._files.python_source is not None
+        lowest, highest = choice.allowed[0], int(choice.allowed[-1].partition(".")[2])
+
+        def solve(python: str) -> str:
+            asked = CondaNeeds(python=python, is_python_required=True)
+            return minor_of(_lock_conda(self._projects.conda_project(), asked, self._needs, self._note).python)
+
+        attempt = f"conda {choice.minor} {self._files.conda.environment} {self._needs.options}"
+        if not self._catalog.has_failed(attempt):
+            with suppress(MissingPackage):
+                return choice._replace(version=solve(choice.minor))
+            self._catalog.record_outcome(attempt, has_failed=True)
+        return choice._replace(version=solve(f">={lowest},<3.{highest + 1}"), place=self._files.python_source.name)
+
+    def _syntax_needs(self) -> Iterator[PythonRequest]:
+        yield from self._needs.pythons
+        if self._is_function:  # the package `quorate` in a job has the syntax of the Pythons that can call it
+            yield PythonRequest(f">={FUNCTION_PYTHON_MIN}", "a function with @quorate.job")
+        for read in self._needs.steps:
+            syntax = read.sources.own.needs
+            if sys.version_info >= (3, 14):  # this interpreter reads that syntax without a word
+                with suppress(SyntaxError):
+                    syntax = max(syntax, (3, 14) if OlderText(read.code).needs >= (3, 14) else ())
+            if not syntax:
+                continue
+            version = "{}.{}".format(*syntax)
+            if version not in PYTHON_VERSIONS:
+                what = f"the script has the syntax of Python {version}, which the runtime native does not have"
+                raise BadScript(what, field=read.script.path, fix=f"write it for Python {PYTHON_VERSIONS[-1]}")
+            yield PythonRequest(f">={version}", f"the syntax of {read.script.path}")
+
+    def _find_active_environment(self) -> Environment | None:
+        """Return the environment that the user has activated, or the project's own, if a step imports from it."""
+        modules = {one.name for read in (*self._needs.steps, *self._needs.helpers) for one in read.foreign}
+        modules = {*modules, *self._needs.modules} - {*sys.stdlib_module_names, "quorate"}
+        named = (each for each in self._environments if each.name)
+        return next((each for each in named if any(map(each.place_of, sorted(modules)))), None)
+
+    def _warn_of_choices(self, choice: PythonChoice) -> Iterator[str]:
+        as_of = self._needs.options.as_of
+        if as_of and as_of.date().isoformat() < USABLE_SINCE[choice.minor] and not self._files.python_source:
+            since = USABLE_SINCE[choice.minor]
+            yield f"Python {choice.minor} had few wheels on {as_of.date()}, so unpinned packages are those of {since}"
+        yield from self._projects.warn_of_unread()
+
+    def _suggest_date(self, attempt: _Attempt) -> Iterator[str]:
+        """Asking git is cheap, and the index has said when each wheel was published."""
+        declared, folder = attempt.wanted.declared, self._projects.folder
+        if self._needs.options.as_of or self._is_function or not (folder and self._files.folders) or self._active:
+            return
+        if not any(os.path.lexists(each / ".git") for each in self._files.folders[-1:]):
+            return
+        free = {name: found for name, found in attempt.wheels.items() if found.uploaded and not declared.pin(name)}
+        named = [name for name in dict.fromkeys(attempt.wanted.named) if name in free]
+        commit = last_commit_time(folder) if named else None
+        if commit and (newer := [name for name in named if free[name].uploaded > commit.isoformat()]):
+            yield suggest_commit_date(newer, commit)
+
+    def _describe(self, attempt: _Attempt, versions: Mapping[str, str], named: Sequence[str]) -> str:
+        choice, declared, conda = attempt.choice, attempt.wanted.declared, attempt.locking.conda
+        if line := dict(conda.summary).get("python"):
+            others = len(versions) - len(conda.distributions)
+            return line + (f"; {others} more from pip's index" if others else "")
+        places = [declared.places[name] for name in (*named, *declared.required) if name in declared.places]
+        if choice.is_root and not any(map(declared.pin, versions)):  # as in release 0.3.0, a block is not named
+            places = [place for place in places if place not in {read.script.path for read in self._needs.steps}]
+        places += [self._active.name] if self._active and not places and not choice.is_root else []
+        places += [choice.place] if choice.place not in ("", AS_OF) and (places or not choice.is_root) else []
+        python = choice.minor if choice.is_root or choice.version == choice.minor else conda.python
+        return describe_python(python, versions, named, list(dict.fromkeys(places)), self._needs.options.as_of)
+
+
+def _lock_conda(project: CondaProject, asked: CondaNeeds, needs: JobNeeds, note: Callable[[str], None]) -> CondaLock:
+    if not (asked.is_python_required or needs.r_files or needs.programs is not None):
+        return CondaLock()
+    from quorate.environments.conda.locking import lock_conda  # most scripts need only wheels
+
+    asked = asked._replace(r_files=needs.r_files, programs=needs.programs)
+    return lock_conda(project, asked, needs.options, note)
+
+
+def _versions_in(conda: CondaLock) -> dict[str, str]:
+    return {package.package: package.version for package in conda.packages}

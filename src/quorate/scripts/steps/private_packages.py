@@ -1,0 +1,91 @@
+"""Finds the packages that come from a private index, so that they are sealed or leave only with the user's consent.
+
+Many machines reach the public index only through a mirror, and nothing tells a mirror from a company's own index. So
+the rule uses only what the settings show. The machine's default index counts as public unless it has a password. Every
+other index, and every page of links on a server, is private. A private package on a default index without a password
+cannot be recognised."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING
+
+from quorate.environments.projects.known_packages import WELL_KNOWN
+from quorate.environments.projects.project import normalised
+from quorate.environments.wheels.uv import FoundWheel, local_wheel
+from quorate.errors import PolicyRefused
+from quorate.files.file_formatting import some
+from quorate.files.user_notes import ImportantNote
+
+if TYPE_CHECKING:
+    from quorate.environments.wheels.catalog import Catalog
+    from quorate.environments.wheels.declared_packages import DeclaredPackages
+    from quorate.scripts.request import RunRequest
+    from quorate.scripts.steps.job_packages import LockedPackages
+
+VARIABLE = "QUORATE_PUBLIC_PACKAGES"
+"""It lists the packages that are no secret, and the addresses of indexes that have only such packages."""
+
+
+def take_private_wheels(
+    wheels: dict[str, FoundWheel], declared: DeclaredPackages, catalog: Catalog, note: Callable[[str], None]
+) -> tuple[str, ...]:
+    """Return the names of the private packages, and make local files of their `wheels`. No provider is expected to
+    have their index. Raises a UserError, or a WorldError if an index fails."""
+    candidates = {
+        name: (found, declared.index_of(name))
+        for name, found in wheels.items()
+        if name not in WELL_KNOWN and (declared.index_of(name) or name not in declared.addresses)
+    }
+    names = catalog.find_private(candidates, [word for word in _read_public_words() if "://" in word])
+    for name in names:
+        found = wheels[name]
+        if not found.path:
+            downloads = catalog.downloads(declared.index_of(name))
+            path = downloads.fetch_file(found.address, found.wheel.file_name, found.wheel.sha256.hex())
+            wheels[name] = local_wheel(path)
+    if secret := _drop_public_names(names):
+        fix = f"if the index only mirrors the public one, add its address to {VARIABLE}"
+        note(ImportantNote(f"taking {some(secret)} from a private index; {fix}"))
+    return secret
+
+
+def require_consent(request: RunRequest, locked: LockedPackages) -> None:
+    """Ask before a private package leaves this machine unsealed. Raises PolicyRefused."""
+    unsealed = {normalised(wheel.package) for wheel in locked.lock.wheels}
+    exposed = [name for name in locked.private if request.public or name in unsealed]
+    if not exposed or not request.readers:
+        return
+    reason = "this job is public" if request.public else "compiled or large wheels and their data cannot be sealed"
+    what = f"others could read {some(exposed)} from your private index, because {reason}"
+    if request.ask is None or not request.ask(f"{what[0].upper()}{what[1:]}. Send?"):
+        raise PolicyRefused(what, field="dependencies", fix=f"{_suggest_consent(exposed)}; or run it with --here")
+
+
+def refuse_in_bundle(private: Sequence[str]) -> None:
+    """Raises PolicyRefused if there is any such package, because nothing in a bundle is sealed."""
+    if private:
+        what = f"the bundle would publish {some(private)} from your private index"
+        raise PolicyRefused(what, field="bundle", fix=_suggest_consent(private))
+
+
+def refuse_in_service(locked: LockedPackages) -> None:
+    """Raises PolicyRefused if members would have to keep a private wheel in their store, which is not encrypted."""
+    unsealed = {normalised(wheel.package) for wheel in locked.lock.wheels}
+    if exposed := [name for name in locked.private if name in unsealed]:
+        what = f"the members would store {some(exposed)} from your private index unencrypted"
+        raise PolicyRefused(what, field="dependencies", fix=_suggest_consent(exposed))
+
+
+def _suggest_consent(names: Sequence[str]) -> str:
+    return f"if that is acceptable, add {','.join(names)} to the variable {VARIABLE}"
+
+
+def _drop_public_names(names: Sequence[str]) -> tuple[str, ...]:
+    public = set(map(normalised, _read_public_words()))
+    return tuple(name for name in names if name not in public)
+
+
+def _read_public_words() -> list[str]:
+    return os.environ.get(VARIABLE, "").replace(",", " ").split()

@@ -1,0 +1,150 @@
+"""Finds the files that the steps of a job need, and asks once whether they may be sent."""
+
+from __future__ import annotations
+
+import os
+from collections import deque
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.files.job_paths import name_of
+from quorate.model.job import INPUT_BYTES_MAX
+from quorate.model.text_encodings import as_utf8, plain_bytes
+from quorate.model.workspace import RunFile, path_fault
+from quorate.scripts.excluded_files import Sieve
+from quorate.scripts.file_consent import Need, with_needs
+from quorate.scripts.job_files import FoundFile, listed, named_as, placed
+from quorate.scripts.languages.python.file_needs import ScriptNeeds
+from quorate.scripts.languages.r.notebook import NOTEBOOK_SUFFIX, read_code
+from quorate.scripts.request import RunRequest
+from quorate.scripts.steps.job_step import JobStep, kind_of_file
+from quorate.scripts.steps.named_files import SOURCE_BYTES_MAX, files_named_in, is_code, is_mentioned, text_of
+from quorate.scripts.working_folder import usual_folders
+
+_SHELL_KINDS = ("shell", "make")
+
+
+class SettledFiles(NamedTuple):
+    """`request` names all files that are sent. `sieve` has the folders that the steps expect, and the files that their
+    patterns do not get. `writes` has patterns for what they write outside the working folder."""
+
+    request: RunRequest
+    sieve: Sieve
+    writes: list[str]
+
+
+def settle_files(
+    request: RunRequest, steps: Sequence[JobStep], own: Mapping[str, bytes], in_data: Sequence[str]
+) -> SettledFiles:
+    """`own` has the files that are sent with the steps, and `in_data` the paths in data sets. Raises a UserError."""
+    needs: list[Need] = []
+    scripts: list[ScriptNeeds] = []
+    for number, step in enumerate(steps):
+        if step.script:
+            arguments = (*step.arguments, *(() if number else request.arguments))
+            script = ScriptNeeds(replace(request, arguments=arguments), step.script, own, in_data)
+            if request.is_uploaded:
+                script.require_uploads()
+            else:
+                needs += script.found()
+                scripts.append(script)
+                request = replace(script.request, arguments=request.arguments)
+    if request.is_uploaded:
+        return SettledFiles(request, Sieve(), [])
+    search = _TextSearch(request, {*own, *in_data}, needs)
+    if any(step.read or not step.script for step in steps):  # only a native job can start other programs
+        needs += search.needs(steps)
+    request = with_needs(request, steps[0].name if len(steps) == 1 else "the job", needs)
+    folders = search.folders.union(*(script.expected_folders(request) for script in scripts))
+    left_out = [name for script in scripts for name in script.sieve.left_out]
+    named = {os.path.abspath(placed(each)[1]) for each in request.files} if left_out else set()
+    sieve = Sieve(left_out=[name for name in left_out if os.path.abspath(name) not in named], folders=sorted(folders))
+    return SettledFiles(request, sieve, [pattern for script in scripts for pattern in script.outside_writes()])
+
+
+def clean_started_scripts(
+    steps: Sequence[JobStep], files: Mapping[str, RunFile], arguments: Sequence[str]
+) -> dict[str, RunFile]:
+    """Return the shell scripts and Makefiles that a shell script or make names, with the line ends that a step gets."""
+    texts = [text_of(content) for step in steps if step.kind in _SHELL_KINDS for content in step.files.values()]
+    others = [path for path in files if texts and kind_of_file(Path(name_of(path))) in _SHELL_KINDS]
+    cleaned: dict[str, RunFile] = {}
+    text = "\n".join([*texts, *arguments])
+    while named := [path for path in others if path not in cleaned and is_mentioned(path, text)]:
+        for path in named:
+            content = files[path].content
+            is_archive = b"\0" in as_utf8(content)  # an installer may have binary data behind its commands
+            cleaned[path] = files[path] if is_archive else RunFile(path, plain_bytes(content))
+        text = "\n".join(text_of(cleaned[path].content) for path in named)
+    return cleaned
+
+
+def needs_of_found_scripts(request: RunRequest, sent: Collection[str], found: Sequence[Need]) -> list[Need]:
+    """Return the files that are named by scripts which a run has lacked. Otherwise each could cost another run."""
+    return list(_TextSearch(request, sent, found).needs(()))
+
+
+def _read_code_of(source: Path) -> bytes:
+    """Of a notebook, return its cells. In its JSON, the quotes of the code are escaped."""
+    is_notebook = source.suffix.lower() == NOTEBOOK_SUFFIX
+    with source.open("rb") as file:
+        content = file.read(INPUT_BYTES_MAX if is_notebook else SOURCE_BYTES_MAX)
+    with suppress(ValueError, LookupError, TypeError, AttributeError, RecursionError):  # the run reports a damaged one
+        return read_code(content) if is_notebook else content
+    return b""
+
+
+class _TextSearch:
+    """Follows the names of files from script to script. `has` are the paths that the job has without a question."""
+
+    def __init__(self, request: RunRequest, has: Collection[str], known: Sequence[Need]) -> None:
+        self.folders = set[str]()
+        self._request = request
+        self._job = usual_folders(request)
+        self._found_by_python = [file for need in known for file in need.files]
+        self._has = {*has, *(file.path for file in self._found_by_python)}
+
+    def needs(self, steps: Sequence[JobStep]) -> Iterator[Need]:
+        commands = [step for step in steps if not step.script]
+        due = deque(step.source for step in commands if step.source)
+        is_function = any(step.kind == "function" for step in steps)
+        due += (file.source for file in self._found_by_python if is_code(file.source) and not is_function)
+        if not due:
+            return
+        self._has.update(file.path for file in listed(self._request.files, self._request.folders))
+        words = [word for step in commands for word in step.arguments]
+        words += self._request.arguments if steps and not steps[0].script else ()
+        yield from self._needs_of(filter(os.path.isfile, (Path(word.rpartition("=")[2]) for word in words)), True)
+        searched = set(due)
+        notebooks = {step.source: step.files[step.path] for step in commands if step.kind == "r_notebook"}
+        while due:
+            source = due.popleft()
+            if source in notebooks:
+                named = files_named_in(source, read_code(notebooks[source]), "r_notebook")
+            else:
+                named = files_named_in(source, _read_code_of(source))
+            self.folders.update(path for path in map(self._path_of, named.folders) if not path_fault(path))
+            yield from self._needs_of(filter(self._may_guess, named.stated), is_stated=True)
+            yield from self._needs_of(filter(self._may_guess, named.matched), is_stated=False)
+            for path in (*named.stated, *named.matched):
+                if path not in searched and is_code(path) and os.access(path, os.R_OK):
+                    searched.add(path)
+                    due.append(path)
+
+    def _may_guess(self, source: Path) -> bool:
+        """Data is not published unasked merely because a text has its name. The run shows whether it is read."""
+        return not (self._request.public and self._request.needed == "send") or is_code(source)
+
+    def _needs_of(self, sources: Iterable[Path], is_stated: bool) -> Iterator[Need]:
+        for source in sources:
+            path = self._path_of(source)
+            if path not in self._has and not path_fault(path):
+                self._has.add(path)
+                file = FoundFile(path, source, source.stat().st_size, "file")
+                yield Need(str(source), [file], [("file", named_as(path, source))], is_stated=is_stated)
+
+    def _path_of(self, source: Path) -> str:
+        return self._job.path_of(os.path.relpath(source))

@@ -1,0 +1,133 @@
+"""Adds what the steps of a job import or start to the packages that it wants."""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+
+from quorate.environments.import_reach import Reach
+from quorate.environments.projects.known_packages import PACKAGE_OF, WITH_PANDAS, imported_on_demand
+from quorate.environments.projects.own_modules import advice_on_own
+from quorate.environments.wheels.imported_packages import WantedPackages
+from quorate.environments.wheels.uv import minor_of
+from quorate.errors import MissingPackage
+from quorate.model.environment_lock import PYTHON_VERSIONS
+from quorate.scripts.languages.python.preflight_checks import ImportedModule, ScriptFault
+from quorate.scripts.languages.python.script import ReadScript
+from quorate.scripts.steps.job_packages import JobNeeds
+
+_OF_SOME_VERSIONS = {
+    range(8): "macpath",
+    range(9): "dummy_threading",
+    range(10): "formatter parser symbol",
+    range(11): "binhex",
+    range(12): "asynchat asyncore distutils imp smtpd",
+    range(13): (
+        "aifc audioop cgi cgitb chunk crypt imghdr lib2to3 mailcap nis nntplib ossaudiodev pipes sndhdr spwd sunau "
+        "telnetlib uu xdrlib"
+    ),
+    range(7, 99): "contextvars dataclasses",
+    range(9, 99): "graphlib zoneinfo",
+    range(11, 99): "tomllib",
+    range(14, 99): "annotationlib compression",
+    range(15, 99): "profiling",
+    range(0): "idlelib msilib msvcrt nt tkinter turtle turtledemo winreg winsound",
+}
+"""The modules of the standard library that only these minor versions have in a job."""
+_VERSIONS_OF = {module: minors for minors, modules in _OF_SOME_VERSIONS.items() for module in modules.split()}
+_INTERPRETER = re.compile(r"python[\d.]*|pip3?|uv|pipenv|poetry|pdm|nbexec")
+_PACKAGES_OF_PROGRAM = {
+    **dict.fromkeys(("jupyter", "jupyter-nbconvert", "nbconvert"), ("nbconvert", "ipykernel")),
+    **dict.fromkeys(("jupyter-execute", "nbclient"), ("nbclient", "ipykernel")),
+    "nbexec": ("nbexec", "ipykernel"),
+    **dict.fromkeys(("pytest", "py.test"), ("pytest",)),
+    **dict.fromkeys(
+        ("in2csv", "csvcut", "csvgrep", "csvjoin", "csvlook", "csvsort", "csvsql", "csvstack"), ("csvkit",)
+    ),
+    "ipython": ("ipython",),
+    "papermill": ("papermill", "ipykernel"),
+}
+
+ImportFault = tuple[ReadScript, str, ScriptFault]
+"""A step, a module for which no package is known, and the error."""
+
+
+def needs_python(needs: JobNeeds) -> bool:
+    starts_it = any(_INTERPRETER.fullmatch(name) or name in _PACKAGES_OF_PROGRAM for name in needs.programs or ())
+    return bool(needs.steps or needs.helpers or starts_it)
+
+
+def add_needs(wanted: WantedPackages, needs: JobNeeds) -> list[ImportFault]:
+    """What a helper imports is optional: only the run can tell whether a step starts it."""
+    faults = [fault for read in needs.steps for fault in _add_imports(wanted, read, Reach.SURELY)]
+    for read in needs.helpers:
+        list(_add_imports(wanted, read, Reach.PERHAPS))
+    own = {name for read in needs.steps for name in read.importer.own}
+    for module in needs.modules:
+        with suppress(MissingPackage):
+            if module not in own and not _is_provided(module, wanted) and not wanted.add_import(module, Reach.PERHAPS):
+                wanted.guess(module)
+    for name in needs.packages:
+        wanted.add(name)
+        wanted.named.append(name)
+    wanted.add_required()
+    for read in (*needs.steps, *needs.helpers):
+        wanted.add_mentioned(read.code)
+        if re.search(r"\b(papermill|nbclient|ExecutePreprocessor)\b", read.code):  # they do not require a kernel
+            wanted.add_for_runner("ipykernel", is_optional=True)
+        for name in read.script.notebook.runner_packages if read.script.notebook else ():
+            wanted.add_for_runner(name, is_optional=read not in needs.steps or name != "ipython")
+    for program in sorted({*(needs.programs or ()), *needs.modules}):
+        for name in _PACKAGES_OF_PROGRAM.get(program, ()):
+            wanted.add_for_runner(name, is_optional=True)
+    if wanted.extras.keys() & WITH_PANDAS.split():
+        # pandas then keeps its strings in it, with other rules for case and patterns.
+        wanted.add_if_used_here("pyarrow")
+    wanted.add_optional_dependencies()
+    return faults
+
+
+def _add_imports(wanted: WantedPackages, read: ReadScript, most: Reach) -> Iterator[ImportFault]:
+    imports: dict[str, ImportedModule] = {}
+    for one in sorted(read.foreign, key=lambda one: -one.reach):
+        imports.setdefault(one.name, one._replace(reach=min(one.reach, most)))
+    for name in _on_demand(wanted, read, list(imports)):
+        imports.setdefault(name, ImportedModule(name, read.script.path, Reach.PERHAPS))
+    for name, place, reach in imports.values():
+        try:
+            if _is_provided(name, wanted) or wanted.add_import(name, reach) or not reach or name.startswith("_"):
+                continue
+            if name in _VERSIONS_OF or not wanted.guess(name):
+                yield read, name, ScriptFault(reach, _missing(name, place, read, wanted))
+        except MissingPackage as fault:
+            yield read, name, ScriptFault(reach, type(fault)(fault.message, field=place, fix=fault.fix))
+
+
+def _on_demand(wanted: WantedPackages, read: ReadScript, modules: Sequence[str]) -> list[str]:
+    """A project that has locked its packages, or lists BeautifulSoup without a parser, has computed without more."""
+    declared = wanted.declared
+    names = [name for name in imported_on_demand(modules, read.code) if name not in read.importer.own]
+    if declared.hashes:
+        return [name for name in names if PACKAGE_OF.get(name) in declared.names]
+    if "beautifulsoup4" in declared.required and not re.search(r"xml|read_html", read.code):
+        return [name for name in names if name not in ("lxml", "charset_normalizer")]
+    return names
+
+
+def _is_provided(module: str, wanted: WantedPackages) -> bool:
+    if module in _VERSIONS_OF:
+        return int(wanted.declared.python.split(".")[1]) in _VERSIONS_OF[module]
+    return module in sys.stdlib_module_names or module in ("quorate", "__main__")
+
+
+def _missing(module: str, place: str, read: ReadScript, wanted: WantedPackages) -> MissingPackage:
+    if module in _VERSIONS_OF:
+        what = f"the runtime native (Python {minor_of(wanted.declared.python)}) has no module {module}"
+        having = [version for version in PYTHON_VERSIONS if int(version[2:]) in _VERSIONS_OF[module]]
+        fix = f"specify Python {having[-1]} in a file .python-version" if having else "use --container"
+        return MissingPackage(what, field=place, fix=f"do without it, or {fix}")
+    fix = advice_on_own(module, read.script.layout.within)
+    fix = fix or "install its package here, or list it in a `# /// script` block"
+    return MissingPackage(f"no package is known for the module {module}", field=place, fix=fix)

@@ -1,0 +1,110 @@
+"""Finds the project whose files decide on a job's Python, and the one that decides on its R.
+
+A job has one environment, but its programs may lie in different projects. Those can be combined only if one program has
+all the files that the others of its language have.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Collection, Iterable, Mapping
+from functools import cache, partial
+from pathlib import Path
+
+from quorate.environments.conda.project import CondaProject
+from quorate.environments.projects.project_files import ProjectFiles
+from quorate.environments.projects.unread_files import JobLanguages, describe_unread, require_usable
+from quorate.environments.version_options import UnmetPin
+from quorate.scripts.languages.python.script import ReadScript
+from quorate.scripts.steps.job_packages import JobNeeds
+
+
+class StepProjects:
+    """`python` has the files for Python, whose search has started in `folder`. If the job `is_closed`, only script
+    blocks decide on Python. Raises a UserError."""
+
+    def __init__(self, needs: JobNeeds, *, has_python: bool) -> None:
+        self._needs = needs
+        self._languages = JobLanguages(has_python, bool(needs.r_files), needs.programs is not None)
+        require_usable(needs.options, self._languages)
+        self._files_in = cache(partial(ProjectFiles, options=needs.options))
+        commands = {path: folder for path, folder in needs.command_folders.items() if path not in needs.r_files}
+        scripts = [read for read in (*needs.steps, *needs.helpers) if not _has_only_block(read)]
+        folders = {read.script.path: read.importer.folder for read in scripts if read.importer.folder}
+        self.folder = self._choose_folder(commands | folders if has_python else commands, self._python_paths)
+        self.is_closed = bool(needs.steps) and all(map(_has_only_block, needs.steps)) and needs.programs is None
+        if self.is_closed and self.folder != needs.folder:  # a started script may have a project of its own
+            self.is_closed = self._python_paths(self.folder) <= self._python_paths(needs.folder)
+        self.python = ProjectFiles(self.folder, needs.options, is_closed=self.is_closed)
+        self._r_folder = self._choose_folder(needs.command_folders, self._r_paths) if needs.r_files else self.folder
+
+    def conda_project(self) -> CondaProject:
+        """A nearer project, or a script's own block, keeps the Python of an environment file out. Raises UnmetPin."""
+        languages = self._languages
+        if self.python.python_source and languages.has_python:
+            project = self.python.conda
+        elif not (languages.has_r or languages.has_shell):
+            return CondaProject()
+        else:
+            project = self._files_in(self.folder).conda
+            if languages.has_python and project.python_source:
+                project = project._replace(python_source=None, environment=None)
+        if self._r_folder == self.folder:
+            return project
+        for_r = self._files_in(self._r_folder).conda
+        is_kept = languages.has_python or languages.has_shell
+        ours, theirs = project.environment if is_kept else None, for_r.environment if for_r.names_r else None
+        if ours and theirs and ours.path != theirs.path:
+            raise _conflict(f"the job has {_show([ours.path])}, but its R has {_show([theirs.path])}")
+        return project._replace(environment=ours or theirs, r_files=for_r.r_files, folder=for_r.folder)
+
+    def warn_of_unread(self) -> list[str]:
+        languages, conda = self._languages, self.conda_project()
+        read = self.python.python_paths if languages.has_python else set()
+        read = read | set(conda.r_files if languages.has_r else ())
+        searched = [self.python]
+        if languages.has_r or languages.has_shell:
+            searched += map(self._files_in, (self._needs.folder, self._r_folder))
+        for files in searched:
+            if conda.environment and languages.use(conda) and files.conda.environment == conda.environment:
+                read |= set(files.conda.files_read) - set(files.conda.r_files)
+        return describe_unread(searched, read, languages)
+
+    def _choose_folder(self, folders: Mapping[str, Path], paths_of: Callable[[Path], set[Path]]) -> Path | None:
+        """`folders` has the folder of each program by its name."""
+        if self._needs.folder is None or len(set(folders.values())) < 2:
+            return self._needs.folder and next(iter(folders.values()), self._needs.folder)
+        paths = {name: paths_of(folder) for name, folder in folders.items()}
+        best = max(paths, key=lambda name: len(paths[name]))
+        for name in paths:
+            if own := paths[name] - paths[best]:
+                raise _conflict(f"{best} has {_show(paths[best] - paths[name])}, but {name} has {_show(own)}")
+        return folders[best]
+
+    def _python_paths(self, folder: Path | None) -> set[Path]:
+        files = self._files_in(folder)
+        paths = set(files.python_paths if self._languages.has_python else ())
+        if self._languages.has_shell and files.conda.environment and not self._languages.has_python:
+            paths.add(files.conda.environment.path)
+        return _resolve(paths)
+
+    def _r_paths(self, folder: Path) -> set[Path]:
+        conda = self._files_in(folder).conda
+        return _resolve([*conda.r_files, *([conda.environment.path] if conda.environment and conda.names_r else [])])
+
+
+def _has_only_block(read: ReadScript) -> bool:
+    return read.importer.has_block and not read.script.notebook
+
+
+def _resolve(paths: Iterable[Path]) -> set[Path]:
+    return {Path(os.path.realpath(path)) for path in paths}
+
+
+def _show(paths: Collection[Path]) -> str:
+    return " and ".join(sorted(map(os.path.relpath, paths)))
+
+
+def _conflict(what: str) -> UnmetPin:
+    fix = "run them as separate jobs, or choose one file for all steps with --packages-from FILE"
+    return UnmetPin(f"a job has one environment: {what}", field="dependencies", fix=fix)

@@ -1,0 +1,52 @@
+"""Chooses the folder in which a script works in its job."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Collection
+from pathlib import Path
+
+from quorate.errors import BadScript
+from quorate.files.job_paths import NAMELESS_HOME, OUTSIDE, JobFolders, job_folders, name_of
+from quorate.scripts.request import RunRequest
+
+_SAVES = rb"""quorate\.saved?\b|from quorate import .*\bsave|import quorate as|["']/resume["']"""
+_OF_THE_JAIL = r"/(bin|lib|lib64|proc|sys)(/|$)|/etc$"
+_ASKS_NAME = rb"(cwd\(\)|\.parent|\.parents\[\d\])\.(name|stem|parts)|basename\(.*(getcwd|dirname)"
+_ASKS_OWN_FOLDER = rb"__file__.*\.parent|dirname\(.*__file__"
+
+
+def usual_folders(request: RunRequest) -> JobFolders:
+    if request.is_uploaded:
+        return JobFolders("/_/_/_", NAMELESS_HOME)
+    return job_folders(is_nameless=request.public or request.anonymous)
+
+
+def root_names(code: bytes) -> list[str]:
+    """Each NAME that the code may open as `/NAME`, and that this machine has not."""
+    names = map(os.fsdecode, set(re.findall(rb"""["']/([\w.-]+)[/"']""", code)))
+    return sorted(name for name in names if not os.path.lexists(f"/{name}"))
+
+
+def folders_for(request: RunRequest, code: bytes, paths: Collection[str], *, is_native: bool = False) -> JobFolders:
+    """`paths` are those of the job's files. A save takes the files of the root as they lie, so a script that saves
+    works there. So does one that calls a sent file `/NAME`, as earlier releases allowed. Neither holds for a
+    native script. Raises BadScript."""
+    tops = {path.partition("/")[0] for path in paths}
+    if not is_native and (re.search(_SAVES, code) or tops.intersection(root_names(code))):
+        if far := next((path for path in paths if path.startswith(OUTSIDE)), ""):
+            what = f"a script that saves its state, or opens its files as /NAME, cannot use {name_of(far)}"
+            raise BadScript(what, field="program", fix="move that into the working directory")
+        return JobFolders()
+    folders, program = usual_folders(request), Path(request.program)
+    if is_native and re.match(_OF_THE_JAIL, folders.folder):
+        folders = folders._replace(folder="/_" * folders.folder.count("/"))
+    is_apart = not request.is_uploaded and program.is_file() and not program.resolve().is_relative_to(Path.cwd())
+    if is_apart and re.search(_ASKS_OWN_FOLDER, code):
+        request.note(
+            f"in the job {program.name} is located in the working directory; for its true __file__, start above it"
+        )
+    if folders.folder.startswith("/_") and re.search(_ASKS_NAME, code):
+        request.note("the names of your directories are not sent with this job: each is called _ there")
+    return folders

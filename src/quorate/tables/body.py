@@ -1,0 +1,264 @@
+"""Chooses the rows of data below a header: no empty rows, repeated headers, comments or footnotes.
+
+A row that may be data stays. If it has no number, it is a gap, about which the user is asked.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from quorate.tables.dialect import Dialect
+from quorate.tables.doubts import Choice, UnclearTable
+from quorate.tables.grid import Grid
+from quorate.tables.header import SAMPLE_ROWS, Header, has_years, header_of, offer_header
+from quorate.tables.options import ReadingOptions, RowRange
+from quorate.tables.selection import mark_rows, offer_skipping, offer_skipping_few
+from quorate.tables.spelling import Kind, kind_of
+from quorate.tables.text_column import column_with
+
+FOOTER_ROWS_MAX = 1000
+NOTE_WORD = re.compile(
+    r"[※注]|資料|出典|(sources?|(foot)?notes?|quellen?|stand|fuente|fonte|notas?|bron|källa|kilde|lähde|źródło|zdroj"
+    r"|источник|copyright|generated|exported|printed|created|last update|end of)\b",
+    re.IGNORECASE,
+)
+NOTE = re.compile(
+    r"[*#©†¹²³(\[]|[-_=`]{3}|\w\)|\d \w|[^:]*[^\d:]:|.* = |(\S+ ){5}|\d+ (rows|records)|" + NOTE_WORD.pattern,
+    re.IGNORECASE,
+)
+BY_NUMBER = Choice({"header_row": "0", "missing": "drop-text"}, "read all rows, and number the columns 1, 2, ...")
+FROM_LEFT = Choice({"uneven": "keep"}, "assign the cells of such rows to the columns from the left")
+
+
+class Body(NamedTuple):
+    """`rows` are indexes in the grid. `skipped` has those of the rows that are left out, by what they are."""
+
+    rows: Any
+    skipped: dict[str, Any]
+
+
+def find_header(grid: Grid, name: str, options: ReadingOptions) -> Header:
+    """Find the header among the rows that are not skipped. A row that is named as data is no part of it."""
+    numbers = np.arange(1, grid.height + 1)
+    is_skipped = mark_rows(options.skip_rows, numbers)
+    header = header_of(grid, name, options.header_row, is_skipped)
+    named = np.flatnonzero(mark_rows(options.rows, numbers) & ~is_skipped & ~grid.is_blank)
+    if not (len(named) and header.rows) or named[0] >= header.end:
+        return header
+    if rows := [at for at in header.rows if at < named[0]]:
+        return header._replace(rows=rows, end=rows[-1] + 1)
+    below = [one._replace(first=max(one.first, header.end + 1)) for one in options.rows]
+    listed = ",".join(str(one) for one in below if one.last is None or one.last >= one.first)
+    choices = [Choice({"rows": listed}, "start below the header")] if listed else []
+    said = f"the row is named as data, but the header is in row {header.rows[0] + 1}"
+    choices.append(offer_header(0, "read it as data, and number the columns 1, 2, ..."))
+    raise UnclearTable(said, field=f"row {named[0] + 1} of {name}", choices=choices)
+
+
+def body_of(grid: Grid, header: Header, name: str, options: ReadingOptions) -> Body:
+    is_data = ~grid.is_blank
+    is_data[: header.end] = False
+    skipped = {}
+
+    def skip(what: str, rows: Any) -> None:
+        skipped[what] = np.array([at for at in rows if is_data[at]], int)
+        is_data[skipped[what]] = False
+
+    skip("repeated header", sorted(at for row in header.rows for at in _copies(grid, row)))
+    is_wanted = _mark_wanted(grid, options)
+    if header.rows and (second := _second_header(grid, header, is_data & (is_wanted | bool(options.rows)))):
+        # Named rows below another header would be read by the names of the first one.
+        is_settled = options.rows and (is_wanted[second] or not is_wanted[second:].any())
+        if options.header_row is None and not is_settled:
+            first = "read the named rows by the first header" if options.rows else "read the first table"
+            choices = [offer_header(header.rows[0] + 1, first), offer_header(second + 1, "read the second table")]
+            choices += [] if options.rows else [offer_skipping(options, [second + 1], "read both as one"), BY_NUMBER]
+            said = f"a second table begins in this row: {_show_row(grid, second)}"
+            raise UnclearTable(said, field=f"row {second + 1} of {name}", choices=choices)
+        skip("other tables", () if options.rows else range(second, grid.height))
+    skip("notes", () if options.rows else sorted({*_footer(grid, header, np.flatnonzero(is_data)), *_comments(grid)}))
+    if header.rows and not options.rows and (changed := _changed_header(grid, header.rows[-1], is_data & is_wanted)):
+        choices = [
+            offer_skipping(options, RowRange(changed + 1, None), "read the rows above it"),
+            offer_header(changed + 1, "read the rows below it"),
+            offer_skipping(options, [changed + 1], "read all rows by the first header"),
+        ]
+        said = f"the header is repeated with different column names: {_show_row(grid, changed)}"
+        raise UnclearTable(said, field=f"row {changed + 1} of {name}", choices=choices)
+    rows = np.flatnonzero(is_data)
+    if len(grid.columns) == 1 and len(rows):  # here an empty row is a missing cell
+        is_data[rows[0] : rows[-1]] |= grid.is_blank[rows[0] : rows[-1]]
+        return Body(np.flatnonzero(is_data), skipped)
+    if is_wanted[rows].any() and not options.uneven:
+        _require_even_rows(grid, header, rows[is_wanted[rows]], name, options)
+    return Body(rows, skipped)
+
+
+def _mark_wanted(grid: Grid, options: ReadingOptions) -> Any:
+    """Return for each row of the grid whether `rows` and `skip_rows` leave it in."""
+    numbers = np.arange(1, grid.height + 1)
+    return mark_rows(options.rows or [RowRange(1, None)], numbers) & ~mark_rows(options.skip_rows, numbers)
+
+
+def _show_row(grid: Grid, at: int) -> str:
+    return repr(" | ".join(filter(None, grid.row(at)))[:80])
+
+
+def split_quoted_rows(grid: Grid, header: Header, separator: str, name: str, options: ReadingOptions) -> Grid:
+    """Split the rows that a spreadsheet saved as one cell, if `uneven` says so. They would pass for gaps or notes."""
+    split = {}
+    width = grid.widths[header.rows or slice(None)].max()
+    is_lone = (grid.widths == 1) & _mark_wanted(grid, options)
+    lone = np.flatnonzero(is_lone[header.end :]) + header.end if width > 1 and separator != " " else []
+    for at, cell in zip(lone, grid.columns[0].take(lone) if len(lone) else (), strict=True):
+        cells = re.split(f"{re.escape(separator)}(?! )", cell)
+        is_row = len(cells) >= width and not (NOTE_WORD if width > 2 else NOTE).match(cell)
+        if is_row and Kind.NUMBER in map(kind_of, cells) and kind_of(cell) is not Kind.NUMBER:
+            split[int(at)] = next(Dialect(separator, True).rows(cell), [])
+    if not split:
+        return grid
+    if not options.uneven:
+        choices = [Choice({"uneven": "keep"}, "split such rows into their cells")]
+        choices += offer_skipping_few(options, [at + 1 for at in split], "of this kind")
+        field = f"row {min(split) + 1} of {name}"
+        raise UnclearTable("the whole row is quoted as one cell", field=field, choices=choices)
+    columns = [list(column) for column in grid.columns]
+    widths = grid.widths.copy()
+    for at, cells in split.items():
+        widths[at] = len(cells)
+        for column, cell in zip(columns, cells, strict=False):
+            column[at] = cell
+    return Grid(list(map(column_with, columns)), widths)
+
+
+def _changed_header(grid: Grid, top: int, is_data: Any) -> int | None:
+    """A row with most of the header's names, or with other years, as where exports were joined."""
+    names = grid.row(top)
+    words = [column[top] for column in grid.columns if any(map(str.isalpha, column[top]))]
+    has_name = np.any([column.among(words) for column in grid.columns[:2]], axis=0)
+    for at in np.flatnonzero((has_name & is_data)[:-1])[:SAMPLE_ROWS].tolist():
+        row = grid.row(at)
+        if row[1:] == names[1:]:  # the first cell may name a section
+            continue
+        cells = set(filter(None, row))
+        figures = [one for one, cell in enumerate(row) if re.fullmatch(r"[\W\d]+", cell)]
+        if has_years(grid, at, figures) if figures else 2 * len(cells & set(names)) > max(2, len(cells)):
+            return int(at)
+    return None
+
+
+def _copies(grid: Grid, row: int) -> Any:
+    same = np.ones(grid.height, bool)
+    for column in grid.columns:
+        same &= column.equals(row)
+        if np.count_nonzero(same) == 1:
+            break
+    # In a single column, a cell may well equal the name.
+    return np.flatnonzero(same) if len(grid.columns) > 1 or grid.kinds(row) == [Kind.TEXT] else []
+
+
+def _comments(grid: Grid) -> list[int]:
+    first = grid.columns[0]
+    if not (first.data == ord("#")).any():
+        return []
+    return [at for at in np.flatnonzero(first.matches("^#+( |$)")).tolist() if Kind.NUMBER not in grid.kinds(at)]
+
+
+def _second_header(grid: Grid, header: Header, is_data: Any) -> int | None:
+    """A row of names soon after an empty row, with numbers below it."""
+    columns = [column for column in header.numeric if column]
+    first = int(np.argmax(is_data))
+    starts = np.flatnonzero(grid.is_blank[first:-1] & ~grid.is_blank[first + 1 :]) + first + 1
+    for start in starts[:FOOTER_ROWS_MAX].tolist():
+        at = next((at for at in range(start, min(start + 4, grid.height - 1)) if any(grid.row(at)[1:])), None)
+        if at is None or not is_data[at] or Kind.NUMBER not in grid.kinds(at + 1)[1:]:
+            continue
+        row, kinds = grid.row(at), grid.kinds(at)
+        numbers = [column for column, kind in enumerate(kinds) if kind is Kind.NUMBER]
+        if not numbers and any(kinds[one] is Kind.TEXT and grid.kinds(at + 1)[one] is Kind.NUMBER for one in columns):
+            return at
+        if not numbers and Kind.TEXT in (kinds[one] for one in columns) and not NOTE.match(row[0]):
+            return at
+        if has_years(grid, at, numbers):
+            return at
+    return None
+
+
+def _footer(grid: Grid, header: Header, rows: Any) -> list[int]:
+    """All from the first note on, among the last rows that have no figures."""
+    tail, start = rows[1:][-FOOTER_ROWS_MAX:].tolist(), grid.height
+    columns = [column for column in header.numeric if column] or header.numeric
+    for at in reversed(tail):
+        cells, kinds = list(filter(None, grid.row(at))), grid.kinds(at)
+        is_short = grid.widths[at] < grid.widths[rows[0]]
+        is_note = bool(NOTE.match(cells[0]))
+        if any(kinds[column] is Kind.NUMBER for column in columns):
+            # The comma of "Source: Census, 2021" has cut the note in two.
+            if not (NOTE_WORD.match(cells[0]) and ":" in cells[0] and _is_cut_sentence(grid, at, rows[0])):
+                break
+        elif not is_short and len(cells) > 2 and not _is_cut_sentence(grid, at, rows[0]):
+            break
+        if not header.numeric and not is_short:
+            break
+        is_thin = is_short or len(cells) == 1 or ":" in cells[0] or _is_cut_sentence(grid, at, rows[0])
+        is_apart = grid.is_blank[at - 1] and not grid.is_blank[rows[0] + 1] and len(grid.columns) > 1
+        is_prose = (is_short or 0 in header.numeric) and len(cells) == 1 < len(grid.columns) and " " in cells[0]
+        if kinds[0] is Kind.NUMBER or kinds == [Kind.GAP]:
+            continue
+        if is_thin and (is_note or is_prose or (is_apart and (is_short or " " in cells[0] or start < grid.height))):
+            start = at
+    return [at for at in tail if at >= start]
+
+
+def _is_cut_sentence(grid: Grid, at: int, usual: int) -> bool:
+    return any(column[at].startswith(" ") and not column[usual].startswith(" ") for column in grid.columns[1:2]) or (
+        grid.widths[at] != grid.widths[usual]
+    )
+
+
+def _require_even_rows(grid: Grid, header: Header, rows: Any, name: str, options: ReadingOptions) -> None:
+    """In a row with more or fewer cells, the numbers may stand in the wrong columns."""
+    named = header.rows or [rows[np.argsort(grid.widths[rows])[len(rows) // 2]]]
+    width, widths = int(grid.widths[named].max()), grid.widths[rows]
+    if widths.min() == widths.max() == width:
+        return
+    is_long = np.zeros(len(rows), bool)
+    # Where the last column may be empty, one separator too many pushes out an empty cell.
+    last = grid.columns[width - 1].take(rows).blanks()
+    if last.any():
+        is_long = (widths > max(width, np.median(widths))) & ~last
+    for column in grid.columns[width:]:
+        is_long |= ~column.take(rows).blanks()
+    for at in rows[is_long][:1]:
+        said = f"the row has {grid.widths[at]} cells and the header has {width}"
+        said += f": {_show_row(grid, at)}"
+        if not options.separator and 5 * np.count_nonzero(widths != width) > len(rows):
+            said += " (--separator may be needed)"
+        # If all rows are too long, nothing shows which columns lack their names.
+        is_all = widths.min() == widths.max()
+        choices = [BY_NUMBER] if is_all else offer_skipping_few(options, rows[is_long] + 1, "that are too long")
+        raise UnclearTable(said, field=f"row {at + 1} of {name}", choices=[*choices, FROM_LEFT])
+    names = grid.row(named[0])
+    needed = max(at for at, cell in enumerate(names, 1) if cell)
+    if widths.max() == widths.min() > 1 and len(rows) > 2:
+        return
+    short = rows[widths < needed]
+    # Some programs never write the empty cells at the end of a row.
+    is_habit = len(short) > 2 and not grid.columns[needed - 1].take(rows[widths >= needed]).blanks().any()
+    shifted = None if is_habit else next((at for at in short if _may_be_shifted(grid, header, at)), None)
+    if shifted is None and (options.missing or not len(short)):
+        return
+    at = short[0] if shifted is None else shifted
+    said = f"the row has {grid.widths[at]} cells and the header has {width}, so column {names[needed - 1]} is missing"
+    choices = [Choice({"missing": "drop"}, "treat the last cells as missing")] if shifted is None else [FROM_LEFT]
+    choices += offer_skipping_few(options, short + 1, "that are too short")
+    raise UnclearTable(said, field=f"row {at + 1} of {name}", choices=choices)
+
+
+def _may_be_shifted(grid: Grid, header: Header, at: int) -> bool:
+    """Whether the last number of a short row would also fit the next column."""
+    numbers = [column for column, kind in enumerate(grid.kinds(at)) if kind is Kind.NUMBER]
+    return bool(numbers) and numbers[-1] + 1 in header.numeric

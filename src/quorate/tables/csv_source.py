@@ -1,0 +1,166 @@
+"""A table in CSV: puts encoding, dialect, grid, header and body together."""
+
+from __future__ import annotations
+
+import codecs
+import re
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from functools import cached_property
+from typing import Any
+
+import numpy as np
+
+from quorate.errors import BadTable
+from quorate.tables.body import body_of, find_header, split_quoted_rows
+from quorate.tables.dialect import NO_SEPARATOR, dialect_of, sample_of
+from quorate.tables.encoding import other_readings, utf8_of
+from quorate.tables.grid import Grid, grid_of, require_no_merged_rows
+from quorate.tables.header import SAMPLE_ROWS, names_of
+from quorate.tables.numbers import Numbers
+from quorate.tables.options import ReadingOptions
+from quorate.tables.selection import offer_skipping_few, require_rows
+from quorate.tables.source import LABEL_COLUMNS_MAX, Source, folded, rows_in_words
+from quorate.tables.text_column import TextColumn, column_with
+from quorate.tables.text_numbers import numbers_of, proved_marks
+from quorate.tables.total_labels import labels_of
+from quorate.tables.totals import Totals, totals_of
+
+TOTAL_COLUMNS_MAX = 24
+SEPARATED = {",": "commas", ";": "semicolons", "\t": "tabs", " ": "spaces", NO_SEPARATOR: "one column"}
+
+
+class CsvSource(Source):
+    """Rows count from 1, as in a spreadsheet."""
+
+    def __init__(self, data: bytes, name: str, options: ReadingOptions) -> None:
+        super().__init__()
+        self._options = options
+        data, self._encoding = utf8_of(data, name, options.encoding)
+        self._grid, self._separator = split_text(data, name, options)
+        self.numbering = range(1, self._grid.height + 1)
+        require_rows(options, self.numbering)
+        self._header = find_header(self._grid, name, options)
+        self.header_doubt = self._header.doubt
+        try:
+            self._grid = split_quoted_rows(self._grid, self._header, self._separator, name, options)
+            self._body = body_of(self._grid, self._header, name, options)
+        except BadTable as refusal:
+            raise self.header_doubt or refusal from None
+        self.rows = self._body.rows + 1
+        self.aliases = names_of(self._grid, self._header)
+        self.names = [names[0] for names in self.aliases]
+        self.skipped = [
+            f"{what} in {rows_in_words(rows + 1)}" for what, rows in self._body.skipped.items() if len(rows)
+        ]
+        top = [at + 1 for at in self._header.rows]
+        self._header_words = f"header in {rows_in_words(top)}" if top else "no header"
+        separated = SEPARATED.get(self._separator, f"separator {self._separator!r}")
+        self.form = ", ".join(filter(None, (self._encoding, separated, self._header_words)))
+        self.is_plain = top == [1] and self._separator in (",", NO_SEPARATOR) and not self._encoding
+
+    def cells(self, index: int) -> TextColumn:
+        return self._grid.columns[index].take(self._body.rows)
+
+    def _read_numbers(self, index: int) -> Numbers:
+        cells = self._without_footnotes(self.cells(index))
+        whole = numbers_of(cells, self.names[index], self._options, lambda: self._is_point_usual)
+        if not whole.doubt:
+            return whole
+        rows = np.arange(len(cells)) if self.is_selected is None else np.flatnonzero(self.is_selected)
+        own = whole
+        # Rows that are not selected may show the decimal mark or the currency, but their faults do not count.
+        if len(rows) < len(cells):
+            own = numbers_of(cells.take(rows), self.names[index], self._options, lambda: self._is_point_usual)
+        if doubt := own.doubt:
+            odd = self.rows[rows[doubt.odd]].tolist() if len(doubt.odd) else []
+            choices = (*doubt.choices, *(offer_skipping_few(self._options, odd, "of this kind") if odd else ()))
+            own = replace(own, doubt=doubt._replace(at=int(rows[doubt.at]), choices=choices))
+        return whole.merge(rows, own) if len(rows) < len(cells) else own
+
+    def _without_footnotes(self, cells: TextColumn) -> TextColumn:
+        """(4) is text, and not -4, if each bracket in the column holds the number of a footnote."""
+        notes = self._body.skipped["notes"]
+        if not len(notes) or not (cells.data == ord("(")).any():
+            return cells
+        starts = (re.match(r"\(?(\d\d?)\D", " ".join(self._grid.row(at)).strip()) for at in notes)
+        marks = {f"({start[1]})" for start in starts if start}
+        if not {cell.strip() for cell in cells.take(np.flatnonzero(cells.matches(r"^\s*\(")))} <= marks:
+            return cells
+        return column_with(["footnote" if cell.strip() in marks else cell for cell in cells])
+
+    @cached_property
+    def _is_point_usual(self) -> bool:
+        """Commas between cells suggest decimal points. Another column can shake that, but proves nothing."""
+        return self._separator == "," and not any("," in proved_marks(self.cells(at)) for at in self._header.numeric)
+
+    def totals(self, used: Sequence[int]) -> Totals:
+        formulas = self.find_formulas(used)
+        key = (*np.flatnonzero(formulas).tolist(),)
+        if key not in self._totals_by_use:
+            self._totals_by_use[key] = self._find_totals(formulas)
+        return self._totals_by_use[key]
+
+    def show_row(self, at: int) -> str:
+        return " | ".join(filter(None, self._grid.row(self.rows[at] - 1)))
+
+    def _find_totals(self, formulas: Any) -> Totals:
+        """Unused columns count too: a row of totals has no sum in a column of rates."""
+        numeric = self._header.numeric
+        spread = numeric[:: max(1, -(-len(numeric) // TOTAL_COLUMNS_MAX))]
+        texts = sorted(set(range(len(self.names))) - set(numeric))[:LABEL_COLUMNS_MAX]
+        with ThreadPoolExecutor(2) as threads:  # pyarrow works without the interpreter's lock
+            labels = threads.submit(lambda: list(labels_of({at: self.cells(at) for at in texts})))
+            columns = [numbers.floats for numbers in threads.map(self.numbers, spread)]
+        # A total also has its label among years or item numbers.
+        mixed = [at for at in numeric[:-1][:2] if np.isnan(self.numbers(at).floats).any()]
+        mixed += [at for at in spread[2:-1] if (np.isnan(self.numbers(at).floats) & ~self.numbers(at).gaps).any()]
+        labelled = [*labels.result(), *labels_of({at: self.cells(at) for at in mixed})]
+        keys = [self.cells(at) for at in (*texts, *numeric[:-1][:3])]
+        return totals_of(columns, labelled, keys, formulas)
+
+    def advice(self, name: str) -> str:
+        wanted = folded(name)
+        for at in range(min(SAMPLE_ROWS, self._grid.height)):
+            if at not in self._header.rows and wanted in map(folded, self._grid.row(at)):
+                return f"if row {at + 1} names the columns, pass --header-row {at + 1}"
+        header = "\n".join(column[at] for at in self._header.rows for column in self._grid.columns)
+        for encoding, text in other_readings(header, self._encoding or "utf-8"):
+            if text != header and wanted in map(folded, text.split("\n")):
+                return f"pass --encoding {encoding}"
+        for sign, word in {";": "';'", ",": ",", "\t": "tab", "|": "'|'", ":": ":", " ": "space"}.items():
+            if len(self.names) == 1 and wanted in map(folded, header.split(sign)):
+                return f"the only column is {self.names[0][:80]!r}; to split it, pass --separator {word}"
+        return ""
+
+
+def split_text(data: bytes, name: str, options: ReadingOptions) -> tuple[Grid, str]:
+    """Split UTF-8 text into cells, and return them with their separator."""
+    data = data.rstrip(b"\x1a")
+    if codecs.BOM_UTF8[0] in data:
+        data = data.replace(b"\n" + codecs.BOM_UTF8, b"\n")  # files that were joined
+    if re.match(rb"[^\r\n]*\r(?!\n)", data):
+        data = data.replace(b"\r\r\n", b"\n").replace(b"\r\n", b"\n").replace(b"\r", b"\n")
+    if hint := re.match(rb'"?sep=([\t;|,:^~])"?[\t;,]*(?=\r?\n)', data):
+        data = data[hint.end() :]
+        options = replace(options, separator=options.separator or hint[1].decode())
+    if not data.endswith(b"\n"):
+        data += b"\n"
+    sample = sample_of(data, options.header_row)
+    dialect = dialect_of(sample, options)
+    if _has_row_names(sample, dialect.separator) and options.header_row is None:
+        data = b'""' + dialect.separator.encode() + data
+    grid = grid_of(data, name, dialect, sample)
+    if not options.quotes and b'"' in data:
+        require_no_merged_rows(grid, dialect.separator, name)
+    return grid, dialect.separator
+
+
+def _has_row_names(sample: str, separator: str) -> bool:
+    """R quotes a name for each row, and gives that column no cell in the header. A further comma may be a decimal."""
+    lines = sample.splitlines()
+    if separator == "," or len(lines) < 3 or not all(line.startswith('"') and line[-1] != separator for line in lines):
+        return False
+    counts = [re.sub('"[^"]*"', "", line).count(separator) for line in lines]
+    return counts[0] > 0 and set(counts[1:]) == {counts[0] + 1}

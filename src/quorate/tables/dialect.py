@@ -1,0 +1,97 @@
+"""Guesses the separator of a CSV file from its first rows."""
+
+from __future__ import annotations
+
+import csv
+import io
+import re
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import islice
+from typing import NamedTuple
+
+from quorate.model.units import MIB
+from quorate.tables.options import ReadingOptions
+from quorate.tables.spelling import Kind, kind_of
+
+SEPARATORS = "\t;|,"
+"""If two of them fit a file, the earlier one is meant: a comma also occurs inside numbers."""
+NO_SEPARATOR = "\x1e"
+SAMPLE_ROWS = 200
+
+
+class Dialect(NamedTuple):
+    separator: str
+    has_quotes: bool = True
+
+    def rows(self, text: str) -> Iterator[list[str]]:
+        """Splits rows of any width, which pyarrow does not."""
+        lines = io.StringIO(text, newline="")
+        if self.has_quotes:
+            return csv.reader(lines, delimiter=self.separator, skipinitialspace=True)
+        return (line.rstrip("\r\n").split(self.separator) for line in lines)
+
+    def first_rows(self, sample: str) -> list[list[str]]:
+        rows: list[list[str]] = []
+        with suppress(csv.Error):  # an open quotation mark, which the split of the whole file reports
+            rows.extend(filter(None, self.rows(sample)))
+        return rows
+
+
+def sample_of(data: bytes, header_row: int | None) -> str:
+    lines = islice(io.BytesIO(data[:MIB]), min(max((header_row or 0) - 1, 0), MIB), None)
+    first = list(islice(lines, 10 * SAMPLE_ROWS))
+    uncommented = list(islice((line for line in first if not line.startswith(b"# ")), SAMPLE_ROWS))
+    return b"".join((uncommented or first)[:SAMPLE_ROWS]).decode(errors="ignore")
+
+
+def dialect_of(sample: str, options: ReadingOptions) -> Dialect:
+    has_quotes = options.quotes != "text"
+    if options.separator:
+        return Dialect(options.separator, has_quotes)
+    fits = {sign: _fit(Dialect(sign, has_quotes).first_rows(sample)) for sign in SEPARATORS if sign in sample}
+    best = max(fits.values(), default=0)
+    separator = next((sign for sign, fit in fits.items() if fit and fit >= 0.6 * best and _heads(sign, sample)), "")
+    separator = separator or (max(fits, key=fits.__getitem__) if best else NO_SEPARATOR)
+    if separator in (",", NO_SEPARATOR) and _is_one_column(sample, options):
+        return Dialect(NO_SEPARATOR, has_quotes)
+    spaced = Dialect(" ", has_quotes)
+    rows = spaced.first_rows("\n".join(line.strip() for line in sample.splitlines()))
+    if best < len(rows) == _fit(rows) and all(Kind.NUMBER in map(kind_of, row) for row in rows[1:]):
+        return spaced
+    return Dialect(separator, has_quotes)
+
+
+def _fit(rows: list[list[str]]) -> int:
+    """How many rows are cut into equally many cells."""
+    return max(Counter(len(row) for row in rows if len(row) > 1).values(), default=0)
+
+
+def _heads(sign: str, sample: str) -> bool:
+    """A sign that only joins lists inside the cells of a comma file is missing from the header."""
+    if sign == ",":
+        return True
+    above = sample[: sample.rfind("\n", 0, sample.index(sign)) + 1]
+    commas = Dialect(",")
+    rows, count = commas.first_rows(sample), len(commas.first_rows(above))
+    widths = {len(row) for row in rows[max(count - 1, 0) : count + 5]}
+    first, *others = [list(map(kind_of, row)) for row in Dialect(sign).first_rows(sample[len(above) :])[:2]] or [[]]
+    is_header = Kind.NUMBER not in first and any(kinds.count(Kind.NUMBER) > 1 for kinds in others)
+    return is_header or not count or len(widths) > 1 or widths == {1}
+
+
+def _is_one_column(sample: str, options: ReadingOptions) -> bool:
+    """Numbers such as 1,5 under one name."""
+    lines = [line for line in sample.splitlines() if line.strip()]
+    kinds = [kind_of(line.strip('"')) for line in lines]
+    if Kind.NUMBER not in kinds:
+        return False
+    first = kinds.index(Kind.NUMBER)
+    names = [line for line, kind in zip(lines[:first], kinds, strict=False) if kind is Kind.TEXT]
+    if 2 * kinds[first:].count(Kind.TEXT) > len(kinds) - first:
+        return False
+    numbers = [line for line, kind in zip(lines, kinds, strict=True) if kind is Kind.NUMBER]
+    if not names:
+        return options.decimal == "," or not all("," in line for line in numbers)
+    return "," not in re.sub(r'"[^"]*"|\([^()]*\)', "", names[-1]) or (options.decimal == "," and ", " in names[-1])

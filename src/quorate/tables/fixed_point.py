@@ -1,0 +1,146 @@
+"""Turns numbers into the whole numbers that shares hold. Each refusal names the cell."""
+
+from __future__ import annotations
+
+import math
+import unicodedata
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from decimal import Decimal
+from fractions import Fraction
+from typing import Any
+
+import numpy as np
+
+from quorate.errors import BadTable, InvalidField
+from quorate.tables.numbers import Numbers, array_of, numbers_in
+from quorate.tables.rounding import FOUND_PLACES_MAX, PLACES_MAX, WHOLE_LIMIT, Where, rounded, rounded_for_range
+from quorate.tables.spelling import is_gap
+
+__all__ = ["FOUND_PLACES_MAX", "PLACES_MAX", "Column", "categories_of", "column_of", "fixed_column"]
+
+
+@dataclass(frozen=True, eq=False)
+class Column:
+    """`integers`, `low` and `high` are the numbers times 10 ** `places`. A category is its index in `categories`."""
+
+    name: str
+    integers: Any = field(repr=False)
+    places: int
+    low: int
+    high: int
+    categories: tuple[Any, ...] = ()
+    rounded: bool = False
+    """Digits were lost, though no places were stated."""
+
+    @property
+    def values(self) -> Any:
+        """The numbers as a plain array."""
+        return self.integers / 10**self.places if self.places else self.integers
+
+    def __str__(self) -> str:
+        if self.categories:
+            return f"{self.name}: {len(self.categories)} categories"
+        places = f", {self.places} place{'s' if self.places > 1 else ''}" if self.places else ""
+        return f"{self.name}: {_shown(self.low, self.places)} to {_shown(self.high, self.places)}{places}"
+
+
+def column_of(
+    values: Any, name: str, places: int | None = None, within: Sequence[Any] | None = None, where: Where | None = None
+) -> Column:
+    """`values` may have any shape. They are rounded to `places`; without it, `rounding.py` chooses them.
+    Without the range `within`, the column gets the next power of two. Raises BadTable."""
+    array = array_of(values)
+    where = where or (lambda at: f"{name}{list(map(int, np.unravel_index(at, array.shape))) or ''}")
+    if not array.size:
+        raise BadTable("the input contains no numbers", field=name, fix="pass at least one row")
+    flat = array.ravel()
+    numbers = numbers_in(flat)
+    for at in np.flatnonzero(np.isnan(numbers.floats))[:1]:
+        raise BadTable(what_is_wrong(flat[at]), field=where(at), fix="enter a number")
+    column = fixed_column(numbers, name, places, within, where)
+    return replace(column, integers=column.integers.reshape(array.shape))
+
+
+def fixed_column(numbers: Numbers, name: str, places: int | None, within: Sequence[Any] | None, where: Where) -> Column:
+    if places is not None and (type(places) is not int or not 0 <= places <= PLACES_MAX):
+        raise InvalidField(
+            f"{name} cannot have {places!r} decimal places",
+            field="places",
+            limit=f"0 to {PLACES_MAX}",
+            fix="pass an integer such as 2",
+        )
+    integers, places, is_cut = rounded(numbers, places, name, where)
+    if is_cut and within is not None:
+        bound = Fraction(max(abs(end) for end in _stated_range(within, PLACES_MAX, name)), 10**PLACES_MAX)
+        integers, places, is_cut = rounded_for_range(numbers, float(min(bound, Fraction(WHOLE_LIMIT))), where)
+    low, high = _range_around(integers, places) if within is None else _stated_range(within, places, name)
+    for at in np.flatnonzero((integers < low) | (integers > high))[:1]:
+        raise BadTable(
+            f"the value {_shown(int(integers[at]), places)} is outside the specified range",
+            field=where(at),
+            limit=f"{_shown(low, places)} to {_shown(high, places)}",
+            fix="specify a wider range, or leave out the row with --skip-rows",
+        )
+    return Column(name, integers, places, low, high, rounded=is_cut)
+
+
+def categories_of(cells: Sequence[Any], name: str, listed: Sequence[Any], where: Where) -> Column:
+    codes = {_composed(category): code for code, category in enumerate(listed)}
+    if isinstance(listed, str) or not codes or len(codes) < len(listed):
+        raise InvalidField(
+            f"the categories of {name} must be a list of distinct names",
+            field="categories",
+            fix="list each category once",
+        )
+    integers = np.array([codes.get(_composed(cell).strip(), -1) for cell in cells], dtype=np.int64)
+    for at in np.flatnonzero(integers < 0)[:1]:
+        if is_absent(cells[at]):
+            fix = "skip such rows with --missing drop"
+            raise BadTable(what_is_wrong(cells[at]), field=where(at), fix=fix)
+        said, limit = f"{str(cells[at])[:40]!r} is not among the categories", ", ".join(codes)[:200]
+        raise BadTable(said, field=where(at), limit=limit, fix="add its value to the categories, or use --skip-rows")
+    return Column(name, integers, 0, 0, len(codes) - 1, tuple(listed))
+
+
+def _composed(text: object) -> str:
+    return unicodedata.normalize("NFC", str(text))
+
+
+def is_absent(cell: Any) -> bool:
+    """For texts. Few of the signs for a missing number count: NA is also Namibia."""
+    return cell is None or cell is np.ma.masked or str(cell).strip() in ("", "<NA>", "nan", "NaN")
+
+
+def what_is_wrong(cell: Any) -> str:
+    text = str(cell).strip()
+    if is_absent(cell):
+        return "the cell is NaN" if text.lower() == "nan" else "the cell is missing"
+    return f"the cell is missing: {text[:40]!r} is not a number" if is_gap(text) else f"{text[:40]!r} is not a number"
+
+
+def _range_around(integers: Any, places: int) -> tuple[int, int]:
+    """Operators see the range, so it must not give away the smallest or the largest number."""
+    least, most = int(integers.min()), int(integers.max())
+    if places > FOUND_PLACES_MAX and max(-least, most) < 10**places:  # a range up to 1 would leave no room for a sum
+        high = 1 << (max(-least, most, 1) - 1).bit_length()
+        return -high if least < 0 else 0, high
+    size = -(-max(-least, most, 1) // 10**places)
+    high = 10**places << (size - 1).bit_length()
+    return -high if least < 0 else 0, high
+
+
+def _stated_range(within: Sequence[Any], places: int, name: str) -> tuple[int, int]:
+    try:
+        low, high = (Fraction(str(end)) * 10**places for end in within)
+        if low <= high:
+            return math.floor(low), math.ceil(high)
+    except (TypeError, ValueError, ZeroDivisionError):
+        pass
+    raise InvalidField(
+        f"{within!r} is not a valid range for {name}", field="range", fix="pass two numbers, the lower one first"
+    )
+
+
+def _shown(integer: int, places: int) -> str:
+    return f"{Decimal(integer).scaleb(-places).normalize():,f}"

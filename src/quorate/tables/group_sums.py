@@ -1,0 +1,144 @@
+"""Finds the label whose rows are the sum of all others, as a nation is of its provinces, year by year."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+import numpy as np
+
+from quorate.tables.row_sums import BEYOND_CHANCE, SAMPLE_ROWS, RowSums
+
+if TYPE_CHECKING:
+    from quorate.tables.text_column import TextColumn
+
+TIMES_MAX = 4
+CLOSE = 0.01
+UNMATCHED_MAX = 0.2
+"""Some years may have the parts without their total."""
+ROUGHLY = 0.1
+GOLDEN_RATIO = (1 + 5**0.5) / 2
+
+
+class Group(NamedTuple):
+    """It `is_nested` if the other rows add up to more, because they contain one another too."""
+
+    rows: Any
+    is_nested: bool
+
+
+def summing_group(sums: RowSums, keys: Sequence[TextColumn], left: Any, has_number: Any) -> Group | None:
+    """Looks among the rows that are `left`. `keys` are the columns that may hold labels."""
+    rows = np.flatnonzero(left & has_number)
+    if len(rows) < 6:
+        return None
+    for values, unit, inside in _candidates(sums, rows, keys, has_number):
+        own, others = values[inside].sum(), values[~inside].sum()
+        if own <= 0 or others < own / 2:
+            continue
+        # 100 + 200 = 300 is as likely as 1 + 2 = 3.
+        step = unit * max(1, np.gcd.reduce(np.rint(np.minimum(abs(values) / unit, 2.0**62)).astype(np.int64)))
+        times = max(1, round(others / own))
+        has_parts = np.count_nonzero(values[~inside]) >= 1.5 * times * np.count_nonzero(values[inside])
+        is_close = has_parts and times <= TIMES_MAX and abs(others - times * own) <= UNMATCHED_MAX * own
+        weighted = np.where(inside, values, values / times) / step
+        if is_close and any(_adds_up(weighted, inside, one) for one in _periods(inside, rows, keys)):
+            return Group(rows[inside], times > 1)
+        if has_parts and own > 10**5 * step and _is_one_level(values / step, inside, rows, keys):
+            return Group(rows[inside], True)
+    return None
+
+
+def share_proved(sums: RowSums, keys: Sequence[TextColumn], totals: Any, parts: Any) -> float:
+    """Compares the `totals` with the `parts` that share their other labels, wherever none has a gap. The share that
+    add up, or 0 if chance could explain them. Both are indexes of rows."""
+    if not 0 < len(totals) < len(parts):
+        return 0
+    groups = np.zeros(sums.height, np.int64)
+    for key in keys:
+        names, codes = key.distinct()
+        if min(np.isin(codes[one], codes[other]).mean() for one, other in ((totals, parts), (parts, totals))) > 0.5:
+            groups = np.unique(groups * len(names) + codes, return_inverse=True)[1]
+
+    def summed(columns: Sequence[Any], rows: Any) -> Any:
+        return np.array([np.bincount(groups[rows], column[rows], groups.max() + 1) for column in columns])
+
+    stated, added = summed(sums.columns, totals), summed(sums.columns, parts)
+    counts = summed([column != 0 for column in sums.columns], parts)
+    is_known = (counts > 1) & (stated != 0) & (summed(sums.gaps, np.r_[totals, parts]) == 0)
+    fits = is_known & sums.agree(stated, added, counts)
+    sizes = np.unique((abs(stated) / (sums.units + 2 * abs(stated - added)))[fits])  # a sum that repeats counts once
+    whole = np.rint(np.minimum(sizes, 2.0**62)).astype(np.int64)
+    step = max(1, np.gcd.reduce(whole if len(whole) > 1 else np.r_[whole, 10**9]))  # round numbers prove little
+    if np.log10(np.maximum(1, sizes / step / 5)).sum() < BEYOND_CHANCE:
+        return 0
+    return float(fits.sum() / is_known[fits.any(axis=1)].sum())  # columns of rates do not count
+
+
+def blank_category(sums: RowSums, keys: Sequence[TextColumn], rows: Any) -> list[int]:
+    """Those among `rows` whose category is empty, if period by period they are roughly the sum of the others."""
+    for key in keys:
+        blanks = key.blanks()
+        if not blanks.any() or not 3 <= np.count_nonzero(inside := blanks[rows]) <= len(rows) / 3:
+            continue
+        for values in sums.values(rows):
+            is_half = abs(values.sum() - 2 * values[inside].sum()) < UNMATCHED_MAX * values[inside].sum()
+            if is_half and any(_adds_up_roughly(values, inside, one) for one in _periods(inside, rows, keys)):
+                return list(map(int, rows[inside]))
+    return []
+
+
+def _adds_up_roughly(values: Any, inside: Any, periods: Any) -> bool:
+    own, others = np.bincount(periods, values * inside), np.bincount(periods, values * ~inside)
+    fits = abs(own - others) < ROUGHLY * own
+    return bool(len(set(own[fits])) >= 3 and fits.sum() >= 0.8 * np.count_nonzero(own))
+
+
+def _is_one_level(values: Any, inside: Any, rows: Any, keys: Sequence[TextColumn]) -> bool:
+    """Whether the rows with codes of one length have exactly the same sum: 0, then 01 and 02, then 0101."""
+    own = values[inside].sum()
+    for key in keys if round(own) % 100 else ():
+        lengths = np.diff(key.offsets)[rows[~inside]]
+        fits = abs(np.bincount(lengths, values[~inside]) - own) < 0.5
+        if (fits & (np.bincount(lengths) >= 2 * np.count_nonzero(inside))).any():
+            return True
+    return False
+
+
+def _candidates(sums: RowSums, rows: Any, keys: Sequence[TextColumn], has_number: Any) -> Iterator[tuple[Any, ...]]:
+    """A column, its unit, and a mask of the rows that share a label or a heading with its largest value."""
+    columns = sums.columns if len(rows) == sums.height else sums.values(rows)
+    tops = [values.argmax() for values in columns]
+    # A sample saves time. Even steps could meet the same label each time.
+    sample = np.union1d((np.arange(2 * SAMPLE_ROWS) * GOLDEN_RATIO % 1 * len(rows)).astype(int), tops)
+    labels = [key.take(rows[sample]).distinct()[1] for key in keys]
+    sections = None if has_number.all() else np.cumsum(~has_number)[rows]
+    for values, unit, top in zip(columns, sums.units[:, 0], tops, strict=True):
+        some, at = values[sample], np.searchsorted(sample, top)
+        for key, codes in zip(keys, labels, strict=True):
+            own = some[codes == codes[at]]
+            if 2 * TIMES_MAX * own.sum() > some.sum() and own.mean() > 1.2 * some.mean():
+                yield values, unit, key.equals(rows[top])[rows]
+        if sections is not None:
+            yield values, unit, sections == sections[top]
+
+
+def _periods(inside: Any, rows: Any, keys: Sequence[TextColumn]) -> Iterator[Any]:
+    """Ways to number the rows so that a total and its parts have the same number."""
+    yield np.zeros(len(rows), int)
+    yield np.cumsum(inside)
+    yield np.cumsum(inside) - inside
+    yield np.arange(len(rows)) % np.count_nonzero(inside)
+    for key in keys:
+        yield key.distinct()[1][rows]
+
+
+def _adds_up(values: Any, inside: Any, periods: Any) -> bool:
+    own, others = np.bincount(periods, values * inside), np.bincount(periods, values * ~inside)
+    errors = abs(own - others)
+    fits = errors < CLOSE * own
+    sizes, first = np.unique(own[fits], return_index=True)  # a sum that repeats counts once
+    # The first digit is for free, because the group was chosen for its size.
+    digits = np.log10(np.maximum(1, sizes / (1 + 2 * errors[fits][first]) / 5)).sum()
+    needed = BEYOND_CHANCE + 1 if len(sizes) == 1 or errors.max() > 0.5 else 2
+    return bool(fits.sum() >= 0.8 * np.count_nonzero(own) and digits >= needed)

@@ -1,0 +1,97 @@
+"""The numbers of a column before they are rounded: what every source hands over."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from decimal import Decimal
+from fractions import Fraction
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from quorate.errors import BadTable
+from quorate.tables.doubts import Choice, UnclearTable
+from quorate.tables.spelling import is_gap
+
+
+class Doubt(NamedTuple):
+    """Why a column cannot be used as it is, and the index of a cell that shows it."""
+
+    at: int
+    said: str
+    fix: str = ""
+    choices: tuple[Choice, ...] = ()
+    odd: Any = ()
+    """The indexes of the cells without which there would be no such doubt."""
+
+    def refusal(self, field: str) -> BadTable:
+        """Return the error for this doubt, whose cell is at the place `field`."""
+        if self.choices:
+            return UnclearTable(self.said, field=field, choices=self.choices)
+        return BadTable(self.said, field=field, fix=self.fix)
+
+
+@dataclass(frozen=True)
+class Numbers:
+    """`floats` has NaN for each cell that is no number. Where a float is not precise enough, `exact` decides."""
+
+    floats: Any
+    gaps: Any
+    exact: Callable[[int], Fraction]
+    remarks: tuple[str, ...] = ()
+    doubt: Doubt | None = None
+
+    def take(self, rows: Any) -> Numbers:
+        if len(rows) == len(self.floats):
+            return self
+        return Numbers(self.floats[rows], self.gaps[rows], lambda at: self.exact(rows[at]), self.remarks)
+
+    def merge(self, rows: Any, own: Numbers) -> Numbers:
+        """Return these numbers with `own` in place of those at the ascending indexes `rows`."""
+        floats, gaps = self.floats.copy(), self.gaps.copy()
+        floats[rows] = own.floats
+        gaps[rows] = own.gaps
+
+        def read_exactly(at: int) -> Fraction:
+            place = int(np.searchsorted(rows, at))
+            return own.exact(place) if place < len(rows) and rows[place] == at else self.exact(at)
+
+        return replace(own, floats=floats, gaps=gaps, exact=read_exactly)
+
+    def with_zeros(self) -> Numbers:
+        floats = np.where(self.gaps, 0, self.floats)
+        return replace(self, floats=floats, exact=lambda at: Fraction() if self.gaps[at] else self.exact(at))
+
+
+def array_of(values: Any) -> Any:
+    """Keeps each cell as it is. numpy would drop a mask, and turn a mixed list into texts or floats."""
+    if hasattr(values, "filled") or (hasattr(values, "isna") and values.ndim == 1 and values.hasnans):
+        values = values.tolist()
+    return np.asarray(values, dtype=None if hasattr(values, "__array__") else object)
+
+
+def numbers_in(flat: Any) -> Numbers:
+    """A float means the decimal that Python prints for it."""
+    if flat.dtype.kind in "biuf":
+        floats = np.ma.filled(flat if flat.dtype.kind == "f" else flat.astype(float), np.nan)
+        gaps = np.isnan(floats)
+        floats = np.where(np.isinf(floats), np.nan, floats)
+    else:
+        floats = np.array([_float_of(cell) for cell in flat], float)
+        gaps = np.isnan(floats)
+        gaps[gaps] = [is_gap(str(cell)) for cell in flat[gaps]]
+    return Numbers(floats, gaps, lambda at: _fraction_of(flat[at]))
+
+
+def _fraction_of(cell: Any) -> Fraction:
+    return Fraction(int(cell)) if isinstance(cell, int | np.integer | np.bool_) else Fraction(str(cell))
+
+
+def _float_of(cell: Any) -> float:
+    if isinstance(cell, int | Fraction):
+        return float(max(-1e300, min(cell, 1e300)))
+    if isinstance(cell, np.integer | np.bool_) and not isinstance(cell, np.timedelta64):
+        return float(cell)
+    return float(str(cell)) if isinstance(cell, float | np.floating | Decimal) and math.isfinite(cell) else math.nan

@@ -1,0 +1,111 @@
+"""Compares the rows that remain with the highest totals that were left out. If they give more, some count twice."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any
+
+import numpy as np
+
+from quorate.tables.row_sums import SAMPLE_ROWS, RowSums
+
+if TYPE_CHECKING:
+    from quorate.tables.text_column import TextColumn
+    from quorate.tables.total_labels import Labels
+
+CHANCE_MAX = 1e-4
+CHANCE_AMONG_SUBTOTALS = 0.1
+"""Where some subtotals were found, little suffices to doubt that they are all."""
+UNLISTED_MAX = 0.2
+"""Without gaps, a total may exceed its parts by this share, for a category such as Unknown that has no row."""
+TOLERANCE = 0.005
+"""Offices perturb or revise cells one by one, so parts may exceed their total by more than rounding explains."""
+
+
+def highest_totals(sums: RowSums, labelled: Sequence[Labels], is_total: Any) -> Any:
+    """The largest labelled total, and the others of its level: `Total, All ages` in each year."""
+    worded = [(labels, labels.categories) for labels in labelled if labels.categories]
+    named = [(labels.sums | labels.phrases | categories.wholes) & is_total for labels, categories in worded]
+    rows = np.flatnonzero(np.any(named, axis=0))
+    if not len(rows):
+        return rows
+    sizes = abs(sums.values(rows))
+    ranks = (sizes / np.maximum(sizes.max(axis=1, keepdims=True), sums.units)).mean(axis=0)
+    top = rows[(np.sum(named, axis=0)[rows] + ranks).argmax()]
+    for (labels, categories), is_named in zip(worded, named, strict=True):
+        if is_named[top]:
+            # Total East stands beside Total West, but Total stands above Subtotal.
+            is_same = categories.codes == categories.codes[top]
+            rows = rows[(is_same if labels.sums[top] else is_named)[rows]]
+    return rows
+
+
+def overlapping(sums: RowSums, totals: Any, left: Any, keys: Sequence[TextColumn]) -> list[int]:
+    """The largest of the rows that are `left`, if they exceed the `totals`."""
+    rows = np.flatnonzero(left)
+    if not len(totals) or len(rows) < 3 or not _excess(sums, totals, rows)[0]:
+        return []
+    if len(totals) > 1 and _are_subtotals(sums, totals, rows, keys):
+        return []
+    for side in (rows[rows < totals[-1]], rows[rows > totals[0]]):
+        if 0 < len(side) < len(rows) and _excess(sums, totals, side)[1]:
+            return []
+    for key in keys:  # some years may have no total
+        codes = key.distinct()[1]
+        covered = rows[np.isin(codes[rows], codes[totals])]
+        if np.isin(codes[totals], codes[rows]).all() and not key.blanks()[totals].any():
+            rows = covered
+    return _excess(sums, totals, rows)[0]
+
+
+def _are_subtotals(sums: RowSums, totals: Any, rows: Any, keys: Sequence[TextColumn]) -> bool:
+    """Each adds up under a name of its own, and the few other rows belong to no group."""
+    if len(totals) > SAMPLE_ROWS or not all(len(key.take(totals).distinct()[0]) == len(totals) for key in keys):
+        return False
+    is_most = sums.values(rows).sum() < 1.5 * sums.values(totals).sum()
+    return bool(is_most and sums.sums_neighbours(totals, rows).all())
+
+
+def _excess(sums: RowSums, totals: Any, rows: Any) -> tuple[list[int], bool]:
+    """The largest row if the columns of amounts mostly exceed their totals, and whether they mostly equal them."""
+    stated, parts = sums.values(totals), sums.values(rows)
+    whole, added = stated.sum(axis=1), parts.sum(axis=1)
+    is_amount = (stated.max(axis=1) >= parts.max(axis=1)) & (added > 0.9 * abs(parts).sum(axis=1))
+    is_amount &= stated.mean(axis=1) > 1.2 * parts.mean(axis=1)
+    is_amount &= [not (np.diff(column[:100]) == 1).all() for column in sums.columns]  # the numbers of the rows
+    slack = TOLERANCE * whole + sums.units[:, 0] * len(rows) ** 0.5
+    is_more = is_amount & (added > whole + slack)
+    equal = np.count_nonzero(is_amount & (abs(added - whole) <= slack))
+    if is_more.sum() > equal and 2 * is_more.sum() >= is_amount.sum():
+        return [int(rows[parts[is_more][-1].argmax()])], False
+    return [], bool(equal)
+
+
+def missed_totals(sums: RowSums, is_total: Any, highest: Any, rows: Any) -> list[int]:
+    """Some of the remaining `rows` that still seem to be sums of others."""
+    if not _may_be_partial(sums, np.flatnonzero(is_total), highest, rows):
+        return sums.containing(rows, CHANCE_MAX)
+    return sums.containing(rows, CHANCE_AMONG_SUBTOTALS) or _above_subtotals(sums, is_total, rows)
+
+
+def _may_be_partial(sums: RowSums, totals: Any, highest: Any, rows: Any) -> bool:
+    """Whether totals were found, but nothing shows that the remaining `rows` are just their parts."""
+    if not len(totals):
+        return False
+    whole = sums.values(rows).sum(axis=1, keepdims=True)
+    stated = np.column_stack([sums.values(one).sum(axis=1) for one in (totals, highest, totals[:1], totals[-1:])])
+    return not sums.agree(stated, whole, len(rows)).any()
+
+
+def _above_subtotals(sums: RowSums, is_total: Any, rows: Any) -> list[int]:
+    """A first or last row that exceeds each subtotal and all other `rows` together: not all its parts are listed."""
+    if not len(rows) or not is_total[rows[0] : rows[-1]].any():
+        return []
+    for row in {0, sums.height - 1} & {rows[0], rows[-1]}:
+        own, largest, parts = sums.values(row), sums.values(is_total).max(axis=1), sums.values(rows[rows != row])
+        floor = np.maximum(largest, parts.sum(axis=1))
+        is_above = (own > floor) & (np.any(sums.gaps) | (own < (1 + UNLISTED_MAX) * floor))
+        is_amount = is_above | (largest > parts.max(axis=1))  # rates do not count
+        if 2 * is_above.sum() > is_amount.sum():
+            return [row]
+    return []

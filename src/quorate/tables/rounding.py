@@ -1,0 +1,126 @@
+"""Chooses the decimal places of a column, and rounds to them exactly: a half goes to the even neighbour."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from quorate.errors import BadTable
+from quorate.tables.numbers import Numbers
+
+PLACES_MAX = 18
+FOUND_PLACES_MAX = 9
+"""Numbers with more places are tiny, or come from a computation."""
+KEPT_DIGITS = 12
+KEPT_DIGITS_MIN = 6
+RANGED_DIGITS_MIN = 3
+FLOAT_DIGITS = 15
+WHOLE_LIMIT = 2**63
+SUM_LIMIT = 2**60
+Where = Callable[[int], str]
+"""Says where the cell with this index is, such as `row 7 of a.csv, column age`."""
+
+
+class Rounded(NamedTuple):
+    """`is_cut` says that more than the noise of floats was lost, though the user stated no places."""
+
+    integers: Any
+    places: int
+    is_cut: bool = False
+
+
+def rounded(numbers: Numbers, places: int | None, name: str, where: Where) -> Rounded:
+    top = int(np.abs(numbers.floats).argmax())
+    largest = abs(float(numbers.floats[top]))
+    if largest > WHOLE_LIMIT:
+        raise _too_large(largest, places or 0, where(top))
+    digits = _digits(largest)
+    if places is None:
+        found = _short_decimals(numbers.floats, digits) or _long_decimals(numbers, largest, digits, where)
+        if found.is_cut and digits + PLACES_MAX < KEPT_DIGITS_MIN:
+            limit = f"{PLACES_MAX} decimal places"
+            raise BadTable(
+                f"the largest value, {largest:g}, is too small to represent",
+                field=where(top),
+                limit=limit,
+                fix="use a smaller unit",
+            )
+        return found
+    integers = _integers(numbers, places, where)
+    if largest and not integers.any():
+        needed = rounded(numbers, None, name, where).places
+        said = f"with {places} decimal places, {numbers.floats[top]:g} and all other numbers of {name} round to 0"
+        raise BadTable(said, field=where(top), fix=f"pass --places {needed} (places= in Python)")
+    return Rounded(integers, places)
+
+
+def rounded_for_range(numbers: Numbers, bound: float, where: Where) -> Rounded:
+    """Operators see the places. So they follow from `bound`, the size of a stated range, and not from the cells."""
+    top = int(np.abs(numbers.floats).argmax())
+    largest = abs(float(numbers.floats[top]))
+    places = _most_places(max(bound, largest), len(numbers.floats))
+    if _digits(largest) + places < RANGED_DIGITS_MIN:
+        said = f"the specified range leaves {places} decimal places, too few for numbers up to {largest:g}"
+        raise BadTable(said, field=where(top), fix="specify a narrower range, or pass --places (places= in Python)")
+    return Rounded(_integers(numbers, places, where), places, is_cut=True)
+
+
+def _digits(size: float) -> int:
+    return math.floor(math.log10(size)) + 1 if size else 0
+
+
+def _most_places(size: float, count: int) -> int:
+    """They leave room for the sum of `count` numbers of this size."""
+    room = math.floor(math.log10(SUM_LIMIT / count) - math.log10(size))
+    return max(0, min(max(FOUND_PLACES_MAX, KEPT_DIGITS - _digits(size)), room, PLACES_MAX))
+
+
+def _short_decimals(floats: Any, digits: int) -> Rounded | None:
+    """The fewest places with which nothing is lost."""
+    most = min(max(FOUND_PLACES_MAX, KEPT_DIGITS - digits), FLOAT_DIGITS - digits, PLACES_MAX)
+    for places in range(most + 1):
+        for part in (floats[:100], floats):
+            whole = np.multiply(part, 10.0**places, dtype=float)
+            integers = np.rint(whole, out=whole).astype(np.int64)
+            if places:
+                whole /= 10.0**places
+            if not np.array_equal(whole.astype(part.dtype, copy=False), part):
+                break
+        else:
+            return Rounded(integers, places)
+    return None
+
+
+def _long_decimals(numbers: Numbers, largest: float, digits: int, where: Where) -> Rounded:
+    most = _most_places(largest, len(numbers.floats))
+    for tried in sorted({max(0, min(most, FLOAT_DIGITS - digits)), most}):
+        integers, places = _integers(numbers, tried, where), tried
+        while places and not (integers % 10).any():
+            integers //= 10
+            places -= 1
+        if tried - places >= 3:  # what follows so many zeros in every cell is noise, as in 18.430000000000007
+            break
+    lost = np.abs(integers / 10.0**places - numbers.floats).max()
+    return Rounded(integers, places, bool(lost > largest * (1e-13 if tried - places >= 3 else 3e-16)))
+
+
+def _integers(numbers: Numbers, places: int, where: Where) -> Any:
+    scaled = numbers.floats.astype(float) * 10.0**places
+    whole = np.rint(scaled)
+    error = np.abs(scaled) * 2 * max(float(np.finfo(numbers.floats.dtype).eps), 2.0**-52)
+    is_unsure = 0.5 - np.abs(scaled - whole) <= error
+    integers = np.where(is_unsure, 0, whole).astype(np.int64)
+    for at in np.flatnonzero(is_unsure).tolist():
+        integer = round(numbers.exact(at) * 10**places)
+        if not -WHOLE_LIMIT <= integer < WHOLE_LIMIT:
+            raise _too_large(numbers.floats[at], places, where(at))
+        integers[at] = integer
+    return integers
+
+
+def _too_large(number: float, places: int, place: str) -> BadTable:
+    limit, fix = f"64 bits, including {places} decimal places", "use a larger unit, or fewer decimal places"
+    return BadTable(f"the value {number:g} is too large", field=place, limit=limit, fix=fix)

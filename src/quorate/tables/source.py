@@ -1,0 +1,153 @@
+"""What a table needs of its source, and the source for columns that are in memory already."""
+
+from __future__ import annotations
+
+import unicodedata
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+from functools import cached_property
+from typing import TYPE_CHECKING, Any
+
+import numpy as np
+
+from quorate.errors import BadTable
+from quorate.tables.numbers import Numbers, array_of, numbers_in
+from quorate.tables.total_labels import Labels, labels_of
+from quorate.tables.totals import Totals, totals_of
+
+if TYPE_CHECKING:
+    from quorate.tables.text_column import TextColumn
+
+LABEL_COLUMNS_MAX = 24
+
+
+class Source(ABC):
+    names: list[str]
+    rows: Any
+    """The number by which the user knows each row."""
+    numbering = range(0)
+    """The numbers of all rows of the file, if it has more than the rows of data."""
+    is_selected: Any = None
+    """For each row whether the user has selected it, if there is a selection."""
+    aliases: Sequence[Sequence[str]] = ()
+    form = ""
+    """How the file was read, in words."""
+    skipped: Sequence[str] = ()
+    elsewhere = ""
+    """Ends a refusal if the file has other tables."""
+    is_plain = True
+    seeks_totals = True
+    header_doubt: BadTable | None = None
+    """The header may be data. This is the refusal, unless the user calls a column by its name there."""
+
+    def __init__(self) -> None:
+        self._numbers: dict[int, Numbers] = {}
+        self._totals_by_use: dict[tuple[int, ...], Totals] = {}
+
+    @abstractmethod
+    def cells(self, index: int) -> Any: ...
+
+    def numbers(self, index: int) -> Numbers:
+        if index not in self._numbers:
+            self._numbers[index] = self._read_numbers(index)
+        return self._numbers[index]
+
+    def _read_numbers(self, index: int) -> Numbers:
+        return numbers_in(self.cells(index))
+
+    def totals(self, used: Sequence[int]) -> Totals:
+        if used and tuple(used) not in self._totals_by_use:
+            columns = [self.numbers(index).floats.astype(float) for index in used]
+            self._totals_by_use[tuple(used)] = totals_of(columns, *self._labels_and_keys)
+        return self._totals_by_use.get(tuple(used), Totals())
+
+    @cached_property
+    def _labels_and_keys(self) -> tuple[list[Labels], list[TextColumn]]:
+        columns = self._label_columns()
+        return list(labels_of(columns)), list(columns.values())
+
+    def _label_columns(self) -> dict[int, TextColumn]:
+        from quorate.tables.text_column import column_with  # pyarrow is slow to import
+
+        arrays = {at: self.cells(at) for at in range(len(self.names)) if self.cells(at).dtype.kind in "OU"}
+        texts = [at for at, cells in arrays.items() if any(isinstance(cell, str) for cell in cells)]
+        return {at: column_with(list(map(str, arrays[at]))) for at in texts[:LABEL_COLUMNS_MAX]}
+
+    @property
+    def hidden(self) -> Any:
+        """A mask of the rows that the file hides."""
+        return np.False_
+
+    def find_formulas(self, used: Sequence[int]) -> Any:
+        """Return masks of the rows whose formulas surely, or possibly, aggregate other rows."""
+        return np.zeros((2, len(self.rows)), bool)
+
+    def find_currencies(self, index: int) -> dict[str, Any]:
+        """Return a mask of the rows for each currency that the formats of a column show."""
+        return {}
+
+    def find_sheet_doubt(self, name: str, *, is_found: bool) -> BadTable | None:
+        """Return the question which sheet is meant, if another one has this column."""
+        return None
+
+    def show_row(self, at: int) -> str:
+        """Return the first cells of a row, as far as they have been unpacked."""
+        cells = {index: numbers.floats[at] for index, numbers in self._numbers.items()}
+        labels = (key[at].strip() for key in self._labels_and_keys[1])
+        return " | ".join(filter(None, (*labels, *(f"{cell:.15g}" for cell in cells.values()))))
+
+    def advice(self, name: str) -> str:
+        """The option that may bring out a column that was not found."""
+        return ""
+
+
+class ArraySource(Source):
+    """A DataFrame, a dict of columns or an array. Rows count from 0, as in numpy."""
+
+    seeks_totals = False
+
+    def __init__(self, source: Any, columns: Sequence[str] | None) -> None:
+        super().__init__()
+        named = _named(source, columns)
+        self.names = [str(name) for name, _ in named]
+        self._arrays = [array_of(cells) for _, cells in named]
+        self.rows = range(self._arrays[0].size if named else 0)
+        for name, array in zip(self.names, self._arrays, strict=True):
+            if array.shape != (len(self.rows),):
+                raise BadTable(
+                    f"the column has the shape {array.shape}, instead of one value for each row",
+                    field=f"column {name}",
+                    fix="pass lists of equal length",
+                )
+
+    def cells(self, index: int) -> Any:
+        return self._arrays[index]
+
+
+def folded(name: object) -> str:
+    return " ".join(unicodedata.normalize("NFKC", str(name)).casefold().split())
+
+
+def rows_in_words(numbers: Sequence[int]) -> str:
+    listed = ", ".join(map(str, numbers[:5]))
+    if len(numbers) > 5:
+        return f"rows {listed} and {len(numbers) - 5:,} more"
+    return f"rows {listed}" if len(numbers) > 1 else f"row {listed}"
+
+
+def _named(source: Any, columns: Sequence[str] | None) -> list[tuple[Any, Any]]:
+    source = source.to_frame() if hasattr(source, "to_frame") else source
+    if hasattr(source, "items"):
+        return list(source.items())
+    array = array_of(source)
+    if array.dtype.names:
+        return [(name, array[name]) for name in array.dtype.names]
+    array = array[:, None] if array.ndim == 1 else array
+    if array.ndim != 2 or (columns is not None and len(columns) != array.shape[1]):
+        fix = "pass rows of equal length, and one name for each column"
+        raise BadTable(
+            f"the array has the shape {array.shape}, which does not match rows and named columns",
+            field="the table",
+            fix=fix,
+        )
+    return list(zip(range(array.shape[1]) if columns is None else columns, array.T, strict=True))

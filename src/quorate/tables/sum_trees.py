@@ -1,0 +1,108 @@
+"""Reads a whole table as levels of subtotals. Blocks begin where the last one ended, which chance hardly brings
+about. So this works where single sums prove too little: with short numbers, rounding and gaps."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import takewhile
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from quorate.tables.row_sums import GROUP_ROWS_MAX, RowSums
+
+TREE_ROWS_MAX = 2000
+BEAM_WIDTH = 12
+BEAM_DIGITS = 4
+"""A reading that falls so far behind the best one is given up."""
+BLOCK_COST = 0.5
+"""The digits that a block must earn. Small numbers add up by chance, and nearly anything fits beside a gap."""
+UNEVEN_COST = 2
+KNOWN_PART_DIGITS = 0.35
+"""It says a little that a row exceeds the known parts by just what their gaps would usually hold."""
+DIGITS_MIN = 1
+
+
+class Tree(NamedTuple):
+    """One reading of the rows so far."""
+
+    digits: float = 0
+    heads: tuple[int, ...] = ()
+    guessed: frozenset[int] = frozenset()
+    """The heads with gaps among their parts, unless the sum above them confirms them."""
+    roots: tuple[tuple[int, int], ...] = ()
+    """The level and the row of all that is in no sum yet, the latest first."""
+
+
+def tree_of(sums: RowSums, rows: Any) -> Tree:
+    """The best reading of the `rows`, with all heads below or all above."""
+    if not 6 <= len(rows) <= TREE_ROWS_MAX:
+        return Tree()
+    amounts = [
+        np.where(gaps, np.nan, column)
+        for column, gaps in zip(sums.columns, sums.gaps, strict=True)
+        if _may_hold_sums(column[rows[~gaps[rows]]])
+    ]
+    trees = [tree for order in (1, -1) if amounts for tree in _readings(RowSums(amounts), rows[::order].tolist())]
+    return max(filter(_is_convincing, trees), default=Tree())
+
+
+def _is_convincing(tree: Tree) -> bool:
+    level, last = _latest_block(tree)
+    loose = 0 if level else len(last)
+    return len(tree.heads) > 1 and tree.digits >= DIGITS_MIN + UNEVEN_COST * loose
+
+
+def _latest_block(tree: Tree) -> tuple[int, list[int]]:
+    level = tree.roots[0][0]
+    return level, [row for _, row in takewhile(lambda root: root[0] == level, tree.roots)]
+
+
+def _may_hold_sums(values: Any) -> bool:
+    """Years and serial numbers do not."""
+    steps = np.diff(values)
+    return bool((steps > 0).any() and (steps < 0).any() and values.max() > 1.5 * values.min())
+
+
+def _readings(sums: RowSums, rows: list[int]) -> list[Tree]:
+    """A beam search: each row is either data, or the sum of the latest roots."""
+    cells = np.where(sums.gaps, np.nan, sums.columns)
+    trees = [Tree(roots=((0, rows[0]),))]
+    for count, row in enumerate(rows[1:]):
+        grown = sorted((one for tree in trees for one in _grown(sums, cells, tree, row)), reverse=True)
+        if not grown or (count > GROUP_ROWS_MAX and grown[0].digits <= 0):
+            return []
+        trees = [tree for tree in grown[:BEAM_WIDTH] if tree.digits > grown[0].digits - BEAM_DIGITS]
+    return trees
+
+
+def _grown(sums: RowSums, cells: Any, tree: Tree, row: int) -> Iterator[Tree]:
+    level, parts = _latest_block(tree)
+    if level or len(parts) < GROUP_ROWS_MAX:
+        yield tree._replace(roots=((0, row), *tree.roots))
+    yield from _with_head(sums, cells, tree, row, parts)
+    # In an uneven tree, single rows stand beside subtotals.
+    roots = [part for _, part in tree.roots[:GROUP_ROWS_MAX]]
+    counts = np.arange(1, len(roots) + 1)
+    fits = sums.agree(cells[:, [row]], np.cumsum(cells[:, roots], axis=1), counts).any(axis=0)
+    for count in counts[fits & (counts > 1) & (counts != len(parts))][:1]:
+        for one in _with_head(sums, cells, tree, row, roots[:count]):
+            yield one._replace(digits=one.digits - UNEVEN_COST)
+
+
+def _with_head(sums: RowSums, cells: Any, tree: Tree, row: int, parts: list[int]) -> Iterator[Tree]:
+    head, block = cells[:, [row]], cells[:, parts]
+    added, gaps = np.nansum(block, axis=1, keepdims=True), np.isnan(block).sum(axis=1, keepdims=True)
+    is_exact = sums.agree(head, added, len(parts))
+    if 2 * np.count_nonzero(is_exact | ((gaps > 0) & (head > added))) < max(1, np.count_nonzero(abs(head) > 0)):
+        return
+    if is_exact.any():
+        digits = sums.digits(row, parts) - np.log10(len(parts))
+        guessed = tree.guessed.difference(parts if digits > 0 else ())
+    else:
+        is_usual = (head <= added + 2 * gaps * np.fmax.reduce(block, axis=1, keepdims=True)).all()
+        digits = is_usual * KNOWN_PART_DIGITS * min(4, (block > 0).sum(axis=1).min())
+        guessed = tree.guessed | {row}
+    level = max(tree.roots[: len(parts)])[0]
+    roots = ((level + 1, row), *tree.roots[len(parts) :])
+    yield Tree(tree.digits + digits - BLOCK_COST, (*tree.heads, row), guessed, roots)

@@ -1,0 +1,190 @@
+"""Finds the rows that may be totals of others.
+
+A row is left out unasked only if its formula says that it is a total, or if it has a plain label and adds up. Every
+other sign is a guess, and then the user decides. Within the search, a *sure* row is one that later steps can build on.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+import numpy as np
+
+from quorate.tables.group_sums import blank_category, share_proved, summing_group
+from quorate.tables.hierarchies import parent_rows
+from quorate.tables.labelled_totals import claims_a_sum, labelled_totals, set_apart
+from quorate.tables.reconciliation import highest_totals, missed_totals, overlapping
+from quorate.tables.row_sums import BEYOND_CHANCE, SAMPLE_ROWS, RowSums
+from quorate.tables.sum_trees import tree_of
+from quorate.tables.total_labels import Labels, derived, dimensions
+
+if TYPE_CHECKING:
+    from quorate.tables.text_column import TextColumn
+
+LEVELS_MAX = 5
+CERTAIN_DIGITS = 15
+"""A row that agrees with the sum of all others in so many digits is sure without a label."""
+
+
+class Totals(NamedTuple):
+    """Indexes of rows. `namesakes` have the label of a total, but numbers that are too small for one."""
+
+    sure: Sequence[int] = ()
+    """The file states that these are totals."""
+    doubtful: Sequence[int] = ()
+    namesakes: Sequence[int] = ()
+    nested: Sequence[int] = ()
+    """These contain other rows, and leaving them out would not make all count once."""
+    trailing: Sequence[int] = ()
+    """These follow the last total, are not in it, and count as data."""
+    breakdown: Sequence[int] = ()
+    """These follow the first total and add up to it, and other rows follow them."""
+    ratios: Sequence[int] = ()
+    """These have a label such as Percent change, in a table that has nested rows."""
+
+
+def totals_of(
+    columns: Sequence[Any], labelled: Sequence[Labels], keys: Sequence[TextColumn], formulas: Any = (False, False)
+) -> Totals:
+    """Find the totals. `keys` may group the rows, and `formulas` has masks of the sure and the doubtful formulas."""
+    if not columns or len(columns[0]) < 2:
+        return Totals(*(np.flatnonzero(mask).tolist() for mask in formulas))
+    sums = RowSums(columns)
+    keys = [one for key in keys for one in dimensions(key)]
+    has_number = ~np.all(sums.gaps, axis=0)
+    stated, sure, doubtful, named, nested = labelled_totals(sums, labelled, keys, has_number)
+    stated |= formulas[0]
+    sure |= formulas[0]
+    doubtful |= formulas[1]
+    calculated, trailing = _below_total(sums, sure, has_number, keys)
+    doubtful[calculated] = True
+    nested[_mark_unlabelled(sums, keys, sure, doubtful, has_number)] = True
+    left = has_number & ~(sure | doubtful)
+    highest = highest_totals(sums, labelled, sure | doubtful)
+    # The parts give more without counting twice where totals have gaps, or where a formula covers only some rows.
+    is_explained = np.any(formulas[0]) or _adds_up_between_gaps(sums, labelled, keys, highest, sure | doubtful)
+    if not is_explained and (largest := overlapping(sums, highest, left, keys)):
+        subtotals = _explaining(sums, highest, np.flatnonzero(left))
+        doubtful[subtotals], left[subtotals] = True, False
+        nested[largest] |= not subtotals
+    rows = np.flatnonzero(left)
+    if np.array_equal(left, has_number):
+        doubtful[sums.near_total(rows) or blank_category(sums, keys, rows) or set_apart(labelled, keys, left)] = True
+    doubtful[sums.outer_means(rows)] = True
+    if not (nested & left).any():
+        nested[missed_totals(sums, sure | doubtful, highest, rows) or parent_rows(sums, keys, rows)] = True
+    masks = (stated, (sure | doubtful) & ~stated, named & ~sure & ~doubtful, nested & left, trailing & left)
+    breakdown = _find_breakdown(sums, sure | doubtful | nested, has_number)
+    ratios = np.any([derived(key) for key in keys], axis=0) & left if (nested & left).any() else []
+    return Totals._make([*(np.flatnonzero(one).tolist() for one in masks), breakdown, np.flatnonzero(ratios).tolist()])
+
+
+def _find_breakdown(sums: RowSums, is_total: Any, has_number: Any) -> list[int]:
+    """Return the rows right below the first total that add up to it, unless no others follow."""
+    if not is_total.any():
+        return []
+    total = int(is_total.argmax())
+    below = np.flatnonzero(has_number[total + 1 :]) + total + 1
+    end = sums.breakdown_end(total, below) if len(below) > 2 else None
+    return list(map(int, below[:end])) if end and end < len(below) else []
+
+
+def _mark_unlabelled(sums: RowSums, keys: Sequence[TextColumn], sure: Any, doubtful: Any, has_number: Any) -> list[int]:
+    """Adds to `sure` and `doubtful` what only arithmetic shows. Returns the nested rows."""
+    if len(lone := np.flatnonzero(doubtful & ~sure)) == 1 and not (sure | doubtful).all():
+        # a weak label does not weaken the arithmetic
+        sure[lone] = sums.digits(int(lone[0]), np.flatnonzero(~(sure | doubtful))) >= CERTAIN_DIGITS
+    tree = tree_of(sums, np.flatnonzero(~(sure | doubtful)))
+    if tree.guessed:
+        return sorted(tree.heads)
+    left = ~(sure | doubtful)
+    left[list(tree.heads)] = False
+    unnamed = sorted(tree.heads) + _unnamed(sums, left)
+    if unnamed:
+        # If the remaining rows are just the parts of one total, those that were set aside are not.
+        parts = np.setdiff1d(np.flatnonzero(~(sure | doubtful)), unnamed, assume_unique=True)
+        tops = (unnamed[0], unnamed[-1], *np.flatnonzero(sure)[:1], *np.flatnonzero(sure)[-1:])
+        sure[unnamed] = any(sums.digits(top, parts) >= CERTAIN_DIGITS for top in tops)
+    grouped, nested = _grouped(sums, keys, ~(sure | doubtful), has_number)
+    doubtful[grouped] = True
+    doubtful[_unnamed(sums, ~(sure | doubtful)) if grouped else unnamed] = True
+    doubtful[_second_breakdowns(sums, sure | doubtful)] = True
+    return nested
+
+
+def _adds_up_between_gaps(
+    sums: RowSums, labelled: Sequence[Labels], keys: Sequence[TextColumn], highest: Any, is_total: Any
+) -> bool:
+    if not len(highest) or not np.any(sums.gaps):
+        return False
+    is_withheld = np.any([claims_a_sum(labels) for labels in labelled], axis=0) & np.all(sums.gaps, axis=0)
+    return share_proved(sums, keys, highest, np.flatnonzero(~(is_total | is_withheld))) == 1
+
+
+def _explaining(sums: RowSums, totals: Any, rows: Any) -> list[int]:
+    """The subtotals without which the rows give their one total, as in a pivot table."""
+    found = sums.subtotals(rows, digits_min=0) if len(totals) == 1 else []
+    return found if found and sums.digits(totals[0], np.setdiff1d(rows, found)) else []
+
+
+def _grouped(sums: RowSums, keys: Sequence[TextColumn], left: Any, has_number: Any) -> tuple[list[int], list[int]]:
+    """The rows of each label that is the sum of the others, and those of one that the others hold several times."""
+    rows: list[int] = []
+    for _ in range(LEVELS_MAX):
+        group = summing_group(sums, keys, left, has_number)
+        if not group:
+            break
+        if group.is_nested:
+            return rows, group.rows.tolist()
+        left[group.rows] = False
+        rows += group.rows.tolist()
+    return rows, []
+
+
+def _second_breakdowns(sums: RowSums, is_total: Any) -> list[int]:
+    """Below each of several totals, a few rows may split it in another way than the rest: town and country."""
+    totals = np.flatnonzero(is_total)
+    if not 1 < len(totals) <= SAMPLE_ROWS:
+        return []
+    found = []
+    for total, end in zip(totals, [*totals[1:], sums.height], strict=True):
+        group = sums.leading_group(np.arange(total + 1, end))
+        if group and sums.digits(total, group) > BEYOND_CHANCE:
+            found += group
+    return found
+
+
+def _unnamed(sums: RowSums, left: Any) -> list[int]:
+    """The totals that only arithmetic shows, level by level."""
+    unnamed: list[int] = []
+    for _ in range(LEVELS_MAX):
+        rows = np.flatnonzero(left)
+        found = sums.grand_total(rows) or (sums.subtotals(rows) if len(rows) > 3 else []) or sums.leading_group(rows)
+        if not found:
+            break
+        left[found] = False
+        unnamed += found
+    return unnamed
+
+
+def _below_total(sums: RowSums, sure: Any, has_number: Any, keys: Sequence[TextColumn]) -> tuple[Any, Any]:
+    """Masks of the last rows that are not in the total: those calculated from it, such as a tax, and the others."""
+    calculated, below = np.zeros((2, sums.height), bool)
+    if sure.any() and len(rows := _outside_total(sums, sure, has_number)):
+        below[rows] = True
+        calculated[rows] = sums.digits(np.flatnonzero(sure)[-1], rows) > 0  # a second breakdown
+        for key in keys[:2]:
+            is_derived = derived(key)
+            if not (is_derived & has_number & ~sure & ~below).any():  # else Tax is an item like any other
+                calculated |= is_derived & below
+    return calculated, below & ~calculated
+
+
+def _outside_total(sums: RowSums, sure: Any, has_number: Any) -> Any:
+    rows, total = np.flatnonzero(has_number & ~sure), int(np.flatnonzero(sure)[-1])
+    above, below = rows[rows < total], rows[rows > total]
+    if not len(above):
+        rest = below[sums.breakdown_end(total, below) or len(below) :]
+        return rest if len(rest) == 1 and sums.values(rest).any() else []
+    return below if len(below) <= max(3, len(above) // 2) and sums.digits(total, above) else []

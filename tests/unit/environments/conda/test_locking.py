@@ -1,0 +1,446 @@
+"""Locking conda packages with the real solver, against a small channel in a folder."""
+
+import functools
+import hashlib
+import json
+import shutil
+import subprocess
+import sys
+import threading
+from datetime import UTC, datetime
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
+from tests.support.listed_channel import record, write_channel
+from tests.support.r_notebooks import r_notebook
+
+from quorate.environments.conda import summary
+from quorate.environments.conda.locking import lock_conda
+from quorate.environments.conda.needs import CondaLock, CondaNeeds
+from quorate.environments.conda.project import read_conda_project
+from quorate.environments.conda.system_packages import SHELL_TOOLS
+from quorate.environments.version_options import UnmetPin, VersionOptions
+from quorate.errors import BadScript, InvalidField, MissingPackage, WorldError
+from quorate.execute.packages.conda import MIRROR_VARIABLE
+from quorate.files.user_notes import ProgressNote
+
+R36, R44, R45 = "r-base >=3.6,<3.7", "r-base >=4.4,<4.5", "r-base >=4.5,<4.6"
+PY38, PY313 = "python >=3.8,<3.9", "python >=3.13,<3.14"
+RECORDS = [
+    *(record(name, "1.0") for name in (*SHELL_TOOLS, "jq", "pandoc", "echo", "libgcc", "mkl", "zstd")),
+    *(record(name, "2.0") for name in ("openssl", "readline", "zlib")),
+    record("gcc_impl_linux-64", "14", "libgcc"),
+    record("glib", "2.0", "python"),
+    record("libblas", "3.9", "mkl", build="2_mkl", build_number=2),
+    record("libblas", "3.9", build="1_openblas"),
+    *(record("python", version, "zlib") for version in ("2.7.15", "3.8.2", "3.8.6", "3.8.20")),
+    record("python", "3.13.1", day="2024-12-01"),
+    record("python", "3.15.0", day="2026-10-01"),
+    record("pandas", "1.0.1", PY38, "libblas", build="py38_0", day="2020-02-01"),
+    record("pandas", "1.0.5", PY38, "libblas", build="py38_0", day="2020-06-01"),
+    record("pandas", "1.5.3", PY38, "libblas", build="py38_0", day="2023-01-01"),
+    record("pandas", "2.2.3", PY313, "libblas", build="py313_0", day="2024-10-01"),
+    record("pytables", "3.6", "python", "pandas <1.5"),
+    record("flit_core", "3.0", "python"),
+    record("cupy", "1.0", "python", "__cuda"),
+    *(record("libgfortran", version) for version in ("3.0.0", "15.1")),
+    record("scipy", "1.1", "python", "libgfortran >=3.0"),
+    record("r-base", "3.4.1"),
+    record("r-base", "3.6.1", "glib"),
+    record("r-base", "3.6.3", "glib", day="2021-01-01"),
+    record("r-base", "4.4.1", "gcc_impl_linux-64", day="2024-06-01"),
+    record("r-base", "4.5.1", "gcc_impl_linux-64", day="2025-06-01"),
+    record("r-dplyr", "0.8.3", R36, "r-rlang", build="r36_0"),
+    record("r-dplyr", "1.0.6", R36, "r-rlang", build="r36_0", day="2021-05-01"),
+    record("r-dplyr", "1.1.4", R44, "r-rlang", build="r44_0", day="2024-07-01"),
+    record("r-dplyr", "1.1.4", R45, "r-rlang", build="r45_0", day="2025-07-01"),
+    record("r-rlang", "0.4.0", R36, day="2019-07-01"),
+    record("r-rlang", "0.4.11", R36, day="2021-05-01"),
+    record("r-rlang", "1.1.6", "r-base >=4.4", day="2025-04-01"),
+    record("r-mass", "7.3_54", "r-base <4.5", day="2021-05-01"),
+    record("r-ancient", "1.0", R36),
+    record("r-reticulate", "1.0", "r-base", "python"),
+    record("r-rmarkdown", "2.0", "r-base"),
+    record("r-irkernel", "1.0", "r-base"),
+    record("r-recent", "1.0", "r-base >=4.4"),
+]
+
+
+class Project:
+    """A project's folder, with the notes that locking it has printed."""
+
+    def __init__(self, folder):
+        self.folder = folder
+        self.notes = []
+
+    def write(self, name, text):
+        (self.folder / name).write_text(text)
+
+    def declare(self, *specs, channels=("conda-forge",)):
+        self.write("environment.yml", json.dumps({"channels": channels, "dependencies": specs}))
+
+    def write_renv_lock(self, r_version, **packages):
+        entries = {name: {"Version": one} if isinstance(one, str) else one for name, one in packages.items()}
+        self.write("renv.lock", json.dumps({"R": {"Version": r_version}, "Packages": entries}))
+
+    def lock(self, code=None, *, as_of="", nearest=False, packages_from=None, **needs):
+        moment = datetime.fromisoformat(as_of).replace(tzinfo=UTC) if as_of else None
+        options = VersionOptions(moment, nearest, packages_from and self.folder / packages_from)
+        project = read_conda_project([self.folder], options)
+        needs |= {"r_files": {"fit.R": code.encode()}} if code is not None else {}
+        return lock_conda(project, CondaNeeds(**needs), options, self._note)
+
+    def lock_python(self, **options):
+        return self.lock(is_python_required=True, **options)
+
+    def _note(self, line):
+        if not isinstance(line, ProgressNote):
+            self.notes.append(line)
+
+
+def versions_of(lock):
+    return {package.package: package.version for package in lock.packages}
+
+
+@pytest.fixture
+def project(tmp_path, monkeypatch):
+    monkeypatch.setenv(MIRROR_VARIABLE, write_channel(tmp_path / "channel", RECORDS))
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    monkeypatch.delenv("CONDA_PREFIX", raising=False)
+    monkeypatch.setattr(summary, "last_commit_time", lambda folder: None)
+    (tmp_path / "project").mkdir()
+    return Project(tmp_path / "project")
+
+
+@pytest.fixture
+def served(tmp_path, monkeypatch):
+    """Serves the folder that it returns as the channel."""
+    handler = functools.partial(SimpleHTTPRequestHandler, directory=tmp_path / "served")
+    with ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        monkeypatch.setenv(MIRROR_VARIABLE, f"http://user:secret@127.0.0.1:{server.server_port}/forge")
+        yield tmp_path / "served" / "forge"
+        server.shutdown()
+
+
+def test_a_job_that_needs_nothing_asks_no_channel(project, tmp_path):
+    shutil.rmtree(tmp_path / "channel")
+    project.write("renv.lock", "broken, but this is no R job")
+    assert project.lock(python="3.13", python_constraints={"pandas": "1.0.1"}) == CondaLock()
+
+
+@pytest.mark.slow
+def test_a_second_use_needs_neither_channel_nor_rattler(project, tmp_path):
+    first = project.lock("library(dplyr)")
+    shutil.rmtree(tmp_path / "channel")
+    code = (
+        "import sys; from quorate.environments.conda.locking import *; from quorate.environments.conda.project "
+        "import *; needs = CondaNeeds(r_files={'other.R': b'\\nlibrary(dplyr)'}); "
+        "print(lock_conda(CondaProject(), needs, VersionOptions(), print).packages, 'rattler' in sys.modules)"
+    )
+    assert subprocess.check_output([sys.executable, "-c", code], text=True) == f"{first.packages} False\n"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("asked", "chosen"), [("3.8", "3.8.20"), ("3.8.6", "3.8.6"), ("", "3.13.1")])
+def test_takes_the_last_python_that_fits_and_that_a_job_can_run(project, asked, chosen):
+    assert project.lock_python(python=asked).python == chosen
+
+
+def test_refuses_python_2(project):
+    project.declare("python=2.7")
+    with pytest.raises(UnmetPin, match=r"a job cannot run Python 2\.7, only 3\.6 to 3\.14"):
+        project.lock_python()
+
+
+def test_installs_all_that_the_environment_declares_with_openblas(project):
+    project.declare("python=3.8", "pandas=1.0", "pytables")
+    lock = project.lock_python()
+    assert lock.distributions == {"pandas": "1.0.5", "tables": "3.6"}
+    assert lock.summary == (("python", "3.8.20 with pandas 1.0.5 and 1 more, from environment.yml"),)
+    assert "mkl" not in versions_of(lock)
+
+
+def test_an_old_build_gets_the_fortran_library_that_it_can_load(project):
+    project.declare("scipy")
+    assert versions_of(project.lock_python())["libgfortran"] == "3.0.0"
+
+
+def test_a_version_under_pip_replaces_that_of_conda(project):
+    project.declare("python=3.8", "pandas=1.0.1", {"pip": ["Pandas==1.2.0"]})
+    assert project.lock_python(python_constraints={"pandas": "1.2.0"}).distributions == {}
+
+
+def test_r_is_never_older_than_the_first_that_runs(project):
+    assert versions_of(project.lock("1", as_of="2015-01-01"))["r-base"] == "3.6.3"
+    project.write_renv_lock("3.4.1")
+    with pytest.raises(UnmetPin, match=r"a job cannot run R 3\.4\.1, only 3\.5 and later"):
+        project.lock("1")
+
+
+def test_keeps_mkl_if_it_is_pinned(project):
+    project.declare("pandas", "libblas=*=*mkl")
+    assert "mkl" in versions_of(project.lock_python())
+
+
+def test_an_undeclared_import_changes_no_declared_package_and_is_no_c_library(project):
+    project.declare("python=3.8", "pandas")
+    lock = project.lock_python(python_packages=("tables", "zstd", "flit-core", "unknown"))
+    assert lock.distributions == {"pandas": "1.5.3", "flit-core": "3.0"}
+    assert "zstd" not in versions_of(lock)
+
+
+def test_takes_a_version_without_a_wheel_and_keeps_the_pins_of_what_it_brings(project):
+    lock = project.lock_python(python="3.8", python_pins={"tables": "3.6"}, python_constraints={"pandas": "1.0.1"})
+    assert lock.distributions == {"pandas": "1.0.1", "tables": "3.6"}
+
+
+def test_a_pin_gives_way_only_on_request_and_then_to_the_nearest_version(project):
+    project.declare("python=3.8.5", "pandas=1.0.2")
+    with pytest.raises(UnmetPin, match=r"has no Python 3\.8\.5; it has 3\.8\.6, .* --nearest-versions"):
+        project.lock_python()
+    lock = project.lock_python(nearest=True)
+    assert (lock.python, lock.distributions) == ("3.8.6", {"pandas": "1.0.1"})
+    changes = "pandas 1.0.2 is replaced by 1.0.1; Python 3.8.5 is replaced by 3.8.6"
+    assert lock.warnings == (f"environment.yml: with --nearest-versions, {changes}",)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("specs", "cause"),
+    [
+        (["python=3.8", "pandas=2.2.3"], "has no pandas 2.2.3 for Python 3.8; it has 1.5.3"),
+        (["pandas=1.5.3", "pytables=3.6"], "has pytables 3.6, but no build of it fits"),
+        (["cupy"], "has cupy, but no build of it fits"),
+        (["unknown"], "has no version of unknown"),
+    ],
+)
+def test_names_the_package_that_cannot_be_had(project, specs, cause):
+    project.declare(*specs)
+    with pytest.raises(UnmetPin, match=f"^environment.yml: conda-forge {cause}.*--nearest-versions"):
+        project.lock_python()
+
+
+def test_an_export_of_anaconda_keeps_its_versions_but_not_its_system_libraries(project):
+    libraries = ["openssl=1.1.1=h1_0", "readline=8.0=h1_0", "zlib=1.2=h1_0", "mkl=2020.1=217", "appnope=0.1=py38_0"]
+    project.declare("python=3.8.2=h1_0", "pandas=1.0.1=py38h0573a6f_0", *libraries, channels=["defaults"])
+    lock = project.lock_python()
+    line = "3.8.2 with pandas 1.0.1, from environment.yml, in the builds of conda-forge"
+    assert lock.summary == (("python", line),)
+    assert "their own system libraries in place of mkl, " in lock.warnings[0]
+
+
+def test_an_export_of_conda_forge_keeps_its_system_libraries_too(project):
+    project.declare("python=3.8.2", "openssl=2.0", "readline=2.0", "zlib=1.2")
+    with pytest.raises(UnmetPin, match=r"has no zlib 1\.2"):
+        project.lock_python()
+
+
+@pytest.mark.parametrize(
+    ("spec", "channel"), [("pandas", "https://me:secret@mirror.example/bioconda/"), ("bioconda::pandas", "defaults")]
+)
+def test_refuses_another_channel_by_name(project, spec, channel):
+    project.declare(spec, channels=[channel])
+    with pytest.raises(UnmetPin, match="channel bioconda, only conda-forge, as a source of conda packages; fix: "):
+        project.lock_python()
+    assert "conda-forge replaces the channel bioconda" in project.lock_python(nearest=True).warnings[0]
+
+
+def test_does_not_follow_a_channel_to_another(project, tmp_path, monkeypatch):
+    write_channel(tmp_path / "other", [record("python", "3.9.0")])
+    referring = write_channel(tmp_path / "referring", RECORDS, channel_relations={"base": "../other"})
+    monkeypatch.setenv(MIRROR_VARIABLE, referring)
+    assert project.lock_python(python="<3.10").python == "3.8.20"
+
+
+def test_takes_an_explicit_list_as_it_is_and_checks_its_hashes(project):
+    files = ["pandas-1.5.3-py38_0.tar.bz2", "pytables-3.6-0.tar.bz2", "python-3.8.2-0.tar.bz2"]  # these conflict
+    lines = [f"file:///conda-forge/linux-64/{name}#{hashlib.md5(name.encode()).hexdigest()}" for name in files]
+    project.write("spec-file.txt", "\n".join(["@EXPLICIT", *lines]))
+    assert [package.file_name for package in project.lock_python().packages] == files
+    project.write("spec-file.txt", "\n".join(["@EXPLICIT", *lines[:2], lines[2][:-32] + "0" * 32]))
+    with pytest.raises(UnmetPin, match=r"the hash of Python 3\.8\.2 is not that of the file"):
+        project.lock_python()
+
+
+def test_r_gets_its_packages_and_their_libraries_but_no_compiler(project):
+    lock = project.lock("library(dplyr); library(stats)")
+    assert list(versions_of(lock)) == ["libgcc", "r-base", "r-dplyr", "r-rlang", "which"]
+    assert lock.summary == (("R", "4.5.1 with dplyr 1.1.4 and 1 more, from its library() calls"),)
+
+
+def test_a_package_that_may_be_needed_takes_r_back_by_one_version_at_most(project):
+    lock = project.lock("require(MASS)\nrequire(ancient)\nrequire(unknown)")
+    assert versions_of(lock)["r-base"] == "4.4.1"
+    assert lock.warnings == (
+        "fit.R:2: conda-forge has no build of ancient that fits the other packages; the job fails if it needs that",
+        "fit.R:3: conda-forge does not have the R package unknown; the job fails if it needs that",
+    )
+
+
+def test_a_date_chooses_the_last_build_of_its_r_and_bounds_all_packages(project):
+    lock = project.lock("library(dplyr); library(MASS)", as_of="2019-09-01")
+    expected = {"r-base": "3.6.3", "r-dplyr": "0.8.3", "r-rlang": "0.4.0", "r-mass": "7.3_54"}
+    assert versions_of(lock) == {**expected, "glib": "2.0", "which": "1.0"}
+    assert lock.warnings == ("conda-forge has no versions of 2019-09-01 that fit, so these are later: MASS 7.3-54",)
+
+
+@pytest.mark.slow
+def test_a_date_leaves_pins_alone(project):
+    project.declare("pandas=1.5.3")
+    assert project.lock_python(as_of="2020-03-01").distributions == {"pandas": "1.5.3"}
+    project.declare("pandas")
+    assert project.lock_python(as_of="2020-03-01").distributions == {"pandas": "1.0.1"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("year", "is_suggested"), [(2020, True), (2026, False)])
+def test_suggests_a_date_only_if_it_would_choose_differently(project, monkeypatch, year, is_suggested):
+    monkeypatch.setattr(summary, "last_commit_time", lambda folder: datetime(year, 1, 1, tzinfo=UTC))
+    project.lock("library(dplyr)")
+    project.declare("python=3.8", "pandas")
+    project.lock_python()
+    named = [line.partition(" that are newer than the last commit")[0] for line in project.notes]
+    assert named == (["the job uses versions of R, dplyr", "the job uses versions of pandas"] if is_suggested else [])
+
+
+def test_python_is_constrained_only_if_a_package_brings_it(project):
+    assert project.lock("library(dplyr)", python="3.8").python == ""
+    assert project.lock("library(reticulate)", python="3.8").python == "3.8.20"
+
+
+def test_takes_all_of_a_renv_lock(project):
+    project.write_renv_lock("3.6.1", dplyr="0.8.3", rlang="0.4.11", MASS="7.3-54", renv="0.9.0")
+    assert project.lock("1").summary == (("R", "3.6.1 with dplyr 0.8.3 and 2 more, from renv.lock"),)
+
+
+def test_files_that_disagree_need_a_choice(project):
+    project.write_renv_lock("3.6.1", dplyr="0.8.3")
+    project.declare("r-base=3.6", "r-dplyr=1.0")
+    with pytest.raises(
+        UnmetPin, match=r"asks for r-dplyr 1\.0, but renv\.lock asks for dplyr 0\.8\.3.*--packages-from"
+    ):
+        project.lock("1")
+    assert versions_of(project.lock("1", packages_from="environment.yml"))["r-dplyr"] == "1.0.6"
+
+
+def test_a_package_of_github_is_never_replaced_by_its_release(project):
+    project.write_renv_lock("4.5.1", dplyr={"Version": "1.1.4", "Source": "GitHub"})
+    with pytest.raises(UnmetPin, match=r"cannot have dplyr \(from GitHub\)"):
+        project.lock("1")
+    assert "r-dplyr" not in versions_of(project.lock("require(dplyr)", nearest=True))
+    with pytest.raises(MissingPackage, match=r"fit\.R:1: renv\.lock takes dplyr from GitHub"):
+        project.lock("library(dplyr)", nearest=True)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("files", "line"),
+    [
+        ({"runtime.txt": "r-3.6-2019-09-01\n", "install.R": "install.packages('dplyr')"}, "3.6.3 with dplyr 0.8.3"),
+        ({"install.R": "remotes::install_version('dplyr', version = '1.0.6')"}, "3.6.3 with dplyr 1.0.6"),
+        ({"DESCRIPTION": "Package: study\nImports:\n  stats,\n  dplyr (< 1.1)\nSuggests: x"}, "3.6.3 with dplyr 1.0.6"),
+    ],
+)
+def test_reads_the_other_files_of_r_projects(project, files, line):
+    for name, text in files.items():
+        project.write(name, text)
+    assert project.lock("1").summary[0][1].startswith(line)
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [("renv.lock", '{"R": '), ("renv.lock", '{"R": {"Version": "*"}}'), ("runtime.txt", "r-2019-13-01")],
+)
+def test_names_a_broken_file_of_r(project, name, text):
+    project.write(name, text)
+    with pytest.raises(InvalidField, match=f"^{name}: .*; fix: "):
+        project.lock("1")
+
+
+def test_the_active_environment_gives_the_versions_of_what_is_used(project, tmp_path, monkeypatch):
+    (tmp_path / "conda-meta").mkdir()
+    for name in ("r-base-3.6.1-0", "r-dplyr-0.8.3-r36_0", "r-rlang-0.4.0-0", "r-unused-1.0-0"):
+        (tmp_path / "conda-meta" / f"{name}.json").touch()
+    monkeypatch.setenv("CONDA_PREFIX", str(tmp_path))
+    lock = project.lock("library(dplyr)")
+    assert lock.summary == (("R", "3.6.1 with dplyr 0.8.3 and 1 more, from the active conda environment"),)
+    assert versions_of(lock)["r-rlang"] == "0.4.0"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("path", "code", "error", "cause"),
+    [
+        ("a.R", "\nlibrary(unknown)", MissingPackage, "a.R:2: conda-forge does not have the R package unknown"),
+        ("a.R", "library(limma)", MissingPackage, "limma is from Bioconductor"),
+        ("a.R", "remotes::install_github('me/tools@v1')", BadScript, "takes tools from GitHub"),
+        ("a.R", "cppFunction('int f();')", BadScript, "needs a compiler"),
+        ("a.R", "parallel::makeCluster(2)", BadScript, "connect over TCP"),
+        ("a.Rmd", "---\noutput: pdf_document\n---\n", BadScript, "pdf_document needs LaTeX"),
+    ],
+)
+def test_refuses_what_cannot_work_in_r(project, path, code, error, cause):
+    with pytest.raises(error, match=f"{cause}.*; fix: "):
+        project.lock(r_files={path: code.encode()})
+
+
+def test_a_shell_job_gets_the_usual_tools_and_only_well_known_programs(project):
+    lock = project.lock(programs=frozenset({"jq", "echo"}))
+    assert set(versions_of(lock)) == {*SHELL_TOOLS, "jq"}
+    assert lock.summary == (("programs", "jq 1.0, from conda-forge"),)
+    with pytest.raises(BadScript, match="the compiler gfortran"):
+        project.lock(programs=frozenset({"gfortran"}))
+
+
+@pytest.mark.slow
+def test_an_old_file_is_downloaded_for_its_sha256(project, served):
+    write_channel(served, [record("python", "3.6.0", sha256=None)])
+    file = served / "linux-64" / "python-3.6.0-0.tar.bz2"
+    file.write_text(file.name.upper())
+    with pytest.raises(WorldError, match="its MD5 is not the stated one"):
+        project.lock_python()
+    file.write_text(file.name)
+    assert project.lock_python().packages[0].sha256 == hashlib.sha256(file.read_bytes()).digest()
+
+
+def test_a_dead_channel_gives_one_line_without_its_password(project, served):
+    with pytest.raises(WorldError, match=f"the mirror in {MIRROR_VARIABLE} cannot be read") as raised:
+        project.lock_python()
+    assert "secret" not in str(raised.value)
+
+
+def lock_notebook(project, *cells, version, **options):
+    return project.lock(r_files={"a.ipynb": r_notebook(*cells, version=version).encode()}, **options)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("code", "version", "as_of", "chosen", "is_warned"),
+    [
+        ("library(dplyr)", "3.6.1", "", "3.6.3", False),
+        ("library(dplyr)", "3.6.1", "2026-01-01", "3.6.3", False),
+        ("library(dplyr)", "unknown", "", "4.5.1", False),
+        ("library(dplyr)", "3.4.1", "", "3.6.3", True),
+        ("library(recent)", "3.6.1", "", "4.4.1", True),
+        ("require(recent)", "3.6.1", "", "4.4.1", True),
+        ("1", "4.9.0", "", "4.5.1", True),
+    ],
+)
+def test_a_notebook_gets_the_r_that_saved_it_or_a_warning(project, code, version, as_of, chosen, is_warned):
+    lock = lock_notebook(project, code, version=version, as_of=as_of)
+    assert (versions_of(lock)["r-base"], versions_of(lock)["r-irkernel"]) == (chosen, "1.0")
+    assert any(f"a.ipynb: the notebook was saved with R {version[:3]}," in line for line in lock.warnings) == is_warned
+
+
+def test_the_r_of_the_project_outranks_that_of_a_notebook(project):
+    project.declare("r-base=4.4")
+    lock = lock_notebook(project, "1", version="3.6.1")
+    assert (versions_of(lock)["r-base"], lock.warnings) == ("4.4.1", ())
+
+
+def test_a_notebook_is_refused_only_for_a_cell_that_must_succeed(project):
+    cells = [("makeCluster(2)", "skip-execution"), ("library(absent)", "raises-exception")]
+    assert "absent" in lock_notebook(project, *cells, version="").warnings[0]
+    with pytest.raises(BadScript, match=r"a\.ipynb, cell 3:2: makeCluster"):
+        lock_notebook(project, *cells, "1\nmakeCluster(2)", version="")

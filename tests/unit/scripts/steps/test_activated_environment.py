@@ -1,0 +1,98 @@
+"""The activated environment decides on a job's Python, and serves the modules that a run has missed."""
+
+import sys
+from pathlib import Path
+
+import pytest
+from tests.support.scripts import write
+
+from quorate.client.drafting.request_to_job import RunRequest, builder_of
+from quorate.client.drafting.unsent_files import RunAgain
+from quorate.client.functions.call_drafts import _in_python_words
+from quorate.client.records.run_record_check import RunRecord
+from quorate.client.results.array_elements import Element
+from quorate.environments.projects.local_pythons import activated_python
+from quorate.errors import MissingPackage, UnreadableFile, UnsentFiles
+from quorate.execute.native import host_requirements
+from quorate.files.user_notes import ImportantNote
+from quorate.model.workspace import RunFile
+from quorate.scripts.steps.job_step import command_step
+from quorate.scripts.steps.named_files import files_named_in, programs_named_in
+from quorate.scripts.steps.step_files import clean_started_scripts
+
+
+@pytest.fixture(autouse=True)
+def activated(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv(host_requirements.VARIABLE, raising=False)
+    monkeypatch.setenv("VIRTUAL_ENV", str(tmp_path / "old"))
+    write({"old/pyvenv.cfg": "version = 3.10.4", "old/bin/python": "", "b.py": "print(sum([0.1] * 10))"})
+    write({"old/lib/python3.10/site-packages/plugin.py": ""})
+
+
+def draft_of(**request):
+    return builder_of(RunRequest(program="b.py", **request)).build()
+
+
+def record_of(draft, kind, text):
+    return RunRecord(draft.origin, [Element(0, "success", 0, b"", record=f"{kind}\0{text}\0".encode())])
+
+
+def test_the_activated_python_prefers_native_and_webassembly_says_that_it_differs():
+    lanes = draft_of().lanes
+    assert lanes.prefers_native
+    (line,) = [line for line in lanes.webassembly.pack().notes if isinstance(line, ImportantNote)]
+    assert "not on 3.10 as the environment old" in line
+
+
+def test_the_environment_of_quorate_itself_changes_nothing(monkeypatch):
+    monkeypatch.setattr(sys, "prefix", str(Path("old").absolute()))
+    assert activated_python() is None
+    assert not draft_of().lanes.prefers_native
+
+
+def test_a_module_that_the_environment_has_makes_the_job_run_again_once():
+    draft = draft_of(readers="")
+    record_of(draft, "imports", "unknown").require_complete(draft.on_unsent)
+    with pytest.raises(RunAgain) as again:
+        record_of(draft, "imports", "plugin").require_complete(draft.on_unsent)
+    second = builder_of(again.value.request).build()
+    assert ".packages/plugin.py" in [file.path for file in second.lanes.webassembly.pack().files]
+    for on_unsent in (second.on_unsent, None):
+        with pytest.raises(UnsentFiles, match="tried to import plugin"):
+            record_of(second, "imports", "plugin").require_complete(on_unsent)
+
+
+def test_a_package_is_not_sent_on_the_word_of_the_providers_alone():
+    draft = draft_of(needed="send")
+    with pytest.raises(UnsentFiles, match="tried to import plugin"):
+        record_of(draft, "imports", "plugin").require_complete(draft.on_unsent)
+
+
+def test_python_is_found_behind_the_words_of_a_tool_and_nothing_of_its_folder_is_sent():
+    assert "python3.8" in programs_named_in("conda run -n study --live-stream python3.8 -V")
+    text = "V = old\nall:\n\t$(V)/bin/python -V; old/bin/python -V"
+    assert {"python", "old/bin/python"} <= programs_named_in(text)
+    assert files_named_in(Path("all.sh"), text.encode()) == ([], [], [])
+
+
+def test_cached_bytecode_is_not_missed():
+    write({"__pycache__/tools.cpython-313.pyc": ""})
+    assert record_of(draft_of(), "missing", "__pycache__/tools.cpython-313.pyc").unsent() == []
+
+
+def test_only_the_scripts_that_a_step_starts_lose_their_carriage_returns():
+    write({"all.sh": "bash one.sh"})
+    files = {path: RunFile(path, b"make\r\n") for path in ("one.sh", "Makefile", "other.sh")}
+    cleaned = clean_started_scripts([command_step("shell", "all.sh", ())], files, ())
+    assert cleaned == {path: RunFile(path, b"make\n") for path in ("one.sh", "Makefile")}
+
+
+def test_make_without_a_makefile_says_so():
+    with pytest.raises(UnreadableFile, match="there is no Makefile in this directory"):
+        builder_of(RunRequest(program="make", arguments=["figures"]))
+
+
+def test_a_function_is_told_of_the_option_in_its_own_spelling():
+    with pytest.raises(MissingPackage, match=r"add nearest_versions=True$"), _in_python_words():
+        raise MissingPackage("a pin cannot be met", fix="add --nearest-versions")
