@@ -17,6 +17,7 @@ from quorate.environments.version_options import VersionOptions
 from quorate.execute.engine import Execution
 from quorate.model.environment_lock import EnvironmentLock
 from quorate.model.run_settings import FileTime
+from quorate.scripts.languages.r.needs import RNeeds
 
 pytestmark = pytest.mark.slow
 
@@ -57,7 +58,7 @@ FUTURE_NS = 4 * 10**18
 
 @cache
 def lock() -> EnvironmentLock:
-    needs = CondaNeeds(r_files={"a.R": b""}, programs=())
+    needs = CondaNeeds(interpreters=[RNeeds({"a.R": b""}, CondaProject(), VersionOptions())], programs=())
     return EnvironmentLock(conda=lock_conda(CondaProject(), needs, VersionOptions(), print).packages, wheels=())
 
 

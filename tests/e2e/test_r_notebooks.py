@@ -13,6 +13,7 @@ from quorate.environments.conda.project import CondaProject
 from quorate.environments.version_options import VersionOptions
 from quorate.guest.starter import r_notebook as runner
 from quorate.model.environment_lock import EnvironmentLock
+from quorate.scripts.languages.r.needs import RNeeds
 
 pytestmark = pytest.mark.slow
 
@@ -40,7 +41,7 @@ def test_messages_become_outputs_and_a_cell_without_a_reply_fails(tmp_path, monk
 
 def run_cells(*cells):
     files = {"nb/a.ipynb": r_notebook(*cells), "nb/in.txt": "Größe\n"}
-    needs = CondaNeeds(r_files={"a.ipynb": r_notebook().encode()})
+    needs = CondaNeeds(interpreters=[RNeeds({"a.ipynb": r_notebook().encode()}, CondaProject(), VersionOptions())])
     lock = EnvironmentLock(conda=lock_conda(CondaProject(), needs, VersionOptions(), print).packages, wheels=())
     return run_steps(["nb/a.ipynb"], files, lock)
 

@@ -79,7 +79,7 @@ def test_python_and_r_may_have_different_projects_but_r_has_only_one(monkeypatch
     write({"py/a.py": "", "py/.python-version": "3.8", "r/b.R": "1", "r/renv.lock": RENV, "c.R": "1"})
     assert native("py/a.py", then=["r/b.R"]).packages["python"] == "3.8.9"
     native("c.R", then=["r/b.R"])
-    assert {project.r_files for project in projects} == {(Path("r/renv.lock").resolve(),)}
+    assert {project.language_files["R"] for project in projects} == {(Path("r/renv.lock").resolve(),)}
     write({"renv.lock": RENV})
     with pytest.raises(UnmetPin, match=r"c\.R has renv\.lock, but r/b\.R has r/renv\.lock"):
         native("c.R", then=["r/b.R"])

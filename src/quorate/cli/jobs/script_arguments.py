@@ -18,12 +18,12 @@ from typing import TYPE_CHECKING, NamedTuple
 from quorate.cli.options.converters import typed_path
 from quorate.cli.options.usage_errors import TAKE_PROGRAMS, WrongUsage
 from quorate.cli.terminal.confirmation import command_of
+from quorate.scripts.languages.table import INTERPRETER
 
 if TYPE_CHECKING:
     from quorate.scripts.languages.python.declared_options import DeclaredOptions
 
 _EVERYWHERE = {"--home": True, "--as": True, "--help": False, "--help-all": False, "-h": False, "--version": False}
-_INTERPRETER = re.compile(r"python(3(\.\d+)?)?|Rscript|bash|sh")
 _PYTHON_FLAGS = ("-u", "-B")
 """A job behaves so anyway."""
 _ONLY_ON_SHARES = ("--rows", "--skip-rows", "--where", "--footnotes", "--hidden", "--uneven")
@@ -115,7 +115,7 @@ def _command(given: list[str], start: int, known: Mapping[str, bool]) -> Command
         at += len(item.words)
     rest = given[at:end] if at < end else given[end + 1 :]
     count = 0
-    if rest[1:] and _INTERPRETER.fullmatch(rest[0]) and not os.path.lexists(rest[0]):
+    if rest[1:] and INTERPRETER.fullmatch(rest[0]) and not os.path.lexists(rest[0]):
         count = next((place for place, word in enumerate(rest) if place and word not in _PYTHON_FLAGS), 0)
     count += rest[count : count + 1] == ["-m"]
     if count >= len(rest) or rest[count].startswith("-"):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
@@ -21,32 +21,33 @@ from quorate.files.job_paths import name_of
 from quorate.files.user_notes import ImportantNote
 from quorate.model.codec import encode
 from quorate.model.environment_lock import EnvironmentLock
-from quorate.model.run_settings import SETTINGS_FILE, FileTime, Observer, RunSettings, Step
+from quorate.model.run_settings import SETTINGS_FILE, FileTime, Observer, RunSettings, Step, StepKind
 from quorate.model.units import Millis
 from quorate.model.wheel_lock import WheelLock
 from quorate.model.workspace import PACKAGES, RunFile
 from quorate.scripts.job_files import listed
+from quorate.scripts.languages.notebook_cells import read_code
 from quorate.scripts.languages.python.entry_points import script_of
 from quorate.scripts.languages.python.script import ReadScript, read_script
 from quorate.scripts.languages.python.starter import file_patterns, starter_file
-from quorate.scripts.languages.r.notebook import read_code
+from quorate.scripts.languages.record import Language
+from quorate.scripts.languages.shell.commands import modules_named_in, programs_named_in
 from quorate.scripts.languages.shell.differences import list_shell_differences
+from quorate.scripts.languages.shell.language import SHELL
+from quorate.scripts.languages.table import COMMAND_TYPES, LANGUAGE_OF_KIND, LANGUAGES
+from quorate.scripts.languages.text_search import text_of
 from quorate.scripts.request import RunRequest, find_large_demand
 from quorate.scripts.settings.host_settings import JobSurroundings, own_code, subtracts_times
 from quorate.scripts.steps.entered_environments import describe_environment
 from quorate.scripts.steps.job_packages import JobNeeds, LockedPackages
-from quorate.scripts.steps.job_step import LANGUAGES, R_KINDS, JobStep, kind_of_file
+from quorate.scripts.steps.job_step import JobStep, is_command_notebook, kind_of_file
 from quorate.scripts.steps.locking import lock_packages
-from quorate.scripts.steps.named_files import (
-    PYTHON_SUFFIXES,
-    is_mentioned,
-    modules_named_in,
-    programs_named_in,
-    text_of,
-)
+from quorate.scripts.steps.named_files import PYTHON_SUFFIXES, is_mentioned
 from quorate.scripts.steps.private_packages import require_consent
 
-_PROGRAMS_BEYOND_ROOT = frozenset({*PACKAGE_OF_PROGRAM, *COMPILER_PROGRAMS, *PROGRAMS_OF_SHELL_TOOLS, "Rscript"})
+_PROGRAMS_BEYOND_ROOT = frozenset({*PACKAGE_OF_PROGRAM, *COMPILER_PROGRAMS, *PROGRAMS_OF_SHELL_TOOLS}).union(
+    language.word_in_shell for language in LANGUAGES if language.word_in_shell
+)
 
 
 class NativeJob:
@@ -85,10 +86,11 @@ class NativeJob:
         )
         settings = RunFile(SETTINGS_FILE, encode(self._settings(surroundings, files)))
         packing_with_settings = packing._replace(files=(*files, settings), name=SETTINGS_FILE)
+        oldest = max(LANGUAGE_OF_KIND[step.kind].first_edition for step in self._steps)
         packings = [
             packing_with_settings._replace(choices=_choices(locked.lock, locked.dependencies, makers, edition))
             for edition in reversed(EDITIONS)
-            if edition.has_starter
+            if edition.number >= oldest
         ]
         if first_edition := self._for_first_edition(packing, locked, surroundings, makers):
             packings.append(first_edition)
@@ -119,20 +121,18 @@ class NativeJob:
         """Also returns the text of the shell scripts and Makefiles."""
         first = self._steps[0]
         sources = {path: content for step in self._steps for path, content in step.files.items()}
-        r_notebooks = {step.path: sources[step.path] for step in self._steps if step.kind == "r_notebook"}
-        sources |= {path: read_code(content) for path, content in r_notebooks.items()}
+        notebooks = {step.path: sources[step.path] for step in self._steps if is_command_notebook(step.kind)}
+        sources |= {path: read_code(content) for path, content in notebooks.items()}
         helpers = tuple(self._read_helpers(sources))
         kinds = {path: kind_of_file(Path(name_of(path))) for path in sources}
         kinds |= {step.path: step.kind for step in self._steps}
-        shell_texts = {path: text_of(sources[path]) for path in sources if kinds[path] in ("shell", "make")}
+        shell_texts = {path: text_of(sources[path]) for path in sources if kinds[path] in SHELL.kinds}
         for read in (*(step.read for step in self._steps), *helpers):
             notebook = read.script.notebook if read else None
             # Most shell lines of notebooks need only the programs of the root, and so no conda packages.
             if read and notebook and programs_named_in(notebook.shell_text) & _PROGRAMS_BEYOND_ROOT:
                 shell_texts[read.script.path] = notebook.shell_text
         shell_text = "\n".join(shell_texts.values())
-        r_files = {path: sources[path] for path in sources if kinds[path] in R_KINDS} | r_notebooks
-        r_files |= {path: text.encode() for path, text in shell_texts.items() if "Rscript" in text}
         own_names = {name.removesuffix(".py") for path in self._files for name in path.split("/")}
         needs = JobNeeds(
             folder=first.script.importer.folder if first.script else first.source and first.source.resolve().parent,
@@ -140,9 +140,9 @@ class NativeJob:
             steps=tuple(step.read for step in self._steps if step.read),
             helpers=helpers,
             modules=(*self._modules, *sorted(modules_named_in(shell_text) - own_names - {"pip"})),
-            r_files=r_files,
+            code=_sort_by_language(sources | notebooks, kinds, shell_texts),
             programs=frozenset(programs_named_in(shell_text)) if shell_texts else None,
-            command_folders=self._find_folders([path for path in sources if kinds[path] in LANGUAGES]),
+            command_folders=self._find_folders([path for path in sources if kinds[path] in COMMAND_TYPES]),
         )
         return needs, shell_text
 
@@ -202,6 +202,20 @@ class NativeJob:
             findings=tuple(parts["static_findings"]),
             skips_missing=request.needed == "skip",
         )
+
+
+def _sort_by_language(
+    sources: Mapping[str, bytes], kinds: Mapping[str, StepKind | None], shell_texts: Mapping[str, str]
+) -> dict[Language, dict[str, bytes]]:
+    """Return the code of the job for each language whose interpreter comes from conda-forge."""
+    code = {}
+    for language in LANGUAGES:
+        files = {path: content for path, content in sources.items() if kinds[path] in language.kinds}
+        if word := language.word_in_shell:
+            files |= {path: text.encode() for path, text in shell_texts.items() if word in text}
+        if files and language.find_needs:
+            code[language] = files
+    return code
 
 
 def _is_source(path: str) -> bool:

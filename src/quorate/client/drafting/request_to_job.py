@@ -48,11 +48,12 @@ from quorate.scripts.job_files import Named, gathered, listed, placed, read_file
 from quorate.scripts.languages.python.entry_points import is_python, script_of, start_of
 from quorate.scripts.languages.python.script import Script, packed_for, read_script
 from quorate.scripts.languages.python.starter import starter_file
+from quorate.scripts.languages.shell.language import MAKEFILES
+from quorate.scripts.languages.table import COMMAND_TYPES
 from quorate.scripts.request import RunRequest as RunRequest
 from quorate.scripts.settings.host_settings import JobSurroundings, own_code, with_seed_part, world_parts
 from quorate.scripts.steps.job_step import (
     MAKE,
-    MAKEFILES,
     JobStep,
     command_kind,
     command_source,
@@ -171,7 +172,7 @@ def refuse_step_options(then: Sequence[str], versions: VersionOptions) -> None:
     ):
         if value:
             raise InvalidField(
-                "this option applies only to Python, R, shell scripts and make", field=name, fix="omit this option"
+                "this option applies only to scripts, notebooks and make", field=name, fix="omit this option"
             )
 
 
@@ -384,7 +385,8 @@ def _module(request: RunRequest) -> Runnable:
     module = module_of(path, "program")
     if path.suffix.lower() not in BY_SUFFIX and not module.startswith(b"\0asm"):
         fix = "put the program first; pass its data with --file; other programs need --container"
-        limit = ", ".join((*SUFFIXES, ".R", ".Rmd", ".sh"))
+        commands = (one.suffixes[0] for one in COMMAND_TYPES.values() if one.suffixes and not one.file_names)
+        limit = ", ".join((*SUFFIXES, *commands))
         raise NotWasm(f"{path} is not a kind of program that Quorate can run", field="program", limit=limit, fix=fix)
     from quorate.client.drafting.wasm_programs import is_command
 

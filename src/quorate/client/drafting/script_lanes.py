@@ -20,14 +20,16 @@ from quorate.execute.native.program import NO_WHEELS, native_program
 from quorate.execute.runtimes.published import PublishedRuntime, published
 from quorate.files.user_notes import ProgressNote
 from quorate.model.program import NATIVE
+from quorate.model.run_settings import StepKind
 from quorate.model.units import MIB
 from quorate.model.workspace import PACKAGES, RunFile
 from quorate.scripts.languages.python.pure_packages import may_be_found
 from quorate.scripts.languages.python.script import ReadScript, packed_for
 from quorate.scripts.languages.python.starter import describe_current_starter, starter_file
+from quorate.scripts.languages.table import COMMAND_TYPES
 from quorate.scripts.request import RunRequest, find_large_demand
 from quorate.scripts.settings.host_settings import JobSurroundings, works_against_time
-from quorate.scripts.steps.job_step import LANGUAGES, JobStep
+from quorate.scripts.steps.job_step import JobStep
 
 Surroundings = Callable[[RunRequest, bool], JobSurroundings]
 """Is told whether the lane is native."""
@@ -117,10 +119,11 @@ def lanes_of(
     )
 
 
-def native_only_fault(request: RunRequest, kind: str) -> BadScript | None:
+def native_only_fault(request: RunRequest, kind: StepKind) -> BadScript | None:
     """Return the reason why WebAssembly cannot run a job whose first step is of this kind, if there is one."""
+    title = COMMAND_TYPES[kind].title if kind in COMMAND_TYPES else ""
     for field, is_given, what in (
-        ("program", kind in LANGUAGES, f"WebAssembly cannot run {LANGUAGES.get(kind)}"),
+        ("program", title, f"WebAssembly cannot run {title}"),
         ("then", request.then, "a job in WebAssembly has only one step"),
         ("as-of", request.versions.as_of, "the packages of WebAssembly have fixed versions"),
         ("packages-from", request.versions.packages_from, "the packages of WebAssembly have fixed versions"),

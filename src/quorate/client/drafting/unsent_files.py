@@ -18,6 +18,7 @@ from quorate.files.job_paths import name_of
 from quorate.model.workspace import PACKAGES, Workspace
 from quorate.scripts.file_consent import Need, missed_modules_fault, with_needs
 from quorate.scripts.job_files import listed, named_as, placed
+from quorate.scripts.languages.shell.language import SHELL
 from quorate.scripts.request import RunRequest
 from quorate.scripts.settings.host_settings import own_code
 from quorate.scripts.steps.job_step import JobStep, kind_of_file
@@ -125,7 +126,7 @@ def _command_texts(workspace: Workspace) -> Iterator[bytes]:
     for file in workspace.files:
         kind = None if file.path.startswith(PACKAGES) else kind_of_file(Path(name_of(file.path)))
         if kind:
-            yield re.sub(rb"[\s=<>|;&():]+", b"\n", file.content) if kind in ("shell", "make") else file.content
+            yield re.sub(rb"[\s=<>|;&():]+", b"\n", file.content) if kind in SHELL.kinds else file.content
 
 
 def _is_hinted(source: str, own_words: str) -> bool:

@@ -36,7 +36,8 @@ from quorate.model.workspace import PACKAGES, RUN_INPUT, RunFile, RunInput
 from quorate.privacy.tier import JobKeys
 from quorate.privacy.tiers import tier_of
 from quorate.scripts.languages.python.starter import starter_settings
-from quorate.scripts.steps.job_step import MAKEFILES, kind_of_file
+from quorate.scripts.languages.shell.language import MAKEFILES
+from quorate.scripts.steps.job_step import kind_of_file
 
 SETTINGS_BYTES_MAX = 2 * MIB
 SECOND_NS = 10**9

@@ -10,7 +10,7 @@ from collections.abc import Collection, Sequence
 from datetime import UTC, datetime
 
 from quorate.environments.conda.channel import Build
-from quorate.environments.conda.requirement import PYTHON, R_BASE
+from quorate.environments.conda.requirement import R_BASE
 from quorate.environments.conda.search import Search, Wish
 
 LATER_VERSIONS_MAX = 6
@@ -77,7 +77,7 @@ class DatedVersions:
 
     def is_later(self, build: Build) -> bool:
         """Whether this version, or this minor version of an interpreter, did not exist on the date."""
-        by_minor = build.name in (PYTHON, R_BASE)
+        by_minor = not build.interpreter
         times = release_times(self._channel.builds_of(build.name), by_minor=by_minor)
         return times.get(build.minor if by_minor else build.version, 0) > self._time_s
 

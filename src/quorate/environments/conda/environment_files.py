@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -13,6 +14,7 @@ from quorate.environments.conda.requirement import Requirement, parse_requiremen
 from quorate.environments.project_layout import is_conda_list
 from quorate.errors import InvalidField
 from quorate.files.saved_text import read_text
+from quorate.model.text_encodings import plain_bytes
 from quorate.model.units import MIB
 
 FILE_BYTES_MAX = 16 * MIB
@@ -39,10 +41,9 @@ class EnvironmentFile(NamedTuple):
     is_explicit: bool = False
     variables: tuple[str, ...] = ()
 
-    @property
-    def names_r(self) -> bool:
-        """Whether the file names R or one of its packages."""
-        return any(one.name == "r" or one.name.startswith("r-") for one in self.requirements)
+    def names_any(self, patterns: Iterable[str]) -> bool:
+        """Return whether the file lists a package whose whole name matches one of the patterns."""
+        return any(re.fullmatch(pattern, one.name) for pattern in patterns for one in self.requirements)
 
 
 def read_environment_file(path: Path) -> EnvironmentFile:
@@ -164,3 +165,10 @@ def _short_names(channels: list[str]) -> tuple[str, ...]:
         name = parts[-1].rpartition("@")[2].lower() if parts else channel
         names.append(ANACONDA if _PARTS_OF_ANACONDA.fullmatch(name) else name)
     return tuple(name for name in dict.fromkeys(names) if name not in _NO_CHANNELS)
+
+
+def read_start(path: Path, size_bytes: int = 4096) -> str:
+    """Return the beginning of a text file, or an empty string if it cannot be read."""
+    with suppress(OSError), path.open("rb") as file:
+        return plain_bytes(file.read(size_bytes)).decode(errors="replace")
+    return ""

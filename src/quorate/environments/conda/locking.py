@@ -24,10 +24,6 @@ from quorate.environments.conda.summary import describe_interpreter, format_day,
 from quorate.environments.version_options import UnmetPin, VersionOptions
 from quorate.errors import BadScript
 from quorate.files.file_formatting import some
-from quorate.scripts.languages.r.declarations import RDeclarations, read_active_environment, read_r_declarations
-from quorate.scripts.languages.r.local_installation import warn_of_other_r, warn_of_own_settings
-from quorate.scripts.languages.r.requirements import check_r_job, r_requirements
-from quorate.scripts.languages.r.usage import RUsage
 
 __all__ = ["CondaLock", "CondaNeeds", "lock_conda"]
 
@@ -44,12 +40,13 @@ def lock_conda(
     versions = {package.package: package.version for package in answer.packages}
     if project.folder and (advice := suggest_date(answer, job.undated_packages(answer), project.folder)):
         note(advice)
+    of_languages = [line for one in needs.interpreters for line in one.warn_of_lock(versions, job.requirements)]
     return CondaLock(
         packages=answer.packages,
         python=versions.get(PYTHON, ""),
         distributions={pypi_name(name): versions[name] for name in answer.for_python},
         summary=tuple(job.summarise(answer, versions)),
-        warnings=(*job.warnings, *answer.warnings, *job.warn_of_missing(answer, versions), *job.compare_r(versions)),
+        warnings=(*job.warnings, *answer.warnings, *job.warn_of_missing(answer, versions), *of_languages),
     )
 
 
@@ -61,13 +58,11 @@ class _CondaJob:
         self._needs = needs
         self._options = options
         self.warnings: list[str] = []
-        self.usage = RUsage(needs.r_files) if needs.r_files else None
         self._environment = self._choose_environment()
-        self._declared = self._read_r_declarations()
         wanted = list(self._environment_requirements(self._environment)) if self._environment else []
-        if self.usage:
-            self.warnings += check_r_job(self.usage, self._declared, options.nearest)
-            wanted = [*wanted, *r_requirements(self.usage, self._declared)]
+        for interpreter in needs.interpreters:
+            wanted += interpreter.list_requirements()
+            self.warnings += interpreter.warnings
         wanted = self._with_python(wanted)
         if needs.programs is not None:
             wanted += self._program_requirements(needs.programs)
@@ -75,7 +70,10 @@ class _CondaJob:
 
     def question(self) -> Question:
         environment, as_of = self._environment, self._options.as_of
-        times = {PYTHON: as_of, R_BASE: self._declared.snapshot or as_of}
+        interpreters = self._needs.interpreters
+        # An environment file may bring R to a job without R code, and the date holds for that R too.
+        times = {PYTHON: as_of, R_BASE: as_of} | {one.package: one.snapshot or as_of for one in interpreters}
+        recorded = (one.find_recorded_versions(self.requirements) for one in interpreters)
         names = {one.name for one in self.requirements}
         is_export = environment is not None and system_packages.is_export(environment.requirements)
         return Question(
@@ -85,7 +83,7 @@ class _CondaJob:
             nearest=self._options.nearest,
             may_be_foreign=is_export and environment is not None and ANACONDA in environment.channels,
             is_explicit=environment is not None and environment.is_explicit,
-            recorded_r=self._recorded_r(),
+            recorded_r={path: minor for versions in recorded for path, minor in versions.items()},
         )
 
     def summarise(self, answer: Answer, versions: Mapping[str, str]) -> Iterator[tuple[str, str]]:
@@ -97,22 +95,20 @@ class _CondaJob:
             packages = {name: versions[name] for name in answer.for_python}
             origin = environment.path.name + dates.get(PYTHON, "") + builds
             yield "python", describe_interpreter(versions[PYTHON], packages, self.requirements, origin)
-        if self.usage:
-            packages = {name: version for name, version in versions.items() if name[:2] == "r-" and name != R_BASE}
-            has_r = environment is not None and environment.names_r
-            files = [*([environment.path.name] if environment and has_r else []), *self._declared.sources]
-            notebooks = [path for path, minor in self._recorded_r().items() if versions[R_BASE].startswith(f"{minor}.")]
-            files += notebooks[:1]
-            origin = " and ".join(files) or ("its library() calls" if self.usage.uses else CONDA_FORGE)
-            origin += dates.get(R_BASE, "") + (builds if has_r else "")
-            yield "R", describe_interpreter(versions[R_BASE], packages, self.requirements, origin)
+        for one in self._needs.interpreters:
+            packages = {name: versions[name] for name in versions if one.is_package(name) and name != one.package}
+            files = [environment.path.name] if environment and one.is_in_environment else []
+            files += one.list_origins(versions[one.package], self.requirements)
+            origin = " and ".join(files) or one.default_origin
+            origin += dates.get(one.package, "") + (builds if one.is_in_environment else "")
+            yield one.title, describe_interpreter(versions[one.package], packages, self.requirements, origin)
         programs = {system_packages.PACKAGE_OF_PROGRAM.get(name, "") for name in self._needs.programs or ()}
         if named := sorted(programs & versions.keys()):
             yield "programs", f"{some([f'{name} {versions[name]}' for name in named])}, from conda-forge"
 
     def undated_packages(self, answer: Answer) -> list[Requirement]:
         """Return the packages that the job names and whose version neither a pin nor a date has decided."""
-        if self._options.as_of or self._declared.snapshot:
+        if self._options.as_of or any(one.snapshot for one in self._needs.interpreters):
             return []
         named = [one for one in self.requirements if not one.is_exact and (one.need != "optional" or one.if_missing)]
         for_python = answer.for_python if self._project.python_source else ()
@@ -125,22 +121,6 @@ class _CondaJob:
                 if one.name in answer.unfitting:
                     reason = f"conda-forge has no build of {one.title} that fits the other packages"
                 yield f"{one.source or 'dependencies'}: {reason}; the job fails if it needs that"
-        for package, origin in self.usage.origins.items() if self.usage else ():
-            if origin != "Bioconductor" and (version := versions.get(f"r-{package.lower()}")):
-                yield f"the code would install {package} from {origin}, but the job has {version} from conda-forge"
-
-    def compare_r(self, versions: Mapping[str, str]) -> list[str]:
-        """Return warnings about the user's own R. Its version matters only if nothing has decided the job's."""
-        if not (self.usage and self._project.folder):
-            return []
-        is_pinned = any(one.name == R_BASE and one.is_exact for one in self.requirements)
-        is_decided = is_pinned or self._options.as_of or self._declared.snapshot or self._recorded_r()
-        return [*([] if is_decided else warn_of_other_r(versions[R_BASE])), *warn_of_own_settings()]
-
-    def _recorded_r(self) -> dict[str, str]:
-        """What a notebook has recorded counts only if the project names neither a version of R nor a date."""
-        is_pinned = any(one.name == R_BASE and one.is_exact for one in self.requirements)
-        return self.usage.recorded_r if self.usage and not (is_pinned or self._declared.snapshot) else {}
 
     def _choose_environment(self) -> EnvironmentFile | None:
         """An environment file counts unless it is only for a language that the job does not use."""
@@ -148,16 +128,8 @@ class _CondaJob:
         if environment is None:
             return None
         is_for_python = needs.is_python_required and self._project.python_source is not None
-        is_for_r = self.usage is not None and environment.names_r
-        return environment if is_for_python or is_for_r or needs.programs is not None else None
-
-    def _read_r_declarations(self) -> RDeclarations:
-        if not self.usage:
-            return RDeclarations()
-        is_declared = self._project.r_files or (self._environment and self._environment.names_r)
-        if is_declared or self._options.packages_from or not self._project.folder:
-            return read_r_declarations(self._project.r_files)
-        return read_active_environment()
+        is_for_other = any(one.is_in_environment for one in needs.interpreters)
+        return environment if is_for_python or is_for_other or needs.programs is not None else None
 
     def _environment_requirements(self, environment: EnvironmentFile) -> Iterator[Requirement]:
         source = environment.path.name

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
-from typing import NamedTuple
+from collections.abc import Collection, Mapping, Sequence
+from typing import TYPE_CHECKING, NamedTuple
 
 from quorate.model.environment_lock import CondaPackage
+
+if TYPE_CHECKING:
+    from quorate.environments.conda.interpreter_needs import InterpreterNeeds
 
 
 class CondaNeeds(NamedTuple):
@@ -16,13 +19,13 @@ class CondaNeeds(NamedTuple):
     conda-forge has them. `python_pins` are exact versions that must come from conda-forge, because they have no wheel.
     `python_constraints` are exact versions that hold if conda brings the package.
 
-    `r_files` has the content of each file with R code by its path in the job. Shell scripts and Makefiles seem to
+    `interpreters` has the needs of the job's other languages, such as R. Shell scripts and Makefiles seem to
     start the `programs`; that is None if the job has no such file."""
 
     python: str = ""
     is_python_required: bool = False
     python_packages: Collection[str] = ()
-    r_files: Mapping[str, bytes] = {}
+    interpreters: Sequence[InterpreterNeeds] = ()
     programs: Collection[str] | None = None
     python_pins: Mapping[str, str] = {}
     python_constraints: Mapping[str, str] = {}
@@ -34,7 +37,7 @@ class CondaLock(NamedTuple):
     `distributions` has the version of each Python package among them by its normalised name on PyPI.
 
     `summary` has lines for the start of the command's output: one for `python` if an environment file governs it, one
-    for `R`, and one for further `programs`. The `warnings` must never be left out."""
+    for each other language, and one for further `programs`. The `warnings` must never be left out."""
 
     packages: tuple[CondaPackage, ...] = ()
     python: str = ""

@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.environments.conda.environment_files import FILE_BYTES_MAX, EnvironmentFile, read_environment_file
+from quorate.environments.conda.environment_files import (
+    FILE_BYTES_MAX,
+    EnvironmentFile,
+    read_environment_file,
+    read_start,
+)
+from quorate.environments.conda.r_project_files import R_FILES, find_r_files, is_for_r
 from quorate.environments.conda.requirement import PYTHON, R_BASE
 from quorate.environments.conda.system_packages import is_program_or_library
 from quorate.environments.project_layout import BINDER_FOLDERS, is_conda_list
 from quorate.environments.version_options import VersionOptions
-from quorate.model.text_encodings import plain_bytes
 
 _LISTS = ("conda-linux-64.lock", "spec-file.txt", "explicit.txt", "conda-requirements.txt", "requirements.txt")
 _ENVIRONMENTS = ("environment.yml", "environment.yaml")
-_R_FILES = ("renv.lock", "install.R", "install.r", "DESCRIPTION", "runtime.txt")
 
 
 class CondaProject(NamedTuple):
@@ -25,37 +28,49 @@ class CondaProject(NamedTuple):
     governs Python. Then `python` is its specification of the version, such as `3.8.*`, `==3.8.5`, `>=3.7` or nothing,
     and `pip_sections` has the lines for pip of each environment file. Their paths are relative to that file's folder.
 
-    `r_files` are read only for a job with R code, so that a fault in them does not stop other jobs. `folder` is the
-    nearest folder that was searched."""
+    `language_files` has the files that only one language reads, such as renv.lock, by the name of that language. They
+    are parsed only for a job with such code, so that a fault in them does not stop other jobs. `folder` is the nearest
+    folder that was searched."""
 
     files_read: tuple[Path, ...] = ()
     python_source: Path | None = None
     python: str = ""
     pip_sections: tuple[tuple[Path, tuple[str, ...]], ...] = ()
     environment: EnvironmentFile | None = None
-    r_files: tuple[Path, ...] = ()
+    language_files: Mapping[str, tuple[Path, ...]] = {}
     folder: Path | None = None
 
     @property
-    def names_r(self) -> bool:
-        return self.environment is not None and self.environment.names_r
+    def environment_paths(self) -> set[Path]:
+        """The files that make up `environment`."""
+        return set(self.files_read) - self.files_of(self.language_files)
+
+    def files_of(self, languages: Iterable[str]) -> set[Path]:
+        """Return the files that only the languages with these names read."""
+        return {path for name in languages for path in self.language_files.get(name, ())}
+
+    def names_any(self, patterns: Iterable[str]) -> bool:
+        """Return whether the environment file lists a package whose whole name matches one of the patterns."""
+        return self.environment is not None and self.environment.names_any(patterns)
 
 
 def read_conda_project(folders: Sequence[Path], options: VersionOptions) -> CondaProject:
     """Search `folders`, the nearest first. Raises a UserError if the environment file cannot be read."""
     if chosen := options.packages_from:
-        is_for_r = chosen.suffix.lower() == ".r" or chosen.name.endswith("renv.lock") or _is_r_file(chosen)
-        r_files: tuple[Path, ...] = (chosen,) if is_for_r else ()
+        r_files: tuple[Path, ...] = (chosen,) if is_for_r(chosen) else ()
         is_environment = chosen.suffix.lower() in (".yml", ".yaml") or _is_conda_list(chosen)
         paths = [chosen] if is_environment else []
     else:
         listings = [_list_files(folder) for folder in folders]
-        r_files = next(filter(None, map(_find_r_files, listings)), ())
+        r_files = next(filter(None, map(find_r_files, listings)), ())
         paths = next(filter(None, map(_find_environments, listings)), [])
     files = list(map(read_environment_file, paths))
     environment = _merge_files(files)
     project = CondaProject(
-        files_read=(*paths, *r_files), environment=environment, r_files=r_files, folder=next(iter(folders), None)
+        files_read=(*paths, *r_files),
+        environment=environment,
+        language_files={"R": r_files} if r_files else {},
+        folder=next(iter(folders), None),
     )
     if environment is None or not _governs_python(environment):
         return project
@@ -69,13 +84,9 @@ def _list_files(folder: Path) -> dict[str, Path]:
     files: dict[str, Path] = {}
     for subfolder in ("", *BINDER_FOLDERS):
         if not subfolder or os.path.isdir(folder / subfolder):
-            paths = (folder / subfolder / name for name in (*_LISTS, *_ENVIRONMENTS, *_R_FILES))
+            paths = (folder / subfolder / name for name in (*_LISTS, *_ENVIRONMENTS, *R_FILES))
             files = {path.name: path for path in paths if os.path.isfile(path)} | files
     return files
-
-
-def _find_r_files(files: dict[str, Path]) -> tuple[Path, ...]:
-    return tuple(files[name] for name in _R_FILES if name in files and _is_r_file(files[name]))
 
 
 def _find_environments(files: dict[str, Path]) -> list[Path]:
@@ -108,18 +119,4 @@ def _governs_python(environment: EnvironmentFile) -> bool:
 
 
 def _is_conda_list(path: Path) -> bool:
-    return is_conda_list(_start_of(path, FILE_BYTES_MAX))
-
-
-def _is_r_file(path: Path) -> bool:
-    if path.name == "runtime.txt":
-        return _start_of(path).lstrip().startswith("r-")
-    if path.name == "DESCRIPTION":
-        return any(line.startswith(("Package:", "Imports:", "Depends:")) for line in _start_of(path).splitlines())
-    return path.name in _R_FILES
-
-
-def _start_of(path: Path, size_bytes: int = 4096) -> str:
-    with suppress(OSError), path.open("rb") as file:
-        return plain_bytes(file.read(size_bytes)).decode(errors="replace")
-    return ""
+    return is_conda_list(read_start(path, FILE_BYTES_MAX))

@@ -98,7 +98,7 @@ class ProjectFiles:
         """The files that decide on Python and its packages."""
         read = {path for path in self._version_files if request_in(path)}
         read |= {*self.project.files_read, *self.project.lock_paths} if self.project else set()
-        return read | (set(self.conda.files_read) - set(self.conda.r_files) if self.python_source else set())
+        return read | (self.conda.environment_paths if self.python_source else set())
 
     def environment_files(self) -> dict[Path, str]:
         """Return the environment files near the project, read or not, each with its path from the project's top."""

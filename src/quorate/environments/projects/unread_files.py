@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -23,15 +23,20 @@ _READABLE = "a file such as requirements.txt, pyproject.toml, uv.lock, environme
 
 
 class JobLanguages(NamedTuple):
-    """What a job runs. Make counts as a shell."""
+    """What a job runs. Make counts as a shell.
+
+    `others` has the name of each further language, with the pattern of its packages on conda-forge.
+    """
 
     has_python: bool = True
-    has_r: bool = False
+    others: Mapping[str, str] = {}
     has_shell: bool = False
 
     def use(self, conda: CondaProject) -> bool:
         """Return whether the job has a use for the project's environment file of conda."""
-        return self.has_shell or (self.has_r and conda.names_r) or (self.has_python and bool(conda.python_source))
+        return (
+            self.has_shell or conda.names_any(self.others.values()) or (self.has_python and bool(conda.python_source))
+        )
 
 
 def require_usable(options: VersionOptions, languages: JobLanguages) -> None:
@@ -44,8 +49,8 @@ def require_usable(options: VersionOptions, languages: JobLanguages) -> None:
     conda = ProjectFiles(None, options).conda
     if conda.environment:
         is_used, what = languages.use(conda), "lists no package for the languages of this job"
-    elif conda.r_files:
-        is_used, what = languages.has_r, "is for R, which this job does not run"
+    elif name := next(iter(conda.language_files), ""):
+        is_used, what = name in languages.others, f"is for {name}, which this job does not run"
     else:
         is_used, what = languages.has_python, "is for Python, which this job does not run"
     if not is_used:

@@ -11,6 +11,7 @@ from quorate.environments.version_options import VersionOptions
 from quorate.model.environment_lock import EnvironmentLock
 from quorate.model.workspace import RunFile
 from quorate.scripts.languages.python.script import ReadScript
+from quorate.scripts.languages.record import Language
 
 if TYPE_CHECKING:
     from quorate.environments.wheels.python_choice import PythonChoice
@@ -20,10 +21,10 @@ class JobNeeds(NamedTuple):
     """The search for the project's environment files starts in `folder`. Without it, nothing on this machine counts.
 
     `steps` are the Python programs that the user has named, and `helpers` are other Python files of the job, which a
-    step may start. The job may import `modules` although no source names them. `r_files` has the content of each file
-    with R code by its path in the job. Shell scripts and Makefiles of the job seem to start the `programs`; that is
-    None if the job has no such file. `command_folders` has the folder on this machine of each program that is not
-    written in Python, by its path in the job.
+    step may start. The job may import `modules` although no source names them. `code` has the files, by their paths
+    in the job, of each language that takes its interpreter from conda-forge. Shell scripts and Makefiles of the job
+    seem to start the `programs`; that is None if the job has no such file. `command_folders` has the folder on this
+    machine of each program that is not written in Python, by its path in the job.
 
     A web app also gets the `packages` that its framework is known by, does without the `unneeded` ones although its
     project lists them, and runs only on a version that the `pythons` allow. Its Python `follows_pins`, as
@@ -34,7 +35,7 @@ class JobNeeds(NamedTuple):
     steps: tuple[ReadScript, ...] = ()
     helpers: tuple[ReadScript, ...] = ()
     modules: tuple[str, ...] = ()
-    r_files: Mapping[str, bytes] = {}
+    code: Mapping[Language, Mapping[str, bytes]] = {}
     programs: frozenset[str] | None = None
     command_folders: Mapping[str, Path] = {}
     packages: tuple[str, ...] = ()
@@ -45,7 +46,7 @@ class JobNeeds(NamedTuple):
 
 class LockedPackages(NamedTuple):
     """`files` are the user's own packages, and are sealed with the job. `dependencies` are local wheels, and are not.
-    `versions` has every package, and the interpreters under `python` and `r-base` if the job brings them.
+    `versions` has every package, and the interpreters under their names on conda-forge if the job brings them.
 
     `summary` has the first lines of the command's output, as in ("python", "3.8 with pandas 1.0.3 and 41 more, from
     Pipfile.lock"). The `warnings` are about changed versions and about secrecy, so they are never left out.

@@ -16,32 +16,14 @@ from quorate.model.run_settings import StepKind
 from quorate.model.text_encodings import as_utf8, plain_bytes
 from quorate.model.workspace import path_fault
 from quorate.scripts.job_files import Named, placed
+from quorate.scripts.languages.notebook_cells import NOTEBOOK_SUFFIX
 from quorate.scripts.languages.python.entry_points import is_python
 from quorate.scripts.languages.python.script import MODULE, ReadScript, Script
 from quorate.scripts.languages.python.starter import Start
-from quorate.scripts.languages.r.notebook import NOTEBOOK_SUFFIX, is_r_notebook
+from quorate.scripts.languages.shell.language import MAKEFILES
+from quorate.scripts.languages.table import COMMAND_TYPES, INTERPRETER
 
 MAKE = "make"
-MAKEFILES = ("GNUmakefile", "makefile", "Makefile")
-"""In the order in which GNU make looks for them."""
-INTERPRETER = re.compile(r"python(3(\.\d+)?)?|Rscript|bash|sh")
-"""Users may type these words before a script. The kind of a step follows from its file."""
-R_KINDS = ("r", "r_markdown", "r_notebook")
-LANGUAGES = {
-    "r": "an R script",
-    "r_markdown": "R Markdown",
-    "r_notebook": "a notebook in R",
-    "shell": "a shell script",
-    "make": "make",
-}
-_KIND_OF_SUFFIX: Mapping[str, StepKind] = {
-    ".r": "r",
-    ".rmd": "r_markdown",
-    ".sh": "shell",
-    ".bash": "shell",
-    ".mk": "make",
-}
-_SHEBANGS: Mapping[StepKind, bytes] = {"shell": rb"#![^\n]*[/ ](ba|da)?sh\b", "r": rb"#![^\n]*[/ ]Rscript\b"}
 _MAKE_OPTION = re.compile(r"(?:-([fC])|--(file|makefile|directory)=?)(.*)")
 
 
@@ -65,31 +47,38 @@ class JobStep(NamedTuple):
         return (self.script.function or self.script.module or self.path) if self.script else self.path
 
 
-def kind_of_file(path: Path) -> StepKind | None:
-    """Return the kind of a file that is R, R Markdown, a shell script or a Makefile."""
-    if path.name in MAKEFILES:
-        return "make"
-    if kind := _KIND_OF_SUFFIX.get(path.suffix.lower()):
-        return kind
-    if path.suffix or not (os.path.isfile(path) and os.access(path, os.R_OK)):
+def kind_of_file(path: Path, *, is_named: bool = False) -> StepKind | None:
+    """Return the kind of a script that is not written in Python. It `is_named` if the user has made it a step."""
+    types = [one for one in COMMAND_TYPES.values() if is_named or not one.must_be_named]
+    for one in types:
+        if path.name in one.file_names or path.suffix.lower() in map(str.lower, one.suffixes):
+            return one.kind
+    if path.suffix or not _is_readable(path):
         return None
     with path.open("rb") as file:
         start = as_utf8(file.read(256))
-    return next((kind for kind, shebang in _SHEBANGS.items() if re.match(shebang, start)), None)
+    return next((one.kind for one in types if one.shebang and re.match(one.shebang, start)), None)
 
 
 def command_kind(program: Named, arguments: Sequence[str] = ()) -> StepKind | None:
     """Return the kind of a step that is not written in Python. Without a Makefile, `make` is the name of a function."""
     if os.fspath(program) == MAKE and not os.path.isfile(MAKE):
         return "make" if makefile_of(arguments) else None
-    return "r_notebook" if _has_r_kernel(Path(program)) else kind_of_file(Path(program))
-
-
-def _has_r_kernel(path: Path) -> bool:
-    if path.suffix.lower() != NOTEBOOK_SUFFIX or not (os.path.isfile(path) and os.access(path, os.R_OK)):
-        return False
+    path = Path(program)
+    if path.suffix.lower() != NOTEBOOK_SUFFIX or not _is_readable(path):
+        return kind_of_file(path, is_named=True)
     with path.open("rb") as file:
-        return is_r_notebook(file.read(INPUT_BYTES_MAX))
+        content = file.read(INPUT_BYTES_MAX)
+    return next((one.kind for one in COMMAND_TYPES.values() if one.has_kernel and one.has_kernel(content)), None)
+
+
+def is_command_notebook(kind: StepKind) -> bool:
+    """Return whether a step of this kind is a notebook in another language than Python."""
+    return kind in COMMAND_TYPES and COMMAND_TYPES[kind].has_kernel is not None
+
+
+def _is_readable(path: Path) -> bool:
+    return os.path.isfile(path) and os.access(path, os.R_OK)
 
 
 def is_step(program: Named, arguments: Sequence[str] = ()) -> bool:
@@ -121,7 +110,7 @@ def command_step(kind: StepKind, program: Named, arguments: Sequence[str]) -> Jo
     path = source.name if path_fault(path) else path
     own_arguments = ("-f", path) if kind == "make" and not is_make_command else ()
     content = command_source(source)
-    if kind == "r_notebook":
+    if is_command_notebook(kind):
         from quorate.scripts.languages.python.notebooks import repair_notebook  # nbformat is slow to import
 
         content = repair_notebook(path, content)
@@ -153,7 +142,8 @@ def split_command(command: str) -> tuple[str, tuple[str, ...]]:
     if words[1:] and words[0] == MODULE:
         words[:2] = [f"{MODULE} {words[1]}"]
     if not words or not is_step(words[0], words[1:]):
-        limit = "Python, a notebook, R, R Markdown, a shell script or make"
+        *titles, last = (one.title for one in COMMAND_TYPES.values() if not one.has_kernel)
+        limit = f"Python, a notebook, {', '.join(titles)} or {last}"
         fix = 'pass its file, with its arguments in the same quotes: --then "fit.R 100"'
         raise InvalidField(
             f"{command[:80]!r} cannot be a step of the job, because it does not name a supported kind of script",

@@ -267,11 +267,16 @@ class _PythonJob:
 
 
 def _lock_conda(project: CondaProject, asked: CondaNeeds, needs: JobNeeds, note: Callable[[str], None]) -> CondaLock:
-    if not (asked.is_python_required or needs.r_files or needs.programs is not None):
+    if not (asked.is_python_required or needs.code or needs.programs is not None):
         return CondaLock()
     from quorate.environments.conda.locking import lock_conda  # most scripts need only wheels
 
-    asked = asked._replace(r_files=needs.r_files, programs=needs.programs)
+    interpreters = [
+        language.find_needs(files, project, needs.options)
+        for language, files in needs.code.items()
+        if language.find_needs
+    ]
+    asked = asked._replace(interpreters=interpreters, programs=needs.programs)
     return lock_conda(project, asked, needs.options, note)
 
 

@@ -17,14 +17,14 @@ from quorate.model.workspace import RunFile, path_fault
 from quorate.scripts.excluded_files import Sieve
 from quorate.scripts.file_consent import Need, with_needs
 from quorate.scripts.job_files import FoundFile, listed, named_as, placed
+from quorate.scripts.languages.notebook_cells import NOTEBOOK_SUFFIX, read_code
 from quorate.scripts.languages.python.file_needs import ScriptNeeds
-from quorate.scripts.languages.r.notebook import NOTEBOOK_SUFFIX, read_code
+from quorate.scripts.languages.shell.language import SHELL
+from quorate.scripts.languages.text_search import SOURCE_BYTES_MAX, text_of
 from quorate.scripts.request import RunRequest
-from quorate.scripts.steps.job_step import JobStep, kind_of_file
-from quorate.scripts.steps.named_files import SOURCE_BYTES_MAX, files_named_in, is_code, is_mentioned, text_of
+from quorate.scripts.steps.job_step import JobStep, is_command_notebook, kind_of_file
+from quorate.scripts.steps.named_files import files_named_in, is_code, is_mentioned
 from quorate.scripts.working_folder import usual_folders
-
-_SHELL_KINDS = ("shell", "make")
 
 
 class SettledFiles(NamedTuple):
@@ -69,8 +69,8 @@ def clean_started_scripts(
     steps: Sequence[JobStep], files: Mapping[str, RunFile], arguments: Sequence[str]
 ) -> dict[str, RunFile]:
     """Return the shell scripts and Makefiles that a shell script or make names, with the line ends that a step gets."""
-    texts = [text_of(content) for step in steps if step.kind in _SHELL_KINDS for content in step.files.values()]
-    others = [path for path in files if texts and kind_of_file(Path(name_of(path))) in _SHELL_KINDS]
+    texts = [text_of(content) for step in steps if step.kind in SHELL.kinds for content in step.files.values()]
+    others = [path for path in files if texts and kind_of_file(Path(name_of(path))) in SHELL.kinds]
     cleaned: dict[str, RunFile] = {}
     text = "\n".join([*texts, *arguments])
     while named := [path for path in others if path not in cleaned and is_mentioned(path, text)]:
@@ -119,11 +119,11 @@ class _TextSearch:
         words += self._request.arguments if steps and not steps[0].script else ()
         yield from self._needs_of(filter(os.path.isfile, (Path(word.rpartition("=")[2]) for word in words)), True)
         searched = set(due)
-        notebooks = {step.source: step.files[step.path] for step in commands if step.kind == "r_notebook"}
+        notebooks = {step.source: step for step in commands if is_command_notebook(step.kind)}
         while due:
             source = due.popleft()
-            if source in notebooks:
-                named = files_named_in(source, read_code(notebooks[source]), "r_notebook")
+            if notebook := notebooks.get(source):
+                named = files_named_in(source, read_code(notebook.files[notebook.path]), notebook.kind)
             else:
                 named = files_named_in(source, _read_code_of(source))
             self.folders.update(path for path in map(self._path_of, named.folders) if not path_fault(path))

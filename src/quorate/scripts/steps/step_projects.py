@@ -1,4 +1,4 @@
-"""Finds the project whose files decide on a job's Python, and the one that decides on its R.
+"""Finds the project whose files decide on a job's Python, and the one that decides on its other languages.
 
 A job has one environment, but its programs may lie in different projects. Those can be combined only if one program has
 all the files that the others of its language have.
@@ -25,10 +25,12 @@ class StepProjects:
 
     def __init__(self, needs: JobNeeds, *, has_python: bool) -> None:
         self._needs = needs
-        self._languages = JobLanguages(has_python, bool(needs.r_files), needs.programs is not None)
+        others = {language.name: language.conda_packages for language in needs.code}
+        self._languages = JobLanguages(has_python, others, needs.programs is not None)
         require_usable(needs.options, self._languages)
         self._files_in = cache(partial(ProjectFiles, options=needs.options))
-        commands = {path: folder for path, folder in needs.command_folders.items() if path not in needs.r_files}
+        of_others = {path for files in needs.code.values() for path in files}
+        commands = {path: folder for path, folder in needs.command_folders.items() if path not in of_others}
         scripts = [read for read in (*needs.steps, *needs.helpers) if not _has_only_block(read)]
         folders = {read.script.path: read.importer.folder for read in scripts if read.importer.folder}
         self.folder = self._choose_folder(commands | folders if has_python else commands, self._python_paths)
@@ -36,38 +38,42 @@ class StepProjects:
         if self.is_closed and self.folder != needs.folder:  # a started script may have a project of its own
             self.is_closed = self._python_paths(self.folder) <= self._python_paths(needs.folder)
         self.python = ProjectFiles(self.folder, needs.options, is_closed=self.is_closed)
-        self._r_folder = self._choose_folder(needs.command_folders, self._r_paths) if needs.r_files else self.folder
+        self._other_folder = self._choose_folder(needs.command_folders, self._other_paths) if others else self.folder
 
     def conda_project(self) -> CondaProject:
         """A nearer project, or a script's own block, keeps the Python of an environment file out. Raises UnmetPin."""
         languages = self._languages
         if self.python.python_source and languages.has_python:
             project = self.python.conda
-        elif not (languages.has_r or languages.has_shell):
+        elif not (languages.others or languages.has_shell):
             return CondaProject()
         else:
             project = self._files_in(self.folder).conda
             if languages.has_python and project.python_source:
                 project = project._replace(python_source=None, environment=None)
-        if self._r_folder == self.folder:
+        if self._other_folder == self.folder:
             return project
-        for_r = self._files_in(self._r_folder).conda
+        other = self._files_in(self._other_folder).conda
         is_kept = languages.has_python or languages.has_shell
-        ours, theirs = project.environment if is_kept else None, for_r.environment if for_r.names_r else None
+        ours, theirs = (
+            project.environment if is_kept else None,
+            other.environment if other.names_any(languages.others.values()) else None,
+        )
         if ours and theirs and ours.path != theirs.path:
-            raise _conflict(f"the job has {_show([ours.path])}, but its R has {_show([theirs.path])}")
-        return project._replace(environment=ours or theirs, r_files=for_r.r_files, folder=for_r.folder)
+            names = " and ".join(languages.others)
+            raise _conflict(f"the job has {_show([ours.path])}, but its {names} has {_show([theirs.path])}")
+        return project._replace(environment=ours or theirs, language_files=other.language_files, folder=other.folder)
 
     def warn_of_unread(self) -> list[str]:
         languages, conda = self._languages, self.conda_project()
         read = self.python.python_paths if languages.has_python else set()
-        read = read | set(conda.r_files if languages.has_r else ())
+        read = read | conda.files_of(languages.others)
         searched = [self.python]
-        if languages.has_r or languages.has_shell:
-            searched += map(self._files_in, (self._needs.folder, self._r_folder))
+        if languages.others or languages.has_shell:
+            searched += map(self._files_in, (self._needs.folder, self._other_folder))
         for files in searched:
             if conda.environment and languages.use(conda) and files.conda.environment == conda.environment:
-                read |= set(files.conda.files_read) - set(files.conda.r_files)
+                read |= files.conda.environment_paths
         return describe_unread(searched, read, languages)
 
     def _choose_folder(self, folders: Mapping[str, Path], paths_of: Callable[[Path], set[Path]]) -> Path | None:
@@ -88,9 +94,12 @@ class StepProjects:
             paths.add(files.conda.environment.path)
         return _resolve(paths)
 
-    def _r_paths(self, folder: Path) -> set[Path]:
+    def _other_paths(self, folder: Path) -> set[Path]:
         conda = self._files_in(folder).conda
-        return _resolve([*conda.r_files, *([conda.environment.path] if conda.environment and conda.names_r else [])])
+        paths = conda.files_of(self._languages.others)
+        if conda.environment and conda.names_any(self._languages.others.values()):
+            paths.add(conda.environment.path)
+        return _resolve(paths)
 
 
 def _has_only_block(read: ReadScript) -> bool:

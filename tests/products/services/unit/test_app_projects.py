@@ -12,7 +12,7 @@ import pytest
 from packaging.specifiers import SpecifierSet
 from tests.support.wheels import wheel
 
-from quorate.environments.pure import wheels
+from quorate.environments.pure import package, wheels
 from quorate.environments.pure.importing_script import Importer
 from quorate.errors import UserError
 from quorate.hosting.merkle_dag import read_file, read_listing, walk_files
@@ -20,7 +20,6 @@ from quorate.products.services.cli.serve_here import name_for
 from quorate.products.services.client.app_search import find_app
 from quorate.products.services.client.release_builder import PackOptions, packed
 from quorate.products.services.guest import for_flask_sqlalchemy
-from quorate.scripts.languages.python import package_collector as collector
 
 APP = "def app(environ, start_response): ...\n"
 FACTORY = "def create_app(mode=None): ...\n"
@@ -230,7 +229,7 @@ def test_code_for_flask_2_gets_the_versions_that_run_it(call: str) -> None:
 
 
 def test_a_list_that_is_too_large_loses_its_unused_packages(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(collector, "INPUT_BYTES_MAX", 5000)
+    monkeypatch.setattr(package, "INPUT_BYTES_MAX", 5000)
     wheel("keys", {"keys.py": ""})
     wheel("atlas", {"atlas.py": "#" * 6000})
     write({"app.py": "import keys\n" + APP, "requirements.txt": "keys\natlas"})

@@ -23,6 +23,7 @@ from quorate.environments.version_options import UnmetPin, VersionOptions
 from quorate.errors import BadScript, InvalidField, MissingPackage, WorldError
 from quorate.execute.packages.conda import MIRROR_VARIABLE
 from quorate.files.user_notes import ProgressNote
+from quorate.scripts.languages.r.needs import RNeeds
 
 R36, R44, R45 = "r-base >=3.6,<3.7", "r-base >=4.4,<4.5", "r-base >=4.5,<4.6"
 PY38, PY313 = "python >=3.8,<3.9", "python >=3.13,<3.14"
@@ -83,12 +84,13 @@ class Project:
         entries = {name: {"Version": one} if isinstance(one, str) else one for name, one in packages.items()}
         self.write("renv.lock", json.dumps({"R": {"Version": r_version}, "Packages": entries}))
 
-    def lock(self, code=None, *, as_of="", nearest=False, packages_from=None, **needs):
+    def lock(self, code=None, *, as_of="", nearest=False, packages_from=None, r_files=None, **needs):
         moment = datetime.fromisoformat(as_of).replace(tzinfo=UTC) if as_of else None
         options = VersionOptions(moment, nearest, packages_from and self.folder / packages_from)
         project = read_conda_project([self.folder], options)
-        needs |= {"r_files": {"fit.R": code.encode()}} if code is not None else {}
-        return lock_conda(project, CondaNeeds(**needs), options, self._note)
+        r_files = r_files if code is None else {"fit.R": code.encode()}
+        interpreters = [RNeeds(r_files, project, options)] if r_files else []
+        return lock_conda(project, CondaNeeds(interpreters=interpreters, **needs), options, self._note)
 
     def lock_python(self, **options):
         return self.lock(is_python_required=True, **options)
@@ -135,7 +137,8 @@ def test_a_second_use_needs_neither_channel_nor_rattler(project, tmp_path):
     shutil.rmtree(tmp_path / "channel")
     code = (
         "import sys; from quorate.environments.conda.locking import *; from quorate.environments.conda.project "
-        "import *; needs = CondaNeeds(r_files={'other.R': b'\\nlibrary(dplyr)'}); "
+        "import *; from quorate.scripts.languages.r.needs import RNeeds; code = {'other.R': b'\\nlibrary(dplyr)'}; "
+        "needs = CondaNeeds(interpreters=[RNeeds(code, CondaProject(), VersionOptions())]); "
         "print(lock_conda(CondaProject(), needs, VersionOptions(), print).packages, 'rattler' in sys.modules)"
     )
     assert subprocess.check_output([sys.executable, "-c", code], text=True) == f"{first.packages} False\n"

@@ -16,8 +16,9 @@ from quorate.errors import MissingPackage, UnreadableFile, UnsentFiles
 from quorate.execute.native import host_requirements
 from quorate.files.user_notes import ImportantNote
 from quorate.model.workspace import RunFile
+from quorate.scripts.languages.shell.commands import programs_named_in
 from quorate.scripts.steps.job_step import command_step
-from quorate.scripts.steps.named_files import files_named_in, programs_named_in
+from quorate.scripts.steps.named_files import files_named_in
 from quorate.scripts.steps.step_files import clean_started_scripts
 
 

@@ -28,6 +28,7 @@ from quorate.execute.native.program import NO_PACKAGES
 from quorate.execute.starter_packing import STARTER
 from quorate.model.codec import decode
 from quorate.model.workspace import PACKAGES, RunInput
+from quorate.scripts.languages.r.language import R
 from quorate.scripts.steps.job_packages import LockedPackages
 
 DATA = ("a.csv", "b.csv", "data/raw/jan.csv", "data/raw/feb.csv", "data/codes.txt", "out/old.csv")
@@ -95,7 +96,7 @@ def test_names_are_followed_from_script_to_script(asked):
     assert sent_with("all.sh") == "a.csv b.csv src/clean.py src/fit.R src/tools.py"
     (needs,) = asked
     assert {module.name for read in needs.helpers for module in read.foreign} == {"pandas", "scipy"}
-    assert "src/fit.R" in needs.r_files
+    assert "src/fit.R" in needs.code[R]
     assert {"python", "Rscript"} <= needs.programs
 
 
@@ -274,7 +275,7 @@ def test_a_notebook_in_r_is_a_step_whose_files_start_from_its_folder(asked):
     cells = ('readLines("codes.txt")\nsource("tools.R")', 'read.csv("a.csv")', ('"raw/jan.csv"', "skip-execution"))
     write({"data/fit.ipynb": r_notebook(*cells), "data/tools.R": "library(lme4)", "data/.Rprofile": "", "a.py": ""})
     assert sent_with("data/fit.ipynb") == "data/.Rprofile data/codes.txt data/tools.R"
-    assert (set(asked[0].r_files), asked[0].steps) == ({"data/fit.ipynb", "data/tools.R"}, ())
+    assert (set(asked[0].code[R]), asked[0].steps) == ({"data/fit.ipynb", "data/tools.R"}, ())
     steps = settings_of(workspace_of("a.py", then=["data/fit.ipynb"])).steps
     assert [step.kind for step in steps] == ["python", "r_notebook"]
 

@@ -14,13 +14,14 @@ from quorate.files.python_source import parsed, python_source
 from quorate.model.text_encodings import plain_bytes
 from quorate.scripts.job_files import Named, placed
 from quorate.scripts.languages.python.import_paths import ImportFolders, layout_of, modules_below, package_root
+from quorate.scripts.languages.python.language import PYTHON
 from quorate.scripts.languages.python.local_modules import OwnModules, is_provided
 from quorate.scripts.languages.python.script import MODULE, Script, script_at
 from quorate.scripts.languages.python.source_analysis import PythonFile
 from quorate.scripts.languages.python.starter import Start
 
 NOTEBOOK = ".ipynb"
-_SUFFIXES = (".py", ".pyw", NOTEBOOK)
+_SUFFIXES = tuple(suffix for step_type in PYTHON.step_types for suffix in step_type.suffixes)
 _COMPILED = (".wasm", ".wat", ".go", ".rs", ".onnx")
 _SHEBANG = re.compile(rb"#!.*(python|pypy|\buv\b)")
 _IMPORT = re.compile(rb"(?m)^(from [\w.]+ )?import \w")

@@ -63,3 +63,7 @@ def packages_on_demand(words: set[str]) -> list[str]:
     the strings and the file suffixes of the code."""
     found = (package for package, triggers in _WORDS_THAT_NEED.items() if not words.isdisjoint(triggers.split()))
     return [package for package in found if package not in _ONLY_WITH or _ONLY_WITH[package] in words]
+
+
+CONDA_PACKAGES = "r|r-.*"
+"""The names under which an environment file lists R and its packages."""

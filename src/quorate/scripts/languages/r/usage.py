@@ -11,9 +11,10 @@ from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from quorate.model.text_encodings import plain_bytes
+from quorate.scripts.languages.notebook_cells import NOTEBOOK_SUFFIX, read_cells, read_code
 from quorate.scripts.languages.r import known_packages
 from quorate.scripts.languages.r.markdown import Document, read_document
-from quorate.scripts.languages.r.notebook import NOTEBOOK_SUFFIX, is_r_notebook, read_cells, read_code, read_r_version
+from quorate.scripts.languages.r.notebook import is_r_notebook, read_r_version
 from quorate.scripts.languages.r.syntax import Call, Statement, Token, parse_statements
 
 _STOPS_IF_MISSING = frozenset({"library", "loadNamespace"})

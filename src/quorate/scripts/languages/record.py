@@ -1,0 +1,58 @@
+"""`Language`: how Quorate recognises the scripts of one language, and finds their files and packages."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from quorate.model.run_settings import StepKind
+from quorate.scripts.languages.text_search import NamedFiles, find_quoted_files
+
+if TYPE_CHECKING:
+    from quorate.environments.conda.interpreter_needs import InterpreterNeeds
+    from quorate.environments.conda.project import CondaProject
+    from quorate.environments.version_options import VersionOptions
+
+
+@dataclass(frozen=True, kw_only=True)
+class StepType:
+    """One kind of step, and the files that run as such a step."""
+
+    kind: StepKind
+    title: str
+    """What messages call it, such as "an R script"."""
+    suffixes: tuple[str, ...] = ()
+    """As users write them. Their case does not matter."""
+    file_names: tuple[str, ...] = ()
+    shebang: bytes = b""
+    """A pattern for the start of a file without a suffix."""
+    has_kernel: Callable[[bytes], bool] | None = None
+    """For a kind of notebook: whether a notebook with this content is one."""
+    must_be_named: bool = False
+    """Whether a file has this kind only if the user names it as a step, because data files have the same suffix."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Language:
+    """What Quorate knows about one language before a run. `guest/starter/commands.py` starts its steps."""
+
+    name: str
+    step_types: tuple[StepType, ...]
+    interpreter: str
+    """A pattern for the program that users may type before a script. The kind of a step still follows from its file."""
+    find_files: Callable[[Path, str, str | None], NamedFiles] = find_quoted_files
+    """Gets a script's path, its text without comments, and its kind. Returns the files that it seems to read."""
+    find_needs: Callable[[Mapping[str, bytes], CondaProject, VersionOptions], InterpreterNeeds] | None = None
+    """Gets the job's code in this language by path, and the project. Returns what it needs from conda-forge."""
+    conda_packages: str = ""
+    """A pattern for its packages on conda-forge. An environment file that lists one of them applies to its steps."""
+    word_in_shell: str = ""
+    """A shell script or a Makefile with this word counts as code in this language too."""
+    first_edition: int = 2
+    """The first native edition whose starter can run its steps."""
+
+    @property
+    def kinds(self) -> tuple[StepKind, ...]:
+        return tuple(step_type.kind for step_type in self.step_types)

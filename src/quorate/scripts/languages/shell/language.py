@@ -1,0 +1,17 @@
+"""The record of shell scripts and make. They need no interpreter, only the programs that `commands.py` finds."""
+
+from quorate.scripts.languages.record import Language, StepType
+from quorate.scripts.languages.shell.files import find_files
+
+MAKEFILES = ("GNUmakefile", "makefile", "Makefile")
+"""In the order in which GNU make looks for them."""
+
+SHELL = Language(
+    name="shell",
+    interpreter="bash|sh",
+    step_types=(
+        StepType(kind="shell", title="a shell script", suffixes=(".sh", ".bash"), shebang=rb"#![^\n]*[/ ](ba|da)?sh\b"),
+        StepType(kind="make", title="make", suffixes=(".mk",), file_names=MAKEFILES),
+    ),
+    find_files=find_files,
+)

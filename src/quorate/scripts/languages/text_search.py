@@ -1,0 +1,142 @@
+"""Searches the text of a script for the names of files and directories, in the way that its language chooses.
+
+This only saves runs. What the search misses, the job records, and then it runs again with it.
+"""
+
+from __future__ import annotations
+
+import glob
+import os
+import re
+from collections.abc import Callable, Iterable, Iterator
+from itertools import islice
+from pathlib import Path
+from typing import Literal, NamedTuple, TypeAlias
+
+from quorate.model.text_encodings import plain_bytes
+from quorate.model.units import MIB
+from quorate.model.workspace import FILES_MAX
+from quorate.scripts.excluded_files import Sieve
+
+SOURCE_BYTES_MAX = 4 * MIB
+
+
+NAMES_MAX, FOLDERS_MAX, NAME_CHARACTERS_MAX = 5_000, 32, 200
+
+
+LINE_CHARACTERS_MAX = 2_000
+"""The rest of a longer line is not searched, which keeps the time of each pattern linear in the size of the text."""
+
+
+_CODE_BEFORE_COMMENT = re.compile(r"""((?:[^"'#]|"[^"]*"|'[^']*'|(?<=\S)#|^#!)*+)#""")
+
+
+_EXCLUSION = re.compile(r"--(exclude|ignore)[\w-]*[= ]\S+")
+
+
+QUOTED = re.compile(r"""\\?"([^"\\\n]{1,200})\\?"|'([^'\n]{1,200})'""")
+
+
+_WRITES = re.compile(r"\b(f?write[\w.]{0,20}|save(RDS|fig|\.image)?|ggsave|sink|pdf|png|jpeg|tiff|svg|to_\w+) ?\(")
+
+
+_LISTS = re.compile(r"\b(list\.files|dir|dir_ls|listdir) ?\(")
+
+
+Use: TypeAlias = Literal["read", "write", "list"]
+"""What a line of a script seems to do with a name."""
+
+
+class NamedFiles(NamedTuple):
+    """All are relative to the current folder, and exist. The text has the whole name of the `stated` files; the
+    `matched` ones fit a pattern, or are in a folder that it lists."""
+
+    stated: list[Path]
+    matched: list[Path]
+    folders: list[Path]
+
+
+def text_of(content: bytes) -> str:
+    """Return the source without its comments."""
+    lines = plain_bytes(content[:SOURCE_BYTES_MAX]).decode(errors="replace").split("\n")
+    shortened = (line[:LINE_CHARACTERS_MAX] for line in lines)
+    return "\n".join(code[1] if (code := _CODE_BEFORE_COMMENT.match(line)) else line for line in shortened)
+
+
+def find_quoted_files(source: Path, text: str, kind: str | None) -> NamedFiles:
+    """Return the files that a script names in quotes. This is the search for a language that has no other."""
+    return find_named_files(list_quoted_names(text), list_start_folders(source))
+
+
+def list_start_folders(source: Path) -> list[Path]:
+    """Return the directories at which a name in this script may start: the current one, and last the script's own."""
+    return list(dict.fromkeys((Path(), Path(os.path.relpath(source.parent)))))
+
+
+def split_lines(text: str) -> Iterator[tuple[str, list[str]]]:
+    """Yield each line without the names that it excludes, together with its quoted strings."""
+    for line in _EXCLUSION.sub("", text).splitlines():
+        yield line, [double or single for double, single in QUOTED.findall(line)]
+
+
+def list_quoted_names(
+    text: str, compose: Callable[[str, list[str]], list[str]] = lambda line, quoted: []
+) -> Iterator[tuple[str, Use]]:
+    """Yield each quoted string that may be a relative path, with what its line seems to do.
+
+    `compose` gets a line and its strings, and returns patterns for the names that the line builds from them.
+    """
+    for line, quoted in split_lines(text):
+        use: Use = "write" if _WRITES.search(line) else "list" if _LISTS.search(line) else "read"
+        commands = (word for one in quoted if " " in one for word in one.split() if "." in word[1:-1])
+        yield from ((name, use) for name in keep_relative((*quoted, *commands, *compose(line, quoted))))
+
+
+def find_named_files(candidates: Iterable[tuple[str, Use]], bases: list[Path]) -> NamedFiles:
+    """Return the files and directories that exist under these names.
+
+    A name may start at one of the `bases`, or at a directory that another name leads to.
+    """
+    names = list(islice(dict.fromkeys(candidates), NAMES_MAX))
+    folders = _folders(bases, [name for name, _ in names])
+    found = NamedFiles([], [], [folder for folder in folders if folder.parts[:1] != ("..",)])
+    for name, use in names:
+        for base in (*bases, *folders) if use != "write" else ():
+            path = Path(os.path.normpath(base / name))
+            if os.path.isfile(path) and _is_ordinary(path):
+                found.stated.append(path)
+            elif use == "list" and base in bases and os.path.isdir(path):
+                found.matched.extend(find_matches(path, "*"))
+            elif "*" in name and base in bases and re.search(r"[^\W_]", name):
+                found.matched.extend(find_matches(base, name))
+    return found
+
+
+def keep_relative(names: Iterable[str]) -> Iterator[str]:
+    return (name for name in names if 0 < len(name) <= NAME_CHARACTERS_MAX and name[0] not in "/~" and "\0" not in name)
+
+
+def _folders(bases: list[Path], names: list[str]) -> list[Path]:
+    """Return the folders that the names lead to or through, also in two parts, as in `file.path("data", "raw")`."""
+    candidates = {part: None for name in names for part in (name, os.path.dirname(name)) if part.strip("./")}
+    found: dict[Path, None] = {}
+    for starts in (bases, found):
+        for path in [Path(os.path.normpath(base / name)) for base in starts for name in candidates]:
+            is_new = len(found) < FOLDERS_MAX and path.name.strip(".") and os.path.isdir(path)
+            if is_new and all(Sieve().passes(one, Path(), is_folder=True) for one in (path, *path.parents[:-1])):
+                found[path] = None
+    return list(found)
+
+
+def find_matches(folder: Path, pattern: str) -> Iterator[Path]:
+    names = islice(glob.iglob(glob.escape(pattern).replace("[*]", "*"), root_dir=folder), FILES_MAX + 1)
+    paths = (Path(os.path.normpath(folder / name)) for name in sorted(names))
+    return (path for path in paths if os.path.isfile(path) and _is_ordinary(path))
+
+
+def _is_ordinary(file: Path) -> bool:
+    """A word in a text does not show that a file is read. So keys, and files in the folders of tools such as `.git`,
+    are sent only if the user names them, or if a run has looked for them."""
+    sieve = Sieve()
+    is_in_plain_folder = all(sieve.passes(folder, Path(), is_folder=True) for folder in file.parents[:-1])
+    return is_in_plain_folder and sieve.passes(file, Path(), is_folder=False)
