@@ -4814,7 +4814,7 @@ export interface StateChange {
  * job.
  */
 export interface Step {
-  readonly kind: "function" | "make" | "module" | "notebook" | "python" | "r" | "r_markdown" | "r_notebook" | "shell";
+  readonly kind: "function" | "julia" | "make" | "module" | "notebook" | "python" | "r" | "r_markdown" | "r_notebook" | "shell";
   readonly path: string;
   readonly module: string;
   readonly arguments: ReadonlyArray<string>;

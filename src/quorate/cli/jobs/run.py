@@ -40,9 +40,9 @@ SETTLING_S = 2.0
 ROOM = "space for its results in WebAssembly"
 
 PROGRAM_HELP = (
-    "What to run, then its arguments: a .py, .ipynb, .R, .Rmd, .sh, .wasm, .wat, .go, .rs or .onnx file; make; a "
-    "Python package or -m MODULE; a contract and its function; a function or model from quorate function list; or a "
-    "task (transcribe, speak, translate, embed, chat, classify-image). A script gets the options that Quorate does "
+    "What to run, then its arguments: a .py, .ipynb, .R, .Rmd, .jl, .sh, .wasm, .wat, .go, .rs or .onnx file; make; "
+    "a Python package or -m MODULE; a contract and its function; a function or model from quorate function list; or "
+    "a task (transcribe, speak, translate, embed, chat, classify-image). A script gets the options that Quorate does "
     "not know, and everything after --."
 )
 HERE_HELP = "Run on this machine, in the same runtime and jail. This needs no network and costs nothing."

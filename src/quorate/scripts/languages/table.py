@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import re
 
+from quorate.scripts.languages.julia.language import JULIA
 from quorate.scripts.languages.python.language import PYTHON
 from quorate.scripts.languages.r.language import R
 from quorate.scripts.languages.shell.language import SHELL
 
-LANGUAGES = (PYTHON, R, SHELL)
+LANGUAGES = (PYTHON, R, JULIA, SHELL)
 
 LANGUAGE_OF_KIND = {kind: language for language in LANGUAGES for kind in language.kinds}
 COMMAND_TYPES = {one.kind: one for language in LANGUAGES if language is not PYTHON for one in language.step_types}

@@ -342,3 +342,17 @@ def test_a_public_job_is_not_drafted_with_a_private_package(monkeypatch):
     monkeypatch.setattr(native_packing, "lock_packages", lambda *_: LockedPackages(NO_PACKAGES, private=("own",)))
     with pytest.raises(PolicyRefused, match="could read own"):
         draft_of("a.sh", public=True)
+
+
+def test_a_julia_step_is_offered_only_to_editions_that_can_start_it(asked):
+    write({"model.jl": 'read("a.csv")', "fit.R": ""})
+    packings = {name: draft_of(name).lanes.packing for name in ("model.jl", "fit.R")}
+    assert [language.name for needs in asked for language in needs.code] == ["Julia", "R"]
+    assert len(packings["fit.R"].older) == len(packings["model.jl"].older) + 1
+    assert sent_with("model.jl") == "a.csv"
+
+
+def test_a_file_of_json_lines_does_not_bring_julia(asked):
+    write({"count.py": "open('items.jl')", "items.jl": "{}\n"})
+    assert sent_with("count.py") == "items.jl"
+    assert asked[0].code == {}

@@ -1,0 +1,1 @@
+"""Julia scripts that use only the standard library."""

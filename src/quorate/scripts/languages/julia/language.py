@@ -1,0 +1,41 @@
+"""The record of Julia. A job gets the interpreter from conda-forge, and no packages beyond the standard library."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
+
+from quorate.scripts.languages.record import Language, StepType
+
+if TYPE_CHECKING:
+    from quorate.environments.conda.interpreter_needs import InterpreterNeeds
+    from quorate.environments.conda.project import CondaProject
+    from quorate.environments.version_options import VersionOptions
+
+PACKAGE = "julia"
+_PROJECT_FILES = ("Project.toml", "JuliaProject.toml", "Manifest.toml", "JuliaManifest.toml")
+
+
+def _find_needs(code: Mapping[str, bytes], project: CondaProject, options: VersionOptions) -> InterpreterNeeds:
+    """Return the need for the interpreter, with a warning if the project has files for Julia's package manager."""
+    from quorate.environments.conda.interpreter_needs import InterpreterNeeds  # other jobs should not wait for this
+
+    needs = InterpreterNeeds("Julia", PACKAGE, is_in_environment=project.names_any([PACKAGE]))
+    if unread := [name for name in _PROJECT_FILES if project.folder and os.path.isfile(project.folder / name)]:
+        needs.warnings.append(
+            f"the job does not read {' or '.join(unread)}, and has only Julia's standard library; "
+            "to choose the version, write julia=VERSION into environment.yml"
+        )
+    return needs
+
+
+JULIA = Language(
+    name="Julia",
+    interpreter="julia",
+    # Files of JSON lines are also called .jl, and a script that reads one does not need Julia.
+    step_types=(StepType(kind="julia", title="a Julia script", suffixes=(".jl",), must_be_named=True),),
+    find_needs=_find_needs,
+    conda_packages=PACKAGE,
+    first_edition=3,
+)

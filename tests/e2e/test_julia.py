@@ -1,0 +1,31 @@
+"""A Julia script runs in the sandbox with conda-forge's interpreter, and its bundle reruns to the same bytes."""
+
+import zipfile
+
+import pytest
+from tests.support.native import native_visible
+from tests.support.scripts import write
+from tests.support.terminal import cli_for
+
+pytestmark = pytest.mark.slow
+
+MODEL = """\
+using Dates, Statistics
+include("tools.jl")
+println(double(mean(parse.(Int, readlines("counts.txt")))), " ", ARGS)
+write("draw.txt", string(rand(), " ", now()))
+"""
+
+
+@pytest.mark.timeout(900)
+def test_a_julia_script_is_published_and_rerun(capfd, monkeypatch, tmp_path):
+    (tmp_path / "work").mkdir()
+    monkeypatch.chdir(tmp_path / "work")
+    write({"model.jl": MODEL, "tools.jl": "double(x) = 2x", "counts.txt": "1\n2\n", "Project.toml": ""})
+    cli = cli_for(capfd, monkeypatch, tmp_path / "home")
+    with native_visible():
+        made = cli("run", "julia", "model.jl", "--bundle", "study.zip", "--", "-n", "3")
+        assert (made.code, made.out) == (0, '3.0 ["-n", "3"]\n'), made
+        assert "does not read Project.toml" in made.err
+        assert zipfile.ZipFile("study.zip").read("in/tools.jl") == b"double(x) = 2x"
+        assert cli("rerun", "study.zip").out == "same     output and 1 file\n"
