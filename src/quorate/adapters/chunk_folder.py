@@ -12,14 +12,8 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
-from quorate.files.private import (
-    create_private_file,
-    make_private_folder,
-    sync_descriptor,
-    sync_folder,
-    world_error,
-    write_all,
-)
+from quorate.files.free_space import measure_free_bytes
+from quorate.files.private import make_private_folder, open_private_replacement, sync_folder, world_error
 from quorate.model.units import Digest
 
 _UNFINISHED = "unfinished"
@@ -35,8 +29,7 @@ class ChunkFolder:
 
     def free_bytes(self) -> int:
         with self._typed("measuring"):
-            found = os.statvfs(self._folder if self._folder.exists() else self._folder.parent)
-        return found.f_bavail * found.f_frsize - self._free_bytes_min
+            return measure_free_bytes(self._folder) - self._free_bytes_min
 
     def numbers(self, data: Digest) -> set[int]:
         with self._typed("reading"), contextlib.suppress(FileNotFoundError):
@@ -52,19 +45,10 @@ class ChunkFolder:
 
     def put(self, data: Digest, number: int, chunk: bytes) -> None:
         folder = self._folder / data.hex()
-        beside = folder / _UNFINISHED
         with self._typed("writing"):
             make_private_folder(folder)
-            beside.unlink(missing_ok=True)
-            descriptor = create_private_file(beside)
-            try:
-                write_all(descriptor, chunk)
-                sync_descriptor(descriptor)
-                beside.rename(folder / str(number))
-            finally:
-                os.close(descriptor)
-                beside.unlink(missing_ok=True)
-            sync_folder(folder)
+            with open_private_replacement(folder / str(number), draft=folder / _UNFINISHED) as file:
+                file.write(chunk)
 
     def discard(self, data: Digest, number: int) -> None:
         with self._typed("removing"):

@@ -18,6 +18,7 @@ from quorate.bundle.receipts import check_receipt
 from quorate.bundle.signatures import check_signature
 from quorate.errors import DISK_FULL_CODES, AboveCap, BadBundle, DiskFull, InvalidField
 from quorate.files.private import lock_folder
+from quorate.files.replacement import name_draft, open_replacement
 from quorate.files.zip_archives import ZipEntry, write_zip
 
 _MODE = 0o644
@@ -104,21 +105,15 @@ def _replace_file(path: Path, beside: Path) -> Iterator[IO[bytes]]:
     invalid.
     """
     is_usable = os.access(beside, os.W_OK) and path.parent.parent.stat().st_dev == beside.stat().st_dev
-    draft = (beside if is_usable else path.parent) / f".{path.name}.{os.urandom(8).hex()}"
+    draft = (beside if is_usable else path.parent) / name_draft()
     try:
         path.parent.mkdir(exist_ok=True)
-        with draft.open("xb") as file:
+        with open_replacement(path, draft=draft) as file:
             yield file
-            file.flush()
-            os.fsync(file.fileno())
-        if path.exists():
-            draft.chmod(stat.S_IMODE(path.stat().st_mode))
-        draft.replace(path)
+            if path.exists():
+                draft.chmod(stat.S_IMODE(path.stat().st_mode))
     except OSError as fault:
         if fault.errno in DISK_FULL_CODES:
             raise DiskFull(f"cannot write {path}: {fault.strerror}", field="bundle", fix="free some space") from None
         fix = "choose a file in a directory that you can write to"
         raise InvalidField(f"cannot write {path}: {fault.strerror}", field="bundle", fix=fix) from None
-    finally:
-        with contextlib.suppress(OSError):
-            draft.unlink()

@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-import os
-import tempfile
 from contextlib import suppress
 from pathlib import Path
 
 import msgspec
+
+from quorate.files.replacement import open_replacement
 
 
 def store_json(path: Path, value: object) -> None:
     """Replace the file in one step. A failure is ignored, because without a cache each run merely asks again."""
     with suppress(OSError):
         path.parent.mkdir(parents=True, exist_ok=True)
-        with tempfile.NamedTemporaryFile(dir=path.parent, delete=False) as file:
+        with open_replacement(path, mode=0o600, sync=None) as file:
             file.write(msgspec.json.encode(value))
-        os.replace(file.name, path)

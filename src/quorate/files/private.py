@@ -12,8 +12,10 @@ import os
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from typing import BinaryIO
 
 from quorate.errors import DISK_FULL_CODES, DiskFull, WorldError
+from quorate.files.replacement import open_replacement
 
 FILE_MODE = 0o600
 FOLDER_MODE = 0o700
@@ -80,19 +82,26 @@ def sync_folder(folder: Path) -> None:
         os.close(descriptor)
 
 
+@contextlib.contextmanager
+def open_private_replacement(path: Path, draft: Path | None = None) -> Iterator[BinaryIO]:
+    """Yield a file of mode 0600 that replaces `path` when the block ends, and then survives a power cut.
+
+    Until then it is `draft`, by default `path` with `.new` appended. The name is fixed, so that secrets which a killed
+    process has left are removed by the next write. Raises OSError.
+    """
+    draft = draft or path.with_name(f"{path.name}.new")
+    with open_replacement(path, mode=FILE_MODE, sync=sync_descriptor, draft=draft) as file:
+        os.fchmod(file.fileno(), FILE_MODE)  # the umask may have removed rights of the owner
+        yield file
+    sync_folder(path.parent)
+
+
 def replace_file(path: Path, data: bytes) -> None:
-    """After a power cut, `path` has all of its old content or all of `data`. Raises DiskFull or WorldError."""
-    fresh = path.with_name(f"{path.name}.new")
+    """Replace `path` with a private file. After a power cut, it has all of its old content or all of `data`. Raises
+    DiskFull or WorldError."""
     try:
-        fresh.unlink(missing_ok=True)
-        descriptor = create_private_file(fresh)
-        try:
-            write_all(descriptor, data)
-            sync_descriptor(descriptor)
-        finally:
-            os.close(descriptor)
-        fresh.replace(path)
-        sync_folder(path.parent)
+        with open_private_replacement(path) as file:
+            write_all(file.fileno(), data)
     except OSError as fault:
         raise world_error(fault, path, "writing") from None
 

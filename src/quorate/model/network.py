@@ -43,8 +43,9 @@ FEE_PER_MILLE_MAX = 100
 SCORE_AT_START = 500
 """The score of a new operator, of 10,000. With a higher gate, nobody could ever begin."""
 LIMITS_MAX = JobLimits(memory_bytes=4096 * MIB, fuel=Fuel(10**15), run_ms=Millis(DAY_MS), output_bytes=64 * MIB)
-"""The most that a job may have unless it is a native job of the second edition: a day, and fuel for about as long (a
-second takes up to 10^10). These are also the caps of networks that were founded before release 0.4.0."""
+"""The highest limits of every job but a native one of the second edition, which may have more memory and output: see
+`NEW_NETWORK_LIMITS`. No job has more time: a day, and fuel for about as long (a second takes up to 10^10). These are
+also the caps of networks that were founded before release 0.4.0."""
 NEW_NETWORK_LIMITS = msgspec.structs.replace(
     LIMITS_MAX, memory_bytes=LARGE_MEMORY_BYTES_MAX, output_bytes=DATA_BYTES_MAX
 )

@@ -22,6 +22,7 @@ from quorate.client.data.datasets import blocks_at_node
 from quorate.client.results.large_files import FileContent, FolderSource, LargeContent, ResultFiles
 from quorate.errors import DISK_FULL_CODES, DiskFull, InvalidField, QuorateError, UnknownData, UnreadableFile
 from quorate.files.file_formatting import file_size, printable, some
+from quorate.files.free_space import measure_free_bytes
 from quorate.files.job_paths import name_of
 from quorate.model.dataset import DataSet
 from quorate.model.large_files import LargeFile, LocalFile
@@ -124,7 +125,7 @@ def require_space_beside(bundle: Path, size_bytes: int) -> None:
     if os.path.lexists(folder) and not folder.is_dir():
         said = f"the bundle's large files must be stored in {folder}, which is not a directory"
         raise InvalidField(said, field="bundle", fix="move it away, or give the bundle another name")
-    if size_bytes > (free_bytes := shutil.disk_usage(folder.parent).free):
+    if size_bytes > (free_bytes := measure_free_bytes(folder.parent)):
         said = f"the large files need {file_size(size_bytes)} in {folder}, and {file_size(free_bytes)} are free"
         raise DiskFull(said, field="bundle", fix="free some space, or write the bundle to another disk")
 

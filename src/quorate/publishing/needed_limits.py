@@ -6,7 +6,6 @@ machine can repeat it. The amounts are rounded coarsely, so that two runs of one
 
 from __future__ import annotations
 
-import shutil
 from pathlib import Path
 
 import msgspec
@@ -16,9 +15,9 @@ from quorate.client.local.local_run import RanHere
 from quorate.client.local.machine_limits import machine_memory_bytes
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import list_contents, measure_content
-from quorate.client.results.result_files import find_nearest_folder
 from quorate.errors import ContradictoryOptions, DiskFull, UnsupportedMachine
 from quorate.files.file_formatting import file_size
+from quorate.files.free_space import find_nearest_folder, measure_free_bytes
 from quorate.model.job import JobLimits
 from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX
 from quorate.model.units import MIB
@@ -95,7 +94,7 @@ def require_space_for_results(outcome: RunOutcome, destination: Path | None) -> 
     """Raises DiskFull. A run writes its large results to the disk, even if they are only compared."""
     needed_bytes = _measure_large_results(outcome)
     folder = find_nearest_folder(destination)
-    if needed_bytes and needed_bytes > (free_bytes := shutil.disk_usage(folder).free):
+    if needed_bytes and needed_bytes > (free_bytes := measure_free_bytes(folder)):
         said = f"nothing was run, because the results need {file_size(needed_bytes)}"
         fix = "free some space, or pass a directory on another disk with --out"
         raise DiskFull(said, field="out", limit=f"{file_size(free_bytes)} free in {folder}", fix=fix)

@@ -6,7 +6,6 @@ may have put it there under a well-known name.
 
 from __future__ import annotations
 
-import os
 import shutil
 import tempfile
 from collections.abc import Callable, Mapping
@@ -28,6 +27,7 @@ from quorate.execute.packages.file_store import PackageFiles, PinnedPackage
 from quorate.execute.runtimes.install import Installer, wheel_of
 from quorate.execute.runtimes.store import RuntimeStore
 from quorate.files.private import world_error
+from quorate.files.replacement import open_replacement
 from quorate.node.roles.provider.available_memory import memory_available
 from quorate.publishing.recipe_runs import RecipeRun
 
@@ -112,8 +112,8 @@ def _copy_whole(source: Path, target: Path) -> None:
     draft = target.with_name(f".{target.name}.part")
     try:
         target.parent.mkdir(parents=True, exist_ok=True)
-        shutil.copyfile(source, draft)
-        os.replace(draft, target)
+        with open_replacement(target, sync=None, draft=draft):
+            shutil.copyfile(source, draft)
     except OSError as fault:
         raise world_error(fault, target, "writing") from None
 

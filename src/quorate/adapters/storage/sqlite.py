@@ -36,6 +36,7 @@ from quorate.files.private import (
     ProcessLock,
     create_private_file,
     make_private_folder,
+    open_private_replacement,
     sync_folder,
     world_error,
 )
@@ -363,16 +364,9 @@ def _named(fault: Exception, path: Path) -> WorldError:
 def _copy_database(source: Path, target: Path) -> None:
     """Writes the state after one save into a file of mode 0600. Writers do not wait for it. `target` never has a part
     of a copy. Raises OSError or sqlite3.Error."""
-    beside = target.with_name(target.name + ".new")
-    beside.unlink(missing_ok=True)
-    os.close(create_private_file(beside))
-    try:
-        with (
-            contextlib.closing(sqlite3.connect(f"{source.absolute().as_uri()}?mode=rw", uri=True)) as read,
-            contextlib.closing(sqlite3.connect(beside)) as written,
-        ):
-            read.backup(written)  # in one step, which is one read transaction
-        beside.replace(target)
-        sync_folder(target.parent)
-    finally:
-        beside.unlink(missing_ok=True)
+    with (
+        open_private_replacement(target) as file,
+        contextlib.closing(sqlite3.connect(f"{source.absolute().as_uri()}?mode=rw", uri=True)) as read,
+        contextlib.closing(sqlite3.connect(file.name)) as written,
+    ):
+        read.backup(written)  # in one step, which is one read transaction

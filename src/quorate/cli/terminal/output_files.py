@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import os
-import tempfile
 from collections.abc import Iterable
 from pathlib import Path
 
 from quorate.errors import DISK_FULL_CODES, DiskFull, InvalidField
+from quorate.files.replacement import open_replacement
 
 SECRET_MODE = 0o600
 PUBLIC_MODE = 0o644
@@ -61,14 +61,6 @@ def _write_through(link: Path, parts: Iterable[bytes], mode: int) -> None:
 
 
 def _replace(path: Path, parts: Iterable[bytes], mode: int) -> None:
-    descriptor, temporary = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)
-    try:
-        with os.fdopen(descriptor, "wb") as file:
-            file.writelines(parts)
-            file.flush()
-            os.fchmod(file.fileno(), mode)
-            os.fsync(file.fileno())
-        os.replace(temporary, path)
-    except BaseException:
-        os.unlink(temporary)
-        raise
+    with open_replacement(path, mode=mode) as file:
+        file.writelines(parts)
+        os.fchmod(file.fileno(), mode)  # whatever the umask is

@@ -11,11 +11,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.client.results.result_files import find_nearest_folder
 from quorate.errors import DISK_FULL_CODES, DiskFull, InvalidField
 from quorate.execute.native.result_folder import remove_tree
 from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.cache import locked
+from quorate.files.free_space import find_nearest_folder
 from quorate.scripts.excluded_files import RESULTS_FOLDER
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 from dataclasses import replace
 from pathlib import Path
 
@@ -11,10 +10,10 @@ import msgspec
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import FUEL, MEMORY_BYTES
 from quorate.client.local.local_result_folder import remove_leftovers
-from quorate.client.results.result_files import find_nearest_folder
 from quorate.execute.engine import LARGE_OUTPUT_BYTES_MAX
 from quorate.execute.kinds import kind_of
 from quorate.execute.pool.worker_count import slots_default
+from quorate.files.free_space import measure_free_bytes
 from quorate.model.job import JobLimits
 from quorate.model.network import LIMITS_MAX
 from quorate.model.units import LARGE_MEMORY_BYTES_MAX, MIB
@@ -40,7 +39,7 @@ def find_machine_caps(draft: Draft, destination: Path | None = None) -> JobLimit
     memory_bytes = min(caps.memory_bytes, machine_memory_bytes(min(draft.elements, slots_default())))
     output_bytes = caps.output_bytes
     if output_bytes > LIMITS_MAX.output_bytes:
-        free_bytes = shutil.disk_usage(find_nearest_folder(destination)).free
+        free_bytes = measure_free_bytes(destination)
         output_bytes = min(output_bytes, max(LIMITS_MAX.output_bytes, free_bytes - free_bytes % MIB))
     return msgspec.structs.replace(caps, memory_bytes=memory_bytes, output_bytes=output_bytes)
 

@@ -28,6 +28,7 @@ from quorate.files.job_paths import JobFolders, name_of
 from quorate.model.workspace import FILES_MAX
 from quorate.scripts.excluded_files import Sieve
 from quorate.scripts.file_consent import OPTIONS_MAX, missed_modules_fault
+from quorate.scripts.user_locale import find_user_locale
 
 TEXTS_MAX = 40_000
 """More than the starter records: 5,000 of each kind."""
@@ -301,7 +302,7 @@ def _shown(file: str, folder: str) -> str:
 
 def _locales(chosen: Iterable[str]) -> list[str]:
     """Those that differ from C. An empty name stands for the user's own."""
-    own = next(filter(None, map(os.environ.get, ("LC_ALL", "LC_NUMERIC", "LC_TIME", "LANG"))), "C")
+    own = find_user_locale("LC_NUMERIC", "LC_TIME")
     return [name or own for name in chosen if not re.match(r"(C|POSIX)\b", name or own)]
 
 

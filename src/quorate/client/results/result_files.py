@@ -10,8 +10,6 @@ from __future__ import annotations
 import hashlib
 import os
 import re
-import shutil
-import tempfile
 from collections.abc import Callable, Mapping
 from functools import partial
 from itertools import count
@@ -28,7 +26,9 @@ from quorate.client.results.large_files import (
 )
 from quorate.client.results.partial_downloads import download_file, measure_partial
 from quorate.errors import DISK_FULL_CODES, DiskFull, InvalidField
+from quorate.files.free_space import find_nearest_folder, measure_free_bytes
 from quorate.files.job_paths import name_of
+from quorate.files.replacement import open_replacement
 from quorate.model.workspace import FILES_MAX, require_paths
 
 FOLDERS_MAX = 2 * FILES_MAX
@@ -88,12 +88,6 @@ def save_files(
     return saved
 
 
-def find_nearest_folder(destination: Path | None) -> Path:
-    """Return the destination, or the nearest folder above it that exists. None stands for the current folder."""
-    whole = Path(os.path.abspath(destination or "."))
-    return next(folder for folder in (whole, *whole.parents) if os.path.isdir(folder))
-
-
 def _name(path: str, out: Path | None, is_expected: Callable[[str], bool]) -> str:
     """The program may be a stranger's, so nothing lands in a folder of the system."""
     if (name := name_of(path)).partition("/")[0] not in (".", ".."):
@@ -113,11 +107,10 @@ def _require_space(contents: list[FileContent], folder: Path, downloaded_bytes: 
     large = [content for content in contents if isinstance(content, LargeContent)]
     if not large:
         return
-    nearest = find_nearest_folder(folder)
-    device = nearest.stat().st_dev
+    device = find_nearest_folder(folder).stat().st_dev
     moved = [one for one in large if isinstance(one.source, RunFolderSource) and one.source.can_move(one.file, device)]
     needed_bytes = sum(map(measure_content, contents)) - sum(map(measure_content, moved)) - downloaded_bytes
-    if needed_bytes > (free_bytes := shutil.disk_usage(nearest).free):
+    if needed_bytes > (free_bytes := measure_free_bytes(folder)):
         said = (
             f"the files need {needed_bytes / 1e6:,.0f} MB in {folder}, whose disk has {free_bytes / 1e6:,.0f} MB free"
         )
@@ -180,19 +173,14 @@ def _write(place: Path, content: FileContent, backup: Path | None) -> None:
     if isinstance(content, LargeContent) and isinstance(content.source, NodeSource):
         download_file(content.source, content.file, place, backup)
         return
-    descriptor, temporary = tempfile.mkstemp(prefix=".quorate-", dir=place.parent)
-    try:
-        with os.fdopen(descriptor, "wb") as file:
-            if not isinstance(content, LargeContent):
-                file.write(content)
-            elif not _move(content, Path(temporary)):
-                content.write_into(file)
+    with open_replacement(place, mode=0o600, sync=None) as file:
+        if not isinstance(content, LargeContent):
+            file.write(content)
+        elif not _move(content, Path(file.name)):
+            content.write_into(file)
         if backup:
+            file.close()  # if the disk is full, this fails while the old file still has its name
             os.rename(place, backup)
-        os.replace(temporary, place)
-    except BaseException:
-        os.unlink(temporary)
-        raise
     if isinstance(content, LargeContent) and isinstance(content.source, RunFolderSource):
         content.source.note_renamed(content.file, place)
 

@@ -7,7 +7,6 @@ from __future__ import annotations
 import hashlib
 import os
 import re
-import tempfile
 import tomllib
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, nullcontext, suppress
@@ -20,6 +19,7 @@ from quorate.environments.projects.logins import hide_logins, without_login
 from quorate.errors import InvalidField, WorldError
 from quorate.execute.packages.pip_settings import read_pip_options
 from quorate.execute.wasm.code_cache import cache_folder
+from quorate.files.replacement import open_replacement
 from quorate.model.units import MIB
 from quorate.model.wheel_lock import WHEELS_BYTES_MAX
 
@@ -104,13 +104,11 @@ class Downloads:
                     fix=INDEX_FIX,
                 )
             path.parent.mkdir(parents=True, exist_ok=True)
-            with tempfile.TemporaryDirectory(dir=path.parent) as scratch:
-                with Path(scratch, path.name).open("wb") as file:
-                    while (piece := response.read(MIB)) and file.tell() <= WHEELS_BYTES_MAX:
-                        file.write(piece)
+            with open_replacement(path, sync=None) as file:
+                while (piece := response.read(MIB)) and file.tell() <= WHEELS_BYTES_MAX:
+                    file.write(piece)
                 if piece or response.length:
                     raise OSError(f"{path.name} is too large, or was cut off")
-                Path(scratch, path.name).replace(path)
 
     @contextmanager
     def _open(self, address: str, headers: dict[str, str]) -> Iterator[HTTPResponse | None]:

@@ -6,7 +6,6 @@ needs, that script runs in a jail."""
 from __future__ import annotations
 
 import io
-import os
 import posixpath
 import re
 import tarfile
@@ -28,6 +27,7 @@ from quorate.environments.wheels.stored_needs import has_reliable_needs
 from quorate.errors import MissingPackage
 from quorate.execute.native import host_requirements
 from quorate.execute.wasm.code_cache import cache_folder
+from quorate.files.replacement import open_replacement
 from quorate.files.user_notes import ProgressNote
 from quorate.model.workspace import FILES_MAX, path_fault
 
@@ -120,9 +120,8 @@ def write_wheel(path: Path, files: Mapping[str, bytes], info: str) -> None:
     files = {**files, f"{info}/WHEEL": _WHEEL, f"{info}/RECORD": b""}
     files[f"{info}/RECORD"] = "".join(f'"{inner}",,\n' for inner in sorted(files)).encode()
     path.parent.mkdir(parents=True, exist_ok=True)
-    with tempfile.NamedTemporaryFile(dir=path.parent, delete=False) as file:
+    with open_replacement(path, mode=0o600, sync=None) as file:
         file.write(_zip(files))
-    os.replace(file.name, path)
 
 
 def needs_of(wheel: Path) -> tuple[str, ...]:

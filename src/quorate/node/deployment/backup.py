@@ -31,7 +31,7 @@ from quorate.errors import (
     WorldError,
 )
 from quorate.files.keys import read_secret
-from quorate.files.private import create_private_file, sync_folder, world_error
+from quorate.files.private import open_private_replacement, sync_folder, world_error
 from quorate.model.codec import decode
 from quorate.model.node_departure import bad_backup
 from quorate.model.validators import Handover
@@ -93,14 +93,11 @@ def write_backup(home: Path, target: Path) -> Backup:
     if os.path.lexists(target):
         raise InvalidField(f"{target} already exists", field="file", fix="choose a file name that is not in use")
     try:
-        with tempfile.TemporaryDirectory(prefix=".backup-", dir=target.parent) as folder:
-            whole = Path(folder, "backup")
-            with os.fdopen(create_private_file(whole), "wb") as out:
-                files = tools.write_archive(out, _files(home, Path(folder, "copy"), has_ledger="validator" in roles))
-                out.flush()
-                os.fsync(out.fileno())
-            whole.rename(target)
-        sync_folder(target.parent)
+        with (
+            tempfile.TemporaryDirectory(prefix=".backup-", dir=target.parent) as folder,
+            open_private_replacement(target, draft=Path(folder, "backup")) as out,
+        ):
+            files = tools.write_archive(out, _files(home, Path(folder, "copy"), has_ledger="validator" in roles))
     except OSError as fault:
         raise world_error(fault, target, "writing") from None
     return _described(home, files, target)

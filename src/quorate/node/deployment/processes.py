@@ -18,6 +18,7 @@ from pathlib import Path
 
 import msgspec
 
+from quorate.files.replacement import open_replacement
 from quorate.node.home import WARM
 
 RECORD = "localnet.json"
@@ -126,9 +127,8 @@ def recorded(home: Path) -> tuple[Process, ...]:
 
 def record(home: Path, processes: Sequence[Process]) -> None:
     """Replaces the record. If that fails, it raises OSError and the old record stays."""
-    fresh = home / f"{RECORD}.new"
-    fresh.write_bytes(msgspec.json.encode(processes))
-    fresh.replace(home / RECORD)
+    with open_replacement(home / RECORD, sync=None, draft=home / f"{RECORD}.new") as file:
+        file.write(msgspec.json.encode(processes))
 
 
 def warm_processes(home: Path) -> list[Process]:

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Literal, NamedTuple
 
 from quorate.errors import QuorateError
+from quorate.files.replacement import open_replacement
 from quorate.node.deployment import control
 from quorate.node.deployment.saved_environment import save_environment
 from quorate.node.deployment.systemd_unit import (
@@ -112,9 +113,8 @@ def _write_unit(home: Path) -> Path:
             place = os.fsencode(f"{socket.gethostname()}:{home}")  # hosts that share the units may use the same path
             path = directory / f"quorate-{hashlib.sha256(place).hexdigest()[:8]}.service"
     directory.mkdir(parents=True, exist_ok=True)
-    draft = path.with_suffix(".new")
-    draft.write_bytes(text.encode())
-    draft.replace(path)
+    with open_replacement(path, sync=None) as file:
+        file.write(text.encode())
     return path
 
 

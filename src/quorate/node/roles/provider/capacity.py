@@ -17,6 +17,7 @@ import msgspec
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import AboveCap
+from quorate.files.free_space import measure_free_bytes
 from quorate.model.device_profiles import profile_named
 from quorate.model.units import KIB, MIB
 from quorate.node.config import NodeConfig
@@ -42,8 +43,7 @@ _OPTIONS = (("cpu-cores", 1, "cores"), ("storage-mib", MIB, "MiB"), ("bandwidth-
 
 def measured_machine(folder: Path) -> MachineFigures:
     """`folder` need not exist yet."""
-    disk = os.statvfs(next(path for path in (folder, *folder.absolute().parents) if path.exists()))
-    return MachineFigures(cores_usable(), disk.f_bavail * disk.f_frsize, min([_intake_per_s(), *card_speeds()]))
+    return MachineFigures(cores_usable(), measure_free_bytes(folder), min([_intake_per_s(), *card_speeds()]))
 
 
 def require_measured(stated: MachineFigures, measured: MachineFigures) -> None:

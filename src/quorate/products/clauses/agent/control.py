@@ -11,6 +11,7 @@ import msgspec
 from quorate.api.error_codes import error_named
 from quorate.client.keys.keyring import USER, keyring_of
 from quorate.errors import ContradictoryOptions, NoNetwork, WorldError
+from quorate.files.replacement import open_replacement
 from quorate.node.config import check_socket_path, read_settings
 from quorate.node.deployment import processes
 from quorate.node.deployment.agents import agent_folder, in_charge_of, running_agents, spawn_agent
@@ -49,10 +50,8 @@ def _configure(home: Path, folder: Path, user: str) -> None:
     if not path.exists():
         keyring = keyring_of(home, user or USER)
         keyring.identity()
-        (fresh := folder / "config.new").write_bytes(
-            msgspec.json.encode(AgentConfig(str(keyring.folder.relative_to(home))))
-        )
-        fresh.replace(path)
+        with open_replacement(path, sync=None) as file:
+            file.write(msgspec.json.encode(AgentConfig(str(keyring.folder.relative_to(home)))))
     elif user and (had := read_settings(path, AgentConfig, "config").user) != user:
         fix = "omit --as, or start another agent with --agent NAME"
         raise ContradictoryOptions(

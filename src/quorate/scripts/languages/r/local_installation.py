@@ -8,6 +8,8 @@ import shutil
 import subprocess
 from collections.abc import Iterator
 
+from quorate.scripts.user_locale import find_user_locale
+
 _TIMEOUT_S = 5
 
 
@@ -28,7 +30,7 @@ def warn_of_own_settings() -> Iterator[str]:
         if os.path.isfile(home_file) and os.path.getsize(home_file) and not os.path.exists(name):
             yield f"the job does not read your ~/{name}; if the analysis depends on it, give the project a {name}"
     for category in ("LC_TIME", "LC_COLLATE"):
-        locale = next(filter(None, map(os.environ.get, ("LC_ALL", category, "LANG"))), "C")
+        locale = find_user_locale(category)
         if not re.match(r"(C|POSIX|en)(?![A-Za-z])", locale):
             yield f"the job's R names months and sorts text as in English, unlike your locale {locale[:40]}"
             break

@@ -12,6 +12,7 @@ import shutil
 from collections.abc import Collection, Iterator
 
 from quorate.files.file_formatting import some
+from quorate.scripts.user_locale import find_user_locale
 
 _OF_EVERY_SHELL = frozenset(("HOME", "PATH", "PWD", "OLDPWD", "SHELL", "SHLVL", "TMPDIR", "TZ", "LANG", "LC_ALL", "_"))
 """A job has its own values of these, or its shell sets them."""
@@ -43,7 +44,7 @@ def list_shell_differences(text: str, sent_variables: Collection[str]) -> Iterat
         yield "the script looks at the permissions of files, and a job does not get those of yours"
     if re.search(_DRAWS_IN_AWK, code):
         yield "a job's awk is GNU awk, and any other awk draws other random numbers"
-    collation = next(filter(None, map(os.environ.get, ("LC_ALL", "LC_COLLATE", "LANG"))), "C")
+    collation = find_user_locale("LC_COLLATE")
     is_chosen = re.search(r"\bLC_(ALL|COLLATE)=(C|POSIX)\b", code)
     if not re.match(r"(C|POSIX)\b", collation) and not is_chosen and re.search(_COLLATES, code):
         yield f"a job sorts capital letters first, unlike your locale {collation[:40]}; LC_ALL=C makes both alike"

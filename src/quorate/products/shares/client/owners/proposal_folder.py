@@ -10,7 +10,6 @@ or proven, and holds no secret but the names of the columns.
 
 from __future__ import annotations
 
-import contextlib
 import os
 from pathlib import Path
 from typing import TypeVar
@@ -20,6 +19,7 @@ from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import blob_digest, value_digest
 from quorate.crypto.signing import Identity, node_id, verify
 from quorate.errors import BadCommitment, BadProposal, BadSignature, InvalidField, QuorateError, UnreadableFile
+from quorate.files.replacement import open_replacement
 from quorate.model.codec import Value, decode, encode
 from quorate.model.identity import KeyBundle
 from quorate.model.job import PARTS
@@ -61,17 +61,11 @@ def _require_signed(signer: NodeId, network: bytes, value: Value, file: Proposal
 
 def put(folder: Path, name: str, data: bytes) -> None:
     """Others must never see half a file. They can read it if the user's umask lets them."""
-    beside = folder / f".{name}.{os.urandom(8).hex()}"
     try:
         folder.mkdir(parents=True, exist_ok=True)
-        with beside.open("xb") as file:
+        with open_replacement(folder / name) as file:
             file.write(data)
-            file.flush()
-            os.fsync(file.fileno())
-        beside.replace(folder / name)
     except OSError as fault:
-        with contextlib.suppress(OSError):
-            beside.unlink()
         raise UnreadableFile(f"{folder}: {fault.strerror}", field="proposal", fix="use a writable directory") from None
 
 
