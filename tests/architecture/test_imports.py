@@ -39,6 +39,8 @@ FAULTS = [  # the module, the import planted in it, and the contract that it bre
     ("products/services/node/planted.py", "import quorate.products.services.cli", "Each product has the same rooms"),
     ("products/services/node/planted.py", "import quorate.client.draft", "The node's side of a product"),
     ("products/shares/cli/planted.py", "import quorate.products.clauses.rules", "Products do not know one another"),
+    ("execute/native/planted.py", "import quorate.execute.sandbox.bubblewrap", "Only the sandbox knows"),
+    ("node/planted.py", "import quorate.execute.sandbox.bubblewrap_program", "Only the sandbox knows"),
 ]
 ALLOWED = [
     ("node/products.py", "import quorate.products.clauses.node", "Imports go down only"),

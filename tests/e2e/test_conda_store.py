@@ -17,10 +17,10 @@ from quorate.execute.allowance import Allowance, Cap
 from quorate.execute.determinism.pinning import pinned
 from quorate.execute.engine import Limits
 from quorate.execute.native.command import LINKS
-from quorate.execute.native.integrity import tree_digest
 from quorate.execute.native.local_packages import RECIPE
 from quorate.execute.native.local_tools import ZSTD_WHEEL
 from quorate.execute.native.store import NativeStore
+from quorate.execute.packages.integrity import tree_digest
 from quorate.execute.sandbox.command import JailCommand
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.environment_lock import EnvironmentLock

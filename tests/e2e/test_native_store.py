@@ -20,9 +20,9 @@ from quorate.execute.allowance import Allowance, Cap
 from quorate.execute.native import install
 from quorate.execute.native.command import script_command
 from quorate.execute.native.install import add_native, remove_native
-from quorate.execute.native.integrity import tree_digest
 from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.cache import LIMIT_VARIABLE, counted_bytes
+from quorate.execute.packages.integrity import tree_digest
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.units import MIB
 from quorate.model.wheel_lock import WheelLock

@@ -17,7 +17,7 @@ from quorate.errors import UnknownBlob
 from quorate.execute.native.rootfs import required_packages
 from quorate.execute.packages.file_store import PackageFiles, PinnedFile
 from quorate.execute.runtimes.published import published
-from quorate.execute.sandbox.bubblewrap_program import PINNED_PACKAGES
+from quorate.execute.sandbox.install import BACKEND_PACKAGES
 from quorate.model.units import Digest, NodeId
 from quorate.node.blob_fetcher import Fetcher
 from quorate.node.node import Node
@@ -90,7 +90,7 @@ async def runtime_package_from_peers(node: Node, sha256: bytes) -> bytes:
 
 @cache
 def _runtime_sizes() -> dict[bytes, int]:
-    files: list[PinnedFile] = [*required_packages(), *PINNED_PACKAGES]
+    files: list[PinnedFile] = [*required_packages(), *BACKEND_PACKAGES]
     files += [known.original for known in published() if known.original]
     sizes = {bytes.fromhex(known.wheel.sha256): known.wheel.size_bytes for known in published()}
     return sizes | {file.sha256: file.size_bytes for file in files}

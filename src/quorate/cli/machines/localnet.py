@@ -20,6 +20,7 @@ from quorate.cli.options.listener_options import ListenerOptions, listener_json,
 from quorate.cli.purge import confirm_home_purge
 from quorate.cli.terminal import foreground, render
 from quorate.errors import InvalidField, NoNetwork
+from quorate.execute.sandbox.host_requirements import REQUIRED_PROGRAM
 from quorate.model.demands import operators_named
 from quorate.model.device_profiles import profile_named
 from quorate.model.network import DRAW_BLOCKS_MAX, FEE_PER_MILLE_MAX, SCORE_AT_START, Genesis
@@ -58,9 +59,14 @@ class KeptOptions(ListenerOptions, CapOptions):
     results 2 days after settlement and your node after 30; jobs and receipts are deleted after a year."""
     operators: str | None = None
     """For a new network: names for the operators of its first providers, such as acme,north,uni."""
-    containers: Annotated[bool | None, Parameter(negative="--no-containers")] = None
-    """Let the providers run containers; later starts remember it. Only the kernel isolates a container from this
-    machine. Needs bubblewrap."""
+    containers: Annotated[
+        bool | None,
+        Parameter(
+            negative="--no-containers",
+            help="Let the providers run containers; later starts remember it. Only the kernel isolates a container "
+            f"from this machine. Needs {REQUIRED_PROGRAM}.",
+        ),
+    ] = None
     sim_enclave: Annotated[bool | None, Parameter(negative="--no-sim-enclave")] = None
     """Let the providers offer a SIMULATED enclave; later starts remember it (default: on only in a new local
     network)."""

@@ -19,7 +19,7 @@ from quorate.execute.containers.task import IN_WORKDIR, PINNED_PROCESSOR, Contai
 from quorate.execute.cpu_share import WHOLE_CORE
 from quorate.execute.determinism.pinning import pinned, pins_digest
 from quorate.execute.engine import Execution, Limits, Task
-from quorate.execute.sandbox.bubblewrap_program import find_bubblewrap
+from quorate.execute.sandbox.backend import find_backend
 from quorate.execute.sandbox.command import JailCommand
 from quorate.execute.sandbox.engine import SandboxEngine, log
 from quorate.execute.sandbox.host_requirements import diagnose_jail_support
@@ -67,7 +67,7 @@ class Containers(SandboxEngine):
         if lack := diagnose_jail_support(self._place, "QUORATE_HOME") if processor else NEEDS_LINUX:
             self.lack = lack
             return
-        find_bubblewrap(None)  # raises before the image is built, if the system has none that fits
+        find_backend(None)  # raises before the image is built, if the system has none that fits
         image = await asyncio.to_thread(probe_image)
         async with self._roots.root_of(blob_digest(image), image) as (root, _):
             self.lack = await probe_walls(self.supervisors, root, is_image=True)

@@ -27,9 +27,9 @@ from quorate.execute.native.selftest import self_test
 from quorate.execute.native.starter_image import StarterImages
 from quorate.execute.native.store import NativeStore, mount_entry
 from quorate.execute.packages.file_store import PackageSource
-from quorate.execute.sandbox.bubblewrap_program import PINNED_ENTRY, diagnose_system_bubblewrap
 from quorate.execute.sandbox.command import NO_HANDLES, JailCommand, JailHandles, JailMount
 from quorate.execute.sandbox.engine import SandboxEngine
+from quorate.execute.sandbox.install import diagnose_uninstalled_backend
 from quorate.model.environment_lock import EnvironmentLock
 from quorate.model.program import NATIVE
 from quorate.model.trap import FAILURES, RunStatus
@@ -195,9 +195,9 @@ class OfferedScripts(NativeScripts):
             self.capabilities = ()
             self.lack = "the native runtime is not turned on; fix: quorate runtime add native"
             self.failure = ""
-        elif not (self.store.has_bubblewrap() or (self.store.folder / PINNED_ENTRY).exists()):
+        elif fault := diagnose_uninstalled_backend(self.store.folder):
             self.capabilities = ()
-            self.lack = f"{diagnose_system_bubblewrap()}; fix: quorate runtime add native"
+            self.lack = f"{fault}; fix: quorate runtime add native"
             self.failure = self.lack
         elif not self.capabilities or self._has_jail_failed:
             self._has_jail_failed = False

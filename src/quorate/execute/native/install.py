@@ -13,36 +13,34 @@ from pathlib import Path
 
 from quorate.errors import UnreadableFile, UnsupportedMachine, WorldError, cause_and_fix
 from quorate.execute.native import host_requirements, root_layout
-from quorate.execute.native.integrity import CHECKSUM, has_lost_files, is_intact, tree_digest
 from quorate.execute.native.local_tools import ZSTD_WHEEL
 from quorate.execute.native.rootfs import PYTHON_VERSION, required_packages, root_packages, tool_wheels
 from quorate.execute.native.store import NativeStore
 from quorate.execute.native.wheel_trees import PLAIN, TOOLS, TREE, link_trees, normalise, prepare
 from quorate.execute.packages.cache import DRAFT, CacheRecord, for_each, in_thread
 from quorate.execute.packages.file_store import PackageFiles, PackageSource, PinnedPackage, entry_name
+from quorate.execute.packages.integrity import CHECKSUM, has_lost_files, is_intact, tree_digest
 from quorate.execute.runtimes.published import published
-from quorate.execute.sandbox.bubblewrap_program import PINNED_ENTRY, PINNED_PACKAGES, diagnose_system_bubblewrap
+from quorate.execute.sandbox.backend import diagnose_backend
+from quorate.execute.sandbox.install import BACKEND_PACKAGES, OFFLINE_FIX, discard_damaged_backend, install_backend
 from quorate.execute.sandbox.supervisors import JailSupervisors
+from quorate.model.environment_lock import CondaPackage
 from quorate.model.units import MIB
 
 ROOT_RECORD = CacheRecord(320 * MIB, is_permanent=True)
-BUBBLEWRAP_RECORD = CacheRecord(MIB, is_permanent=True)
 PACKAGE_KINDS = ("env-", "wheel-", "conda-", "bytecode-", "tools-")
 
 log = logging.getLogger("quorate.node")
 
 
 async def install_root(store: NativeStore, note: Callable[[str], None], elsewhere: PackageSource | None = None) -> None:
-    """Installs the root, and bubblewrap if the system has none that fits. Does nothing if they are complete, and does
-    not turn the lane on. Raises a WorldError."""
+    """Install the root, and a back end for the jail if the system has none that fits. Raises a WorldError.
+
+    It does nothing if they are complete, and does not turn the lane on.
+    """
     _require_machine()
     with contextlib.ExitStack() as held, store.cache.typed_faults():
-        if await in_thread(lambda: has_lost_files(store.cache, PINNED_ENTRY, TREE)):
-            store.cache.discard(PINNED_ENTRY)
-        if not store.has_bubblewrap():
-            note(f"{diagnose_system_bubblewrap()}, so Quorate takes the build of conda-forge")
-            await _download(store, PINNED_PACKAGES, held, elsewhere)
-            await store.cache.make(PINNED_ENTRY, held, functools.partial(_fill_bubblewrap, store))
+        await install_backend(store.folder, functools.partial(_unpack_backend, store.files), note, held, elsewhere)
         is_damaged = await in_thread(lambda: has_lost_files(store.cache, store.root.name, TREE, PLAIN))
         if is_damaged:
             note("the runtime has lost files, so it is being rebuilt")
@@ -57,7 +55,7 @@ async def install_root(store: NativeStore, note: Callable[[str], None], elsewher
 
 
 async def repair_runtime(store: NativeStore, elsewhere: PackageSource | None = None) -> None:
-    """Make the root and the pinned bubblewrap again if they have lost files. A runtime that was never installed, or
+    """Make the root and the jail's back end again if they have lost files. A runtime that was never installed, or
     was removed, stays absent. Raises a WorldError."""
     if store.is_being_repaired() or await store.is_damaged():
         await install_root(store, log.warning, elsewhere)
@@ -73,8 +71,7 @@ async def add_native(
     with store.cache.typed_faults():
         if source is not None:
             await copy_root_packages(store, source)
-        if not await in_thread(lambda: is_intact(store.folder / PINNED_ENTRY, TREE)):
-            store.cache.discard(PINNED_ENTRY)
+        await discard_damaged_backend(store.cache)
         if store.root.exists() and not await in_thread(lambda: is_intact(store.root, TREE, PLAIN)):
             note("the runtime is damaged, so it is being rebuilt")
             for name, record in store.cache.records().items():
@@ -113,7 +110,7 @@ def remove_native(store: NativeStore) -> bool:
 
 def list_root_files() -> list[PinnedPackage]:
     """Return every file that a machine may need to run native jobs without a network."""
-    return [*required_packages(), *PINNED_PACKAGES, ZSTD_WHEEL]
+    return [*required_packages(), *BACKEND_PACKAGES, ZSTD_WHEEL]
 
 
 async def copy_root_packages(store: NativeStore, source: Path) -> None:
@@ -126,13 +123,11 @@ async def copy_root_packages(store: NativeStore, source: Path) -> None:
             await files.add(package, found)
         elif package == ZSTD_WHEEL:
             continue  # a store of 0.3.0 lacks it, and the first job with conda packages fetches it
-        elif package not in PINNED_PACKAGES:
+        elif package not in BACKEND_PACKAGES:
             fix = "pass a copy of the directory runtimes/native from a machine that has the runtime"
             raise UnreadableFile(f"{source} does not contain {package.file_name}", field="from", fix=fix)
-        elif not store.has_bubblewrap():
-            names = " and ".join(one.file_name for one in PINNED_PACKAGES)
-            fix = f"install bubblewrap 0.8 or newer, or add {names} from the directory linux-64 of conda-forge"
-            raise UnreadableFile(f"{source} does not contain {package.file_name}", field="from", fix=fix)
+        elif diagnose_backend(store.folder):
+            raise UnreadableFile(f"{source} does not contain {package.file_name}", field="from", fix=OFFLINE_FIX)
 
 
 async def _download_root(
@@ -145,7 +140,7 @@ async def _download_root(
     if size_bytes:
         # This machine may not need them, but one that installs from this store or from this peer may.
         with contextlib.suppress(WorldError):
-            await _download(store, (*PINNED_PACKAGES, ZSTD_WHEEL), held, elsewhere)
+            await _download(store, (*BACKEND_PACKAGES, ZSTD_WHEEL), held, elsewhere)
 
 
 async def _download(
@@ -155,12 +150,10 @@ async def _download(
     await for_each(packages, lambda package: files.hold(package, held, elsewhere), at_once=6)
 
 
-async def _fill_bubblewrap(store: NativeStore, draft: Path) -> CacheRecord:
-    await store.cache.reserve(draft, BUBBLEWRAP_RECORD, "bubblewrap")
-    root_layout.unpack_pinned(PINNED_PACKAGES, store.files, draft / TREE)
-    _normalise_tree(draft / TREE)
-    (draft / CHECKSUM).write_text(tree_digest(draft / TREE))
-    return BUBBLEWRAP_RECORD
+def _unpack_backend(files: PackageFiles, packages: Sequence[CondaPackage], target: Path) -> None:
+    """Unpack the packages of the jail's back end in the same way as those of the root."""
+    root_layout.unpack_pinned(packages, files, target)
+    _normalise_tree(target)
 
 
 async def _fill(store: NativeStore, draft: Path) -> CacheRecord:

@@ -18,7 +18,7 @@ from quorate.files.private import world_error
 from quorate.model.large_files import LocalFile
 
 MOUNTS_MAX = 4096
-"""The kernel allows 100,000 mounts in a namespace, and bubblewrap needs each several times and compares all pairs."""
+"""The kernel allows 100,000 mounts in a namespace, and a jail needs each several times and compares all pairs."""
 
 
 def require_unchanged(files: Sequence[LocalFile]) -> None:

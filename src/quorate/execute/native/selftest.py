@@ -9,7 +9,7 @@ from quorate.execute.native.command import LINKS, PYTHON
 from quorate.execute.native.editions import EDITIONS, Edition
 from quorate.execute.native.program import NO_PACKAGES
 from quorate.execute.native.store import NativeStore
-from quorate.execute.sandbox.bubblewrap_program import find_bubblewrap
+from quorate.execute.sandbox.backend import list_backend_files
 from quorate.execute.sandbox.command import JailCommand
 from quorate.execute.sandbox.selftest import probe_walls
 from quorate.execute.sandbox.supervisors import JailSupervisors
@@ -62,12 +62,11 @@ async def self_test(store: NativeStore, supervisors: JailSupervisors) -> str:
 
 
 async def self_test_once(store: NativeStore) -> str:
-    """For a client: a pass holds until the machine restarts, or its bubblewrap changes."""
+    """Run the self-test for a client. A pass holds until the machine restarts, or the jail's back end changes."""
     if await store.is_damaged():
         return LOST_FILES
     note = pass_note("native")
-    bubblewrap = store.folder / find_bubblewrap(store.folder)  # the system's path is absolute, and stays as it is
-    tested = circumstances((), [bubblewrap], store.root, *(edition.entry() for edition in EDITIONS))
+    tested = circumstances((), list_backend_files(store.folder), store.root, *(edition.entry() for edition in EDITIONS))
     if has_passed(note, tested):
         return ""
     with JailSupervisors() as supervisors:

@@ -7,7 +7,8 @@
     bytecode-DIGEST  the .pyc files that the Python of a job has written for one package
     tools-DIGEST     what unpacks the packages for /usr/local
     env-DIGEST       the /usr of a job: hard links into the root and its packages
-    bubblewrap-HASH  the program that builds the jails, if the system has none that fits
+
+`sandbox/install.py` adds the program that builds the jails, if the system has none that fits.
 
 Each DIGEST covers the root's, so two versions of Quorate can share the folder. An entry that has lost files is made
 again when a job needs it.
@@ -24,7 +25,6 @@ from pathlib import Path
 
 from quorate.errors import InvalidField, UnsupportedMachine
 from quorate.execute.allowance import Allowance, charged
-from quorate.execute.native.integrity import has_lost_files
 from quorate.execute.native.jailed import BLOCK_BYTES
 from quorate.execute.native.local_packages import LocalPackages, name_environment
 from quorate.execute.native.rootfs import PYTHON_VERSION, root_digest
@@ -32,10 +32,12 @@ from quorate.execute.native.wheel_tags import supported_tags
 from quorate.execute.native.wheel_trees import PLAIN, TREE, link_trees, prepare
 from quorate.execute.packages.cache import DRAFT, CacheRecord, for_each, in_thread
 from quorate.execute.packages.file_store import PackageFiles, PackageSource
+from quorate.execute.packages.integrity import has_lost_files
 from quorate.execute.packages.tree_cache import TreeCache, deleted_meanwhile
 from quorate.execute.runtimes.store import RuntimeStore
-from quorate.execute.sandbox.bubblewrap_program import PINNED_ENTRY, PINNED_PROGRAM, diagnose_system_bubblewrap
+from quorate.execute.sandbox.backend import diagnose_backend
 from quorate.execute.sandbox.command import JailMount
+from quorate.execute.sandbox.install import has_backend_lost_files
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.environment_lock import EnvironmentLock
 from quorate.model.units import MIB
@@ -63,19 +65,15 @@ class NativeStore:
     def has_root(self) -> bool:
         return os.path.isdir(self.root / TREE)
 
-    def has_bubblewrap(self) -> bool:
-        return os.path.exists(self.folder / PINNED_PROGRAM) or not diagnose_system_bubblewrap()
-
     def is_installed(self) -> bool:
         """Whether all that a script needs is there."""
-        return self.has_root() and self.has_bubblewrap()
+        return self.has_root() and not diagnose_backend(self.folder)
 
     async def is_damaged(self) -> bool:
-        """Whether the root or the pinned bubblewrap has lost files. `install.repair_runtime` restores them."""
+        """Return whether the root or the jail's back end has lost files. `install.repair_runtime` restores them."""
 
         def check() -> bool:
-            trees = {PINNED_ENTRY: (TREE,), self.root.name: (TREE, PLAIN)}
-            return any(has_lost_files(self.cache, name, *trees[name]) for name in trees)
+            return has_backend_lost_files(self.cache) or has_lost_files(self.cache, self.root.name, TREE, PLAIN)
 
         with self.cache.typed_faults():
             return self.root.exists() and await in_thread(check)

@@ -22,8 +22,8 @@ from quorate.execute.packages.cache import DRAFT, RECORD, CacheRecord, FolderCac
 
 INVENTORY = "inventory"
 SENTINEL = "sentinel"
-TREE_KINDS = ("root-", "env-", "wheel-", "conda-", "bytecode-", "tools-", "bubblewrap-")
-"""Downloaded files and converted models are not among them, because their hashes are checked at each use."""
+HASHED_KINDS = ("file-", "model-")
+"""Downloaded files and converted models have no inventory, because their hashes are checked at each use."""
 
 log = logging.getLogger("quorate.node")
 
@@ -38,7 +38,7 @@ class TreeCache(FolderCache):
     """An entry that has lost files counts as absent, so whoever needs it makes it again."""
 
     def hold(self, name: str, held: contextlib.ExitStack) -> bool:
-        if not name.startswith(TREE_KINDS):
+        if name.startswith(HASHED_KINDS):
             return super().hold(name, held)
         with contextlib.ExitStack() as attempt:
             if not self.hold_unchecked(name, attempt):
@@ -68,7 +68,7 @@ class TreeCache(FolderCache):
             (draft / SENTINEL).unlink()
             return record
 
-        await super().make(name, held, fill_and_list if name.startswith(TREE_KINDS) else fill)
+        await super().make(name, held, fill if name.startswith(HASHED_KINDS) else fill_and_list)
 
     def is_complete(self, name: str) -> bool:
         """Return whether the entry exists and has all files that it was made with."""
@@ -97,7 +97,7 @@ class TreeCache(FolderCache):
         """Discard the entry, and those without an inventory that may have been linked from it after the damage."""
         for user, record in self.records().items():
             is_unlisted = name in record.needs and not (self.folder / user / INVENTORY).exists()
-            if is_unlisted and user.startswith(TREE_KINDS) and not user.endswith(DRAFT):
+            if is_unlisted and not user.startswith(HASHED_KINDS) and not user.endswith(DRAFT):
                 self.discard(user)
         self.discard(name)
 

@@ -38,6 +38,8 @@ COVERED = {"/proc/locks": b""}
 """The kernel lists the locks of open file descriptions there for all jails, whichever namespace holds them."""
 NOT_STARTED = b"bwrap: execvp "
 """How the log begins if the jail was set up, but the command could not be started."""
+HAS_RUN = b'"exit-code"'
+"""The status that bubblewrap writes has these bytes if the command ran."""
 
 
 def start(program: str, command: JailCommand, status: int, stdin: int | None = None) -> subprocess.Popen[bytes]:

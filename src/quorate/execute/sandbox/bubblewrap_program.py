@@ -1,6 +1,6 @@
 """Chooses the bubblewrap program that builds the jails: the system's, or else a pinned build from conda-forge.
 
-`quorate.execute.native.install` puts the pinned build into the folder of the native runtime.
+`install.py` puts the pinned build into the folder of the native runtime.
 """
 
 from __future__ import annotations
@@ -36,7 +36,8 @@ PINNED_PACKAGES = (
 )
 PINNED_ENTRY = "bubblewrap-" + hashlib.sha256(b"".join(package.sha256 for package in PINNED_PACKAGES)).hexdigest()[:32]
 """The name of the pinned build in the cache of the native runtime."""
-PINNED_PROGRAM = f"{PINNED_ENTRY}/usr/bin/bwrap"
+PINNED_TREE = "usr"
+PINNED_PROGRAM = f"{PINNED_ENTRY}/{PINNED_TREE}/bin/bwrap"
 
 
 def find_bubblewrap(store: Path | None) -> str:

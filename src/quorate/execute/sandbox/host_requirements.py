@@ -12,6 +12,8 @@ from pathlib import Path
 
 from quorate.execute.wasm.machine_code import forbids_execution
 
+REQUIRED_PROGRAM = "bubblewrap"
+"""The name of what the system must have to run containers, for text that users read."""
 APPARMOR = "AppArmor refuses user namespaces to this Python; fix: add the profile that quorate doctor prints"
 REFUSED = (
     "user namespaces are refused here, as in most containers; "

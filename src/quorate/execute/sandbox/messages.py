@@ -6,6 +6,7 @@ from typing import TypeAlias
 
 from quorate.execute.engine import Execution, Glimpse
 from quorate.execute.frames import Frame, RefusedTask
+from quorate.execute.sandbox.backend import JailBackend
 from quorate.execute.sandbox.command import NO_HANDLES, JailCommand, JailHandles
 
 
@@ -20,12 +21,12 @@ class UnpackImage(Frame, frozen=True):
 class RunCommand(Frame, frozen=True):
     """The request to run a command in a jail.
 
-    The path `bubblewrap` is absolute, or relative to the base directory. `cpu_per_mille` is the share of each core. The
-    descriptors of `handles` are sent before the request, and have other numbers in the supervisor.
+    `cpu_per_mille` is the share of each core. The descriptors of `handles` are sent before the request, and have other
+    numbers in the supervisor.
     """
 
     command: JailCommand
-    bubblewrap: str
+    backend: JailBackend
     cpu_per_mille: int
     handles: JailHandles = NO_HANDLES
 

@@ -177,19 +177,19 @@ class _Jail:
         """Start the requested command in bubblewrap, and open its output streams. Raises UnsupportedMachine."""
         self._command = order.command
         self._limits = order.command.limits
-        self._bubblewrap = order.bubblewrap
+        self._bubblewrap = order.backend.program
         self._handles = order.handles
         self._printed_bytes_max = min(self._limits.output_bytes, OUTPUT_BYTES_MAX)
         self.usage = JailUsage(self._limits.memory_bytes)
         self._share = JailShare(self._limits.cpu_cores * order.cpu_per_mille)
         status, theirs = os.pipe()
         try:
-            self._process = bubblewrap.start(order.bubblewrap, order.command, theirs)
+            self._process = bubblewrap.start(order.backend.program, order.command, theirs)
         except OSError as fault:
             if fault.errno not in (errno.ENOENT, errno.EACCES, errno.ENOEXEC):
                 raise
             fix = "install it outside /tmp, where every user can run it"
-            if order.bubblewrap == PINNED_PROGRAM:
+            if order.backend.program == PINNED_PROGRAM:
                 fix = f"run {REPAIR}"
             raise UnsupportedMachine(f"bubblewrap does not start: {fault.strerror}", fix=fix) from None
         os.close(theirs)
@@ -305,7 +305,7 @@ class _Jail:
 
     def _read_exit_code(self) -> int:
         """Return the command's exit code. Raises UnsupportedMachine if bubblewrap itself failed."""
-        if b'"exit-code"' in self._status.kept:
+        if bubblewrap.HAS_RUN in self._status.kept:
             return self._process.returncode
         if self._log.kept.startswith(bubblewrap.NOT_STARTED):
             return NOT_STARTED_CODE

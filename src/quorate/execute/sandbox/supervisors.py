@@ -21,7 +21,7 @@ from quorate.execute.cpu_share import WHOLE_CORE
 from quorate.execute.engine import Execution, Glimpse
 from quorate.execute.pool import task_frames
 from quorate.execute.sandbox import cgroups, messages
-from quorate.execute.sandbox.bubblewrap_program import find_bubblewrap
+from quorate.execute.sandbox.backend import find_backend
 from quorate.execute.sandbox.command import NO_HANDLES, JailCommand, JailHandles
 from quorate.model.trap import RunStatus
 
@@ -106,8 +106,8 @@ class JailSupervisors:
             watch(news.glimpse)
 
         # The base folder of an image holds untrusted files, so no program in it may build the jail.
-        program = find_bubblewrap(None if command.image else base)
-        order = messages.RunCommand(command, program, self._cpu_per_mille, handles)
+        backend = find_backend(None if command.image else base)
+        order = messages.RunCommand(command, backend, self._cpu_per_mille, handles)
         try:
             async with asyncio.timeout(command.limits.run_ms / 1000):
                 return (await self.ask(base, order, messages.CommandEnded, on_news, group)).execution

@@ -20,7 +20,7 @@ from quorate.execute.engine import FUEL_MAX, MEMORY_BYTES_MAX, Limits
 from quorate.execute.native import command, host_requirements
 from quorate.execute.native.install import repair_runtime
 from quorate.execute.native.store import NativeStore
-from quorate.execute.sandbox.bubblewrap_program import find_bubblewrap
+from quorate.execute.sandbox.backend import find_backend
 from quorate.execute.sandbox.command import JailCommand, JailMount
 from quorate.execute.sandbox.messages import RunCommand
 from quorate.execute.sandbox.supervisors import JailSupervisors
@@ -44,7 +44,7 @@ SOURCES = (
 def start_in_lane(template: Template, jailed: JailCommand, answers: Any) -> Any:
     """Returns the first frame of the command. Raises UnsupportedMachine or OSError."""
     base = NativeStore().folder
-    order = RunCommand(jailed, find_bubblewrap(base), WHOLE_CORE)
+    order = RunCommand(jailed, find_backend(base), WHOLE_CORE)
     child = template.start(SUPERVISOR, ENVIRONMENT_DEFAULT, str(base))
     try:
         answer = child.ask_blocking(order, answers | frames.Unfit, LIMITS.run_ms / 1000)

@@ -7,7 +7,8 @@ import os
 from quorate.errors import WorldError
 from quorate.execute import frames
 from quorate.execute.parent_channel import ToParent
-from quorate.execute.sandbox import bubblewrap, namespaces, scratch
+from quorate.execute.sandbox import namespaces, scratch
+from quorate.execute.sandbox.long_lived import LongLivedJail
 from quorate.execute.sandbox.messages import RunCommand
 from quorate.model.units import MIB
 
@@ -20,7 +21,7 @@ def _run(order: RunCommand) -> str:
     os.umask(0o022)
     namespaces.enter(0)
     scratch.fill(order.command, SCRATCH_BYTES)
-    process = bubblewrap.start(order.bubblewrap, order.command, os.open(os.devnull, os.O_WRONLY), os.dup(0))
+    process = LongLivedJail(order.backend, order.command, os.dup(0)).process
     last_line = process.communicate()[1].strip().rpartition(b"\n")[2]
     return last_line[:SAID_BYTES].decode(errors="replace") or f"it ended with status {process.returncode}"
 

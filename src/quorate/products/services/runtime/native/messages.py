@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TypeAlias
 
 from quorate.execute import frames
+from quorate.execute.sandbox.backend import JailBackend
 from quorate.execute.sandbox.command import JailCommand
 from quorate.model.units import Digest
 from quorate.products.services.runtime.piece_exchange import PieceFound, PiecesMade, PieceWanted
@@ -26,7 +27,7 @@ class NativeSetup(frames.Frame, frozen=True):
     The inherited descriptor `write_signal` is readable while a write waits."""
 
     command: JailCommand
-    bubblewrap: str
+    backend: JailBackend
     files: Digest
     entry: str
     state_bytes: int

@@ -21,7 +21,7 @@ from quorate.execute.packages.tree_cache import deleted_meanwhile
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.resident_memory import Resident, ResidentMemory
 from quorate.execute.sandbox import cgroups
-from quorate.execute.sandbox.bubblewrap_program import find_bubblewrap
+from quorate.execute.sandbox.backend import find_backend
 from quorate.execute.wasm.wasi.meter import GuestStopped
 from quorate.hosting.chunked_bodies import read_body
 from quorate.hosting.merkle_dag import Pieces
@@ -245,8 +245,8 @@ class NativeApp:
         self._running.callback(self.process.end)
         if group is not None:
             (group / "cgroup.procs").write_text(str(self.process.process.pid))
-        bubblewrap = find_bubblewrap(scripts.store.folder)
-        setup = NativeSetup(command, bubblewrap, release.files, release.entry, release.state_bytes, room_bytes, signal)
+        backend = find_backend(scripts.store.folder)
+        setup = NativeSetup(command, backend, release.files, release.entry, release.state_bytes, room_bytes, signal)
         await self._ask(setup, frames.WorkerReady, pieces)
 
     async def _ask(self, order: frames.Frame, kind: type[frames.Frame], pieces: Pieces) -> Any:

@@ -178,7 +178,7 @@ class AppSupervisor:
         }
         self._files.write_call_file("setup", json.dumps(setup).encode())
         self._opens = None if call.is_start else ImportOpens(scratch.place(PROJECT))
-        self._jail = TemplateJail(self._setup.bubblewrap, self._setup.command)
+        self._jail = TemplateJail(self._setup.backend, self._setup.command)
         return self._jail
 
     def _finish_opens(self) -> bytes:

@@ -14,11 +14,12 @@ import socket
 import struct
 import time
 
-from quorate.errors import WorldError
 from quorate.execute import linux_calls
 from quorate.execute.frames import READ_BYTES
-from quorate.execute.sandbox import bubblewrap, scratch
+from quorate.execute.sandbox import scratch
+from quorate.execute.sandbox.backend import JailBackend
 from quorate.execute.sandbox.command import JailCommand
+from quorate.execute.sandbox.long_lived import LongLivedJail
 from quorate.execute.sandbox.run import POLL_S, CapturedStream, signal_all
 from quorate.execute.sandbox.usage import JailUsage, list_processes, read_process_fields
 from quorate.products.services.runtime.native.messages import INTERRUPTED, READ_GRACE_S, WALL_FACTOR
@@ -44,7 +45,7 @@ class FilesExceeded(CallFailed):
 class TemplateJail:
     """One start of the app's command. `log` gets what its processes print."""
 
-    def __init__(self, program: str, command: JailCommand) -> None:
+    def __init__(self, backend: JailBackend, command: JailCommand) -> None:
         self.log = CapturedStream(command.limits.log_bytes)
         self._limits = command.limits
         self._template = 0
@@ -58,16 +59,15 @@ class TemplateJail:
         self._opened.enter_context(self._line)
         self._line.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
         self._line.setblocking(False)
-        self._status, status = os.pipe()
-        self._opened.callback(os.close, self._status)
         with theirs:
-            self._process = self._opened.enter_context(bubblewrap.start(program, command, status, theirs.fileno()))
-        os.close(status)
+            self._jail = LongLivedJail(backend, command, theirs.fileno())
+        self._opened.callback(self._jail.close)
+        self._process = self._jail.process
         self._ended = linux_calls.pidfd_open(self._process.pid)
         self._opened.callback(os.close, self._ended)
         self._lasting = {self._process.pid}
         self._streams = [stream.fileno() for stream in (self._process.stdout, self._process.stderr) if stream]
-        for stream in (*self._streams, self._status):
+        for stream in self._streams:
             os.set_blocking(stream, False)
 
     def await_ready(self, cpu_ms: int) -> bool:
@@ -144,7 +144,7 @@ class TemplateJail:
         return set()
 
     def end(self) -> int:
-        """Kill and reap all processes, and return the exit code. Raises WorldError if bubblewrap itself has failed."""
+        """Kill and reap all processes, and return the exit code. Raises WorldError if the jail itself has failed."""
         has_exited = self._process.poll() is not None
         signal_all(signal.SIGKILL)
         code = self._process.wait()
@@ -153,8 +153,8 @@ class TemplateJail:
                 os.wait()
         self._drain()
         with self._opened:
-            if has_exited and b'"exit-code"' not in os.read(self._status, READ_BYTES):
-                raise WorldError(f"bubblewrap failed: {self.log.kept[:200].decode(errors='replace').strip()!a}")
+            if has_exited:
+                self._jail.require_command_ran(bytes(self.log.kept))
         return code
 
     def _await_byte(self, cpu_ms: int, what: str, write_signal: int | None = None) -> tuple[bytes, int]:

@@ -1,4 +1,4 @@
-"""Checks the entries that have a checksum: the root and the pinned bubblewrap."""
+"""Checks the entries that have a checksum: the native runtime's root, and the jail's pinned back end."""
 
 from __future__ import annotations
 
