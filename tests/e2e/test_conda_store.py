@@ -17,7 +17,7 @@ from quorate.execute.allowance import Allowance, Cap
 from quorate.execute.determinism.pinning import pinned
 from quorate.execute.engine import Limits
 from quorate.execute.native.command import LINKS
-from quorate.execute.native.local_packages import RECIPE
+from quorate.execute.native.job_packages import RECIPE
 from quorate.execute.native.local_tools import ZSTD_WHEEL
 from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.integrity import tree_digest

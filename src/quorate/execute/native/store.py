@@ -18,19 +18,17 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import hashlib
 import os
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator
 from pathlib import Path
 
 from quorate.errors import InvalidField, UnsupportedMachine
-from quorate.execute.allowance import Allowance, charged
-from quorate.execute.native.jailed import BLOCK_BYTES
-from quorate.execute.native.local_packages import LocalPackages, name_environment
+from quorate.execute.allowance import Allowance
+from quorate.execute.native.job_packages import JobPackages, name_environment, name_root_entry
 from quorate.execute.native.rootfs import PYTHON_VERSION, root_digest
 from quorate.execute.native.wheel_tags import supported_tags
-from quorate.execute.native.wheel_trees import PLAIN, TREE, link_trees, prepare
-from quorate.execute.packages.cache import DRAFT, CacheRecord, for_each, in_thread
+from quorate.execute.native.wheel_trees import PLAIN, TREE
+from quorate.execute.packages.cache import DRAFT, in_thread
 from quorate.execute.packages.file_store import PackageFiles, PackageSource
 from quorate.execute.packages.integrity import has_lost_files
 from quorate.execute.packages.tree_cache import TreeCache, deleted_meanwhile
@@ -40,11 +38,7 @@ from quorate.execute.sandbox.command import JailMount
 from quorate.execute.sandbox.install import has_backend_lost_files
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.environment_lock import EnvironmentLock
-from quorate.model.units import MIB
 from quorate.model.wheel_lock import Wheel, WheelLock
-
-AT_ONCE = min(4, 1 + (os.cpu_count() or 1))
-"""Wheels of one job. Jobs do not share these places, so a slow wheel holds up only those who need it."""
 
 
 class NativeStore:
@@ -89,7 +83,7 @@ class NativeStore:
         """Return the name of the entry that has the /usr of a job with this lock."""
         if isinstance(lock, EnvironmentLock) and lock.conda:
             return name_environment(lock)
-        return _entry_name("env", *lock.wheels) if lock.wheels else self.root.name
+        return name_root_entry("env", *lock.wheels) if lock.wheels else self.root.name
 
     @contextlib.asynccontextmanager
     async def environment(
@@ -110,98 +104,23 @@ class NativeStore:
                     fix = "quorate runtime add native"
                     raise UnsupportedMachine("the runtime native is not installed", field="runtime", fix=fix)
                 if name != self.root.name and not await in_thread(lambda: self.cache.hold(name, held)):
-                    # The finished environment has its own links to all files, so a job need not keep its parts open.
-                    with contextlib.ExitStack() as parts:
-                        link = await self._hold_parts(lock, parts, supervisors, elsewhere, allowance)
-                        await self._make(name, held, link, allowance)
+                    await self._require_can_prepare(lock, allowance)
+                    packages = JobPackages(self.files, self.root, lock, supervisors, elsewhere, allowance)
+                    await packages.make_environment(name, held)
             yield mount_entry(name)
 
-    async def _hold_parts(
-        self,
-        lock: EnvironmentLock,
-        held: contextlib.ExitStack,
-        supervisors: JailSupervisors,
-        elsewhere: PackageSource | None,
-        allowance: Allowance | None,
-    ) -> Callable[[Path], Awaitable[CacheRecord]]:
-        """Make an entry of each package. Return the function that links them into the draft of the environment."""
+    async def _require_can_prepare(self, lock: EnvironmentLock, allowance: Allowance | None) -> None:
+        """Raise, before anything is downloaded, if the root, the allowance or a wheel's platform rules the lock out."""
         if await self.is_damaged():  # a damaged root could refuse a good package
             raise deleted_meanwhile()
         if allowance:
-            allowance.require()  # before anything is downloaded
+            allowance.require()
         for wheel in lock.wheels:
             _require_platform(wheel, lock.python or PYTHON_VERSION)
-        wheels_of_root = () if lock.python else lock.wheels
-        await self._hold_wheels(wheels_of_root, held, supervisors, elsewhere, allowance)
-        below_usr = (self.root.name, *(_entry_name("wheel", wheel) for wheel in wheels_of_root))
-        if not lock.conda:
-            return functools.partial(self._link, below_usr)
-        local = LocalPackages(self.files, self.root, lock, supervisors, elsewhere, allowance)
-        await local.hold_parts(held)
-        return functools.partial(local.link, below_usr)
-
-    async def _make(
-        self,
-        name: str,
-        held: contextlib.ExitStack,
-        fill: Callable[[Path], Awaitable[CacheRecord]],
-        allowance: Allowance | None,
-    ) -> None:
-        """Only the job that does the work is charged, and none that waits for it."""
-
-        async def fill_charged(draft: Path) -> CacheRecord:
-            with charged(allowance):
-                return await fill(draft)
-
-        await self.cache.make(name, held, fill_charged)
-
-    async def _hold_wheels(
-        self,
-        wheels: Sequence[Wheel],
-        held: contextlib.ExitStack,
-        supervisors: JailSupervisors,
-        elsewhere: PackageSource | None,
-        allowance: Allowance | None,
-    ) -> None:
-        async def hold(wheel: Wheel) -> None:
-            with contextlib.ExitStack() as file_held:
-                path = await self.files.hold(wheel, file_held, elsewhere)
-                unpack = functools.partial(self._unpack, wheel, path, supervisors)
-                await self._make(_entry_name("wheel", wheel), held, unpack, allowance)
-
-        missing = [wheel for wheel in wheels if not self.cache.hold(_entry_name("wheel", wheel), held)]
-        await for_each(sorted(missing, key=lambda wheel: -wheel.size_bytes), hold, AT_ONCE)
-
-    async def _unpack(self, wheel: Wheel, path: Path, supervisors: JailSupervisors, draft: Path) -> CacheRecord:
-        """Only the jail reads the wheel, so the first try guesses the room that it needs."""
-        size_bytes = min(2 * MIB + 32 * wheel.size_bytes, 32 * MIB)
-        room_bytes = 0
-        while size_bytes > room_bytes:
-            room_bytes = size_bytes
-            await self.cache.reserve(draft, CacheRecord(room_bytes), wheel.file_name)
-            try:
-                size_bytes = await prepare(supervisors, self.root, draft / TREE, ("wheel", str(room_bytes)), path)
-            except InvalidField as fault:
-                fix = f"choose another version of {wheel.package}, or build it again"
-                raise InvalidField(f"{wheel.file_name} is refused: {fault}", field="wheels", fix=fix) from None
-        return CacheRecord(size_bytes)
-
-    async def _link(self, names: tuple[str, ...], draft: Path) -> CacheRecord:
-        trees = [self.folder / name / TREE for name in names]
-        folders = await in_thread(lambda: sum(1 for tree in trees for _ in os.walk(tree)))
-        record = CacheRecord(folders * BLOCK_BYTES, needs=names)
-        await self.cache.reserve(draft, record, "the environment")
-        await in_thread(lambda: link_trees(trees, draft / TREE))
-        return record
 
 
 def mount_entry(name: str) -> tuple[JailMount, ...]:
     return (JailMount(f"{name}/{TREE}", "/usr"),)
-
-
-def _entry_name(kind: str, *wheels: Wheel) -> str:
-    parts = (wheel.sha256 + wheel.size_bytes.to_bytes(8) for wheel in wheels)
-    return f"{kind}-{hashlib.sha256(root_digest() + b''.join(parts)).hexdigest()}"
 
 
 def _require_platform(wheel: Wheel, python: str) -> None:

@@ -30,7 +30,7 @@ class LongLivedJail:
             os.close(theirs)
 
     def require_command_ran(self, log: bytes) -> None:
-        """Raise WorldError, quoting `log`, if the jail could not be built. Call it once `process` has exited by itself."""
+        """Raise WorldError, quoting `log`, if the jail could not be built. `process` must have ended by itself."""
         if bubblewrap.HAS_RUN not in os.read(self._status, READ_BYTES):
             raise WorldError(f"bubblewrap failed: {log[:200].decode(errors='replace').strip()!a}")
 

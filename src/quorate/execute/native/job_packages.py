@@ -1,5 +1,12 @@
-"""Fetches and prepares the packages of one lock that belong below /usr/local: its conda packages, and its wheels if it
-brings its own Python. Each package is one entry of the store, so environments share it."""
+"""Fetches and prepares the packages of one lock, and links them into the /usr of its jobs.
+
+Each package is one entry of the store, so environments share it. A package has one of two places:
+
+    /usr        a wheel for the root's Python, as in the first edition; `jailed.py` unpacks it
+    /usr/local  a conda package, or a wheel of a lock that brings its own Python; `jailed_local.py` unpacks it
+
+Released editions run in the trees of both, so each place keeps its own unpacker and its own names of entries.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +17,7 @@ import hashlib
 import os
 import resource
 import shutil
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
 
 from quorate.errors import InvalidField
@@ -20,20 +27,22 @@ from quorate.execute.native import bytecode, local_tools
 from quorate.execute.native.conda_unpack import BLOCK_BYTES
 from quorate.execute.native.environment_tree import EnvironmentTree
 from quorate.execute.native.rootfs import root_digest
-from quorate.execute.native.wheel_trees import TREE
+from quorate.execute.native.wheel_trees import TREE, link_trees, prepare
 from quorate.execute.packages.cache import CacheRecord, for_each, in_thread
 from quorate.execute.packages.file_store import PackageFiles, PackageSource, PinnedPackage
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.codec import encode
 from quorate.model.environment_lock import CondaPackage, EnvironmentLock
 from quorate.model.units import MIB
+from quorate.model.wheel_lock import Wheel
 
 RECIPE = 1
-"""Part of the names of cached trees. Released editions run in these trees, so another layout needs another number
+"""Part of the names of the trees for /usr/local. Released editions run in them, so another layout needs another number
 beside this one. A test compares a tree with a fixed digest."""
 DOWNLOADS_AT_ONCE = 8
 OPEN_FILES = 16_384
 JAILS_AT_ONCE = min(4, 1 + (os.cpu_count() or 1))
+"""For one job. Jobs do not share these places, so a slow package holds up only those who need it."""
 
 
 def name_environment(lock: EnvironmentLock) -> str:
@@ -41,8 +50,14 @@ def name_environment(lock: EnvironmentLock) -> str:
     return _name_entry("env", encode(lock), pins_digest(bytecode.SHIM_EDITION) if lock.python else b"")
 
 
-class LocalPackages:
-    """`hold_parts` makes the entries that `link` needs to fill the entry of the environment."""
+def name_root_entry(kind: str, *wheels: Wheel) -> str:
+    """Return the name of the store's entry for one wheel of the root's Python, or for an environment of only such."""
+    parts = (wheel.sha256 + wheel.size_bytes.to_bytes(8) for wheel in wheels)
+    return f"{kind}-{hashlib.sha256(root_digest() + b''.join(parts)).hexdigest()}"
+
+
+class JobPackages:
+    """Makes the entries of the store that one lock needs."""
 
     def __init__(
         self,
@@ -61,33 +76,56 @@ class LocalPackages:
         self._elsewhere = elsewhere
         self._allowance = allowance
         self._jails = asyncio.Semaphore(JAILS_AT_ONCE)
-        self._packages: tuple[PinnedPackage, ...] = (*lock.wheels, *lock.conda) if lock.python else lock.conda
+        self._root_wheels = () if lock.python else lock.wheels
+        self._local_packages: tuple[PinnedPackage, ...] = (*lock.wheels, *lock.conda) if lock.python else lock.conda
         self._bytecode: dict[PinnedPackage, str] = {}
 
-    async def hold_parts(self, held: contextlib.ExitStack) -> None:
+    async def make_environment(self, name: str, held: contextlib.ExitStack) -> None:
+        """Make the entry `name` of the lock's environment, and keep it until `held` is closed."""
+        # The finished environment has its own links to all files, so a job need not keep its parts open.
+        with contextlib.ExitStack() as parts:
+            await self._hold_parts(parts)
+            await self._make(name, held, self._link)
+
+    async def _hold_parts(self, held: contextlib.ExitStack) -> None:
         """Fetch, unpack and compile what the store lacks, and keep it until `held` is closed."""
-        _allow_open_files()
-        missing = [one for one in self._packages if not self._cache.hold(self._name_tree(one), held)]
-        missing.sort(key=lambda one: -one.size_bytes)
-        if missing:
+        missing = self._list_missing(self._root_wheels, held)
+        await for_each(missing, functools.partial(self._hold_tree, None, held), JAILS_AT_ONCE)
+        if self._local_packages:
+            _allow_open_files()
+        if missing := self._list_missing(self._local_packages, held):
             tools = await local_tools.hold_tools(self._files, self._root, self._supervisors, held, self._elsewhere)
             await for_each(missing, functools.partial(self._hold_tree, tools, held), DOWNLOADS_AT_ONCE)
         if self._lock.python:
-            largest_first = sorted(self._packages, key=lambda one: -one.size_bytes)
+            largest_first = sorted(self._local_packages, key=lambda one: -one.size_bytes)
             await for_each(largest_first, functools.partial(self._hold_bytecode, held), JAILS_AT_ONCE)
 
-    async def link(self, below_usr: tuple[str, ...], draft: Path) -> CacheRecord:
-        """Fill the entry of the environment. `below_usr` names the root and the wheels for its Python."""
-        tree = await in_thread(lambda: self._plan_tree(below_usr))
-        needs = (*below_usr, *map(self._name_tree, self._packages), *sorted(self._bytecode.values()))
-        record = CacheRecord(tree.folder_count * BLOCK_BYTES, needs=needs)
+    def _list_missing(self, packages: Iterable[PinnedPackage], held: contextlib.ExitStack) -> list[PinnedPackage]:
+        """Hold the packages that the store has unpacked, and return the others, the largest first."""
+        missing = [one for one in packages if not self._cache.hold(self._name_tree(one), held)]
+        return sorted(missing, key=lambda one: -one.size_bytes)
+
+    async def _link(self, draft: Path) -> CacheRecord:
+        """Fill the entry of the environment with hard links into the root and the packages."""
+        below_usr = (self._root.name, *map(self._name_tree, self._root_wheels))
+        if self._lock.conda:
+            tree = await in_thread(lambda: self._plan_tree(below_usr))
+            folder_count = tree.folder_count
+            write: Callable[[Path], None] = tree.write
+        else:
+            # An `EnvironmentTree` would add /usr/local and a limit on entries, and released editions have neither here.
+            trees = [self._folder(name) for name in below_usr]
+            folder_count = await in_thread(lambda: sum(1 for top in trees for _ in os.walk(top)))
+            write = functools.partial(link_trees, trees)
+        needs = (*below_usr, *map(self._name_tree, self._local_packages), *sorted(self._bytecode.values()))
+        record = CacheRecord(folder_count * BLOCK_BYTES, needs=needs)
         await self._cache.reserve(draft, record, "the environment")
-        await in_thread(lambda: tree.write(draft / TREE))
+        await in_thread(lambda: write(draft / TREE))
         return record
 
     def _plan_tree(self, below_usr: tuple[str, ...]) -> EnvironmentTree:
         tree = EnvironmentTree(self._lock.python)
-        for package in self._packages:
+        for package in self._local_packages:
             compiled = self._folder(self._bytecode[package]) if package in self._bytecode else None
             tree.add_package(package, self._folder(self._name_tree(package)), compiled)
         for name in below_usr:
@@ -99,7 +137,10 @@ class LocalPackages:
         return self._cache.folder / name / TREE
 
     def _name_tree(self, package: PinnedPackage) -> str:
-        """The name of a conda package is part of the key, because the unpacker compares it with the content."""
+        """Return the name of the entry that has the unpacked package."""
+        if isinstance(package, Wheel) and not self._lock.python:
+            return name_root_entry("wheel", package)
+        # The name of a conda package is part of the key, because the unpacker compares it with the content.
         kind, detail = local_tools.describe(package, self._lock.python)
         return _name_entry(kind, package.sha256, package.size_bytes.to_bytes(8), detail.encode())
 
@@ -115,27 +156,39 @@ class LocalPackages:
 
         await self._cache.make(name, held, fill_charged)
 
-    async def _hold_tree(self, tools: Path, held: contextlib.ExitStack, package: PinnedPackage) -> None:
+    async def _hold_tree(self, tools: Path | None, held: contextlib.ExitStack, package: PinnedPackage) -> None:
+        """Download and unpack a package. `tools` is the unpacker for /usr/local, or None for that of the root."""
         with contextlib.ExitStack() as file_held:
             path = await self._files.hold(package, file_held, self._elsewhere)
             await self._make(self._name_tree(package), held, functools.partial(self._unpack, tools, package, path))
 
-    async def _unpack(self, tools: Path, package: PinnedPackage, path: Path, draft: Path) -> CacheRecord:
-        """Only the jail reads the package, so the first try guesses the room that it needs."""
-        kind, detail = local_tools.describe(package, self._lock.python)
-        size_bytes = min(32 * MIB + 12 * package.size_bytes, 2048 * MIB)
+    async def _unpack(self, tools: Path | None, package: PinnedPackage, path: Path, draft: Path) -> CacheRecord:
+        """Unpack the file at `path` into the draft. Only the jail reads it, so the first try guesses the room."""
+        if tools is None:
+            size_bytes = min(2 * MIB + 32 * package.size_bytes, 32 * MIB)
+        else:
+            size_bytes = min(32 * MIB + 12 * package.size_bytes, 2048 * MIB)
         room_bytes = 0
         while size_bytes > room_bytes:
             if room_bytes:
                 await in_thread(lambda: shutil.rmtree(draft / TREE))
             room_bytes = size_bytes
             await self._cache.reserve(draft, CacheRecord(room_bytes), package.file_name)
-            words = (kind, str(room_bytes), detail)
             try:
-                size_bytes = await local_tools.unpack(self._supervisors, self._root, tools, path, draft / TREE, words)
+                size_bytes = await self._run_unpacker(tools, package, path, draft / TREE, room_bytes)
             except InvalidField as fault:
-                raise _refuse(package, str(fault)) from None
+                raise _refuse(package, str(fault), ", or build it again" if tools is None else "") from None
         return CacheRecord(size_bytes)
+
+    async def _run_unpacker(
+        self, tools: Path | None, package: PinnedPackage, path: Path, target: Path, room_bytes: int
+    ) -> int:
+        """Run the package's unpacker in a jail, and return the size of the tree. It stops early if room is lacking."""
+        if tools is None:
+            return await prepare(self._supervisors, self._root, target, ("wheel", str(room_bytes)), path)
+        kind, detail = local_tools.describe(package, self._lock.python)
+        words = (kind, str(room_bytes), detail)
+        return await local_tools.unpack(self._supervisors, self._root, tools, path, target, words)
 
     async def _hold_bytecode(self, held: contextlib.ExitStack, package: PinnedPackage) -> None:
         """The key covers all that the compiling jail sees, so no other package of a lock can influence the entry."""
@@ -173,7 +226,7 @@ def _name_entry(kind: str, *parts: bytes) -> str:
     return f"{kind}-{hashlib.sha256(digests).hexdigest()}"
 
 
-def _refuse(package: PinnedPackage, cause: str) -> InvalidField:
+def _refuse(package: PinnedPackage, cause: str, other_fix: str = "") -> InvalidField:
     field = "conda" if isinstance(package, CondaPackage) else "wheels"
-    fix = f"choose another version of {package.package}"
+    fix = f"choose another version of {package.package}{other_fix}"
     return InvalidField(f"{package.file_name} is refused: {cause}", field=field, fix=fix)
