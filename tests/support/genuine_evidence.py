@@ -27,7 +27,9 @@ def day_ms(day: str) -> int:
 
 def genuine(name: str) -> Path:
     if not FOLDER.is_dir():
-        pytest.skip("genuine evidence is not in ../shared/evidence")
+        from tests.conftest import NO_EVIDENCE  # not at the top, because that import changes the environment
+
+        pytest.skip(NO_EVIDENCE)
     return FOLDER / name
 
 

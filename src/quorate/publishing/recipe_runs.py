@@ -34,7 +34,7 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField, OtherVersion
 from quorate.execute.kinds import kind_of
 from quorate.execute.native.edition_starter import settings_of
-from quorate.execute.native.editions import find_edition, require_edition, takes_settings
+from quorate.execute.native.editions import entry_has_starter, find_edition, require_edition
 from quorate.execute.native.program import lock_of, native_program
 from quorate.execute.runtimes.published import runtime_of
 from quorate.execute.starter_packing import STARTER
@@ -128,7 +128,7 @@ def read_run(job: JobParts, large_inputs: Sequence[InputFile] = ()) -> RecipeRun
         )
     if not is_native and given.workspace.name == STARTER:
         runtime = WasmRuntime(core.program.digest.hex(), *split_starter(first))
-    elif is_native and takes_settings(core.program.entry):
+    elif is_native and entry_has_starter(core.program.entry):
         settings = settings_of(given.workspace)
         edition = " ".join(core.program.entry.split()[:2])
         runtime = describe_native_runtime(edition, lock_of(job.module), settings, frozenset())

@@ -14,7 +14,7 @@ from quorate.client.local.machine_limits import with_machine_limits
 from quorate.client.records.draft_origin import Unsent
 from quorate.errors import ContradictoryOptions, InvalidField, TooLarge, UnsentFiles
 from quorate.execute.native import host_requirements
-from quorate.execute.native.editions import takes_settings
+from quorate.execute.native.editions import entry_has_starter
 from quorate.model.codec import decode
 from quorate.model.run_settings import SETTINGS_FILE, RunSettings
 from quorate.model.units import DAY_MS, MIB
@@ -52,8 +52,8 @@ def test_a_large_file_of_a_folder_stays_on_the_disk_and_needs_the_second_edition
     ]
     assert set(read_inline(drafted)) == {SETTINGS_FILE, "job.py", "data/small.csv"}
     assert "data/big.bin" in drafted.origin.sent
-    assert takes_settings(drafted.program.entry)
-    assert all(takes_settings(older.choices[0][0].entry) for older in drafted.lanes.packing.older)
+    assert entry_has_starter(drafted.program.entry)
+    assert all(entry_has_starter(older.choices[0][0].entry) for older in drafted.lanes.packing.older)
 
 
 def test_files_that_fit_stay_in_the_input() -> None:
@@ -115,4 +115,4 @@ def test_open_limits_become_those_of_the_machine_and_named_ones_hold(monkeypatch
     assert (limits.memory_bytes, limits.run_ms) == (machine_bytes, DAY_MS)
     named = with_machine_limits(draft(limits=AskedLimits(memory_bytes=named_bytes, output_bytes=MIB, run_ms=9_000)))
     assert (named.limits.memory_bytes, named.limits.output_bytes, named.limits.run_ms) == (named_bytes, MIB, 9_000)
-    assert takes_settings(named.program.entry), "WebAssembly has no more than 4 GiB"
+    assert entry_has_starter(named.program.entry), "WebAssembly has no more than 4 GiB"

@@ -11,6 +11,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from tests.conftest import NO_EVIDENCE
 from tests.support.repository import ROOT
 
 pytestmark = pytest.mark.slow
@@ -32,7 +33,7 @@ case "$2" in
 *) echo "$1" >>scripts.txt ;;
 esac
 """
-NO_EVIDENCE = "SKIPPED tests/test_chip.py::test_report - Skipped: genuine evidence is not in ../shared/evidence"
+LEFT_OUT = f"SKIPPED tests/test_chip.py::test_report - Skipped: {NO_EVIDENCE}"
 IDLE = '#!/bin/sh\n[ "$1" != install ] || touch "$GOBIN/cometbft" "$GOBIN/actionlint"\n'
 LATE = "FAILED tests/e2e/test_held.py::test_it - assert 3.1 < 2.0"
 
@@ -117,7 +118,7 @@ def test_what_fails_twice_fails(tmp_path: Path) -> None:
     assert ci(tmp_path, (0, GOOD), failing, failing, (0, GOOD)).returncode != 0
 
 
-@pytest.mark.parametrize("report", ["===== 9 passed, 1 skipped", f"{NO_EVIDENCE}\n===== 9 passed, 2 skipped"])
+@pytest.mark.parametrize("report", ["===== 9 passed, 1 skipped", f"{LEFT_OUT}\n===== 9 passed, 2 skipped"])
 def test_a_test_that_did_not_run_is_no_pass(tmp_path: Path, report: str) -> None:
     done = ci(tmp_path, (0, f"{report} in 9.00s =====\n{GOOD}"), (0, GOOD))
     assert done.returncode != 0
@@ -125,7 +126,7 @@ def test_a_test_that_did_not_run_is_no_pass(tmp_path: Path, report: str) -> None
 
 
 def test_the_tests_that_lack_genuine_evidence_are_named(tmp_path: Path) -> None:
-    done = ci(tmp_path, (0, GOOD), (0, f"{NO_EVIDENCE}\n===== 2 passed, 1 skipped in 9.00s ====="))
+    done = ci(tmp_path, (0, GOOD), (0, f"{LEFT_OUT}\n===== 2 passed, 1 skipped in 9.00s ====="))
     assert done.returncode == 0, done.stderr
     *_, heading, left_out, _, _, closing = done.stdout.splitlines()
     assert heading.startswith("!! LEFT OUT")

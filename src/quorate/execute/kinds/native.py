@@ -46,9 +46,9 @@ class NativeKind(ProgramKind):
             )
 
     def allows_large(self, program: Program) -> bool:
-        from quorate.execute.native.editions import takes_settings  # most commands need no edition
+        from quorate.execute.native.editions import entry_has_starter  # most commands need no edition
 
-        return takes_settings(program.entry)
+        return entry_has_starter(program.entry)
 
     def require_options(self, core: JobCore) -> None:
         withheld = [word for word in GIVEN if word not in core.program.given]
@@ -62,10 +62,10 @@ class NativeKind(ProgramKind):
                 raise ContradictoryOptions(f"a native script {why}", field=field, fix="omit this option")
 
     def how_to_offer(self, program: Program, offered: Collection[str]) -> str:
-        from quorate.execute.native.editions import find_edition, takes_settings  # most commands need no edition
+        from quorate.execute.native.editions import entry_has_starter, find_edition  # most commands need no edition
 
         entries = [word.removeprefix(f"{NATIVE}:") for word in offered if word.startswith(f"{NATIVE}:")]
-        if entries and takes_settings(program.entry) and not any(map(takes_settings, entries)):
+        if entries and entry_has_starter(program.entry) and not any(map(entry_has_starter, entries)):
             said = (
                 "the providers need a newer Quorate than 0.3.0 for large files, more than 4 GiB of memory, "
                 "conda packages, or anything but a single Python script"

@@ -92,6 +92,6 @@ def require_edition(entry: str) -> Edition:
     raise OtherVersion(said, field="program", fix="use the release of Quorate that made the job")
 
 
-def takes_settings(entry: str) -> bool:
-    """Return whether the entry is of edition 2 or later. A node also forwards jobs of editions that it lacks."""
+def entry_has_starter(entry: str) -> bool:
+    """Return `Edition.has_starter` from the entry alone, because a node also forwards editions that it lacks."""
     return entry.startswith(_ENVIRONMENT)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import MalformedBytes
-from quorate.execute.native.editions import FIRST_EDITION, OPEN_EDITION, Edition
+from quorate.execute.native.editions import FIRST_EDITION, Edition
 from quorate.model.codec import decode, encode
 from quorate.model.environment_lock import EnvironmentLock
 from quorate.model.program import GIVEN, NATIVE, Program
@@ -15,16 +15,19 @@ NO_PACKAGES = EnvironmentLock(conda=(), wheels=())
 
 
 def native_program(
-    lock: WheelLock | EnvironmentLock, maker: str = "", edition: Edition = OPEN_EDITION
+    lock: WheelLock | EnvironmentLock, maker: str = "", edition: Edition | None = None
 ) -> tuple[Program, bytes]:
-    """Return the program and its bytes. A `WheelLock` is always of the first edition, the only one that reads it."""
+    """Return the program and its bytes. An `EnvironmentLock` needs an `edition`."""
+    if isinstance(lock, WheelLock):
+        edition = FIRST_EDITION  # no other edition reads it
+    assert edition is not None
     description = encode(lock)
     program = Program(
         kind=NATIVE,
         digest=blob_digest(description),
         size_bytes=len(description),
         profile="command",
-        entry=(FIRST_EDITION if isinstance(lock, WheelLock) else edition).entry(maker),
+        entry=edition.entry(maker),
         wasm_tier="none",
         dependencies=(),
         given=GIVEN,
