@@ -57,6 +57,7 @@ DEEP_PATHS = {
 }
 """What the guides and examples of a release have shown. A module that moves leaves a forwarding module here."""
 PYTHON_PAGES = {
+    "bundles": ("Bundles", "make_bundle MadeBundle verify_bundle BundleCheck rerun_bundle RerunResult"),
     "functions": ("Functions as jobs", "job JobFunction FunctionCalls FunctionFailed progress save saved stopping"),
     "client": ("The client", "connect aconnect Quorate Client"),
     "builder": ("Building a job", "Job Builder ResourceLimits Demands Policy Draft"),
@@ -87,13 +88,16 @@ RETURNED_CLASSES = {
     "Answer": "quorate.products.models.client.answers",
     "Audits": "quorate.products.clauses.client.audits",
     "Builder": "quorate.client.drafting.builder",
+    "BundleCheck": "quorate.bundle.verify",
     "Channels": "quorate.client.payments.channels",
     "Clauses": "quorate.products.clauses.client.clauses",
     "FunctionCalls": "quorate.client.functions.call_batch",
     "GrantsClient": "quorate.client.grants",
     "JobFunction": "quorate.client.functions.decorator",
+    "MadeBundle": "quorate.publishing.making",
     "Models": "quorate.products.models.client.models",
     "Notes": "quorate.products.anonymity.client.notes.client",
+    "RerunResult": "quorate.publishing.rerunning",
     "Reservations": "quorate.client.payments.reservations",
     "Services": "quorate.products.services.client.services",
     "TeamClient": "quorate.client.teams.team",

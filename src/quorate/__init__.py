@@ -1,5 +1,6 @@
-"""Run code on machines you do not trust; keep the data private; get a result anyone can check.
+"""Run your analysis, publish it as one file, and let anyone rerun it to the same bytes.
 
+`make_bundle`, `verify_bundle` and `rerun_bundle` need no network. `connect` and `job` run code on providers that vote.
 ARCHITECTURE.md has the map of this package.
 Names are loaded when they are first used, so that `import quorate` is cheap.
 """
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
     from quorate.model.demands import Demands
     from quorate.model.outcome import Receipt
     from quorate.model.views import JobView, Quote
+    from quorate.publishing.public import make_bundle, rerun_bundle, verify_bundle
 
 __all__ = [
     "Client",
@@ -50,10 +52,13 @@ __all__ = [
     "aconnect",
     "connect",
     "job",
+    "make_bundle",
     "progress",
+    "rerun_bundle",
     "save",
     "saved",
     "stopping",
+    "verify_bundle",
     "verify_evidence",
 ]
 
@@ -79,10 +84,13 @@ _PLACES = {
     "aconnect": "quorate.client.client",
     "connect": "quorate.client.blocking",
     "job": "quorate.client.functions.decorator",
+    "make_bundle": "quorate.publishing.public",
     "progress": "quorate.guest",
+    "rerun_bundle": "quorate.publishing.public",
     "save": "quorate.guest",
     "saved": "quorate.guest",
     "stopping": "quorate.guest",
+    "verify_bundle": "quorate.publishing.public",
     "verify_evidence": "quorate.client.enclave_reports",
 }
 _CLASSES = {"Job": "NewJob", "Policy": "FirstDemands"}

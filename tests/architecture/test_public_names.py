@@ -12,7 +12,7 @@ from tests.support.repository import SOURCE
 
 import quorate
 
-NAMES_MAX = 26
+NAMES_MAX = 29
 OPTIONAL = {  # the extras, by the name under which they are imported
     "alembic", "dcap_qvl", "dp_accounting", "nats", "numpy", "obstore", "onnx", "onnxruntime", "opentelemetry.sdk",
     "llguidance", "numba", "pqcrypto", "pyarrow", "psycopg", "sqlalchemy", "strawberry", "tokenizers", "ziglang",

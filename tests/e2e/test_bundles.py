@@ -16,10 +16,11 @@ from tests.support.repository import ROOT
 from tests.support.scripts import write
 from tests.support.terminal import cli_for
 
+import quorate
 from quorate.bundle.format import sha256_of
-from quorate.cli.jobs import bundle_making
 from quorate.client.local import machine_limits
 from quorate.execute.native.editions import OPEN_EDITION
+from quorate.publishing import making
 
 pytestmark = pytest.mark.slow
 
@@ -248,8 +249,8 @@ def test_no_bundle_is_written(files, options, code, words, author):
 
 
 def test_no_bundle_is_written_unless_two_runs_agree(author, monkeypatch):
-    real = bundle_making.draft_run
-    monkeypatch.setattr(bundle_making, "draft_run", lambda run: real(run.with_seed(1)))
+    real = making.draft_run
+    monkeypatch.setattr(making, "draft_run", lambda run: real(run.with_seed(1)))
     refuse(author(*RUN, "--bundle", "study.zip"), DIFFERS, "in a second run the file 'draw.gz' differs")
     assert not Path("study.zip").exists()
 
@@ -361,3 +362,31 @@ def test_voted_jobs_become_bundles_and_providers_confirm_one(author, reader, cap
         write({"study.py": "raise SystemExit(1)"})
         user("run", "study.py")
         refuse(user("receipt", "--bundle", "failed.zip"), 29, "has failed")
+
+
+def test_python_makes_verifies_and_reruns_a_bundle_without_printing(author, capfd, monkeypatch, tmp_path):
+    monkeypatch.setenv("QUORATE_HOME", str(tmp_path / "author"))
+    options = {"arguments": ["7"], "env": {"UNIT": "kg"}, "stdin": b"text", "withhold": ["data/a.csv"]}
+    made = quorate.make_bundle("study.py", "study.zip", dirs=["data"], out="results", **options)
+    assert (made.stdout, Path("results/draw.gz").exists()) == (b"total 3.5 ['7'] kg text\n", True)
+    assert quorate.verify_bundle("study.zip", signers=[made.signer])
+    unsigned = quorate.verify_bundle("study.zip")
+    assert (bool(unsigned), unsigned.outcome, unsigned.bundle) == (False, "unauthenticated", made.report.bundle)
+    given = {"files": ["data/a.csv"], "opening": made.opening}
+    assert quorate.rerun_bundle("study.zip", **given).same
+    other = quorate.rerun_bundle("study.zip", seed=2, **given)
+    assert (bool(other), [one.path for one in other.differences]) == (False, ["draw.gz"])
+    assert capfd.readouterr() == ("", "")
+    succeed(author("rerun", "study.zip", "--file", "data/a.csv", "--opening", str(made.opening)))
+
+
+def test_python_writes_no_bundle_of_a_failed_run_or_from_wrong_arguments(author, monkeypatch, tmp_path):
+    monkeypatch.setenv("QUORATE_HOME", str(tmp_path / "author"))
+    write({"fails.py": "1 / 0"})
+    with pytest.raises(quorate.JobError, match="ZeroDivisionError"):
+        quorate.make_bundle("fails.py", "study.zip")
+    with pytest.raises(quorate.UserError, match="not a list"):
+        quorate.make_bundle("study.py", "study.zip", withhold="data")
+    with pytest.raises(quorate.UserError, match="only scripts"):
+        quorate.make_bundle("data/a.csv", "study.zip")
+    assert not Path("study.zip").exists()

@@ -65,7 +65,10 @@ class LargeFileCheck(msgspec.Struct, frozen=True):
 
 
 class BundleCheck(msgspec.Struct, frozen=True, kw_only=True):
-    """The report on a bundle. Show `line` first. For an invalid bundle, only `outcome` and `line` are set."""
+    """The report on a bundle. Show `line` first. For an invalid bundle, only `outcome` and `line` are set.
+
+    `outcome` is "valid", "valid_simulated", "unauthenticated" or "invalid". The report is true only for the first.
+    """
 
     outcome: Finding
     line: str
@@ -84,6 +87,9 @@ class BundleCheck(msgspec.Struct, frozen=True, kw_only=True):
     large_files: tuple[LargeFileCheck, ...] = ()
     signers: tuple[Signer, ...] = ()
     receipts: tuple[ReceiptCheck, ...] = ()
+
+    def __bool__(self) -> bool:
+        return self.outcome == "valid"
 
     def to_dict(self) -> dict[str, Any]:
         """Return the report as JSON-compatible dictionaries and tuples."""

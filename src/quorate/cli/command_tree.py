@@ -105,10 +105,10 @@ OPTIONS = Parameter(negative="", negative_iterable=(), show_default=lambda value
 
 ROOT_EPILOGUE = """\
 Example:
-  quorate demo
-  quorate run sales.py --file sales.csv --here
   quorate run study.py --bundle study.zip
   quorate verify study.zip
+  quorate rerun study.zip
+  quorate demo
   quorate localnet up
   quorate run sales.py --file sales.csv
 
@@ -163,7 +163,7 @@ class RootApp(App):
 
 app = RootApp(
     name="quorate",
-    help="Run code on machines you do not trust, keep the data private, and get a result that anyone can check.",
+    help="Run your analysis, publish it as one file, and let anyone rerun it to the same bytes.",
     help_format="plaintext",
     help_flags=("--help", HELP_ALL, "-h"),
     help_epilogue=ROOT_EPILOGUE,

@@ -12,9 +12,9 @@ if TYPE_CHECKING:
 
     from starlette.types import ASGIApp
 
+    from quorate.cli.options.bundle_options import InputOptions
     from quorate.cli.options.global_options import OutputOptions
     from quorate.cli.options.job_options import JobOptions
-    from quorate.cli.rerun_inputs import InputOptions
     from quorate.cli.verify_request import VerifyRequest
     from quorate.client.client import Client
     from quorate.client.results.result import Result

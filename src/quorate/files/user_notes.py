@@ -13,3 +13,9 @@ class ImportantNote(str):
     """Is about a changed version, a hash, or what leaves this machine, so it is never left out."""
 
     __slots__ = ()
+
+
+class WaitingNote(str):
+    """Is of use only to somebody who watches the command, so it is printed only on a terminal."""
+
+    __slots__ = ()

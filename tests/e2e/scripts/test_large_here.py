@@ -15,7 +15,6 @@ from tests.support.native import native_visible
 from tests.support.scripts import write
 
 from quorate.api.error_codes import exit_code
-from quorate.cli.jobs.bundle_making import BundleMaker
 from quorate.cli.main import main
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.local import local_result_folder
@@ -23,6 +22,7 @@ from quorate.client.local.local_run import in_lane_here, run_here
 from quorate.client.local.machine_limits import with_machine_limits
 from quorate.errors import InvalidField
 from quorate.model.units import MIB
+from quorate.publishing.making import BundleMaker
 
 pytestmark = pytest.mark.slow
 

@@ -112,7 +112,8 @@ async def _show_live(client: Client, view: JobView, log: LiveLog, output: Output
 
 async def _print_agreed(client: Client, view: JobView, log: LiveLog, output: OutputOptions) -> errors.JobFailed | None:
     """Returns the error of a program that failed, with the reason that its log gives."""
-    from quorate.cli.jobs.result_output import bad_end, stdout_of
+    from quorate.cli.jobs.result_output import stdout_of
+    from quorate.client.formatting.run_endings import bad_end
 
     parts = (await client.result(view.job)).elements()
     agreed: dict[StreamName, bytes] = {"stdout": stdout_of(parts), "stderr": await client.logs(view.job)}

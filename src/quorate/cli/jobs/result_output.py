@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from base64 import b64encode
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -22,7 +22,7 @@ from quorate.cli.jobs.result_download import save_with_progress
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.terminal import render
 from quorate.cli.terminal.output_files import require_place, write_whole
-from quorate.client.formatting.run_endings import RunTerms, limit_reached, program_error, stopped
+from quorate.client.formatting.run_endings import bad_end, stopped
 from quorate.client.models.results import ModelResult
 from quorate.client.models.split_results import SplitResult
 from quorate.client.records.run_record_check import RunRecord
@@ -30,34 +30,30 @@ from quorate.client.results.large_files import FileContent, list_contents
 from quorate.client.results.result_files import SavedFile, save_files
 from quorate.client.user_warnings import build_refutation_field
 from quorate.model.contract_call import CALL_OUTCOME
-from quorate.model.media_types import NPY, WAV, is_of_media
+from quorate.model.media_types import NPY, WAV
 from quorate.model.trap import RunStatus
 from quorate.privacy.tiers import tier_called
 from quorate.verify.methods import method_named
 
 if TYPE_CHECKING:
-    from quorate.cli.jobs.bundle_making import BundleMaker
     from quorate.cli.jobs.live_log import LiveLog
     from quorate.client.client import Client
-    from quorate.client.records.draft_origin import OnUnsent, Origin
+    from quorate.client.records.draft_origin import OnUnsent
     from quorate.client.results.array_elements import Element
     from quorate.client.results.result import Result
-    from quorate.model.job import JobLimits
     from quorate.model.stark import StarkStatement
     from quorate.model.views import JobView
 
 
 class Destination(NamedTuple):
     """Where the program's files go, and where its standard output goes. None is the usual place.
-    `exit_code`: the program's own one becomes that of the command. `bundle` also publishes the result.
-    `review` may refuse a run before its record is acted on. Without `saves_files`, the files are not handed out."""
+    `exit_code`: the program's own one becomes that of the command. Without `saves_files`, the files are not
+    handed out."""
 
     folder: Path | None = None
     stdout: Path | None = None
     exit_code: bool = False
     on_unsent: OnUnsent | None = None
-    bundle: BundleMaker | None = None
-    review: Callable[[Element], None] | None = None
     saves_files: bool = True
 
 
@@ -233,28 +229,6 @@ def files_of(parts: tuple[Element, ...]) -> dict[str, FileContent]:
     if len(parts) == 1:
         return list_contents(parts[0].files)
     return {f"{part.place}/{path}": content for part in parts for path, content in list_contents(part.files).items()}
-
-
-def bad_end(
-    view: RunTerms, caps: JobLimits, parts: tuple[Element, ...], log: bytes, origin: Origin | None
-) -> errors.JobFailed | None:
-    bad = [part for part in parts if not part.ok]
-    if not bad:
-        if all(is_of_media(part.written, view.output_media) for part in parts):
-            return None
-        return errors.JobFailed(
-            f"the result does not have the expected media type {view.output_media}",
-            field="job",
-            fix="report this to the program's author",
-        )
-    first = bad[0]
-    is_native = origin is not None and origin.is_native
-    if len(parts) == 1:
-        return program_error(view, caps, first.status, first.exit_code, log, is_native=is_native)
-    assert first.error is not None
-    said = f"{len(bad)} of {len(parts)} elements failed: {first.error.message}"
-    _, fix = limit_reached(view, caps, first.status, is_native) or ("", "add --json to see how each of them ended")
-    return errors.JobFailed(said, field="job", fix=fix)
 
 
 def _opened(found: Result, view: JobView, parts: tuple[Element, ...], written: dict[str, Any] | None) -> dict[str, Any]:

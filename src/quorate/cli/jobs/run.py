@@ -117,7 +117,9 @@ def run(
     if key:
         _refuse_fetch(options, "with --key")
     if result_options.bundle:
-        return _run_for_bundle(words, options, result_options, key, output)
+        from quorate.cli.jobs.bundle_making import run_for_bundle
+
+        return run_for_bundle(words, options, result_options, key, output)
     if result_options.withhold:
         raise errors.ContradictoryOptions("--withhold needs --bundle", field="withhold", fix="add --bundle FILE")
     if runner := products.job_runner(tier_asked(options)):
@@ -130,7 +132,7 @@ def run(
         return runner.run(options, words, result_options, here, key, output)
     where = destination(result_options.out, older=options.wasm is not None)._replace(exit_code=result_options.exit_code)
     with holding_notes():
-        return run_until_complete(words, options, where, here, key, output)
+        return _run_until_complete(words, options, where, here, key, output)
 
 
 def _refuse_fetch(options: JobOptions, what: str) -> None:
@@ -139,19 +141,7 @@ def _refuse_fetch(options: JobOptions, what: str) -> None:
         raise errors.ContradictoryOptions(said, field="fetch", fix="use quorate run without --key")
 
 
-def _run_for_bundle(
-    words: tuple[str, ...], options: JobOptions, result_options: RunResultOptions, key: str, output: OutputOptions
-) -> int:
-    from quorate.cli.jobs.bundle_making import BundleMaker
-
-    assert result_options.bundle is not None
-    maker = BundleMaker(result_options.bundle, result_options.withhold, options, words)
-    where = destination(result_options.out)._replace(exit_code=result_options.exit_code, bundle=maker)
-    with holding_notes():
-        return run_until_complete(words, maker.options, where, True, key, output)
-
-
-def run_until_complete(
+def _run_until_complete(
     words: tuple[str, ...], options: JobOptions, where: Destination, here: bool, key: str, output: OutputOptions
 ) -> int:
     """Run the program, and run it again for as long as a run has lacked files that the user agrees to send."""
@@ -170,7 +160,7 @@ def run_until_complete(
 
     def once() -> int:
         ready = in_lane_here(draft) if live else draft
-        if live and (where.bundle or not is_for_node(ready)):
+        if live and not is_for_node(ready):
             return stand_in(draft, ready, where, output, live)
         return _run_as_job(ready, options, where, key, output, reruns)
 
@@ -181,12 +171,10 @@ def run_until_complete(
             try:
                 return once()
             except RunAgain as again:
-                request, lacked = again.request, again.lacked
+                request = again.request
+                said = again.describe("natively") if again.lacked == ROOM else again.describe()
             options = dataclasses.replace(options, budget=reruns.next_budget(request))
-            how = "natively" if lacked == ROOM else "with them"
-            render.note_field(
-                "again", f"that run was missing {lacked}, so its result does not count; it runs again {how}"
-            )
+            render.note_field("again", said)
             if live:
                 live.again()
             draft = with_options(builder_of(request), options, request)

@@ -9,7 +9,6 @@ import dataclasses
 import time
 from collections.abc import Callable
 from concurrent.futures import Future
-from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -17,7 +16,6 @@ from quorate.cli.jobs import run_summary
 from quorate.cli.jobs.bytecode_output import shown_call
 from quorate.cli.jobs.result_output import (
     Destination,
-    bad_end,
     ended,
     ends_as_data,
     files_of,
@@ -32,39 +30,28 @@ from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.output_files import write_whole
 from quorate.client.client import Client
 from quorate.client.draft import Draft
-from quorate.client.formatting.run_endings import AT_THE_CAP
 from quorate.client.local.local_run import Kept, RanHere, arun_here, move_to_native
-from quorate.client.local.machine_limits import find_engine_caps, find_machine_caps, with_machine_limits
+from quorate.client.local.machine_limits import with_machine_limits
+from quorate.client.local.run_errors import error_of
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
 from quorate.client.results.result_files import SavedFile, save_files
 from quorate.errors import ContradictoryOptions, DiskFull, JobFailed, UnsentFiles, UserError, WorldError
 from quorate.execute.engine import Glimpse
 from quorate.model.contract_call import CALL_OUTCOME
-from quorate.model.network import LIMITS_MAX
 from quorate.model.offer import tiers_of
 from quorate.model.program import TIER_LIMITS
 from quorate.model.trap import RunStatus
 from quorate.node.config import home_folder, load_config
 from quorate.verify.methods import OWN
 
-NO_MORE_HERE = "split the work into smaller jobs, because this machine allows no higher limit"
-MORE_DISK = "free some disk space, or pass --out a directory on another disk"
-
 kept: Kept | None = None
 """The workers of the warm process, in a fork of it."""
 
 
-class _Terms(NamedTuple):
-    memory_bytes_max: int
-    fuel_max: int
-    run_ms_max: int
-    output_bytes_max: int
-    output_media: str
-    job: str = ""
+class LocalRun(NamedTuple):
+    """A run on this machine that has ended."""
 
-
-class _Run(NamedTuple):
     draft: Draft
     ran: RanHere
     elapsed_ms: int
@@ -113,7 +100,13 @@ def is_for_node(draft: Draft) -> bool:
         return False
 
 
-def _run_shown(draft: Draft, live: PassingOn | None, destination: Path | None) -> RanHere:
+def run_shown(draft: Draft, passing: PassingOn, destination: Path | None, output: OutputOptions) -> RanHere:
+    """Announce the packages of the draft, run it, and pass its output on while it runs."""
+    if not output.json:
+        run_summary.announce_packages(draft)
+    run_summary.print_held_notes()
+    live = None if output.json else passing
+
     async def watch(seen: Glimpse) -> None:
         if live:
             await asyncio.to_thread(live.show, seen)  # a slow reader must not stop the pool, which keeps the time
@@ -134,20 +127,6 @@ def passing_on(draft: Draft, where: Destination) -> PassingOn:
     return PassingOn(with_output=where.stdout is None and draft.model is None and draft.output_media != CALL_OUTCOME)
 
 
-def error_of(draft: Draft, parts: tuple[Element, ...], log: bytes, out: Path | None = None) -> JobFailed | None:
-    """Return the error of a run on this machine, with advice that stays within what the machine has."""
-    limits = draft.limits
-    terms = _Terms(limits.memory_bytes, limits.fuel, limits.run_ms, limits.output_bytes, draft.output_media)
-    caps = LIMITS_MAX if all(part.ok for part in parts) else find_machine_caps(draft, out)
-    error = bad_end(terms, caps, parts, log, draft.origin)
-    if error and error.fix == AT_THE_CAP:
-        from quorate.execute.sandbox.run import TOO_MUCH_PRINTED  # a run that succeeds should not wait for this
-
-        is_bound_by_disk = caps.output_bytes < find_engine_caps(draft).output_bytes and TOO_MUCH_PRINTED not in log
-        error.fix = MORE_DISK if is_bound_by_disk and parts[0].status == RunStatus.OUTPUT_LIMIT else NO_MORE_HERE
-    return error
-
-
 @foreground.interrupt_on_termination()
 def stand_in(draft: Draft, ready: Draft, where: Destination, output: OutputOptions, live: PassingOn) -> int:
     """Run `ready`, which is `draft` in its lane, and hand out the result. A script that reaches a limit of WebAssembly
@@ -165,20 +144,18 @@ def stand_in(draft: Draft, ready: Draft, where: Destination, output: OutputOptio
             )
             raise JobFailed(said, field="job", fix="run it again with --runtime native")
     with contextlib.closing(run.ran):
-        return _hand_out(run, where, output, live)
+        RunRecord(run.draft.origin, run.ran.elements).require_complete(where.on_unsent)
+        return hand_out(run, where, output, live)
 
 
-def _run_once(ready: Draft, where: Destination, output: OutputOptions, live: PassingOn) -> _Run:
-    draft = with_machine_limits(where.bundle.fix_recipe(ready) if where.bundle else ready, where.folder)
-    if not output.json:
-        run_summary.announce_packages(draft)
-    run_summary.print_held_notes()
+def _run_once(ready: Draft, where: Destination, output: OutputOptions, live: PassingOn) -> LocalRun:
+    draft = with_machine_limits(ready, where.folder)
     began = time.monotonic()
-    ran = _run_shown(draft, None if output.json else live, where.folder)
-    return _Run(draft, ran, elapsed_ms=int(1000 * (time.monotonic() - began)))
+    ran = run_shown(draft, live, where.folder, output)
+    return LocalRun(draft, ran, elapsed_ms=int(1000 * (time.monotonic() - began)))
 
 
-def _find_lane_limit(run: _Run) -> str:
+def _find_lane_limit(run: LocalRun) -> str:
     """Return what a run in WebAssembly has run out of, unless the user has named that limit."""
     draft = run.draft
     if not draft.lanes or not draft.origin or draft.origin.is_native:
@@ -216,14 +193,21 @@ def _publish_early(publish: Callable[[], dict[str, Any]]) -> Callable[[], dict[s
     return outcome.result
 
 
-def _hand_out(run: _Run, where: Destination, output: OutputOptions, live: PassingOn) -> int:
+def hand_out(
+    run: LocalRun,
+    where: Destination,
+    output: OutputOptions,
+    live: PassingOn,
+    make_bundle: Callable[[], dict[str, Any]] | None = None,
+) -> int:
+    """Print and save the result of a run that lacked no file, and return the exit code of the command.
+
+    `make_bundle` is called if the run has succeeded, and returns further fields for --json.
+    """
     draft, (parts, logs, fuel), elapsed_ms = run
     log = b"".join(logs)
     error, text = error_of(draft, parts, log, where.folder), log.decode(errors="replace")
-    if where.review:
-        where.review(parts[0])
     record = RunRecord(draft.origin, parts)
-    record.require_complete(where.on_unsent)
     if not live.fits(stdout_of(parts)):
         said = (
             "the output printed so far came from a run that was missing files, and with those files the output is "
@@ -237,11 +221,8 @@ def _hand_out(run: _Run, where: Destination, output: OutputOptions, live: Passin
         parts, facts, trap = shown_call(parts[0], with_notes=not output.json)
         error = trap or error
     notes = record.notes()  # before any file is written, which the run would seem to have lacked
-    maker = None if error else where.bundle
-    publish: Callable[[], dict[str, Any]] = (
-        partial(maker.publish, draft, run.ran, elapsed_ms, output) if maker else dict
-    )
-    if maker and where.folder is not None and draft.local_files:
+    publish: Callable[[], dict[str, Any]] = make_bundle if make_bundle and not error else dict
+    if make_bundle and not error and where.folder is not None and draft.local_files:
         # A result may replace a large input, and the bundle needs that as the run has read it.
         publish = _publish_early(publish)
     saved = _save(parts, where, record) if where.saves_files else []

@@ -1,4 +1,4 @@
-"""The options of bundles in `run` and `verify`. They stand apart, so that other uses load no code of bundles."""
+"""The options of bundles in `run`, `verify` and `rerun`. They stand apart, so that other uses load no bundle code."""
 
 from dataclasses import dataclass
 from pathlib import Path
@@ -32,3 +32,23 @@ class BundleDemands:
     """The did:key of someone who must have signed a bundle or answer, or an owner's published directory. Repeatable."""
     page: Path | None = None
     """Instead of checking a file, write a web page to this path that checks bundles offline in a browser."""
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class InputOptions:
+    """What the rerun gets from elsewhere than the bundle."""
+
+    from_: Annotated[Path | None, Parameter(name="--from")] = None
+    """Take the script and data from this directory, such as a git checkout. Packages, clock and seed remain those of
+    the bundle."""
+    seed: int | None = None
+    """Use this random seed instead of the bundle's, to see how much the result depends on it."""
+    file: tuple[str, ...] = ()
+    """Supply a withheld or large file or directory, or replace one of the bundle's. NAME=PATH sets its name in the run.
+    Repeatable."""
+    input: Path | None = None
+    """A file to use instead of the bundle's standard input. --from needs this if the original run had standard
+    input."""
+    opening: Path | None = None
+    """The author's .opening file, which contains the salts needed to check the withheld files."""

@@ -32,6 +32,10 @@ class RunAgain(Exception):
         self.request = request
         self.lacked = lacked
 
+    def describe(self, how: str = "with them") -> str:
+        """Return the line that tells the user why the script runs again."""
+        return f"that run was missing {self.lacked}, so its result does not count; it runs again {how}"
+
 
 def origin_of(request: RunRequest, workspace: Workspace, steps: Sequence[JobStep], read_ns: int) -> Origin:
     """Other programs than scripts have no `steps`."""

@@ -8,9 +8,12 @@ from typing import TYPE_CHECKING, Protocol
 
 from quorate import errors
 from quorate.client.formatting.units import printable, short, size
+from quorate.model.media_types import is_of_media
 from quorate.model.units import DAY_MS, HOUR_MS, KIB, MIB
 
 if TYPE_CHECKING:
+    from quorate.client.records.draft_origin import Origin
+    from quorate.client.results.array_elements import Element
     from quorate.model.job import JobLimits
     from quorate.model.views import JobView
 
@@ -184,3 +187,25 @@ def _brief(number: int) -> str:
     digits = str(number).rstrip("0")
     zeros = len(str(number)) - len(digits)
     return f"{digits}e{zeros}" if zeros > 3 else str(number)
+
+
+def bad_end(
+    view: RunTerms, caps: JobLimits, parts: tuple[Element, ...], log: bytes, origin: Origin | None
+) -> errors.JobFailed | None:
+    bad = [part for part in parts if not part.ok]
+    if not bad:
+        if all(is_of_media(part.written, view.output_media) for part in parts):
+            return None
+        return errors.JobFailed(
+            f"the result does not have the expected media type {view.output_media}",
+            field="job",
+            fix="report this to the program's author",
+        )
+    first = bad[0]
+    is_native = origin is not None and origin.is_native
+    if len(parts) == 1:
+        return program_error(view, caps, first.status, first.exit_code, log, is_native=is_native)
+    assert first.error is not None
+    said = f"{len(bad)} of {len(parts)} elements failed: {first.error.message}"
+    _, fix = limit_reached(view, caps, first.status, is_native) or ("", "add --json to see how each of them ended")
+    return errors.JobFailed(said, field="job", fix=fix)

@@ -87,12 +87,12 @@ class RanHere(_RunEnds):
 
 def run_here(draft: Draft, home: str | None = None) -> RanHere:
     """`arun_here` without asyncio, and with the limits of this machine in place of those that the user left open."""
-    return _blocking(arun_here(with_machine_limits(in_lane_here(draft)), home))
+    return run_blocking(arun_here(with_machine_limits(in_lane_here(draft)), home))
 
 
 def in_lane_here(draft: Draft) -> Draft:
     """The draft of a script in the lane that this machine gives it. Raises a UserError or a WorldError."""
-    return _blocking(_in_lane(draft)) if open_lanes(draft) else draft
+    return run_blocking(_in_lane(draft)) if open_lanes(draft) else draft
 
 
 def move_to_native(draft: Draft) -> Draft | None:
@@ -117,8 +117,8 @@ async def _in_lane(draft: Draft) -> Draft:
     return choice.chosen(await choice.packing())
 
 
-def _blocking(coroutine: Coroutine[Any, Any, _Done]) -> _Done:
-    """It has a thread of its own, because a notebook already runs a loop in this one."""
+def run_blocking(coroutine: Coroutine[Any, Any, _Done]) -> _Done:
+    """Run a coroutine to its end. It gets a thread of its own, because a notebook already runs a loop in this one."""
     loop = asyncio.new_event_loop()
     work = loop.create_task(coroutine)
     try:

@@ -177,8 +177,8 @@ async def _bought(client: Client, plan: Plan, terms: Terms, output: OutputOption
 
 
 def _run_here(plan: Plan, terms: Terms, output: OutputOptions) -> Answer:
-    from quorate.cli.jobs.run_here import error_of
     from quorate.client.local.local_run import arun_here
+    from quorate.client.local.run_errors import error_of
 
     outputs = SpooledParts()
     with shown.progress_of(plan, output) as progress:

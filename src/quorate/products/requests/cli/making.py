@@ -6,6 +6,7 @@ import os
 import tempfile
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 from itertools import takewhile
 from pathlib import Path
 from typing import Annotated, Any
@@ -16,16 +17,14 @@ from quorate import errors
 from quorate.bundle.reader import open_bundle
 from quorate.bundle.signatures import did_of_key
 from quorate.bundle.writer import write_bundle
-from quorate.cli.jobs.bundle_making import BundleMaker
+from quorate.cli.jobs.bundle_making import require_local_script, run_and_publish
 from quorate.cli.jobs.result_output import destination
-from quorate.cli.jobs.run import run_until_complete
-from quorate.cli.jobs.run_summary import holding_notes
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import epilogue
 from quorate.cli.options.job_options import JobOptions
 from quorate.cli.terminal import render
-from quorate.client.draft import Draft
 from quorate.client.local.local_run import RanHere
+from quorate.client.results.array_elements import Element
 from quorate.files.file_formatting import some
 from quorate.model.units import HOUR_MS
 from quorate.products.requests.client.admission import list_unknown_wheels, require_equal_tables, require_only_mocks
@@ -42,6 +41,8 @@ from quorate.products.requests.client.request_files import (
 from quorate.products.requests.rules import documents
 from quorate.products.requests.rules.description import ReleaseRules
 from quorate.products.requests.rules.documents import STDOUT_NAME, Request, name_output
+from quorate.publishing.making import BundleMaker, FirstRun
+from quorate.publishing.recipe_runs import RecipeRun
 from quorate.publishing.signing_key import load_signing_key
 from quorate.publishing.writing import require_free_place
 
@@ -114,26 +115,24 @@ NO_OPTIONS = ScriptOptions()
 class _RequestMaker(BundleMaker):
     """Makes the bundle on the mock data at a temporary `path`, and then the request from it."""
 
-    def __init__(
-        self, path: Path, owners: Sequence[Published], wanted: RequestOptions, options: JobOptions, words: Sequence[str]
-    ) -> None:
-        super().__init__(path, (), options, words)
+    def __init__(self, path: Path, owners: Sequence[Published], wanted: RequestOptions) -> None:
+        super().__init__(path, (), lambda label, line: None)
         self._owners = owners
         self._wanted = wanted
 
-    def fix_recipe(self, draft: Draft) -> Draft:
-        """Return the draft with its clock and seed. Raises a UserError for a run that owners would refuse."""
-        draft = super().fix_recipe(draft)
-        assert self._run is not None
-        require_only_mocks(self._run.recipe, self._owners[0].description)
-        if self._run.large:
+    def review_recipe(self, run: RecipeRun) -> None:
+        """Raise a UserError for a run that owners would refuse."""
+        require_only_mocks(run.recipe, self._owners[0].description)
+        if run.large:
             raise errors.TooLarge("the files of the request are too large", field="file", limit="64 MiB")
-        return draft
 
-    def publish(self, draft: Draft, ran: RanHere, elapsed_ms: int, output: OutputOptions) -> dict[str, Any]:
+    def review_result(self, result: Element) -> None:
+        refuse_downloads(result)
+
+    def write_request(self, first: FirstRun, output: OutputOptions) -> dict[str, Any]:
         """Confirm the run, and write the request. Return the fields for --json."""
-        asked = self._choose_outputs(ran)
-        super().publish(draft, ran, elapsed_ms, dataclasses.replace(output, json=True))
+        asked = self._choose_outputs(first.ran)
+        self.publish(first)
         with open_bundle(self._path) as bundle:
             files = {BUNDLE_FOLDER + name: bundle.read(name) for name in bundle.contents}
         request = Request(
@@ -217,12 +216,11 @@ def new(
     require_equal_tables([owner.description for owner in owners])
     mocks = tuple(f"{table.path}={folders[0] / table.path}" for table in owners[0].description.tables)
     options = JobOptions(**dataclasses.asdict(dataclasses.replace(script, file=(*mocks, *script.file))))
-    with tempfile.TemporaryDirectory() as folder, holding_notes():
-        maker = _RequestMaker(Path(folder, "mock.zip"), owners, wanted, options, program)
-        where = destination(wanted.results)._replace(
-            bundle=maker, review=refuse_downloads, saves_files=wanted.results is not None
-        )
-        return run_until_complete(program, maker.options, where, True, "", output)
+    require_local_script(options, program)
+    with tempfile.TemporaryDirectory() as folder:
+        maker = _RequestMaker(Path(folder, "mock.zip"), owners, wanted)
+        where = destination(wanted.results)._replace(saves_files=wanted.results is not None)
+        return run_and_publish(program, options, maker, partial(maker.write_request, output=output), where, output)
 
 
 def _require_valid_options(wanted: RequestOptions) -> None:

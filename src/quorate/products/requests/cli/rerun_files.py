@@ -9,8 +9,8 @@ from pathlib import Path
 from quorate import errors
 from quorate.api.error_codes import exit_code
 from quorate.bundle.writer import write_bundle
+from quorate.cli.options.bundle_options import InputOptions
 from quorate.cli.options.global_options import OutputOptions
-from quorate.cli.rerun_inputs import InputOptions
 from quorate.cli.terminal import foreground, render
 from quorate.cli.verify_request import refuse_options
 from quorate.products.requests.client.answer_files import DECISION_FILE, check_answer

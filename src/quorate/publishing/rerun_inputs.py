@@ -1,11 +1,8 @@
-"""Collects the inputs of `quorate rerun`: those of the bundle, of a checkout, and of the reader."""
+"""Collects the inputs of a rerun: those of the bundle, of a checkout, and of the reader."""
 
 import dataclasses
-from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated, NamedTuple
-
-from cyclopts import Parameter
+from typing import NamedTuple
 
 from quorate import errors
 from quorate.bundle.large_folder import StampedFile, name_large_file, stamp_file
@@ -28,24 +25,14 @@ from quorate.publishing.withholding import read_salts, require_withheld_file
 from quorate.scripts.job_files import listed, placed
 
 
-@Parameter(name="*")
-@dataclass(frozen=True, kw_only=True)
-class InputOptions:
-    """What the rerun gets from elsewhere than the bundle."""
+class ReaderInputs(NamedTuple):
+    """What a rerun gets from elsewhere than the bundle. `quorate.rerun_bundle` explains each field."""
 
-    from_: Annotated[Path | None, Parameter(name="--from")] = None
-    """Take the script and data from this directory, such as a git checkout. Packages, clock and seed remain those of
-    the bundle."""
+    checkout: Path | None = None
     seed: int | None = None
-    """Use this random seed instead of the bundle's, to see how much the result depends on it."""
-    file: tuple[str, ...] = ()
-    """Supply a withheld or large file or directory, or replace one of the bundle's. NAME=PATH sets its name in the run.
-    Repeatable."""
-    input: Path | None = None
-    """A file to use instead of the bundle's standard input. --from needs this if the original run had standard
-    input."""
+    files: tuple[str, ...] = ()
+    stdin: Path | None = None
     opening: Path | None = None
-    """The author's .opening file, which contains the salts needed to check the withheld files."""
 
 
 class GivenInputs(NamedTuple):
@@ -59,11 +46,11 @@ class GivenInputs(NamedTuple):
     kept_large: list[str]
 
 
-def gather_inputs(run: RecipeRun, options: InputOptions, large_folder: Path) -> GivenInputs:
+def gather_inputs(run: RecipeRun, options: ReaderInputs, large_folder: Path) -> GivenInputs:
     """`run` has those large inputs that are in `large_folder`. Raises a UserError before anything is run."""
     recipe = run.recipe
-    files, large = _read_named_files(run, options.file)
-    checkout = Checkout.at(options.from_).enter_working_folder(recipe) if options.from_ else None
+    files, large = _read_named_files(run, options.files)
+    checkout = Checkout.at(options.checkout).enter_working_folder(recipe) if options.checkout else None
     kept: list[str] = []
     if checkout:
         wanted = [file for file in recipe.inputs if file.path not in files and file.path not in large]
@@ -89,10 +76,10 @@ def gather_inputs(run: RecipeRun, options: InputOptions, large_folder: Path) -> 
     ]
     changed.sort()
     run = replace_files(run, (read_further_modules(checkout, run) if checkout else {}) | files, changed)
-    if checkout and run.stdin and options.input is None:
+    if checkout and run.stdin and options.stdin is None:
         said = "nothing was run, because the bundle does not record which file its standard input came from"
         raise errors.InvalidField(said, field="from", fix="pass that file with --input")
-    if options.input and (stdin := content_of(options.input, "input", INPUT_BYTES_MAX)) != run.stdin:
+    if options.stdin and (stdin := content_of(options.stdin, "input", INPUT_BYTES_MAX)) != run.stdin:
         run = dataclasses.replace(run, stdin=stdin)
         changed.append("the standard input")
     return GivenInputs(

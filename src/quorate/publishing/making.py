@@ -1,0 +1,315 @@
+"""Makes a bundle of a script on this machine, for `quorate.make_bundle`, `quorate run --bundle` and requests.
+
+maker = BundleMaker(path, withheld, progress)    # refuses a bad place before anything runs
+with maker.run_first(request) as first:          # fixes the recipe, and runs until no file is missing
+    made = maker.publish(first)                  # runs the recipe again, compares, signs and writes
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import os
+import re
+import time
+from collections.abc import Collection, Iterator, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+import msgspec
+
+from quorate import errors
+from quorate.bundle.job_values import build_input
+from quorate.bundle.large_folder import locate_large_folder
+from quorate.bundle.signatures import did_of_key
+from quorate.bundle.verify import BundleCheck
+from quorate.client.draft import Draft
+from quorate.client.drafting.input_sources import is_contract
+from quorate.client.drafting.request_to_job import builder_of
+from quorate.client.drafting.unsent_files import RunAgain
+from quorate.client.local.local_run import RanHere, arun_here, core_here, in_lane_here, run_blocking, runnable_here
+from quorate.client.local.machine_limits import with_machine_limits
+from quorate.client.local.missing_file_reruns import RunAllowance
+from quorate.client.records.clock_and_seed_check import NO_SECRET, has_drawn_secrets
+from quorate.client.records.run_record_check import RunRecord
+from quorate.client.results.array_elements import Element
+from quorate.client.wall_clock import now_ms
+from quorate.files.file_formatting import printable
+from quorate.files.job_paths import name_of
+from quorate.files.user_notes import ImportantNote
+from quorate.model.codec import encode
+from quorate.model.program import NATIVE
+from quorate.model.units import MIB, Millis
+from quorate.publishing import withholding
+from quorate.publishing.differences import Difference, find_differences
+from quorate.publishing.large_copies import (
+    describe_large_inputs,
+    draft_large_folder,
+    require_space_beside,
+    stamp_local_files,
+)
+from quorate.publishing.needed_limits import choose_limits
+from quorate.publishing.packages import carry_own_wheels
+from quorate.publishing.progress import Progress
+from quorate.publishing.recipe_runs import JobParts, RecipeRun, draft_run, read_run, require_bundle_terms
+from quorate.publishing.signing_key import load_signing_key, prepare_signing
+from quorate.publishing.writing import publish, read_voted_run, require_free_place, require_publishable_run
+from quorate.scripts.job_files import placed
+from quorate.scripts.request import RunRequest
+from quorate.scripts.steps.job_step import is_step
+from quorate.scripts.steps.private_packages import refuse_in_bundle
+from quorate.verify.methods import OWN
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+
+_IDLE_MAKE = re.compile(rb"(?m)^make(\[\d+\])?: ('.*' is up to date|Nothing to be done for '.*')\.$")
+
+
+class FirstRun(NamedTuple):
+    """A run of the fixed `recipe` that lacked no file. It may have failed."""
+
+    draft: Draft
+    ran: RanHere
+    elapsed_ms: int
+    recipe: RecipeRun
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class MadeBundle:
+    """A bundle that was written.
+
+    Attributes:
+        path: The zip file.
+        signer: The author's `did:key`, which readers pass to `verify_bundle`.
+        report: What `verify_bundle` tells a reader. `report.bundle` is the id of the bundle.
+        stdout: The standard output of the script.
+        opening: The file with the salts of the withheld files, if there are any. Keep it private.
+        large_folder: The directory of large files, if there are any. Publish it beside the zip.
+        notes: What you should know about the run, such as a changed version or a file that was added.
+    """
+
+    path: Path
+    signer: str
+    report: BundleCheck
+    stdout: bytes
+    opening: Path | None = None
+    large_folder: Path | None = None
+    notes: tuple[str, ...] = ()
+
+
+class LocalRunner:
+    """Drafts and starts the first run. A command overrides these steps, to add its options and to show the output.
+
+    `out` is the directory that will get the result files.
+    """
+
+    def __init__(self, progress: Progress, out: Path | None = None) -> None:
+        self.progress = progress
+        self.out = out
+
+    def draft(self, request: RunRequest) -> Draft:
+        """Return the job of the request."""
+        return builder_of(request).proof(OWN.method).build()
+
+    def run(self, draft: Draft) -> RanHere:
+        """Run the job to its end."""
+        for label, line in draft.lanes.packing.summary if draft.lanes else ():
+            self.progress(label, line)
+        return run_blocking(arun_here(draft, destination=self.out))
+
+    def announce_repeat(self, again: RunAgain) -> None:
+        """Say that the last run does not count."""
+        self.progress("again", again.describe())
+
+
+class BundleMaker:
+    """Makes one bundle at `path`, without the input files and directories that are `withheld`."""
+
+    def __init__(self, path: Path, withheld: Sequence[str], progress: Progress) -> None:
+        """Raises a UserError if the bundle could not be written."""
+        self._path = path
+        self._withheld = withheld
+        self._progress = progress
+        self._key = load_signing_key()
+        self._salts: dict[str, str] = {}
+        require_free_place(path, self._key)
+
+    @contextlib.contextmanager
+    def run_first(self, request: RunRequest, runner: LocalRunner | None = None) -> Iterator[FirstRun]:
+        """Run the script, and again for as long as a run finds further files that it needs.
+
+        The large results of the run exist until the block ends. Raises a UserError, a JobError or a WorldError.
+        """
+        runner = runner or LocalRunner(self._progress)
+        request = self._complete_request(request)
+        allowance = RunAllowance(None, request.files, request.folders)
+        while True:
+            draft = runner.draft(request)
+            on_unsent = draft.on_unsent
+            draft, recipe = self._fix_recipe(in_lane_here(draft), has_named_seed=request.seed is not None)
+            self.review_recipe(recipe)
+            draft = with_machine_limits(draft, runner.out)
+            began = time.monotonic()
+            with contextlib.closing(runner.run(draft)) as ran:
+                elapsed_ms = int(1000 * (time.monotonic() - began))
+                self.review_result(ran.elements[0])
+                try:
+                    RunRecord(draft.origin, ran.elements).require_complete(on_unsent)
+                except RunAgain as again:
+                    request = again.request
+                    allowance.next_budget(request)
+                    runner.announce_repeat(again)
+                    continue
+                yield FirstRun(draft, ran, elapsed_ms, recipe)
+                return
+
+    def review_recipe(self, run: RecipeRun) -> None:
+        """Let a subclass refuse a recipe before it runs."""
+
+    def review_result(self, result: Element) -> None:
+        """Let a subclass refuse a run before anything is fetched or added for it."""
+
+    def publish(self, first: FirstRun) -> MadeBundle:
+        """Run the recipe as a reader will, and write the bundle if that gives the bytes of the successful `first`
+        run."""
+        run = first.recipe
+        (result,) = first.ran.elements
+        run.require_unchanged_inputs()
+        withholding.require_no_copies(run, result.written, result.files)
+        if _IDLE_MAKE.search(result.written) and not result.files:
+            said = "no bundle was written, because make rebuilt nothing, so a rerun would confirm nothing"
+            raise errors.InvalidField(said, field="bundle", fix="rebuild all targets with make -B")
+        self._progress("again", "running it a second time, to check that it produces the same bytes")
+        run = run.with_limits(choose_limits(run.recipe.limits, first.draft.limits, first.ran, first.elapsed_ms))
+        run = self._confirm(run, result, first.draft.limits.memory_bytes)
+        complete = run_blocking(carry_own_wheels(run, first.draft.dependencies))
+        opening = withholding.opening_beside(self._path) if run.recipe.withheld else None
+        require_free_place(self._path, self._key)
+        if opening:
+            withholding.write_opening(opening, self._salts)
+        with draft_large_folder(self._path) as large_folder:
+            report = publish(large_folder, complete, result, prepare_signing(self._key, "made"))
+        return _describe_bundle(self._path, report, did_of_key(self._key), result, opening)
+
+    def _complete_request(self, request: RunRequest) -> RunRequest:
+        """Choose the runtime, and add the withheld files that the request does not name."""
+        named = {placed(name)[0] for name in (*request.files, *request.folders)}
+        unnamed = [name for name in self._withheld if os.path.exists(name) and placed(name)[0] not in named]
+        # Only the runtime native has a seed that an edit of the files leaves alone, which `rerun --from` needs.
+        return dataclasses.replace(
+            request,
+            runtime=request.runtime or NATIVE,
+            files=(*request.files, *(name for name in unnamed if not os.path.isdir(name))),
+            folders=(*request.folders, *filter(os.path.isdir, unnamed)),
+        )
+
+    def _fix_recipe(self, draft: Draft, *, has_named_seed: bool) -> tuple[Draft, RecipeRun]:
+        """Give the draft the clock and the seed of the bundle, and return it with its recipe.
+
+        Its limits are still the usual ones, below which the recipe never goes. Raises a UserError.
+        """
+        require_bundle_terms(draft)
+        refuse_in_bundle(draft.lanes.packing.private if draft.lanes else ())
+        draft = dataclasses.replace(runnable_here(draft), choices=(), started_ms=Millis(now_ms()))
+        large = stamp_local_files(draft.local_files)
+        require_space_beside(self._path, sum(file.size_bytes for file in large.values()))
+        run = read_run(JobParts(core_here(draft), draft.module, draft.input), describe_large_inputs(large))
+        run = dataclasses.replace(run, large=large)
+        paths = self._find_withheld_paths(draft, run)
+        if paths:
+            self._salts = withholding.choose_salts(withholding.opening_beside(self._path), paths)
+        run = withholding.withhold(run, {path: self._salts[path] for path in paths}, has_named_seed=has_named_seed)
+        for own in (self._path, locate_large_folder(self._path)):
+            if _list_inputs_below(run, {placed(own)[0]}):  # each bundle would contain all earlier ones
+                fix = "remove the old bundle, or write the new one outside the directories that you send"
+                raise errors.InvalidField(
+                    f"the bundle file {own} would be an input of its own run", field="bundle", fix=fix
+                )
+        require_publishable_run(run)
+        given = build_input(run.recipe, run.files, run.stdin, run.recipe.clock_ms)
+        origin = draft.origin and msgspec.structs.replace(draft.origin, seed_kind="known")  # the bundle shows the seed
+        return dataclasses.replace(draft, input=encode(given), origin=origin), run
+
+    def _confirm(self, run: RecipeRun, first: Element, first_memory_bytes: int) -> RecipeRun:
+        """Repeat the run under its recorded limits, and return it with the limits that were enough.
+
+        Raises RerunDiffers unless it gives the bytes of the `first` run.
+        """
+        while True:
+            memory_bytes = run.recipe.limits.memory_bytes
+            with contextlib.closing(run_blocking(arun_here(draft_run(run), destination=self._path.parent))) as ran:
+                run.require_unchanged_inputs()
+                difference = next(find_differences(first, ran.elements[0]), None)
+            if difference is None:
+                return run
+            if ran.elements[0].ok or memory_bytes >= first_memory_bytes:
+                raise _describe_difference(difference, memory_bytes, first_memory_bytes)
+            # The use of memory is only sampled, and a program may also reserve more than it uses.
+            more_bytes = min(first_memory_bytes, 2 * memory_bytes)
+            run = run.with_limits(msgspec.structs.replace(run.recipe.limits, memory_bytes=more_bytes))
+            said = f"that run failed with {memory_bytes // MIB:,} MiB of memory"
+            self._progress("again", f"{said}, so the next one gets {more_bytes // MIB:,} MiB")
+
+    def _find_withheld_paths(self, draft: Draft, run: RecipeRun) -> list[str]:
+        assert draft.origin is not None
+        paths: list[str] = []
+        for name in self._withheld:
+            # A file that is named twice, such as by its absolute path and by the script, is withheld in both places.
+            tops = {draft.origin.job.path_of(name), placed(name)[0]}
+            found = _list_inputs_below(run, tops)
+            if not found:
+                fix = "pass --withhold a file or directory under the name that the script uses for it"
+                raise errors.InvalidField(f"the run has no input {name} to withhold", field="withhold", fix=fix)
+            if large := next((path for path in found if path in run.large), ""):
+                said = f"{printable(name_of(large))} is a large file, which cannot be withheld with a salt"
+                folder = locate_large_folder(self._path)
+                fix = (
+                    f"omit --withhold for it, and keep {folder} private; the zip then shows its name, size and SHA-256"
+                )
+                raise errors.PolicyRefused(said, field="withhold", fix=fix)
+            paths += found
+        return paths
+
+
+def require_script(program: str | Path, arguments: Sequence[str], *, is_other_kind: bool = False) -> None:
+    """Raise InvalidField for a program that no bundle can hold, or if the caller knows that it `is_other_kind`."""
+    if is_other_kind or not is_step(program, arguments) or is_contract(Path(program)):
+        said = "a bundle can contain only scripts, notebooks and make, not other kinds of program"
+        raise errors.InvalidField(said, field="bundle", fix="omit --bundle")
+
+
+async def export_job(client: Client, job: str, path: Path, progress: Progress) -> MadeBundle:
+    """Write the bundle of a job that providers have run and voted on. Raises a UserError or a WorldError."""
+    key = load_signing_key()
+    require_free_place(path, key, job)
+    with draft_large_folder(path) as large_folder:
+        voted = await read_voted_run(client, job, large_folder)
+        signing = prepare_signing(key, "exported")
+        # Large results are fetched through this event loop, so the writing must not block it.
+        report = await asyncio.to_thread(publish, large_folder, voted.run, voted.result, signing, voted.receipt_file)
+    if has_drawn_secrets(voted.result):
+        progress("note", ImportantNote(NO_SECRET))
+    return _describe_bundle(path, report, did_of_key(key), voted.result, None)
+
+
+def _describe_bundle(path: Path, report: BundleCheck, signer: str, result: Element, opening: Path | None) -> MadeBundle:
+    large_folder = locate_large_folder(path) if report.large_files else None
+    return MadeBundle(
+        path=path, signer=signer, report=report, stdout=result.written, opening=opening, large_folder=large_folder
+    )
+
+
+def _describe_difference(difference: Difference, memory_bytes: int, first_memory_bytes: int) -> errors.RerunDiffers:
+    quoted = f": {difference.first!r} and {difference.again!r}" if difference.first is not None else ""
+    said = f"no bundle was written, because in a second run {difference.summary}{quoted}"
+    fix = "make the output independent of the order of threads and processes, or use one core"
+    if memory_bytes != first_memory_bytes:
+        size_mib = memory_bytes // MIB
+        fix = f"the second run had less memory, so add --memory-mib {size_mib} to give both the same; otherwise {fix}"
+    return errors.RerunDiffers(said, field="bundle", fix=fix)
+
+
+def _list_inputs_below(run: RecipeRun, tops: Collection[str]) -> list[str]:
+    return [file.path for file in run.recipe.inputs if any(f"{file.path}/".startswith(f"{top}/") for top in tops)]

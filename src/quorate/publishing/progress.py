@@ -1,0 +1,7 @@
+"""How publishing tells its caller what is going on."""
+
+from collections.abc import Callable
+from typing import TypeAlias
+
+Progress: TypeAlias = Callable[[str, str], None]
+"""Gets a label, such as `note` or `again`, and one line for the user. An `ImportantNote` must not be left out."""

@@ -1,0 +1,231 @@
+"""`quorate.make_bundle`, `quorate.verify_bundle` and `quorate.rerun_bundle`.
+
+Each imports its code when it is called, so that a reader who only verifies loads nothing that runs scripts.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import os
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, TypeAlias, get_args
+
+from quorate.errors import InvalidField
+
+if TYPE_CHECKING:
+    from quorate.bundle.verify import BundleCheck
+    from quorate.publishing.making import MadeBundle
+    from quorate.publishing.rerunning import RerunResult, Risk
+
+PathName: TypeAlias = str | os.PathLike[str]
+
+
+def make_bundle(
+    script: PathName,
+    bundle: PathName,
+    *,
+    arguments: Sequence[str] = (),
+    then: Sequence[str] = (),
+    files: Sequence[PathName] = (),
+    dirs: Sequence[PathName] = (),
+    withhold: Sequence[PathName] = (),
+    env: Mapping[str, str] | None = None,
+    stdin: bytes = b"",
+    seed: int | None = None,
+    as_of: str = "",
+    nearest_versions: bool = False,
+    packages_from: PathName | None = None,
+    skip_missing: bool = False,
+    cores: int | None = None,
+    out: PathName | None = None,
+    progress: Callable[[str, str], None] | None = None,
+) -> MadeBundle:
+    """Run a script twice on this machine, and write a signed bundle if both runs give the same bytes.
+
+    This is `quorate run SCRIPT --bundle BUNDLE` without its output. Paths start at the current directory. The bundle
+    shows its readers every file that the script reads, unless you withhold it.
+
+    Args:
+        script: A script in Python, R, Julia or shell, a notebook, or "make".
+        bundle: The zip file to write. It may replace an earlier bundle that only you have signed.
+        arguments: The script's command-line arguments.
+        then: Further steps, each a script with its arguments, as in a shell.
+        files: Input files. "NAME=PATH" gives a file another name in the run.
+        dirs: Input directories.
+        withhold: Input files or directories that the bundle must not contain.
+        env: Environment variables for the script. The bundle shows their values.
+        stdin: The standard input of the script.
+        seed: The seed of the script's random numbers.
+        as_of: Use the package versions of this date, such as "2021-06-30", or of the last "commit".
+        nearest_versions: Replace a pinned version that is not available with the nearest one that is.
+        packages_from: The only file that decides on the packages, such as an environment.yml.
+        skip_missing: Accept a run that has looked in vain for files or packages.
+        cores: The number of cores that the script uses.
+        out: Save the result files in this directory. By default they are only in the bundle.
+        progress: Is called with a label and a line for each note, as it arises.
+
+    Raises:
+        JobError: The script failed, or the second run gave other bytes.
+        UserError: The script, its files or its packages cannot be published. The message names the fix.
+        WorldError: A package index, the disk or the sandbox failed.
+
+    Example:
+        made = quorate.make_bundle("study.py", "study.zip", files=["visits.csv"])
+        print(made.signer, [file.path for file in made.report.data])
+    """
+    from quorate.client.local.run_errors import error_of
+    from quorate.client.records.run_record_check import RunRecord
+    from quorate.client.results.result_files import save_files
+    from quorate.environments.version_options import version_options
+    from quorate.publishing.making import BundleMaker, LocalRunner, require_script
+    from quorate.scripts.request import RunRequest
+
+    require_script(os.fspath(script), arguments)
+    notes = _Notes(progress)
+    folder = _as_path(out)
+    if folder and os.path.lexists(folder) and not folder.is_dir():
+        raise InvalidField(f"{folder} is not a directory", field="out", fix="pass a directory")
+    request = RunRequest(
+        program=os.fspath(script),
+        arguments=_list_names("arguments", arguments),
+        then=_list_names("then", then),
+        files=_list_names("files", files),
+        folders=_list_names("dirs", dirs),
+        environment=env or {},
+        inputs=(stdin,),
+        seed=seed,
+        cores=cores,
+        versions=version_options(as_of, nearest_versions, _as_path(packages_from), Path(script).parent),
+        needed="skip" if skip_missing else "ask",
+        readers="",
+        note=lambda line: notes("note", line),
+    )
+    maker = BundleMaker(Path(bundle), _list_names("withhold", withhold), notes)
+    with maker.run_first(request, LocalRunner(notes, folder)) as first:
+        if error := error_of(first.draft, first.ran.elements, first.ran.logs[0], folder):
+            raise error
+        record = RunRecord(first.draft.origin, first.ran.elements)
+        for line in record.notes():
+            notes("note", line)
+        made = maker.publish(first)
+        if folder:  # only now, because a result may replace an input
+            save_files(first.ran.elements[0].files, folder, record.right_to_replace, record.is_expected)
+    return dataclasses.replace(made, notes=tuple(notes.lines))
+
+
+def verify_bundle(bundle: PathName, *, signers: Sequence[str] = (), network_id: str = "") -> BundleCheck:
+    """Check the files and signatures of a bundle offline, and return the report. Nothing is run.
+
+    An invalid bundle gives a report too. The report is true only if its `outcome` is "valid", which needs `signers`
+    or `network_id`: without them, anybody could have made the bundle.
+
+    Args:
+        bundle: The zip file, or its unpacked directory.
+        signers: The `did:key` of each person who must have signed it.
+        network_id: The id of a network, in hexadecimal, whose providers must have voted on the result.
+
+    Raises:
+        UserError: The file cannot be read, a signer is mistyped, or the bundle needs a newer release.
+
+    Example:
+        report = quorate.verify_bundle("study.zip", signers=[author])
+        print(report.line)
+    """
+    from quorate.bundle import verify
+    from quorate.model.units import digest_named
+
+    network = digest_named(network_id.strip().lower(), "network_id") if network_id else None
+    trust = verify.ReaderTrust(_list_names("signers", signers), network, needs_network=network is not None)
+    return verify.verify_bundle(Path(bundle), trust)
+
+
+def rerun_bundle(
+    bundle: PathName,
+    *,
+    sign: bool = False,
+    out: PathName | None = None,
+    checkout: PathName | None = None,
+    seed: int | None = None,
+    files: Sequence[PathName] = (),
+    stdin: PathName | None = None,
+    opening: PathName | None = None,
+    allow: Sequence[Risk] = (),
+    packages: PathName | None = None,
+    save_packages: PathName | None = None,
+    progress: Callable[[str, str], None] | None = None,
+) -> RerunResult:
+    """Run a bundle again in a sandbox on this machine, and compare the results byte for byte.
+
+    This is `quorate rerun BUNDLE` without its output. A different result is returned, not raised.
+
+    Args:
+        bundle: The zip file, or its unpacked directory.
+        sign: Add your signature to the bundle. It states the result that you got, even if that differs.
+        out: Save the files of the rerun in this directory.
+        checkout: Take the script and the data from this directory, as `--from` does.
+        seed: Use this seed instead of the bundle's.
+        files: Withheld or large inputs, or replacements of inputs. "NAME=PATH" sets the name in the run.
+        stdin: A file to use instead of the bundle's standard input.
+        opening: The author's file with the salts of the withheld inputs.
+        allow: The risks that you accept: "carried-wheels" and "less-memory".
+        packages: Take the runtime and all packages from this archive, and download nothing.
+        save_packages: Copy the runtime and all packages into this directory, as such an archive.
+        progress: Is called with a label and a line for each note, as it arises.
+
+    Raises:
+        JobError: A limit ended the run, so nothing was compared.
+        UserError: The bundle is invalid, or an input or a package is missing. The message names the fix.
+        WorldError: A package index, the disk or the sandbox failed.
+
+    Example:
+        again = quorate.rerun_bundle("study.zip")
+        print(again.same, [difference.summary for difference in again.differences])
+    """
+    from quorate.publishing.rerun_inputs import ReaderInputs
+    from quorate.publishing.rerunning import RerunChoices, Risk, rerun
+
+    if unknown := [name for name in _list_names("allow", allow) if name not in get_args(Risk)]:
+        limit = ", ".join(get_args(Risk))
+        raise InvalidField(f"no risk is called {unknown[0][:40]!r}", field="allow", limit=limit, fix="pass one of them")
+    notes = _Notes(progress)
+    choices = RerunChoices(
+        sign=sign,
+        out=_as_path(out),
+        allow=tuple(allow),
+        packages=_as_path(packages),
+        save_packages=_as_path(save_packages),
+    )
+    inputs = ReaderInputs(
+        checkout=_as_path(checkout),
+        seed=seed,
+        files=_list_names("files", files),
+        stdin=_as_path(stdin),
+        opening=_as_path(opening),
+    )
+    return dataclasses.replace(rerun(Path(bundle), choices, inputs, notes), notes=tuple(notes.lines))
+
+
+class _Notes:
+    """Keeps the notes for the result, so that a caller without `progress` loses no warning."""
+
+    def __init__(self, progress: Callable[[str, str], None] | None) -> None:
+        self._progress = progress
+        self.lines: list[str] = []
+
+    def __call__(self, label: str, line: str) -> None:
+        if label == "note" and line not in self.lines:
+            self.lines.append(str(line))
+        if self._progress:
+            self._progress(label, line)
+
+
+def _as_path(name: PathName | None) -> Path | None:
+    return None if name is None else Path(name)
+
+
+def _list_names(field: str, names: Sequence[PathName]) -> tuple[str, ...]:
+    """Return the names as strings. A single string is refused, because each of its letters would count as a name."""
+    if isinstance(names, str | os.PathLike) or not all(isinstance(name, str | os.PathLike) for name in names):
+        raise InvalidField("the value is not a list of strings or paths", field=field, fix=f'write {field}=["..."]')
+    return tuple(map(os.fspath, names))

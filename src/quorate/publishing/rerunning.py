@@ -1,0 +1,339 @@
+"""Runs the recipe of a bundle again, and compares the bytes. `quorate.rerun_bundle` and `quorate rerun` call this."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Literal, NamedTuple, TypeAlias
+
+from quorate import errors
+from quorate.bundle import format as layout
+from quorate.bundle.large_folder import locate_large_folder
+from quorate.bundle.reader import open_bundle
+from quorate.bundle.signatures import did_of_key, sign_outcome
+from quorate.bundle.verify import BundleCheck, check_bundle
+from quorate.bundle.writer import add_evidence, require_room
+from quorate.client.local.local_run import arun_here, run_blocking
+from quorate.client.results.array_elements import Element
+from quorate.client.results.result_files import SavedFile, save_files
+from quorate.files.file_formatting import file_size, plural, printable, some
+from quorate.files.job_paths import name_of
+from quorate.files.user_notes import ImportantNote, WaitingNote
+from quorate.model.trap import RunStatus
+from quorate.publishing import packages
+from quorate.publishing.checkouts import check_network_attempts, check_new_files
+from quorate.publishing.differences import Difference, find_differences
+from quorate.publishing.large_copies import read_published_files
+from quorate.publishing.needed_limits import check_memory, require_room_on_providers, require_space_for_results
+from quorate.publishing.progress import Progress
+from quorate.publishing.recipe_runs import RecipeRun, draft_run, require_known_edition
+from quorate.publishing.rerun_inputs import GivenInputs, ReaderInputs, gather_inputs
+from quorate.publishing.signing_key import load_signing_key, prepare_signing
+from quorate.publishing.writing import describe_outcome
+
+DISCLOSED_KEY = (
+    "the receipt discloses the key of the large inputs, so with the zip alone a member of your network can fetch "
+    "them from your node, until you remove them: quorate data list"
+)
+_OWN_ENDS = (RunStatus.SUCCESS, RunStatus.NONZERO_EXIT)
+"""Any other end comes from a limit, which says nothing about the published result."""
+
+Evidence: TypeAlias = Literal["", "signature", "receipt"]
+Risk: TypeAlias = Literal["carried-wheels", "less-memory"]
+
+
+class RerunEnd(NamedTuple):
+    """How the run ended. `job` and `receipt_file` are empty for a run on this machine."""
+
+    result: Element
+    log: bytes
+    job: str = ""
+    receipt_file: bytes = b""
+
+
+class RerunChoices(NamedTuple):
+    """Where the recipe runs, where its packages come from, and what is kept.
+
+    `network` has providers run a recipe. `quorate.rerun_bundle` explains the other fields.
+    """
+
+    sign: bool = False
+    network: Callable[[RecipeRun], RerunEnd] | None = None
+    out: Path | None = None
+    allow: tuple[Risk, ...] = ()
+    save_packages: Path | None = None
+    packages: Path | None = None
+
+
+class PackageArchive(NamedTuple):
+    """The directory into which a rerun has copied the runtime and the packages."""
+
+    path: Path
+    file_count: int
+    size_bytes: int
+
+
+@dataclass(frozen=True, kw_only=True)
+class RerunResult:
+    """The comparison of a rerun with its bundle. It is true only if all bytes are the same.
+
+    Attributes:
+        bundle: The id of the bundle.
+        differences: One for each output that differs. Each has a `summary`, and the `path` of a file.
+        changed: The inputs that were not those of the bundle.
+        stdout: The standard output of the rerun.
+        log: Its standard error.
+        ok: Whether the script ended with exit code 0.
+        files: The names of the files that it wrote.
+        saved: The files that were saved in `out`.
+        added: What was added to the bundle: "signature", "receipt" or "".
+        job: The id of the job, if providers ran it.
+        archive: The directory that `save_packages` has filled.
+        unseen: With a checkout: its files that the run did not see in a directory that it listed.
+        packages_not_in_checkout: The author's own packages that came from the bundle instead.
+        large_not_in_checkout: The large inputs that came from the bundle instead.
+        notes: What you should know about the rerun.
+    """
+
+    bundle: str
+    differences: tuple[Difference, ...]
+    changed: tuple[str, ...]
+    stdout: bytes
+    log: bytes
+    ok: bool
+    files: tuple[str, ...]
+    saved: tuple[SavedFile, ...]
+    added: Evidence
+    job: str
+    archive: PackageArchive | None
+    unseen: tuple[str, ...] | None
+    packages_not_in_checkout: tuple[str, ...]
+    large_not_in_checkout: tuple[str, ...]
+    notes: tuple[str, ...] = ()
+
+    @property
+    def same(self) -> bool:
+        """Whether the exit code, the standard output and all files have the bytes that the bundle records."""
+        return not self.differences
+
+    def __bool__(self) -> bool:
+        return self.same
+
+
+class _Published(NamedTuple):
+    """A checked bundle, read into memory without its large files."""
+
+    path: Path
+    report: BundleCheck
+    run: RecipeRun
+    result: Element
+    recipe_sha256: str
+    outcome_sha256: str
+
+
+def rerun(path: Path, options: RerunChoices, inputs: ReaderInputs, progress: Progress) -> RerunResult:
+    """Check the bundle, run its recipe, compare the results, and add the evidence that `options` ask for."""
+    _refuse_contradictions(options, inputs)
+    published = _read_bundle(path, options, progress)
+    given = _gather_inputs(published, options, inputs, progress)
+    archive = run_blocking(_prepare(given.run, options, progress))
+    again = options.network(given.run) if options.network else _run_here(given.run, options.out, progress)
+    _require_own_end(again.result, options, is_other_run=bool(given.changed) or inputs.seed is not None)
+    unseen = _check_checkout(published, given, again.result, progress)
+    for line in check_network_attempts(published.result, again.result) if again.result.ok else ():
+        progress("note", line)
+    differences = tuple(find_differences(published.result, again.result))
+    saved = save_files(again.result.files, options.out) if options.out else []
+    return RerunResult(
+        bundle=published.report.bundle,
+        differences=differences,
+        changed=tuple(given.changed),
+        stdout=again.result.written,
+        log=again.log,
+        ok=again.result.ok,
+        files=tuple(map(name_of, again.result.files)),
+        saved=tuple(saved),
+        added=_add_evidence(published, again, options, progress, is_same=not differences),
+        job=again.job,
+        archive=archive,
+        unseen=unseen,
+        packages_not_in_checkout=tuple(given.kept),
+        large_not_in_checkout=tuple(given.kept_large),
+    )
+
+
+def _refuse_contradictions(options: RerunChoices, inputs: ReaderInputs) -> None:
+    for name, other, both, why in (
+        ("sign", "seed", options.sign and inputs.seed is not None, "another seed makes it a different run"),
+        ("network", "seed", options.network and inputs.seed is not None, "another seed makes it a different run"),
+        ("sign", "from", options.sign and inputs.checkout, "the files of a checkout may differ from the bundle's"),
+        (
+            "network",
+            "from",
+            options.network and inputs.checkout,
+            "the files of a checkout may differ from the bundle's",
+        ),
+        (
+            "sign",
+            "network",
+            options.sign and options.network,
+            "you would sign a result that only the providers have computed",
+        ),
+    ):
+        if both:
+            raise errors.ContradictoryOptions(
+                f"--{name} cannot be used with --{other}, because {why}", field=name, fix="pass only one of them"
+            )
+    if options.packages and not options.packages.is_dir():
+        fix = "pass the directory that --save-packages wrote"
+        raise errors.InvalidField(f"{options.packages} is not a directory", field="packages", fix=fix)
+    if options.out and os.path.lexists(options.out) and not options.out.is_dir():
+        raise errors.InvalidField(f"{options.out} is not a directory", field="out", fix="pass --out a directory")
+
+
+def _read_bundle(path: Path, options: RerunChoices, progress: Progress) -> _Published:
+    """Check and read the bundle. Raise now for whatever would stop the rerun only after its run."""
+    with open_bundle(path) as bundle:
+        report = check_bundle(bundle)
+        require_known_edition(bundle.recipe, report.signers)
+        if options.network:
+            require_room_on_providers(bundle.recipe, bundle.outcome)
+        else:
+            # A job on a network had all the memory of its providers, which says nothing about its need.
+            is_exported = any(signer.action == "exported" for signer in report.signers)
+            may_try = is_exported or "less-memory" in options.allow
+            if warning := check_memory(bundle.recipe, bundle.outcome, may_try=may_try):
+                progress("note", ImportantNote(warning))
+            require_space_for_results(bundle.outcome, options.out)
+        bundle.require_size_of_job()
+        if (wheels := bundle.recipe.carried_wheels) and "carried-wheels" not in options.allow:
+            names = printable(", ".join(wheel.file_name for wheel in wheels))
+            said = f"nothing was run, because the bundle contains wheels that are in no package index: {names}"
+            fix = "read their code in wheels/, because it runs before the script; then add --allow carried-wheels"
+            raise errors.PolicyRefused(said, field="bundle", fix=fix)
+        if options.network and bundle.recipe.withheld:
+            said = "the bundle withholds files, and with --network the providers would read them"
+            raise errors.ContradictoryOptions(said, field="network", fix="rerun it on this machine, with --sign")
+        if options.sign or options.network:
+            folder = layout.SIGNATURES if options.sign else layout.RECEIPTS
+            require_room(len(bundle.signatures if options.sign else bundle.receipts), folder)
+            if not os.access(path if path.is_dir() else path.resolve().parent, os.W_OK):
+                raise errors.InvalidField(
+                    f"{path} is not writable, so nothing can be added to the bundle",
+                    field="bundle",
+                    fix="rerun a writable copy of the bundle",
+                )
+        if options.sign:
+            load_signing_key()
+        copies = bundle.large_copies.items()
+        large = {name.removeprefix(layout.INPUTS): copy for name, copy in copies if name.startswith(layout.INPUTS)}
+        run = RecipeRun(bundle.recipe, bundle.read_inputs(), bundle.read_stdin(), bundle.read_wheels(), large)
+        result = Element(0, RunStatus.SUCCESS.value, 0, bundle.read(layout.STDOUT), read_published_files(bundle))
+        return _Published(path, report, run, result, bundle.recipe_sha256, bundle.outcome_sha256)
+
+
+def _gather_inputs(
+    published: _Published, options: RerunChoices, inputs: ReaderInputs, progress: Progress
+) -> GivenInputs:
+    """Return the run with the reader's own files. A run with other inputs may not confirm the bundle."""
+    given = gather_inputs(published.run, inputs, locate_large_folder(published.path))
+    for what, kept in (("large inputs", given.kept_large), ("packages", given.kept)):
+        if kept:
+            progress("note", f"these {what} are not in the checkout, and come from the bundle: {some(kept)}")
+    if given.changed and (options.sign or options.network):
+        name = printable(name_of(given.changed[0]))
+        said = f"{name} differs from the file in the bundle, so this run cannot confirm the bundle"
+        raise errors.ContradictoryOptions(
+            said, field="sign" if options.sign else "network", fix="omit --sign and --network"
+        )
+    return given
+
+
+async def _prepare(run: RecipeRun, options: RerunChoices, progress: Progress) -> PackageArchive | None:
+    """Get the runtime and the packages of the recipe, and copy them into an archive if the reader asks for one."""
+    note = partial(progress, "note")
+    if not options.network:
+        await packages.prepare_runtime(run.recipe, options.packages, note)
+    await packages.prepare_packages(run, options.packages, note)
+    if options.save_packages is None:
+        return None
+    count, size_bytes = await packages.save_archive(run, options.save_packages)
+    saved = f"{options.save_packages} has {plural(count, 'file')} ({file_size(size_bytes)})"
+    progress("archive", f"{saved}; rerun from it with --packages")
+    return PackageArchive(options.save_packages, count, size_bytes)
+
+
+def _run_here(run: RecipeRun, out: Path | None, progress: Progress) -> RerunEnd:
+    progress("running", WaitingNote("in a jail on this machine"))
+    ran = run_blocking(
+        arun_here(draft_run(run), note=lambda line: progress("note", WaitingNote(line)), destination=out)
+    )
+    run.require_unchanged_inputs()
+    return RerunEnd(ran.elements[0], ran.logs[0])
+
+
+def _require_own_end(result: Element, options: RerunChoices, *, is_other_run: bool) -> None:
+    """Raise JobFailed if a limit has ended the run."""
+    if result.status in _OWN_ENDS:
+        return
+    if options.network:
+        fix = "rerun it without --network; providers count the files that a script writes as memory"
+    elif is_other_run:
+        fix = "create a new bundle with higher limits; a rerun keeps the limits of the bundle"
+    else:
+        fix = "try it on a machine with more memory and disk space"
+    said = f"nothing was compared, because the run ended with {result.status.replace('_', ' ')}"
+    raise errors.JobFailed(said, field="rerun", fix=fix)
+
+
+def _check_checkout(
+    published: _Published, given: GivenInputs, result: Element, progress: Progress
+) -> tuple[str, ...] | None:
+    """Raise if the run has looked for a file that only the checkout has. Return the files that it was not shown."""
+    if not (given.checkout and result.ok):
+        return None
+    results = [given.checkout.folder / name_of(path) for path in published.result.files]
+    own = (published.path, locate_large_folder(published.path), *results)
+    unseen = check_new_files(given.checkout, given.run, result, [Path(os.path.realpath(path)) for path in own])
+    if unseen:
+        said = f"the run did not see {some(unseen)} in a directory that it listed"
+        progress("note", f"{said}; --file supplies keys and credentials")
+    return tuple(unseen)
+
+
+def _add_evidence(
+    published: _Published, again: RerunEnd, options: RerunChoices, progress: Progress, *, is_same: bool
+) -> Evidence:
+    """Add the reader's signature or the providers' receipt, if asked, and return which it was."""
+    path = published.path
+    report = published.report
+    if options.network and is_same:
+        try:
+            add_evidence(path, report.bundle, layout.RECEIPTS, again.receipt_file)
+        except errors.QuorateError as fault:
+            fault.message = f"the providers got the same bytes, but their receipt was not added: {fault.message}"
+            fault.fix = f"{fault.fix}; run quorate receipt {again.job[:12]} --bundle FILE to save the paid run".lstrip(
+                "; "
+            )
+            raise
+        if published.run.recipe.large_inputs:
+            progress("note", ImportantNote(DISCLOSED_KEY))
+        return "receipt"
+    if not options.sign:
+        return ""
+    if published.run.recipe.withheld and not is_same:
+        # A statement has the names and digests of the outputs, and nobody has checked what those reveal.
+        said = "nothing is signed, because a statement about your outputs could reveal withheld data"
+        progress("note", ImportantNote(said))
+        return ""
+    key = load_signing_key()
+    if any((one.did, one.action, one.agrees) == (did_of_key(key), "reran", True) for one in report.signers) and is_same:
+        return ""
+    outcome = describe_outcome(again.result)
+    stored = published.outcome_sha256 if is_same else ""
+    signature = sign_outcome(published.recipe_sha256, outcome, prepare_signing(key, "reran"), stored)
+    add_evidence(path, report.bundle, layout.SIGNATURES, signature)
+    return "signature"
