@@ -41,7 +41,7 @@ from tests.support.sites import homes
 from quorate.errors import NoNetwork
 from quorate.execute.functions.added.names import names_one_model
 from quorate.execute.functions.catalogue import models_of
-from quorate.execute.wasm.code_cache import cache_folder
+from quorate.files.user_cache import cache_folder
 from quorate.node.deployment import control
 
 pytestmark = pytest.mark.processes

@@ -12,8 +12,9 @@ import pytest
 
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
+from quorate.execute.runtimes.folder import VARIABLE
 from quorate.execute.runtimes.published import PublishedRuntime, runtime_named
-from quorate.execute.runtimes.store import VARIABLE, RuntimeStore
+from quorate.execute.runtimes.store import RuntimeStore
 
 SHELF = RuntimeStore(Path(os.environ.get("QUORATE_TEST_RUNTIMES") or RuntimeStore().folder))
 

@@ -4,7 +4,7 @@ makes it."""
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
-from typing import Literal, NamedTuple
+from typing import TYPE_CHECKING, Literal, NamedTuple
 
 import msgspec
 
@@ -14,7 +14,6 @@ from quorate.client.records.draft_origin import OnUnsent, Origin
 from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.execute.kinds import kind_of
-from quorate.execute.models.split.worker_messages import TailNeeds
 from quorate.execute.runtimes.published import is_preloaded
 from quorate.model import job as model
 from quorate.model.buying import Buy
@@ -34,6 +33,9 @@ from quorate.model.workspace import RunFile, RunInput
 from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import in_hardware, tier_named
 from quorate.verify.methods import method_of
+
+if TYPE_CHECKING:
+    from quorate.execute.models.split.worker_messages import TailNeeds
 
 PROTECTIONS = ("commitment", "encryption", "ownership_proof")
 

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from quorate.api.endpoints.operations import PackageHash, runtime_package
-from quorate.client.api_client import ApiClient
 from quorate.errors import QuorateError
 from quorate.model.units import HOUR_MS
 from quorate.node.home import DOOR, home_path
@@ -13,6 +11,9 @@ from quorate.node.home import DOOR, home_path
 
 async def from_peers(sha256: bytes, size_bytes: int, target: Path) -> bool:
     """A `PackageSource`. False if no node runs here, or if none of its peers has the package."""
+    from quorate.api.endpoints.operations import PackageHash, runtime_package
+    from quorate.client.api_client import ApiClient
+
     try:
         async with ApiClient(Path(home_path(), DOOR)) as api:
             content = await api.ask(runtime_package, PackageHash(sha256.hex()), HOUR_MS)

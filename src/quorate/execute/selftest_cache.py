@@ -14,7 +14,7 @@ from pathlib import Path
 from quorate.crypto.digests import blob_digest
 from quorate.execute import worker_jail
 from quorate.execute.pool.folder_lock import FolderLock
-from quorate.execute.wasm.code_cache import cache_folder
+from quorate.files.user_cache import cache_folder
 
 TURN_POLL_S = 0.05
 

@@ -28,13 +28,12 @@ from quorate.errors import InvalidField, PolicyRefused, UnreadableFile, UnsentFi
 from quorate.execute.starter_packing import GUEST_PACKAGE
 from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import JobFolders, name_of
-from quorate.files.python_source import python_source
+from quorate.files.script_source import command_source, python_source
 from quorate.guest.starter import SENT_DOWNLOADS
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.workspace import PACKAGES, path_fault
 from quorate.publishing.recipe_runs import RecipeRun
 from quorate.scripts.excluded_files import is_of_tool, is_secret
-from quorate.scripts.steps.job_step import command_source
 
 SECOND_NS = 10**9
 

@@ -11,14 +11,12 @@ import os
 import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import BinaryIO
+from typing import TYPE_CHECKING, BinaryIO
 
 from quorate.bundle.format import InputFile, OutputFile
 from quorate.bundle.large_folder import StampedFile, locate_large_folder, name_large_file, stamp_file
 from quorate.bundle.reader import Bundle, open_bundle
 from quorate.bundle.receipts import is_content_of
-from quorate.client.api_client import ApiClient
-from quorate.client.data.datasets import blocks_at_node
 from quorate.client.results.large_files import FileContent, FolderSource, LargeContent, ResultFiles
 from quorate.errors import DISK_FULL_CODES, DiskFull, InvalidField, QuorateError, UnknownData, UnreadableFile
 from quorate.files.file_formatting import file_size, printable, some
@@ -26,6 +24,9 @@ from quorate.files.free_space import measure_free_bytes
 from quorate.files.job_paths import name_of
 from quorate.model.dataset import DataSet
 from quorate.model.large_files import LargeFile, LocalFile
+
+if TYPE_CHECKING:
+    from quorate.client.api_client import ApiClient
 
 
 class LargeFolderDraft:
@@ -164,6 +165,8 @@ async def fetch_data_set(api: ApiClient, data: DataSet, draft: LargeFolderDraft,
 
 
 async def _fetch_from_node(api: ApiClient, data: DataSet, draft: LargeFolderDraft) -> list[InputFile]:
+    from quorate.client.data.datasets import blocks_at_node
+
     read_block = blocks_at_node(api, (data,))
     block, number, files = b"", 0, []
     for file in data.files:

@@ -20,15 +20,14 @@ from quorate.bundle.job_values import build_lock, find_runtime
 from quorate.client.drafting.lane_choice import prepare_machine
 from quorate.client.package_download import from_peers
 from quorate.errors import MissingPackage, UnsupportedMachine, cause_and_fix
+from quorate.execute.machine_memory import memory_available
 from quorate.execute.native.install import copy_root_packages, list_root_files
 from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.cache import for_each, in_thread
 from quorate.execute.packages.file_store import PackageFiles, PinnedPackage
-from quorate.execute.runtimes.install import Installer, wheel_of
-from quorate.execute.runtimes.store import RuntimeStore
+from quorate.execute.runtimes.published import PublishedRuntime
 from quorate.files.private import world_error
 from quorate.files.replacement import open_replacement
-from quorate.node.roles.provider.available_memory import memory_available
 from quorate.publishing.recipe_runs import RecipeRun
 
 Note = Callable[[str], None]
@@ -61,8 +60,14 @@ async def prepare_runtime(recipe: Recipe, archive: Path | None, note: Note) -> N
             cause, _ = cause_and_fix(lack)
             fix = "run `quorate doctor`, or let providers rerun the bundle with --network"
             raise UnsupportedMachine(f"nothing was run: {cause}", field="runtime", fix=fix)
-        return
-    known = find_runtime(recipe.runtime)
+    else:
+        await _install_webassembly(find_runtime(recipe.runtime), archive, note)
+
+
+async def _install_webassembly(known: PublishedRuntime, archive: Path | None, note: Note) -> None:
+    from quorate.execute.runtimes.install import Installer, wheel_of
+    from quorate.execute.runtimes.store import RuntimeStore
+
     if not (runtimes := RuntimeStore()).has(known):
         source = _find_in_archive(archive, wheel_of(known)) if archive else None
         await Installer(runtimes, known, note).add(source, memory_available(), from_peers)
@@ -95,6 +100,8 @@ async def prepare_packages(run: RecipeRun, archive: Path | None, note: Note) -> 
 
 async def save_archive(run: RecipeRun, folder: Path) -> tuple[int, int]:
     """Copy the runtime's files and the packages into `folder`. Return their number and their size in bytes."""
+    from quorate.execute.runtimes.install import wheel_of
+
     files, runtime = NativeStore().files, run.recipe.runtime
     packages: list[PinnedPackage]
     if isinstance(runtime, NativeRuntime):

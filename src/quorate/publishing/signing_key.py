@@ -13,12 +13,10 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from quorate import __version__
 from quorate.bundle.signatures import Action, Signing
-from quorate.client.keys.keyring import AS_VARIABLE, pseudonym_keyring
 from quorate.client.wall_clock import now_ms
 from quorate.errors import PolicyRefused, WrongKey
 from quorate.execute.native import host_requirements
 from quorate.files.keys import read_secret, write_secret
-from quorate.node.config import home_folder
 from quorate.texts.strict_parsers import time_text
 
 KEY_FILE = "signing-key.pem"
@@ -26,6 +24,9 @@ KEY_FILE = "signing-key.pem"
 
 def find_key_file() -> Path:
     """A pseudonym has a key of its own, because a shared one would link it to its owner."""
+    from quorate.client.keys.keyring import AS_VARIABLE, pseudonym_keyring
+    from quorate.node.config import home_folder
+
     purpose = os.environ.get(AS_VARIABLE)
     return (pseudonym_keyring(home_folder(), purpose).folder if purpose else home_folder()) / KEY_FILE
 

@@ -16,7 +16,7 @@ import pytest
 from tests.support.native import native_visible
 
 from quorate.errors import BrokenFunction, UnsupportedMachine
-from quorate.execute import linux_calls
+from quorate.execute import linux_calls, machine_memory
 from quorate.execute.engine import Limits
 from quorate.execute.functions.catalogue import CatalogueModel, catalogue, converted_folder
 from quorate.execute.functions.in_lane import convert
@@ -154,5 +154,5 @@ def test_weights_count_against_the_memory(monkeypatch: pytest.MonkeyPatch) -> No
         available_memory.require_room(catalogue()["whisper-small"])
     with pytest.raises(UnsupportedMachine, match="for 2 providers"):
         available_memory.require_room(tiny, 2)
-    monkeypatch.setattr(available_memory, "memory_total", lambda: 5120 * MIB)
-    assert available_memory.memory_for_a_guest(2, 2, 1024 * MIB) == 512 * MIB
+    monkeypatch.setattr(machine_memory, "memory_total", lambda: 5120 * MIB)
+    assert machine_memory.memory_for_a_guest(2, 2, 1024 * MIB) == 512 * MIB

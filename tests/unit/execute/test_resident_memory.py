@@ -7,10 +7,9 @@ from functools import partial
 import pytest
 
 from quorate.errors import WorldError
-from quorate.execute import resident_memory
+from quorate.execute import machine_memory, resident_memory
 from quorate.execute.resident_memory import Resident, ResidentMemory
 from quorate.model.units import MIB
-from quorate.node.roles.provider import available_memory
 from quorate.products.services.client.release_builder import NATIVE_MEMORY_BYTES, NATIVE_STATE_BYTES
 
 
@@ -34,5 +33,5 @@ async def test_idle_apps_are_stopped_oldest_first_and_busy_ones_keep_others_out(
 
 @pytest.mark.parametrize("providers", [1, 4, 8])
 def test_the_default_app_fits_providers_that_share_8_gib(monkeypatch: pytest.MonkeyPatch, providers: int) -> None:
-    monkeypatch.setattr(available_memory, "memory_total", lambda: 7_600 * MIB)
-    assert available_memory.memory_for_a_guest(1, providers) >= max(NATIVE_MEMORY_BYTES, NATIVE_STATE_BYTES)
+    monkeypatch.setattr(machine_memory, "memory_total", lambda: 7_600 * MIB)
+    assert machine_memory.memory_for_a_guest(1, providers) >= max(NATIVE_MEMORY_BYTES, NATIVE_STATE_BYTES)

@@ -6,9 +6,10 @@ from pathlib import Path
 
 import pytest
 
+from quorate.execute import machine_memory
+from quorate.execute.machine_memory import memory_available, memory_for_a_guest, memory_total
 from quorate.model.units import MIB
 from quorate.node.roles.provider import available_memory
-from quorate.node.roles.provider.available_memory import memory_available, memory_for_a_guest, memory_total
 
 MACHINE = 8_000 * MIB
 
@@ -78,7 +79,7 @@ def test_a_system_that_does_not_say_has_none(tmp_path: Path) -> None:
 def test_guests_share_seven_eighths_of_the_memory(
     monkeypatch: pytest.MonkeyPatch, total_mib: int, slots: int, providers: int, each_mib: int
 ) -> None:
-    monkeypatch.setattr(available_memory, "memory_total", lambda: total_mib * MIB)
+    monkeypatch.setattr(machine_memory, "memory_total", lambda: total_mib * MIB)
     assert memory_for_a_guest(slots, providers) // MIB == each_mib
 
 

@@ -8,6 +8,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from msgspec.structs import replace
 
+from quorate.execute import machine_memory
 from quorate.execute.native import engine
 from quorate.execute.runtimes.published import runtime_named
 from quorate.execute.runtimes.store import KEY_FILE, PASSED, RuntimeStore, mark_of, parts_of
@@ -25,7 +26,7 @@ from quorate.node.roles.provider.problems import MachineChecks
 @pytest.fixture
 def config(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> NodeConfig:
     """Return the settings of a provider whose machine has 8,000 MiB, of which 300 are free."""
-    monkeypatch.setattr(available_memory, "memory_total", lambda: 8_000 * MIB)
+    monkeypatch.setattr(machine_memory, "memory_total", lambda: 8_000 * MIB)
     monkeypatch.setattr(available_memory, "memory_available", lambda: 300 * MIB)
     return NodeConfig(home=str(tmp_path), name="node", roles=("provider",), listen="", connect=())
 
@@ -45,7 +46,7 @@ def test_too_little_memory_is_reported_with_its_cause(config: NodeConfig, monkey
     capped = replace(config, guest_memory_bytes_max=128 * MIB)
     assert "guest_memory_bytes_max" in describe(MachineChecks(capped), 128)
     assert describe(MachineChecks(replace(capped, device_profile="pi-zero")), 128) == ""
-    monkeypatch.setattr(available_memory, "memory_total", lambda: 200 * MIB)
+    monkeypatch.setattr(machine_memory, "memory_total", lambda: 200 * MIB)
     assert "give the machine or its control group more memory" in describe(MachineChecks(capped), 128)
     assert "has shrunk to 128 MiB" in describe(MachineChecks(config), 4096)
 

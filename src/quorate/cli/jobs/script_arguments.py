@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING, NamedTuple
 from quorate.cli.options.converters import typed_path
 from quorate.cli.options.usage_errors import TAKE_PROGRAMS, WrongUsage
 from quorate.cli.terminal.confirmation import command_of
-from quorate.scripts.languages.table import INTERPRETER
 
 if TYPE_CHECKING:
     from quorate.scripts.languages.python.declared_options import DeclaredOptions
@@ -53,6 +52,12 @@ class Command(NamedTuple):
         if program:
             return [*self.head, *_words(ours), "--", *program, *rest]
         return [*self.head, *_words(ours), *self.program, *(["--", *rest] if rest else ())]
+
+
+def _is_interpreter(word: str) -> bool:
+    from quorate.scripts.languages.table import INTERPRETER  # commands without a program should not wait for this
+
+    return bool(INTERPRETER.fullmatch(word)) and not os.path.lexists(word)
 
 
 def divided(given: list[str]) -> list[str]:
@@ -115,7 +120,7 @@ def _command(given: list[str], start: int, known: Mapping[str, bool]) -> Command
         at += len(item.words)
     rest = given[at:end] if at < end else given[end + 1 :]
     count = 0
-    if rest[1:] and INTERPRETER.fullmatch(rest[0]) and not os.path.lexists(rest[0]):
+    if rest[1:] and _is_interpreter(rest[0]):
         count = next((place for place, word in enumerate(rest) if place and word not in _PYTHON_FLAGS), 0)
     count += rest[count : count + 1] == ["-m"]
     if count >= len(rest) or rest[count].startswith("-"):

@@ -40,7 +40,6 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused
 from quorate.execute.functions.task import function_program
 from quorate.execute.kinds import kind_of
-from quorate.execute.wasm.link_check import import_name
 from quorate.model import job as model
 from quorate.model.contract_call import CALL_OUTCOME
 from quorate.model.demands import (
@@ -332,6 +331,8 @@ class Builder:
         Raises:
             ContradictoryOptions: The module was already added.
         """
+        from quorate.execute.wasm.link_check import import_name
+
         code = module_of(module, "dependency")
         if blob_digest(code) in self._dependencies:
             raise ContradictoryOptions(

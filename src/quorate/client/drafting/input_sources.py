@@ -10,9 +10,8 @@ from typing import TypeAlias
 from quorate.client.drafting.weight_files import refuse_weights
 from quorate.client.wasm_text import module_from_text
 from quorate.errors import InvalidField, MalformedModule
-from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
-from quorate.files.python_source import python_source
 from quorate.files.saved_text import RIGHT_FILE, decode_text, name_of, read_bytes
+from quorate.files.script_source import python_source
 from quorate.model.text_encodings import as_utf8, plain_bytes
 
 Source: TypeAlias = bytes | bytearray | str | os.PathLike[str]
@@ -37,6 +36,8 @@ def is_contract(path: Path) -> bool:
 
 def module_of(source: Source, name: str) -> bytes:
     """The module's bytes. WebAssembly text (WAT) is translated first."""
+    from quorate.execute.wasm.compile_limits import GUARD
+
     text = isinstance(source, str) and source.lstrip().startswith(("(", ";;"))
     given = source.encode() if text and isinstance(source, str) else _path(source)
     refuse_weights(given, name)

@@ -18,8 +18,6 @@ from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import enough_operators, processor_ms_of_run, wheels_ms
 from quorate.client.lanes import Choices, Packing, ScriptLane, ScriptLanes
 from quorate.client.results.array_elements import packed, with_workspace
-from quorate.environments.projects.project_files import NEAREST
-from quorate.environments.pure.pin_checks import OtherPython
 from quorate.environments.version_options import UnmetPin
 from quorate.errors import (
     BadScript,
@@ -117,6 +115,9 @@ class LaneChoice:
 
     async def _require_no_move(self) -> None:
         """A version that the project names must not move a script that is written for WebAssembly to native."""
+        from quorate.environments.projects.project_files import NEAREST
+        from quorate.environments.pure.pin_checks import OtherPython
+
         try:
             await _pack(self._lanes.webassembly)
         except UnmetPin as fault:
@@ -195,6 +196,8 @@ class LaneChoice:
             raise
 
     async def _webassembly_only(self, why_not: str) -> Packing:
+        from quorate.environments.pure.pin_checks import OtherPython
+
         self.why_not = why_not
         try:
             return await _pack(self._lanes.webassembly)

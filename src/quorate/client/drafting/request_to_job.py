@@ -39,7 +39,7 @@ from quorate.execute.runtimes.published import PublishedRuntime, published
 from quorate.execute.starter_packing import STARTER
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import JobFolders
-from quorate.files.python_source import python_source
+from quorate.files.script_source import command_source, python_source
 from quorate.files.user_notes import ImportantNote, ProgressNote
 from quorate.model.run_settings import STEPS_MAX, StepKind
 from quorate.model.workspace import RunFile, Workspace, path_fault
@@ -52,15 +52,7 @@ from quorate.scripts.languages.shell.language import MAKEFILES
 from quorate.scripts.languages.table import COMMAND_TYPES
 from quorate.scripts.request import RunRequest as RunRequest
 from quorate.scripts.settings.host_settings import JobSurroundings, own_code, with_seed_part, world_parts
-from quorate.scripts.steps.job_step import (
-    MAKE,
-    JobStep,
-    command_kind,
-    command_source,
-    command_step,
-    is_step,
-    split_command,
-)
+from quorate.scripts.steps.job_step import MAKE, JobStep, command_kind, command_step, is_step, split_command
 from quorate.scripts.steps.step_files import clean_started_scripts, settle_files
 from quorate.scripts.working_folder import folders_for, usual_folders
 

@@ -6,12 +6,11 @@ The job's privacy tier does the sealing. `seal` takes its randomness from `draw`
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
 from quorate.client.draft import Draft
-from quorate.client.draw_verifier import Drawn
 from quorate.crypto.digests import KEY_BYTES
 from quorate.crypto.signing import RandomBytes
 from quorate.crypto.vault import Vault
@@ -22,6 +21,9 @@ from quorate.model.submission import JobWraps, MemberWrap
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.privacy.tier import CoreKeys, JobKeys, SealedJob
 from quorate.privacy.tiers import tier_of
+
+if TYPE_CHECKING:
+    from quorate.client.draw_verifier import Drawn
 
 
 class Parties(NamedTuple):

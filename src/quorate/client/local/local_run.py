@@ -10,48 +10,37 @@ from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any, NamedTuple, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, TypeVar
 
 import msgspec
 
-from quorate.client.data.datasets import blocks_at_node
 from quorate.client.draft import Draft
 from quorate.client.drafting.lane_choice import LaneChoice, LanePlace, open_lanes, prepare_machine
 from quorate.client.keys.sealing import Parties, quoted_core
 from quorate.client.local.local_data import with_local_data
 from quorate.client.local.local_result_folder import LocalResultFolder, PrivateFolder
 from quorate.client.local.machine_limits import find_engine_caps, with_machine_limits
-from quorate.client.node_address import api_client_for
 from quorate.client.results.array_elements import Element, element_of
 from quorate.client.results.large_files import NO_SOURCE, ResultFiles, RunFolderSource
 from quorate.client.wall_clock import now_ms
 from quorate.errors import AboveCap, InvalidField, JobFailed, RunTimeout, UserError, WorldError, cause_and_fix
 from quorate.execute.arrays import Arrays
-from quorate.execute.containers.engine import Containers, temporary_place
-from quorate.execute.containers.task import ContainerTask
 from quorate.execute.engine import Engine, Execution, Glimpse, Module, RunEnd, Task
-from quorate.execute.functions.task import FunctionTask
-from quorate.execute.functions.worker import FunctionWorker
-from quorate.execute.kind import guest_of
+from quorate.execute.kind import Guest, guest_of
 from quorate.execute.kinds import kind_of
-from quorate.execute.models.task import ModelTask
-from quorate.execute.models.workers import ModelWorker
 from quorate.execute.native.engine import NativeScripts
 from quorate.execute.native.program import lock_of
 from quorate.execute.native.store import NativeStore
-from quorate.execute.pool.placement import PoolSettings
-from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.pool.worker_count import slots_default
-from quorate.execute.runtimes.published import runtime_of
-from quorate.execute.runtimes.store import RuntimeStore
-from quorate.execute.sandbox.engine import WithSandbox
-from quorate.execute.warm_workers.engine import WithWarmWorkers
+from quorate.execute.runtimes.published import PublishedRuntime, runtime_of
 from quorate.files.user_notes import ProgressNote
 from quorate.model.job import JobCore
 from quorate.model.network import LIMITS_MAX
 from quorate.model.trap import RunStatus, is_votable
 from quorate.model.units import DIGEST_BYTES, Digest, Millis, NodeId
-from quorate.node.config import home_folder
+
+if TYPE_CHECKING:
+    from quorate.execute.pool.placement import PoolSettings
 
 _ZEROS = Digest(bytes(DIGEST_BYTES))
 _NOBODY = Parties(_ZEROS, NodeId(_ZEROS), NodeId(_ZEROS))
@@ -109,12 +98,18 @@ def move_to_native(draft: Draft) -> Draft | None:
 async def _in_lane(draft: Draft) -> Draft:
     async def operators(variant: Draft) -> set[str]:
         runtime = runtime_of(variant.program.digest)
-        return {"here"} if runtime is None or RuntimeStore().has(runtime) else set()
+        return {"here"} if runtime is None or _is_installed(runtime) else set()
 
     if not (lanes := open_lanes(draft)):
         return draft
     choice = LaneChoice(draft, lanes, LanePlace(operators, partial(prepare_machine, lanes.note), is_this_machine=True))
     return choice.chosen(await choice.packing())
+
+
+def _is_installed(runtime: PublishedRuntime) -> bool:
+    from quorate.execute.runtimes.store import RuntimeStore
+
+    return RuntimeStore().has(runtime)
 
 
 def run_blocking(coroutine: Coroutine[Any, Any, _Done]) -> _Done:
@@ -153,9 +148,7 @@ async def arun_here(
     slots = min(draft.elements, slots_default())
     async with AsyncExitStack() as stack:
         if guest.workspace.data:
-            api = api_client_for(home_folder(home or ""))
-            stack.push_async_callback(api.close)
-            guest = guest._replace(blocks=blocks_at_node(api, guest.workspace.data))
+            guest = _with_data_sets(guest, home, stack)
         mounts_files = kind.allows_large(draft.program)
         if draft.local_files and not mounts_files:
             guest = with_local_data(guest, draft.local_files)
@@ -181,6 +174,17 @@ async def arun_here(
         arrays = Arrays(engine, slots)
         execution = await watched(arrays.run(task, core.run_ms_most), lambda: arrays.glimpse(task.id), watch)
         return _ran(execution, core.run_ms_most, folder)
+
+
+def _with_data_sets(guest: Guest, home: str | None, stack: AsyncExitStack) -> Guest:
+    """Let the guest read its data sets from the node under `home`."""
+    from quorate.client.data.datasets import blocks_at_node
+    from quorate.client.node_address import api_client_for
+    from quorate.node.config import home_folder
+
+    api = api_client_for(home_folder(home or ""))
+    stack.push_async_callback(api.close)
+    return guest._replace(blocks=blocks_at_node(api, guest.workspace.data))
 
 
 def _close_after_error(folder: LocalResultFolder | None, error_type: object, *_: object) -> None:
@@ -256,7 +260,7 @@ def runnable_here(draft: Draft) -> Draft:
             )
     for variant in draft.variants:
         runtime = runtime_of(variant.program.digest)
-        if runtime is None or RuntimeStore().has(runtime):
+        if runtime is None or _is_installed(runtime):
             return variant
     assert runtime is not None
     fix = f"run quorate runtime add {runtime.name}"
@@ -264,12 +268,30 @@ def runnable_here(draft: Draft) -> Draft:
 
 
 def pool_settings(slots: int, memory_bytes: int) -> PoolSettings:
+    from quorate.execute.pool.placement import PoolSettings
+
     return PoolSettings(slots=slots, memory_bytes_max=max(memory_bytes, PoolSettings().memory_bytes_max), niceness=0)
 
 
 def _engine(task: Task, slots: int, stack: AsyncExitStack) -> Engine:
     if (native := NativeScripts(NativeStore(), slots)).takes(task):
         return native
+    return _build_pool(task, slots, stack)
+
+
+def _build_pool(task: Task, slots: int, stack: AsyncExitStack) -> Engine:
+    """Return the engine of a program that is no native script. Its code is imported here, so scripts do not wait."""
+    from quorate.execute.containers.engine import Containers, temporary_place
+    from quorate.execute.containers.task import ContainerTask
+    from quorate.execute.functions.task import FunctionTask
+    from quorate.execute.functions.worker import FunctionWorker
+    from quorate.execute.models.task import ModelTask
+    from quorate.execute.models.workers import ModelWorker
+    from quorate.execute.pool.pool import WorkerPool
+    from quorate.execute.runtimes.store import RuntimeStore
+    from quorate.execute.sandbox.engine import WithSandbox
+    from quorate.execute.warm_workers.engine import WithWarmWorkers
+
     settings = pool_settings(slots, task.limits.memory_bytes)
     pool = WorkerPool(settings, installed=RuntimeStore().files)
     if isinstance(task, ModelTask | FunctionTask):

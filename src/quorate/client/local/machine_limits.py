@@ -12,13 +12,13 @@ from quorate.client.drafting.defaults import FUEL, MEMORY_BYTES
 from quorate.client.local.local_result_folder import remove_leftovers
 from quorate.execute.engine import LARGE_OUTPUT_BYTES_MAX
 from quorate.execute.kinds import kind_of
+from quorate.execute.machine_memory import memory_for_a_guest
 from quorate.execute.pool.worker_count import slots_default
 from quorate.files.free_space import measure_free_bytes
 from quorate.model.job import JobLimits
 from quorate.model.network import LIMITS_MAX
 from quorate.model.units import LARGE_MEMORY_BYTES_MAX, MIB
 from quorate.model.workspace import RUN_INPUT
-from quorate.node.roles.provider.available_memory import memory_for_a_guest
 
 
 def machine_memory_bytes(runs: int = 1) -> int:

@@ -25,7 +25,7 @@ from rattler.networking.middleware import AddHeadersMiddleware, RetryMiddleware
 from quorate.environments.conda.requirement import PYTHON, R_BASE
 from quorate.errors import MissingPackage, WorldError
 from quorate.execute.packages.conda import MIRROR_VARIABLE, download
-from quorate.execute.wasm.code_cache import cache_folder
+from quorate.files.user_cache import cache_folder
 from quorate.files.user_notes import ProgressNote
 from quorate.model.environment_lock import CondaPackage
 

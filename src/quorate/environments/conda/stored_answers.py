@@ -15,7 +15,7 @@ from quorate.environments.conda.question import Answer, Question
 from quorate.environments.stored_json import store_json
 from quorate.errors import MissingPackage, UserError
 from quorate.execute.packages.conda import MIRROR_VARIABLE
-from quorate.execute.wasm.code_cache import cache_folder
+from quorate.files.user_cache import cache_folder
 
 FORMAT = 2
 """Raise this when the same question must get another answer, so that stored answers no longer count."""

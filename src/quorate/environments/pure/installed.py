@@ -18,7 +18,7 @@ from quorate.environments.projects.project import normalised
 from quorate.environments.pure.package import COMPILED_FIX, Package, described, name_of
 from quorate.errors import BadScript, MissingPackage, UnreadableFile
 from quorate.execute.runtimes.published import PublishedRuntime
-from quorate.files.python_source import parsed
+from quorate.files.script_source import parsed
 from quorate.model.workspace import path_fault
 
 _LIBRARY = re.compile(r"\.(so(\.\d+)*|pyd|dylib)$")

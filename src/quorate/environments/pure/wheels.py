@@ -27,7 +27,7 @@ from quorate.environments.pure.package import COMPILED_FIX, Package, described
 from quorate.environments.pure.sdists import as_wheel, unpacked_source
 from quorate.errors import MissingPackage, WorldError
 from quorate.execute.packages.pip import run_pip
-from quorate.execute.wasm.code_cache import cache_folder
+from quorate.files.user_cache import cache_folder
 from quorate.model.workspace import path_fault
 
 PIP_S = 300

@@ -28,7 +28,7 @@ from quorate.environments.stored_json import store_json
 from quorate.environments.wheels.downloads import INDEX_FIX, Downloads, hash_of
 from quorate.environments.wheels.uv import FoundWheel, Uv
 from quorate.errors import WorldError
-from quorate.execute.wasm.code_cache import cache_folder
+from quorate.files.user_cache import cache_folder
 
 SOURCE_SUFFIXES = (".tar.gz", ".zip", ".tar.bz2", ".tgz")
 PAGES_AT_ONCE = 8

@@ -18,8 +18,8 @@ from urllib.parse import quote, unquote, urlsplit
 from quorate.environments.projects.logins import hide_logins, without_login
 from quorate.errors import InvalidField, WorldError
 from quorate.execute.packages.pip_settings import read_pip_options
-from quorate.execute.wasm.code_cache import cache_folder
 from quorate.files.replacement import open_replacement
+from quorate.files.user_cache import cache_folder
 from quorate.model.units import MIB
 from quorate.model.wheel_lock import WHEELS_BYTES_MAX
 

@@ -26,10 +26,10 @@ from quorate.environments.wheels.imported_packages import CARRIED_BYTES_MAX, Wan
 from quorate.environments.wheels.source_archives import write_wheel
 from quorate.environments.wheels.uv import FoundWheel, local_wheel
 from quorate.errors import UnreadableFile
-from quorate.execute.wasm.code_cache import cache_folder
 from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
 from quorate.files.file_formatting import some
 from quorate.files.saved_text import RIGHT_FILE, read_bytes
+from quorate.files.user_cache import cache_folder
 from quorate.files.user_notes import ImportantNote
 from quorate.model.program import DEPENDENCIES_MAX
 from quorate.model.workspace import PACKAGES, path_fault

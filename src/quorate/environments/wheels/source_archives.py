@@ -26,8 +26,8 @@ from quorate.environments.wheels.downloads import hash_of
 from quorate.environments.wheels.stored_needs import has_reliable_needs
 from quorate.errors import MissingPackage
 from quorate.execute.native import host_requirements
-from quorate.execute.wasm.code_cache import cache_folder
 from quorate.files.replacement import open_replacement
+from quorate.files.user_cache import cache_folder
 from quorate.files.user_notes import ProgressNote
 from quorate.model.workspace import FILES_MAX, path_fault
 

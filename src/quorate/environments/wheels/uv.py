@@ -36,7 +36,7 @@ from quorate.environments.wheels.downloads import INDEX_FIX, PASSWORD_FIX, Downl
 from quorate.errors import MissingPackage, WorldError
 from quorate.execute.native.rootfs import PYTHON_VERSION, root_packages
 from quorate.execute.native.wheel_tags import supported_tags
-from quorate.execute.wasm.code_cache import cache_folder
+from quorate.files.user_cache import cache_folder
 from quorate.model.wheel_lock import Wheel
 
 NO_RANK = 10**6

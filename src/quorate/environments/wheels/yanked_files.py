@@ -15,7 +15,7 @@ from quorate.environments.wheels.catalog import PAGES_AT_ONCE, Catalog, Release
 from quorate.environments.wheels.declared_packages import DeclaredPackages
 from quorate.environments.wheels.uv import FoundWheel
 from quorate.errors import WorldError
-from quorate.execute.wasm.code_cache import cache_folder
+from quorate.files.user_cache import cache_folder
 
 RECHECK_S = 7 * 24 * 3600
 

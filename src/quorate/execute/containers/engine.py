@@ -24,9 +24,8 @@ from quorate.execute.sandbox.command import JailCommand
 from quorate.execute.sandbox.engine import SandboxEngine, log
 from quorate.execute.sandbox.host_requirements import diagnose_jail_support
 from quorate.execute.sandbox.selftest import SHELL, probe_walls
-from quorate.execute.wasm.code_cache import cache_folder
-from quorate.execute.wasm.machine_code import forbids_execution
 from quorate.execute.worker_jail import machine_name
+from quorate.files.user_cache import cache_folder, forbids_execution
 from quorate.model.program import CONTAINER, PINNED_CONTAINER
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB

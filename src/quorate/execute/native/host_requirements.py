@@ -20,7 +20,7 @@ def is_hidden() -> bool:
 
 def lack() -> str:
     """Why this machine cannot run the lane, as far as it shows without a run. Empty if nothing is missing."""
-    from quorate.execute.runtimes.store import RuntimeStore  # a client that only sends a job needs neither
+    from quorate.execute.runtimes.folder import find_runtimes_folder  # a client that only sends a job needs neither
     from quorate.execute.sandbox.host_requirements import diagnose_jail_support
 
     if is_hidden():
@@ -29,7 +29,7 @@ def lack() -> str:
         return "the native runtime needs Linux on x86-64; fix: use the runtime python"
     if missing := [flag for flag in LEVEL_3 if flag not in _of_processor("flags").split()]:
         return f"this processor lacks {missing[0]}; fix: use one of level x86-64-v3, or the runtime python"
-    return diagnose_jail_support(RuntimeStore().folder, "QUORATE_RUNTIMES")
+    return diagnose_jail_support(find_runtimes_folder(), "QUORATE_RUNTIMES")
 
 
 def maker() -> str:

@@ -32,7 +32,7 @@ from quorate.execute.packages.cache import DRAFT, in_thread
 from quorate.execute.packages.file_store import PackageFiles, PackageSource
 from quorate.execute.packages.integrity import has_lost_files
 from quorate.execute.packages.tree_cache import TreeCache, deleted_meanwhile
-from quorate.execute.runtimes.store import RuntimeStore
+from quorate.execute.runtimes.folder import PACKAGES_NAME, find_runtimes_folder
 from quorate.execute.sandbox.backend import diagnose_backend
 from quorate.execute.sandbox.command import JailMount
 from quorate.execute.sandbox.install import has_backend_lost_files
@@ -43,7 +43,7 @@ from quorate.model.wheel_lock import Wheel, WheelLock
 
 class NativeStore:
     def __init__(self, folder: Path | None = None) -> None:
-        self.folder = folder or RuntimeStore().packages_folder
+        self.folder = folder or find_runtimes_folder() / PACKAGES_NAME
         self.cache = TreeCache(self.folder)
         self.files = PackageFiles(self.folder)
 

@@ -7,16 +7,18 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable
-from typing import TypeAlias
+from typing import TYPE_CHECKING, TypeAlias
 
 import msgspec
 
 from quorate import errors
 from quorate.execute import frames
 from quorate.execute.engine import TURN_MS, Batch, Execution, Limits, RunEnd, Task
-from quorate.execute.pool.child import Booking, Child
 from quorate.model.trap import FAILURES, RunStatus
 from quorate.model.workspace import Workspace, files_bytes
+
+if TYPE_CHECKING:
+    from quorate.execute.pool.child import Booking, Child
 
 WorkerAnswer: TypeAlias = frames.DoneTask | frames.DoneBatch | frames.RefusedTask
 ENDS = (frames.DoneTask, frames.DoneBatch, frames.RefusedTask)

@@ -12,15 +12,14 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.errors import WorldError
+from quorate.execute.runtimes.folder import PACKAGES_NAME, find_runtimes_folder
 from quorate.execute.runtimes.published import FONTS, IMAGE, LIBRARY, PublishedRuntime, published, runtime_of
-from quorate.execute.wasm.code_cache import KEY_BYTES, ArtefactStore, PreparedFiles, cache_folder
+from quorate.execute.wasm.code_cache import KEY_BYTES, ArtefactStore, PreparedFiles
 from quorate.execute.wasm.machine_code import CODE, MAC_BYTES
 from quorate.execute.wasm.settings import artefact_kind
-from quorate.files.tilde import expanded
 from quorate.model.runtime import Runtime
 from quorate.model.units import Digest
 
-VARIABLE = "QUORATE_RUNTIMES"
 KEY_FILE = "artefact.key"
 PASSED = b"passed"
 """The content of a mark."""
@@ -55,9 +54,8 @@ class RuntimeStore:
     """Without `folder`, it is the one that QUORATE_RUNTIMES names, or else one in the user's cache."""
 
     def __init__(self, folder: Path | None = None) -> None:
-        self.folder = folder or Path(expanded(os.environ.get(VARIABLE) or cache_folder() / "runtimes")).absolute()
-        self.packages_folder = self.folder / "native"
-        """The one cache of downloaded packages. The native runtime keeps its trees there too."""
+        self.folder = folder or find_runtimes_folder()
+        self.packages_folder = self.folder / PACKAGES_NAME
         self._complete_at: dict[Digest, int] = {}
         """For each runtime that was found complete, when its folder had last changed."""
         self.recompilation_ended: set[str] = set()

@@ -10,7 +10,7 @@ import sys
 from functools import cache
 from pathlib import Path
 
-from quorate.execute.wasm.machine_code import forbids_execution
+from quorate.files.user_cache import forbids_execution
 
 REQUIRED_PROGRAM = "bubblewrap"
 """The name of what the system must have to run containers, for text that users read."""

@@ -30,11 +30,6 @@ FILES_MAX = 4_096
 _DOMAIN = b"quorate artefact v1"
 
 
-def cache_folder() -> Path:
-    """Where Quorate keeps what it has downloaded or compiled for this user."""
-    return Path(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "quorate").absolute()
-
-
 def seal_file(key: bytes, kind: str, digest: bytes, file: IO[bytes]) -> None:
     """Appends the MAC to a file that is open for reading and writing. The start of the file can still be mapped."""
     file.flush()

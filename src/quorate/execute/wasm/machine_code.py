@@ -11,6 +11,7 @@ import msgspec
 
 from quorate.execute import linux_calls
 from quorate.execute.wasm.sections import Outline
+from quorate.files.user_cache import forbids_execution
 
 CODE = "code"
 """The name of this file among those that a prepared worker inherits."""
@@ -23,11 +24,6 @@ def trailer_of(outline: Outline) -> bytes:
     """What stands between the code and the MAC."""
     encoded = msgspec.msgpack.encode(outline)
     return encoded + len(encoded).to_bytes(_SIZE_BYTES, "little")
-
-
-def forbids_execution(place: int | os.PathLike[str] | str) -> bool:
-    """Whether this file or folder lies on a mount with `noexec`."""
-    return bool(os.statvfs(place).f_flag & getattr(os, "ST_NOEXEC", 0))
 
 
 @contextlib.contextmanager

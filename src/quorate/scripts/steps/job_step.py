@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.errors import InvalidField, UnreadableFile
-from quorate.files.saved_text import read_bytes
+from quorate.files.script_source import command_source
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.run_settings import StepKind
-from quorate.model.text_encodings import as_utf8, plain_bytes
+from quorate.model.text_encodings import as_utf8
 from quorate.model.workspace import path_fault
 from quorate.scripts.job_files import Named, placed
 from quorate.scripts.languages.notebook_cells import NOTEBOOK_SUFFIX
@@ -115,11 +115,6 @@ def command_step(kind: StepKind, program: Named, arguments: Sequence[str]) -> Jo
 
         content = repair_notebook(path, content)
     return JobStep(kind, path, source, {path: content}, own_arguments)
-
-
-def command_source(source: bytes | Path) -> bytes:
-    """Return the text as UTF-8 with LF line ends, because bash and make read a BOM or a CR as part of a word."""
-    return plain_bytes(read_bytes(source, "program", INPUT_BYTES_MAX, "move its data into files"))
 
 
 def split_command(command: str) -> tuple[str, tuple[str, ...]]:

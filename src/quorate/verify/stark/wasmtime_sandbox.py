@@ -18,7 +18,8 @@ import wasmtime
 
 from quorate.errors import ForbiddenImport, MalformedModule, UnsupportedMachine, WorldError
 from quorate.execute.wasm import settings
-from quorate.execute.wasm.code_cache import KEY_BYTES, ArtefactStore, cache_folder
+from quorate.execute.wasm.code_cache import KEY_BYTES, ArtefactStore
+from quorate.files.user_cache import cache_folder
 from quorate.model.units import MIB, Digest
 from quorate.verify.stark.limits import ProverLimits, run_with_watchdog
 from quorate.verify.stark.wire import WireRefusal, decode_printable

@@ -17,11 +17,11 @@ import msgspec
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import AboveCap
+from quorate.execute.machine_memory import CGROUPS, PROC, power_of_two_in
 from quorate.files.free_space import measure_free_bytes
 from quorate.model.device_profiles import profile_named
 from quorate.model.units import KIB, MIB
 from quorate.node.config import NodeConfig
-from quorate.node.roles.provider.available_memory import CGROUPS, PROC, power_of_two_in
 
 CARDS = Path("/sys/class/net")
 PIECE_BYTES, PIECES, TRIES = 32 * KIB, 8, 4

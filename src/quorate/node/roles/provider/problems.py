@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from quorate.execute.containers.engine import Containers
+from quorate.execute.machine_memory import memory_for_a_guest, round_memory
 from quorate.execute.native.engine import OfferedScripts
 from quorate.execute.runtimes.published import published
 from quorate.execute.runtimes.store import RuntimeStore
@@ -18,7 +19,6 @@ from quorate.model.offer import tiers_of
 from quorate.model.program import TIER_LIMITS
 from quorate.model.units import MIB
 from quorate.node.config import NodeConfig
-from quorate.node.roles.provider.available_memory import memory_for_a_guest, round_memory
 
 USEFUL_BYTES = TIER_LIMITS["full"][0]
 """A provider with less memory is left out of ordinary jobs."""

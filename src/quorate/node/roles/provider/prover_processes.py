@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING
 
 from quorate.execute.child_process import PYTHON, ChildProcess
 from quorate.execute.frames import ANY_SIZE
+from quorate.execute.machine_memory import memory_available
 from quorate.execute.selftest_cache import pass_note, turn_at
 from quorate.model.claim import ClaimBody
 from quorate.model.transaction import ProofFiles
 from quorate.model.units import MIB, Digest, NodeId
-from quorate.node.roles.provider.available_memory import memory_available
 from quorate.node.roles.provider.proof_queue import PROVER_DIED
 
 if TYPE_CHECKING:

@@ -20,6 +20,7 @@ from quorate.execute.cpu_share import WHOLE_CORE
 from quorate.execute.engine import WASM_PAGE_BYTES, Engine, Execution, Limits, Task
 from quorate.execute.kind import SELF_TEST_LIMITS, KnownProgram
 from quorate.execute.kinds import KINDS
+from quorate.execute.machine_memory import memory_for_a_guest, power_of_two_in, round_memory
 from quorate.execute.parties.task import RUNS_PLANS
 from quorate.execute.wasm.engine_fingerprint import behaviour_of
 from quorate.model.buying import FIRM
@@ -31,7 +32,6 @@ from quorate.model.trap import RunStatus
 from quorate.model.units import HOUR_MS, Digest, Fuel, Millis, NodeId
 from quorate.node.build_manifest import own_build
 from quorate.node.config import NodeConfig
-from quorate.node.roles.provider.available_memory import memory_for_a_guest, power_of_two_in, round_memory
 from quorate.node.roles.provider.capacity import offered_machine, steady
 from quorate.privacy.tiers import tier_prices
 

@@ -9,7 +9,7 @@ from quorate.client.drafting.input_sources import content_of
 from quorate.client.signed_text_files import FILE_BYTES_MAX
 from quorate.errors import BadText, MissingPackage
 from quorate.execute.native.rootfs import PYTHON_VERSION
-from quorate.files.python_source import python_source
+from quorate.files.script_source import python_source
 from quorate.model.wheel_lock import WheelLock
 from quorate.model.workspace import PACKAGES
 from quorate.products.clauses.cli.named_files import named_file

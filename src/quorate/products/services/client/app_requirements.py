@@ -17,7 +17,7 @@ from quorate.environments.projects.project import Project, folders_above, normal
 from quorate.environments.pure.importing_script import Importer
 from quorate.environments.pure.package import name_of
 from quorate.errors import BadScript
-from quorate.files.python_source import parsed
+from quorate.files.script_source import parsed
 
 _LISTS = (
     *("requirements.txt", "Requirements.txt", "requirement.txt", "requirements.in", "requirements"),

@@ -14,7 +14,7 @@ from typing import NamedTuple
 from quorate.environments.projects.project import Project
 from quorate.errors import BadScript, InvalidField, MissingEntry, UnreadableFile, UserError
 from quorate.files.file_formatting import printable, some
-from quorate.files.python_source import parsed, python_source
+from quorate.files.script_source import parsed, python_source
 from quorate.scripts.excluded_files import is_of_tool
 from quorate.scripts.languages.python.import_paths import package_root
 

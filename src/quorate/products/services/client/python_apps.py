@@ -13,7 +13,7 @@ from quorate.environments.import_reach import Reach
 from quorate.environments.pure.importing_script import Importer
 from quorate.errors import BadScript, MissingPackage, TooLarge, UnreadableFile
 from quorate.execute.runtimes.published import PublishedRuntime
-from quorate.files.python_source import python_source
+from quorate.files.script_source import python_source
 from quorate.files.user_notes import ProgressNote
 from quorate.model.service_release import EDITION
 from quorate.model.workspace import PACKAGES

@@ -17,7 +17,8 @@ from quorate.execute.native.store import NativeStore
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.resident_memory import ResidentMemory
 from quorate.execute.runtimes.store import KEY_FILE, RuntimeStore
-from quorate.execute.wasm.code_cache import KEY_BYTES, ArtefactStore, cache_folder
+from quorate.execute.wasm.code_cache import KEY_BYTES, ArtefactStore
+from quorate.files.user_cache import cache_folder
 from quorate.hosting.merkle_dag import EMPTY_FOLDER, Pieces
 from quorate.model.service_release import Release
 from quorate.model.web import OWN_PATHS, WebHeader, WebReply, WebRequest, sentence

@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from quorate.errors import BadScript, BadTable, InvalidField, QuorateError
-from quorate.files.python_source import python_source
+from quorate.files.script_source import python_source
 from quorate.products.shares.client.program import SharesProgram
 from quorate.tables.doubts import UnclearTable
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from quorate.environments.import_reach import Reach
 from quorate.errors import BadScript, InvalidField
-from quorate.files.python_source import parsed, python_source
+from quorate.files.script_source import parsed, python_source
 from quorate.model.text_encodings import plain_bytes
 from quorate.scripts.job_files import Named, placed
 from quorate.scripts.languages.python.import_paths import ImportFolders, layout_of, modules_below, package_root

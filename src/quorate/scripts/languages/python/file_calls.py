@@ -12,7 +12,7 @@ import warnings
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Literal, NamedTuple
 
-from quorate.files.python_source import syntax_of
+from quorate.files.script_source import syntax_of
 
 ANY, SCRIPT_FOLDER, WORKING_FOLDER = "\1", "\2", "\3"
 UP = "\4"

@@ -22,7 +22,7 @@ from quorate.environments.import_reach import Reach
 from quorate.environments.projects.known_packages import PACKAGE_OF
 from quorate.errors import BadScript, TooLarge
 from quorate.execute.runtimes.published import published
-from quorate.files.python_source import python_source, syntax_of
+from quorate.files.script_source import python_source, syntax_of
 from quorate.model.workspace import FILES_MAX, path_fault
 from quorate.scripts.languages.python.computed_names import ANY, ComputedNames
 from quorate.scripts.languages.python.import_paths import ImportFolders, modules_below, package_root

@@ -15,7 +15,7 @@ from quorate.environments.conda.python_names import pypi_name
 from quorate.environments.import_reach import Reach
 from quorate.environments.projects.known_packages import WELL_KNOWN
 from quorate.errors import BadScript
-from quorate.files.python_source import Syntax, syntax_of
+from quorate.files.script_source import Syntax, syntax_of
 from quorate.scripts.languages.python.preflight_checks import ScriptFault
 
 _AUTOMAGICS = "cat|cd|cp|env|load_ext|ls|matplotlib|mkdir|mv|pylab|rm|run|time|timeit"

@@ -13,8 +13,8 @@ import nbformat
 
 from quorate.environments.import_reach import Reach
 from quorate.errors import BadScript
-from quorate.files.python_source import Syntax
 from quorate.files.saved_text import decode_text
+from quorate.files.script_source import Syntax
 from quorate.scripts.languages.python.notebook_magics import CellTranslator
 from quorate.scripts.languages.python.preflight_checks import ScriptFault
 

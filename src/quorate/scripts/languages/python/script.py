@@ -26,7 +26,7 @@ from quorate.environments.pure.required_packages import find_required, may_impor
 from quorate.environments.version_options import VersionOptions
 from quorate.errors import BadScript, MissingPackage
 from quorate.execute.runtimes.published import PublishedRuntime, published, runtime_named
-from quorate.files.python_source import python_source, syntax_of
+from quorate.files.script_source import python_source, syntax_of
 from quorate.files.user_notes import ImportantNote
 from quorate.model.workspace import PACKAGES, path_fault
 from quorate.scripts.job_files import Named, placed

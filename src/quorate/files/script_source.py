@@ -1,4 +1,4 @@
-"""Reads and parses the Python files of users."""
+"""Reads the scripts of users, and parses those that are written in Python."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from typing import NamedTuple
 from quorate.errors import BadScript
 from quorate.files.saved_text import read_bytes
 from quorate.model.job import INPUT_BYTES_MAX
-from quorate.model.text_encodings import as_utf8
+from quorate.model.text_encodings import as_utf8, plain_bytes
 
 
 def python_source(source: bytes | Path) -> bytes:
@@ -73,3 +73,8 @@ def _newer(path: str, source: bytes | str, flags: int, fault: SyntaxError) -> Sy
         raise fault
     older.fill(tree)
     return Syntax(tree, older.needs)
+
+
+def command_source(source: bytes | Path) -> bytes:
+    """Return the text as UTF-8 with LF line ends, because bash and make read a BOM or a CR as part of a word."""
+    return plain_bytes(read_bytes(source, "program", INPUT_BYTES_MAX, "move its data into files"))
