@@ -96,7 +96,7 @@ def test_what_is_large_is_not_in_the_lock_of_users_and_tests() -> None:
 
 
 def test_every_dependency_has_its_reason() -> None:
-    record = (ROOT / "docs" / "adr" / "0001-dependencies.md").read_text()
+    record = (ROOT / "docs" / "adr" / "dependencies.md").read_text()
     names = [Requirement(text).name for text in chain(BASE, *EXTRAS.values())]
     unexplained = [name for name in names if not re.search(rf"^\| {re.escape(name)} \|", record, re.MULTILINE)]
     assert unexplained == []

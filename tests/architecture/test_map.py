@@ -55,7 +55,7 @@ def test_every_product_room_and_list_of_products_is_on_the_page() -> None:
 
 def test_every_decision_record_is_in_the_table() -> None:
     page = (ROOT / "docs" / "adr" / "README.md").read_text()
-    records = {path.name for path in (ROOT / "docs" / "adr").glob("0*.md")} - {"0000-template.md"}
+    records = {path.name for path in (ROOT / "docs" / "adr").glob("*.md")} - {"README.md"}
     assert records == set(re.findall(r"\]\(([^)]+)\)", page))
 
 

@@ -232,7 +232,7 @@ def first_answer(port: int, group: int, share: bytes) -> bytes:
 
 
 async def test_the_tls_of_zenoh_has_no_hybrid_key_agreement(mesh: ZenohMesh, opened: list[ZenohTransport]) -> None:
-    """If this fails after an upgrade, Zenoh has learnt X25519MLKEM768: correct S-C38 and ADR 0072."""
+    """If this fails after an upgrade, Zenoh has learnt X25519MLKEM768: correct S-C38 and docs/adr/networks.md."""
     opened.append(mesh.make(0))
     await started(opened[0])
     share = SealKey.generate(os.urandom).public  # the key of ML-KEM-768, then that of X25519, as in TLS

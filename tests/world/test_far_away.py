@@ -1,4 +1,4 @@
-"""Machines that are far apart, cut off, restarted, or behind NAT. docs/reference/rules/machines.md has the table of
+"""Machines that are far apart, cut off, restarted, or behind NAT. docs/guides/machines/README.md has the table of
 delays."""
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The sequencer starts from a snapshot, checks its older blocks, and removes them (docs/adr/0055).
+"""The sequencer starts from a snapshot, checks its older blocks, and removes them (docs/adr/ledger.md).
 
 The world applies every saved block to a ledger of its own that removes nothing. So each story also shows that snapshots
 and removed rows change no answer.

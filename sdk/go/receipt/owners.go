@@ -11,7 +11,7 @@ import (
 	"quorate/values"
 )
 
-// The input of a job of several owners has this media type. Its program is a proposal with consents (ADR 0104).
+// The input of a job of several owners has this media type. Its program is a proposal with consents (docs/adr/secret-shares.md).
 const ownersMedia = "application/vnd.quorate.owners"
 
 // checkGathering returns the plan, if the job is on the terms that each consent has signed.

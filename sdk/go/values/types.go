@@ -2543,7 +2543,7 @@ func (MessageServed) ValueNoun() string { return "message_served" }
 
 // Messages in their order. The first has this `number`, and `before` is the digest of the head that they follow. A
 // slot does not name its term, so the next leader can bring it again. The messages of a slot with a `decision` have
-// run before it was opened, and do not run again (docs/adr/0175).
+// run before it was opened, and do not run again (docs/adr/services.md).
 type MessageSlot struct {
 	Service  Digest           `json:"service"`
 	Number   int64            `json:"number"`

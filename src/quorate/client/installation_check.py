@@ -1,4 +1,5 @@
-"""Compares a virtual environment with the list of its release (ADR 0142). No file of that environment is run."""
+"""Compares a virtual environment with the list of its release (docs/adr/dependencies.md). No file of that environment
+is run."""
 
 from __future__ import annotations
 

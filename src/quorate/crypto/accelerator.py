@@ -1,4 +1,5 @@
-"""The optional library of `make accelerator`: ML-DSA-65 and Pedersen commitments, several times as fast (ADR 0169).
+"""The optional library of `make accelerator`: ML-DSA-65 and Pedersen commitments, several times as fast
+(docs/adr/dependencies.md).
 
 Each function returns None or False if the library is missing or does not take the arguments. The caller then asks
 OpenSSL or libsodium, so only those refuse anything.

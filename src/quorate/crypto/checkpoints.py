@@ -1,8 +1,8 @@
 """Decides whether a checkpoint of the ledger has enough signatures. Receipt, client, node and ledger all use this code.
 
 The signature of a sequencer is enough. Validators with more than a third of the power must have signed the same
-checkpoint. They change from era to era, and those of each era sign their successors (docs/adr/0074). A sequencer
-may sign successors too (docs/adr/0173).
+checkpoint. They change from era to era, and those of each era sign their successors (docs/adr/ledger.md). A sequencer
+may sign successors too (docs/adr/ledger.md).
 """
 
 from __future__ import annotations

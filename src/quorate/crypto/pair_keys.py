@@ -1,4 +1,4 @@
-"""Keys between two nodes that trust no hub and no certificate (ADR 0072, 0158). Each direction has its own key.
+"""Keys between two nodes that trust no hub and no certificate (docs/adr/networks.md). Each direction has its own key.
 
     writer -> reader   ask:   a new X-Wing public key (ML-KEM-768 and X25519)
     reader -> writer   grant: a serial number and its key, wrapped for that public key

@@ -1,4 +1,4 @@
-"""ECDSA on secp256k1, in the form that `ecrecover` of an EVM reads (docs/adr/0143). It is not post-quantum.
+"""ECDSA on secp256k1, in the form that `ecrecover` of an EVM reads (docs/adr/evidence.md). It is not post-quantum.
 
 The library signs and verifies. This file adds the two things that it lacks: the lower of the two values of s, and the
 byte v, by which an EVM finds the key. Both follow from public numbers.

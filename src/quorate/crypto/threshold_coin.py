@@ -1,4 +1,4 @@
-"""A threshold coin: one value for each name, which enough holders can show and fewer cannot guess (docs/adr/0084).
+"""A threshold coin: one value for each name, which enough holders can show and fewer cannot guess (docs/adr/ledger.md).
 
 The coin is that of Cachin, Kursawe and Shoup (2000). Nobody has its key, which is the sum of several dealings
 (Pedersen, 1991). A holder has several numbered shares of it. All forms are rows of 32-byte points and scalars:

@@ -1,4 +1,4 @@
-"""Reads the reports of an SEV-SNP or TDX guest through configfs-tsm, which Linux has from 6.7 on (ADR 0156).
+"""Reads the reports of an SEV-SNP or TDX guest through configfs-tsm, which Linux has from 6.7 on (docs/adr/privacy.md).
 
 It was never run on real hardware. It follows the kernel's Documentation/ABI/testing/configfs-tsm.
 """

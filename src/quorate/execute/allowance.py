@@ -1,4 +1,4 @@
-"""A token bucket for work that no bill covers, such as compiling (docs/adr/0160)."""
+"""A token bucket for work that no bill covers, such as compiling (docs/adr/services.md)."""
 
 from __future__ import annotations
 

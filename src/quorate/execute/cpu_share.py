@@ -1,4 +1,4 @@
-"""Holds processes to a share of the processor, without root and without a control group (ADR 0120).
+"""Holds processes to a share of the processor, without root and without a control group (docs/adr/market.md).
 
 Each process has a bucket of processor time. It is stopped with a signal while it is in debt.
 """

@@ -126,7 +126,7 @@ class ProgramKind:
         return True
 
     def allows_large(self, program: Program) -> bool:
-        """Whether its jobs can have large files and more than 4 GiB of memory (docs/adr/0172-large-files.md)."""
+        """Whether its jobs can have large files and more than 4 GiB of memory (docs/adr/jobs.md)."""
         return False
 
     def is_bare(self, program: Program) -> bool:

@@ -1,4 +1,5 @@
-"""Seals a key file to a TPM 2.0 with tpm2-tools (ADR 0156). Tested with swtpm, and never run on real hardware.
+"""Seals a key file to a TPM 2.0 with tpm2-tools (docs/adr/privacy.md). Tested with swtpm, and never run on real
+hardware.
 
 This protects the key at rest only: whoever has the file and can use that TPM opens it. A TPM seals at most 128 bytes,
 so it seals a wrapping key. The parent is derived from the owner's seed at each use, so nothing stays in the TPM.

@@ -1,4 +1,4 @@
-"""The costs and spending limits of a service (docs/adr/0138). The ledger and the members use this same code.
+"""The costs and spending limits of a service (docs/adr/services.md). The ledger and the members use this same code.
 
 A voting member is paid for each minute with a message, for fuel, and for storage. A read replica is paid for every
 minute, and for storage. Reads are not paid, because only one member sees each.

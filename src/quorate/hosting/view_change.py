@@ -1,5 +1,5 @@
 """Computes where the next term of a service starts, from the view-change votes (`Vow`) of the current term. The ledger
-and the members call the same function (docs/adr/0138).
+and the members call the same function (docs/adr/services.md).
 
 A block is agreed when three of four members have signed it. So one of any three votes comes from an honest member that
 has signed it, and shows it as agreed or as open. The next term starts at the highest agreed block and must continue

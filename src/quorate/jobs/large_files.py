@@ -1,5 +1,5 @@
 """Decides which jobs can return large files, and how long a member may take to seal them
-(docs/adr/0172-large-files.md)."""
+(docs/adr/jobs.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The restrictions and prices of preemptible and reserved jobs (docs/adr/0116)."""
+"""The restrictions and prices of preemptible and reserved jobs (docs/adr/market.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The entropy of a block under validators: their threshold coin for the block before (docs/adr/0084).
+"""The entropy of a block under validators: their threshold coin for the block before (docs/adr/ledger.md).
 
 While an era has no coin, each vote carries a dealing. After that it carries a toss for its block, or a complaint about
 a dealer. The next proposer must show votes of more than two thirds of the power. Any such tosses give the same entropy,

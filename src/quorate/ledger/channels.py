@@ -1,4 +1,4 @@
-"""Channels: money that a payer has put aside for one payee (docs/adr/0114).
+"""Channels: money that a payer has put aside for one payee (docs/adr/market.md).
 
     OpenChannel ──▶ open ──the payee closes──▶ ended
                       └──the payer closes──▶ window ──the payee closes, or anyone after the window──▶ ended

@@ -4,7 +4,8 @@
 
 The genesis says which block gives the entropy. With `draw_blocks` 0, it is the block that has the transaction. With 1,
 it is the next block: whoever makes a block knows its entropy before it chooses the transactions, and could add an
-escrow only if it likes the draw (docs/adr/0052). Until then the escrow waits, and nothing else can be done with it.
+escrow only if it likes the draw (docs/adr/ledger.md). Until then the escrow waits, and nothing else can be done with
+it.
 """
 
 from __future__ import annotations

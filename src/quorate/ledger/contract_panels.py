@@ -1,4 +1,4 @@
-"""The panel of a contract: the providers that run its calls. Only the ledger chooses them (docs/adr/0045).
+"""The panel of a contract: the providers that run its calls. Only the ledger chooses them (docs/adr/contracts.md).
 
     DrawPanel ──▶ an order of operators, by the entropy of that block ──▶ the first K that stand run every call
 

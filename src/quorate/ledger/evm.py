@@ -1,4 +1,4 @@
-"""The statements that the ledger may sign for an EVM contract (docs/adr/0143). They change no state.
+"""The statements that the ledger may sign for an EVM contract (docs/adr/evidence.md). They change no state.
 
 Each follows from the signer's own state: the client only supplies bytes whose digests that state has. The state keeps a
 settled escrow for a day, and a refutation for a day after its jury. After that, nothing is signed.

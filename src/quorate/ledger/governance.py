@@ -1,4 +1,4 @@
-"""The rules by which governors propose and approve (docs/adr/0157).
+"""The rules by which governors propose and approve (docs/adr/networks.md).
 
 A removal, an appointment or a payment takes effect with its last approval. An invitation, an upgrade or a handover is a
 permission, which `Register`, `Upgrade` or `RetireSequencer` uses later. Its approvals are counted then, so none

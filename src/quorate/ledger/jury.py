@@ -1,4 +1,4 @@
-"""Who judges a disputed job, and on which terms (docs/adr/0118). `ledger.refutations` has the penalties.
+"""Who judges a disputed job, and on which terms (docs/adr/evidence.md). `ledger.refutations` has the penalties.
 
     settled job ──within a day──▶ a copy with `disputes` ──▶ the ledger draws 2K+1 members ──▶ one round
 
@@ -7,7 +7,7 @@ one member of each operator, and excludes the operators that took part in the fi
 
 The ledger draws the order of the jurors once for each job. A later dispute gets the
 same jurors, so nobody can try again until friends are drawn. Nor does it pay to try with one job after another: each
-draw costs a pledge, which only a refutation brings back (docs/adr/0128).
+draw costs a pledge, which only a refutation brings back (docs/adr/evidence.md).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Recovery keys, and the replacement of a person's keys (docs/adr/0141).
+"""Recovery keys, and the replacement of a person's keys (docs/adr/access.md).
 
     NameRecovery, once, by the first keys ──▶ ReplaceKeys, by the recovery key, which names the next one ──▶ ...
 

@@ -1,4 +1,4 @@
-"""Liveness challenges (roll calls): how a silent member of a contract's panel loses its place (docs/adr/0045).
+"""Liveness challenges (roll calls): how a silent member of a contract's panel loses its place (docs/adr/contracts.md).
 
     CallRoll ──▶ roll window ──▶ whoever did not say Present stands no longer, and the next of the panel moves up
 

@@ -1,4 +1,4 @@
-"""The rules of notes (docs/adr/0146).
+"""The rules of notes (docs/adr/privacy.md).
 
     balance, or a settled job ──AddNote──▶ a leaf in the tree of its kind ──SpendNote──▶ any receiver
 

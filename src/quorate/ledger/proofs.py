@@ -1,4 +1,4 @@
-"""Checks the claim of a job with proof `stark`, with the verifier that the genesis names (docs/adr/0133).
+"""Checks the claim of a job with proof `stark`, with the verifier that the genesis names (docs/adr/proofs.md).
 
 Usually the ledger sees no proof: the acknowledgement of the requester's node pays. A member that gets none forces its
 round and has its claim checked. The requester's side has a claim checked that does not hold, and gets the bond.

@@ -1,4 +1,4 @@
-"""Refutations: the penalties when a jury has another result than the job that it judged (docs/adr/0118).
+"""Refutations: the penalties when a jury has another result than the job that it judged (docs/adr/evidence.md).
 
 The members that had agreed on the first result lose their bonds, and their operators their scores. This happens once
 for a job. The same result changes nothing, and neither does a jury without a quorum. If the first job was itself a

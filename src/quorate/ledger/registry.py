@@ -1,4 +1,4 @@
-"""The rules that register accounts, and admit and remove members (docs/adr/0069).
+"""The rules that register accounts, and admit and remove members (docs/adr/networks.md).
 
 Anybody may register a key for itself. Such an account can hold money, but no node talks to it. Only governors make
 members. One transaction makes the account, that of its user, and the payment of the treasury, so nobody is half joined.

@@ -1,4 +1,4 @@
-"""Accepts the large results of forced rounds in parts, and decides how long to wait for them (docs/adr/0161).
+"""Accepts the large results of forced rounds in parts, and decides how long to wait for them (docs/adr/evidence.md).
 
 The digest of a result can be checked only when it is whole, so the state holds the parts until then. A member posts one
 result at a time, which bounds that memory. Meanwhile its other agreements stay open, for an hour at most.

@@ -1,4 +1,4 @@
-"""Rewards from the network fee, if the genesis names one (docs/adr/0119).
+"""Rewards from the network fee, if the genesis names one (docs/adr/market.md).
 
 A provider gives `fee_per_mille` of what it is paid to a pot, rounded down. So no price and no settlement changes for
 the buyer. The first block of the next hour shares the pot among those who earned: by earnings times score. What

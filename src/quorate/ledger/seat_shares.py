@@ -1,4 +1,4 @@
-"""How many seats of a provider one organisation may hold (docs/adr/0160). A read replica counts as a seat.
+"""How many seats of a provider one organisation may hold (docs/adr/services.md). A read replica counts as a seat.
 
 It gets another seat only while it holds fewer than are free. So the first can take 32 of 64, the next 16, and so on.
 Anybody may be behind an account that nobody has admitted, so the seats of these count for every organisation.

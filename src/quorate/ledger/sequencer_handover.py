@@ -1,4 +1,4 @@
-"""The rule by which a sequencer hands its ledger over to validators (docs/adr/0173).
+"""The rule by which a sequencer hands its ledger over to validators (docs/adr/ledger.md).
 
     Propose and Approve, by the governors ──▶ RetireSequencer ──▶ era 1, with the sequencer as the only validator
 

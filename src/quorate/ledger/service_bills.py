@@ -1,4 +1,4 @@
-"""The rule that pays the members of a service for a bill (docs/adr/0138).
+"""The rule that pays the members of a service for a bill (docs/adr/services.md).
 
 A bill states totals since the service began. The ledger pays only their growth since the previous bill, so members
 cannot bill the same work twice. It pays at most the balance and the owner's daily limit. It records the rest as debts

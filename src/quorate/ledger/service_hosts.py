@@ -1,4 +1,4 @@
-"""Draws the members of a service from the offers (docs/adr/0138).
+"""Draws the members of a service from the offers (docs/adr/services.md).
 
 The draw at the opening also orders a reserve. Substitutes and copies come from it, so whoever makes a later block
 cannot choose them. Only when nobody of the reserve stands, the entropy of the present block decides.

@@ -1,4 +1,4 @@
-"""Services on the ledger: who owns them, who runs them, and who leads (docs/adr/0138).
+"""Services on the ledger: who owns them, who runs them, and who leads (docs/adr/services.md).
 
     OpenService ──▶ running ◀──ChangeService──▶ stopped ──ChangeService, or 30 days──▶ ended ──the last bill──▶ refund
 

@@ -1,4 +1,4 @@
-"""A snapshot is the ledger after one block, so that a start needs only the blocks after it (docs/adr/0055).
+"""A snapshot is the ledger after one block, so that a start needs only the blocks after it (docs/adr/ledger.md).
 
     state, edge of the log ──pack──▶ content ──sign──▶ head        head, content ──load──▶ state, log
 

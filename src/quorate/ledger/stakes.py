@@ -1,4 +1,4 @@
-"""Unbonding: stake that waits before it returns to the free balance (docs/adr/0069).
+"""Unbonding: stake that waits before it returns to the free balance (docs/adr/networks.md).
 
     free ──DepositStake──▶ stake ──TakeStake, Remove──▶ leaving ──the delay──▶ free
 

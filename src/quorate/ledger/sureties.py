@@ -1,4 +1,4 @@
-"""Binds stake to the jobs that name a bond (docs/adr/0161).
+"""Binds stake to the jobs that name a bond (docs/adr/evidence.md).
 
     free stake ──the draw, for a fee──▶ bound ──the member has not agreed, or disputes are over──▶ free stake
                                           └──a jury refutes it──▶ burnt ──an appeal clears it──▶ balance

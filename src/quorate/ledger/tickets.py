@@ -1,4 +1,4 @@
-"""The rules of tickets (docs/adr/0105).
+"""The rules of tickets (docs/adr/privacy.md).
 
     balance ──BuyTicket──▶ held ──SignTicket──▶ the key's fund ──RedeemTicket──▶ balance of a fresh identity
 

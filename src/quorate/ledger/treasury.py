@@ -1,4 +1,4 @@
-"""The money from which newcomers get their first stake and credits (docs/adr/0157).
+"""The money from which newcomers get their first stake and credits (docs/adr/networks.md).
 
 It is the balance of an account of the genesis, until the founder names other governors. From then on no key holds it.
 """

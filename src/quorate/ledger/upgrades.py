@@ -1,4 +1,4 @@
-"""Puts a newer protocol in force (docs/adr/0149).
+"""Puts a newer protocol in force (docs/adr/networks.md).
 
 It takes effect at once. A release that cannot read the transaction cannot replay its block either, so an announced
 later height would not keep the way back open any longer.

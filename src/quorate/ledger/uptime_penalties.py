@@ -1,4 +1,4 @@
-"""Holds a provider to the uptime that its offer promises (docs/adr/0119).
+"""Holds a provider to the uptime that its offer promises (docs/adr/market.md).
 
 Only hours with a block count, so nobody pays for a ledger that stood still. Posting an offer covers that hour and the
 next one. Every other hour is missed, until the provider withdraws its offers.

@@ -1,5 +1,5 @@
 """Keeps what members say that their runs have used, and pays for it if the agreement ends without an accepted result
-(docs/adr/0159). Each member reports for itself, so the requester's side can hide nothing."""
+(docs/adr/jobs.md). Each member reports for itself, so the requester's side can hide nothing."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The rules by which validators join and leave (docs/adr/0074).
+"""The rules by which validators join and leave (docs/adr/ledger.md).
 
     admitted ──▶ TakeSeat ──▶ chosen at the end of a block ──▶ Endorse, by more than a third ──▶ the next era
 

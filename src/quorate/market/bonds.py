@@ -1,4 +1,4 @@
-"""What a named bond costs. Its part above the bond of the network is the *surety* (docs/adr/0161)."""
+"""What a named bond costs. Its part above the bond of the network is the *surety* (docs/adr/evidence.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One side of a channel, as a machine without IO (docs/adr/0114).
+"""One side of a channel, as a machine without IO (docs/adr/market.md).
 
     payer   opening ──proof──▶ open ──closed──▶ closing: waits for its jobs, asks the payee to end it, else the ledger
     payee                      open ──closed──▶ closing: posts its highest voucher

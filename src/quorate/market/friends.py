@@ -1,4 +1,4 @@
-"""Who gets free service or credit at a provider, and who owes what (docs/adr/0117).
+"""Who gets free service or credit at a provider, and who owes what (docs/adr/market.md).
 
 Only the operator's rules give either. A friend with credit may vouch for its own friends. Each of them then gets a
 tenth of that credit. What they owe counts against the credit of whoever vouched, and becomes its debt after `DUE_MS`.

@@ -1,5 +1,5 @@
 """Spreads the jobs of one node that need a single provider each, so that a batch ends at about the same time
-everywhere (ADR 0120).
+everywhere (docs/adr/market.md).
 
 A draw alone would give a slow machine too many jobs of a batch by chance. So while other jobs of this node are under
 way, each such job gets a favourite with the highest weight that a roster allows. While slots are free, the favourite

@@ -1,4 +1,4 @@
-"""How a node finds offers: what it asks for, whom it asks first, and which offers make a roster (docs/adr/0110).
+"""How a node finds offers: what it asks for, whom it asks first, and which offers make a roster (docs/adr/market.md).
 
 The rings are the node's neighbourhood, its region, and everywhere. A slice is a sixteenth of a ring, by the first digit
 of the providers' ids. Providers state their regions and nobody checks them, so only the time of an answer says who is

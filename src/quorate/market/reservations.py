@@ -1,4 +1,4 @@
-"""The prices of stoppable and reserved work, when machines are free, and what is due when (docs/adr/0116).
+"""The prices of stoppable and reserved work, when machines are free, and what is due when (docs/adr/market.md).
 
 The buyer pays `AHEAD_MINUTES` in advance, from the booking on, whether it uses the machines or not. That is also the
 rule for an early end: what is paid stays paid, and nothing more is due. The provider keeps the machines for as long as

@@ -1,4 +1,4 @@
-"""Shares the slots of a provider among firm, stoppable and reserved jobs (docs/adr/0116).
+"""Shares the slots of a provider among firm, stoppable and reserved jobs (docs/adr/market.md).
 
 Reserved machines are kept, used or not. A firm job starts only if its whole run limit fits beside them. Stoppable jobs
 get what is left, and the newest of them gives way first.

@@ -1,4 +1,4 @@
-"""The price of runs whose job has no result (docs/adr/0159). Nobody has voted on their use, so each member's word is
+"""The price of runs whose job has no result (docs/adr/jobs.md). Nobody has voted on their use, so each member's word is
 bounded by the time that has passed, and by the words of the others."""
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 A statement is signed if somebody other than its receiver may have to believe it: evidence for receipts and settlements,
 and every transaction. Other statements are not signed. Their sender is known from the certificate of the connection,
-and they carry their own proof where they need one (docs/adr/0021, 0046)."""
+and they carry their own proof where they need one (docs/adr/networks.md, docs/adr/ledger.md)."""
 
 from __future__ import annotations
 

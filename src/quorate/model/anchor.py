@@ -1,4 +1,4 @@
-"""An anchor puts the size and the root of an agent's log on the ledger, which dates it (docs/adr/0123)."""
+"""An anchor puts the size and the root of an agent's log on the ledger, which dates it (docs/adr/clauses.md)."""
 
 from typing import Annotated
 

@@ -1,4 +1,4 @@
-"""A channel holds a payer's money for one provider. Vouchers say how much of it is earned (docs/adr/0114)."""
+"""A channel holds a payer's money for one provider. Vouchers say how much of it is earned (docs/adr/market.md)."""
 
 from typing import Annotated, Literal, TypeAlias
 

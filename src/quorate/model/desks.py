@@ -1,4 +1,4 @@
-"""Where the governors admit, as it is told to a node that cannot hear the ledger (docs/adr/0158)."""
+"""Where the governors admit, as it is told to a node that cannot hear the ledger (docs/adr/networks.md)."""
 
 from typing import Annotated
 

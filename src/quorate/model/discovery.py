@@ -1,4 +1,4 @@
-"""The discovery queries between nodes, and their limits (docs/adr/0110).
+"""The discovery queries between nodes, and their limits (docs/adr/market.md).
 
 A topic has four words: subject, neighbourhood, region and slice. A pattern may have `*` in place of any word.
 """

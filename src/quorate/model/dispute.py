@@ -1,4 +1,4 @@
-"""A dispute: a settled job runs once more, before a jury that the ledger draws (docs/adr/0118)."""
+"""A dispute: a settled job runs once more, before a jury that the ledger draws (docs/adr/evidence.md)."""
 
 from typing import Annotated
 

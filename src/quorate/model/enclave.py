@@ -1,4 +1,4 @@
-"""The attestation messages of a job: a challenge to a member's enclave, and its evidence (ADR 0103).
+"""The attestation messages of a job: a challenge to a member's enclave, and its evidence (docs/adr/privacy.md).
 
 Neither is signed by its sender. The evidence inside carries the signature of the enclave's root.
 """

@@ -1,4 +1,4 @@
-"""The statements about a public job that the ledger signs for an EVM contract (docs/adr/0143)."""
+"""The statements about a public job that the ledger signs for an EVM contract (docs/adr/evidence.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What organisations exchange to found a network together (docs/adr/0163)."""
+"""What organisations exchange to found a network together (docs/adr/networks.md)."""
 
 from quorate.model.admission import Pem, Sentence
 from quorate.model.codec import Value

@@ -1,4 +1,4 @@
-"""The messages between friends, and what an operator writes and sees of them (docs/adr/0117)."""
+"""The messages between friends, and what an operator writes and sees of them (docs/adr/market.md)."""
 
 from typing import Annotated
 

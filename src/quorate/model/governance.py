@@ -1,4 +1,4 @@
-"""Who governs a network, and how its governors decide (docs/adr/0157).
+"""Who governs a network, and how its governors decide (docs/adr/networks.md).
 
     Propose, by one governor ──▶ Approve, by others ──▶ carried, once `threshold` present governors approve
 

@@ -1,4 +1,4 @@
-"""Grants: one person lets another use a job, result, blob, data set or function at their node (docs/adr/0093)."""
+"""Grants: one person lets another use a job, result, blob, data set or function at their node (docs/adr/access.md)."""
 
 import re
 from typing import Annotated, Literal

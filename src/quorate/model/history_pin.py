@@ -1,4 +1,4 @@
-"""Whether a checkpoint belongs to the history of the present validators (docs/adr/0163)."""
+"""Whether a checkpoint belongs to the history of the present validators (docs/adr/networks.md)."""
 
 from typing import Annotated, Literal
 

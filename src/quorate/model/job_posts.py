@@ -1,4 +1,4 @@
-"""Posts: what the people of a tenant say about one of its jobs, each under their signature (docs/adr/0167)."""
+"""Posts: what the people of a tenant say about one of its jobs, each under their signature (docs/adr/access.md)."""
 
 from typing import Annotated, Literal
 

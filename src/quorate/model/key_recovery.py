@@ -1,4 +1,5 @@
-"""Keys that outlive a device: a recovery key in shares, and the order by which it replaces keys (docs/adr/0141)."""
+"""Keys that outlive a device: a recovery key in shares, and the order by which it replaces keys
+(docs/adr/access.md)."""
 
 from __future__ import annotations
 

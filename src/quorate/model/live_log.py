@@ -1,4 +1,4 @@
-"""Heartbeats and the live log, which members send to the requester's node while they work (ADR 0067).
+"""Heartbeats and the live log, which members send to the requester's node while they work (docs/adr/jobs.md).
 
 None of it is signed, saved or voted on. Honest members write the same bytes, so a position in a stream means the same
 at each of them, and any of them can continue where another one stopped.

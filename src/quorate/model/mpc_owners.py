@@ -1,4 +1,4 @@
-"""Several owners compute on shares of their own tables (docs/adr/0104).
+"""Several owners compute on shares of their own tables (docs/adr/secret-shares.md).
 
 A proposal says what is computed, on whose data, by which operators. Each owner that joins signs a consent. Proposal and
 consents together are the program of the job, so the job's id covers them, and its receipt shows them.

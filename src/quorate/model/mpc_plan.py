@@ -24,7 +24,7 @@ PlanOperation: TypeAlias = Literal[
     "less", "equal", "select", "maximum", "minimum", "absolute",
     "reshape", "transpose", "broadcast", "slice", "take", "concatenate", "windows",
 ]  # fmt: skip
-"""ADR 0078 defines each."""
+"""docs/adr/secret-shares.md defines each."""
 OPERATIONS: tuple[PlanOperation, ...] = get_args(PlanOperation)
 
 _Integer: TypeAlias = Annotated[int, msgspec.Meta(ge=-AMOUNT_MAX - 1, le=AMOUNT_MAX)]

@@ -1,4 +1,4 @@
-"""The messages of a node that stops, leaves the network, or was restored from a backup (docs/adr/0073)."""
+"""The messages of a node that stops, leaves the network, or was restored from a backup (docs/adr/networks.md)."""
 
 from __future__ import annotations
 

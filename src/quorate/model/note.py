@@ -1,4 +1,5 @@
-"""Notes: money, or the fact of a result, that its owner can spend without showing which note it is (docs/adr/0146)."""
+"""Notes: money, or the fact of a result, that its owner can spend without showing which note it is
+(docs/adr/privacy.md)."""
 
 from typing import Annotated, Final
 

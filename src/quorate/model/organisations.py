@@ -1,4 +1,4 @@
-"""Whose share of seats, compiling and storage an account uses (docs/adr/0160)."""
+"""Whose share of seats, compiling and storage an account uses (docs/adr/services.md)."""
 
 from __future__ import annotations
 

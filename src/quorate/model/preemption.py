@@ -1,4 +1,4 @@
-"""The messages of stoppable jobs and of reservations, and what users see of them (docs/adr/0116)."""
+"""The messages of stoppable jobs and of reservations, and what users see of them (docs/adr/market.md)."""
 
 from typing import Literal
 

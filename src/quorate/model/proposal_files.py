@@ -1,4 +1,4 @@
-"""The files through which a proposer and the owners talk. No node reads them (docs/adr/0104)."""
+"""The files through which a proposer and the owners talk. No node reads them (docs/adr/secret-shares.md)."""
 
 from typing import Annotated, ClassVar
 

@@ -1,4 +1,4 @@
-"""The protocols that this release speaks, and what differs between them (docs/adr/0149).
+"""The protocols that this release speaks, and what differs between them (docs/adr/networks.md).
 
 The protocol in force is state of the ledger. One code base serves all of them: where they differ, it asks `RULES`.
 A released row of that table never changes, because blocks are replayed by the rules of their own height.

@@ -1,4 +1,5 @@
-"""Ask: a buyer's node asks providers for offers of their own. There is one round, and no counter-offer (ADR 0115).
+"""Ask: a buyer's node asks providers for offers of their own. There is one round, and no counter-offer
+(docs/adr/market.md).
 
     negotiation:  Ask ──▶ AskReply with the offer
     auction:      Ask ──▶ Bid ──▶ BidsClosed ──▶ AskReply with the offer that the bid has sealed

@@ -1,6 +1,6 @@
 """The resources that a job asks for, beside the limits of its run.
 
-The machine must have them, and the job gets no more (ADR 0120). Nothing is reserved.
+The machine must have them, and the job gets no more (docs/adr/market.md). Nothing is reserved.
 """
 
 from collections.abc import Mapping

@@ -1,4 +1,4 @@
-"""What a run has used, so that it is paid for also if its job has no result (docs/adr/0159)."""
+"""What a run has used, so that it is paid for also if its job has no result (docs/adr/jobs.md)."""
 
 from quorate.model.codec import Part, Value
 from quorate.model.signed_statements import Body, Signed

@@ -1,4 +1,4 @@
-"""A service on the ledger: who owns it, who runs it, who leads, and its money (docs/adr/0136)."""
+"""A service on the ledger: who owns it, who runs it, who leads, and its money (docs/adr/services.md)."""
 
 from __future__ import annotations
 

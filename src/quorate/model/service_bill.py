@@ -1,4 +1,4 @@
-"""The bill of a service, and the messages with which its members make it (docs/adr/0138)."""
+"""The bill of a service, and the messages with which its members make it (docs/adr/services.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""The messages with which a gateway reads from a service (docs/adr/0139). Any node of the network may be a gateway."""
+"""The messages with which a gateway reads from a service (docs/adr/services.md). Any node of the network may be a
+gateway."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The receipt that proves the record of a service, and one of its answers, offline (docs/adr/0140)."""
+"""The receipt that proves the record of a service, and one of its answers, offline (docs/adr/services.md)."""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ from quorate.model.workspace import FILES_MAX, NAME_BYTES_MAX, PACKAGES, FilePat
 
 TICK_MS_MIN = 20
 EDITION = 2
-"""The newest edition of the rules by which members run a release in WebAssembly (docs/adr/0164)."""
+"""The newest edition of the rules by which members run a release in WebAssembly (docs/adr/services.md)."""
 NATIVE_EDITION = 3
 """The edition of Python apps that run on the native runtime."""
 LOCK_PATH = PACKAGES + "environment.lock"

@@ -1,4 +1,4 @@
-"""How the members of a service order and run its messages (docs/adr/0136).
+"""How the members of a service order and run its messages (docs/adr/services.md).
 
 Members sign these statements with the Ed25519 key of their seat. Their identity would be three times slower.
 The ledger sees `SlotLead`, `SlotResult` and `Vow`. They hold only numbers and digests.
@@ -75,7 +75,7 @@ class SlotDecision(Part, frozen=True):
 class MessageSlot(Value, frozen=True, tag="message_slot"):
     """Messages in their order. The first has this `number`, and `before` is the digest of the head that they follow.
     A slot does not name its term, so the next leader can bring it again. The messages of a slot with a `decision` have
-    run before it was opened, and do not run again (docs/adr/0175)."""
+    run before it was opened, and do not run again (docs/adr/services.md)."""
 
     size_max = SLOT_BYTES_MAX
 

@@ -1,4 +1,4 @@
-"""Tickets pay without a name: an account buys one blindly, and a fresh identity redeems it (docs/adr/0105)."""
+"""Tickets pay without a name: an account buys one blindly, and a fresh identity redeems it (docs/adr/privacy.md)."""
 
 from typing import Annotated
 

@@ -37,7 +37,7 @@ class RunStatus(StrEnum):
     UNRESOLVED = "unresolved"
     STOPPED = "stopped"
     """The provider stopped a stoppable job, and the result is what the program had saved. The machine decides this
-    outcome, so such a job has only one place (docs/adr/0116)."""
+    outcome, so such a job has only one place (docs/adr/market.md)."""
     PROOF_TOO_LONG = "proof_too_long"
     """The run does not fit into the largest table of a proof. The job has no result, and pays only for the run."""
 

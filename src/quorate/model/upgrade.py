@@ -1,4 +1,4 @@
-"""How a network goes on to a newer protocol (docs/adr/0149).
+"""How a network goes on to a newer protocol (docs/adr/networks.md).
 
     AskRelease ──▶ ReleaseReport, of every member ──▶ Upgrade, by the governors ──▶ Upgraded, to every member
 

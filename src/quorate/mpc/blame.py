@@ -1,4 +1,4 @@
-"""Finds the party that lied in a session (ADR 0081).
+"""Finds the party that lied in a session (docs/adr/secret-shares.md).
 
 The client has all parts and seeds, so it can compute every message that honest parties would have sent. It compares
 them with the records of the three. A liar may forge its record too. So each party in turn is taken for the liar, and is

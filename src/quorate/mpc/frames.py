@@ -1,4 +1,4 @@
-"""The frames between two parties, and the keys of an attempt (ADR 0081).
+"""The frames between two parties, and the keys of an attempt (docs/adr/secret-shares.md).
 
 A frame is a head, a body and 16 bytes that prove both. The keys grow from the pair seed, which only the two parties and
 the client have. So neither a hub nor the transport has to be trusted.

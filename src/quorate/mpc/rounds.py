@@ -1,4 +1,5 @@
-"""The rounds between a party and its peers: products, openings and coins. ADR 0079 states the four rules."""
+"""The rounds between a party and its peers: products, openings and coins. docs/adr/secret-shares.md states the four
+rules."""
 
 from __future__ import annotations
 

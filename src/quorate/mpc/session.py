@@ -1,4 +1,4 @@
-"""One party's side of a session: when the three begin, begin again, and give up (ADR 0081).
+"""One party's side of a session: when the three begin, begin again, and give up (docs/adr/secret-shares.md).
 
     greeting ──all three are ready──▶ working ──Worked──▶ ended
         ▲───── a lost frame, a restart ──┘

@@ -1,4 +1,4 @@
-"""Fetches missing blobs in ranges, from several holders at once (ADR 0076).
+"""Fetches missing blobs in ranges, from several holders at once (docs/adr/networks.md).
 
 A download begins with the peers that announced the blob. It looks for other holders if the blob is long, or if it does
 not come. The fastest holder with a free hand gets the next range, and a late range is asked of another holder too.

@@ -1,4 +1,5 @@
-"""The list of files that lies in an installation, and the digest by which an offer names it (ADR 0142)."""
+"""The list of files that lies in an installation, and the digest by which an offer names it
+(docs/adr/dependencies.md)."""
 
 from __future__ import annotations
 

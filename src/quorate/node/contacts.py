@@ -1,4 +1,4 @@
-"""Whom a node can reach, and whom it tells that it has come, drains or goes (docs/adr/0110).
+"""Whom a node can reach, and whom it tells that it has come, drains or goes (docs/adr/market.md).
 
 In a large network it tells only the ledger, the governors and whoever has written to it. Otherwise each newcomer would
 cost a message of every member.

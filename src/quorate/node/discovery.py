@@ -1,4 +1,4 @@
-"""Discovery: what a node advertises on the mesh, and how it asks the others (docs/adr/0110).
+"""Discovery: what a node advertises on the mesh, and how it asks the others (docs/adr/market.md).
 
 Nothing proves an answer, and behind hubs not even its sender. So an answer is a hint: the digest of something to ask
 for in a message, or a value that the asker verifies.

@@ -1,4 +1,5 @@
-"""The handler at which the owner of a node drains it, lets it resume, or lets it leave the network (docs/adr/0073).
+"""The handler at which the owner of a node drains it, lets it resume, or lets it leave the network
+(docs/adr/networks.md).
 
 Only members reach the ledger. So a node that leaves stays a member for as long as it has money.
 """

@@ -4,7 +4,7 @@ recovers first.
     serving ◀──resume / drain──▶ drained ──leave──▶ left ──resume──▶ serving
     a store from a backup: recovering, until the ledger has nothing open for this node; then as its owner wished
 
-A node that does not serve asks the ledger what it is still bound to, and its roles end that (docs/adr/0073).
+A node that does not serve asks the ledger what it is still bound to, and its roles end that (docs/adr/networks.md).
 """
 
 from __future__ import annotations

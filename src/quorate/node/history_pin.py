@@ -1,4 +1,4 @@
-"""Compares the checkpoint of a receipt with the ledger that this node follows (docs/adr/0163)."""
+"""Compares the checkpoint of a receipt with the ledger that this node follows (docs/adr/networks.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a member tells the requester's node about the large files of a result (docs/adr/0172-large-files.md).
+"""What a member tells the requester's node about the large files of a result (docs/adr/jobs.md).
 
 Both requests are requests for a range, so the transport authenticates their sender and no message is needed:
 

@@ -1,4 +1,4 @@
-"""The members of a network as one node knows them: those of the genesis, and every change since (docs/adr/0069).
+"""The members of a network as one node knows them: those of the genesis, and every change since (docs/adr/networks.md).
 
 Changes are events of the ledger. A node takes them in the order of their numbers, each with its proof, and saves them.
 So it knows members and keys after a restart, also while the ledger is away. `roles/ledger/queries.py` tells them.

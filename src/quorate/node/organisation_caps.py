@@ -1,4 +1,4 @@
-"""What a provider does unpaid for each organisation (docs/adr/0160).
+"""What a provider does unpaid for each organisation (docs/adr/services.md).
 
 The ledger says who belongs to which, and from when the caps hold. Only the provider can measure the use.
 """

@@ -1,4 +1,4 @@
-"""The presence of peers: which are there, have said goodbye, or cannot be reached (docs/adr/0073)."""
+"""The presence of peers: which are there, have said goodbye, or cannot be reached (docs/adr/networks.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Makes one voice of the messages of validators (docs/adr/0074).
+"""Makes one voice of the messages of validators (docs/adr/ledger.md).
 
 Each validator answers for itself. A message reaches its readers when validators with more than a third of the power
 have sent the same, and its sender is then the address of the chain. Their checkpoints together make the proof of an

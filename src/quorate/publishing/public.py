@@ -228,4 +228,4 @@ def _list_names(field: str, names: Sequence[PathName]) -> tuple[str, ...]:
     """Return the names as strings. A single string is refused, because each of its letters would count as a name."""
     if isinstance(names, str | os.PathLike) or not all(isinstance(name, str | os.PathLike) for name in names):
         raise InvalidField("the value is not a list of strings or paths", field=field, fix=f'write {field}=["..."]')
-    return tuple(map(os.fspath, names))
+    return tuple(os.fspath(name) for name in names)

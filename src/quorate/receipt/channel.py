@@ -1,4 +1,4 @@
-"""Steps 7 and 12 of checking a receipt, if a channel paid for the job (docs/adr/0114).
+"""Steps 7 and 12 of checking a receipt, if a channel paid for the job (docs/adr/market.md).
 
 The ledger has seen only the opening of the channel. The payer's node and the payee have signed all the rest.
 """

@@ -1,4 +1,4 @@
-"""Evaluates a syntax tree by edition 2: fields, logic, equality and loops. docs/reference/rules/clauses.md has the
+"""Evaluates a syntax tree by edition 2: fields, logic, equality and loops. docs/spec/clauses.md has the
 rules. The library's own evaluator has no exact numbers, no order of maps and no meter."""
 
 from __future__ import annotations

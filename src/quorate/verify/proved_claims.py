@@ -2,7 +2,7 @@
 
 The statement names the job's program, function, arguments and fuel. Its purpose is the job and its nonce the member, so
 a proof serves one claim only. The vote follows from the statement alone. The claim that a run is too long has no proof:
-it is checked by tracing the run. Such a claim delivers no result (docs/adr/0133).
+it is checked by tracing the run. Such a claim delivers no result (docs/adr/proofs.md).
 """
 
 from __future__ import annotations

@@ -121,5 +121,5 @@ def test_the_pip_lines_of_all_environment_files_count() -> None:
 def test_a_conda_list_needs_no_header() -> None:
     write({"requirements.txt": "# A long comment.\n" * 300 + "pandas=1.0.3=py38_0\nsix==1.12.0"})
     files = project_files()
-    assert files.script_source.name == "requirements.txt"
+    assert files.python_source.name == "requirements.txt"
     assert [one.shown for one in files.conda.environment.requirements] == ["pandas 1.0.3", "six 1.12.0"]

@@ -117,7 +117,8 @@ def test_a_log_goes_on_from_its_edge_and_still_proves_old_events(size: int) -> N
 
 
 def test_snapshot_and_archive_keep_their_form() -> None:
-    """If this fails, an upgrade stops every ledger at its next check, unless it converts the store (ADR 0055)."""
+    """If this fails, an upgrade stops every ledger at its next check, unless it converts the store
+    (docs/adr/ledger.md)."""
     world = busy_ledger()
     assert any(b"accepted, not delivered" in row for row in world.disk.values())
     assert digests(world) == json.loads(VECTOR.read_text())

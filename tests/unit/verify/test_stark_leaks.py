@@ -1,4 +1,5 @@
-"""The three leaks of hidden proofs (ADR 0130). Each attack runs on a proof without its cure, and on a real one.
+"""The three leaks of hidden proofs (docs/adr/proofs.md). Each attack runs on a proof without its cure, and on a real
+one.
 
 The attacker has the program, the statement and the bytes of the proof. It reads them with the second verifier.
 """

@@ -1,4 +1,4 @@
-/** For each kind of gate in the plan of a job on shares: the shape and the range of its result (ADR 0078). */
+/** For each kind of gate in the plan of a job on shares: the shape and the range of its result (docs/adr/secret-shares.md). */
 import { max, min, sum } from "../model/amounts.js";
 import { same } from "../model/bytes.js";
 import { need } from "../rules/need.js";

@@ -1,4 +1,4 @@
-/** Jobs of several owners (ADR 0104): what step 4 checks of proposal and consents, and what the trust list says. */
+/** Jobs of several owners (docs/adr/secret-shares.md): what step 4 checks of proposal and consents, and what the trust list says. */
 import { bodyOf } from "../crypto/batch.js";
 import { valueDigest } from "../crypto/digests.js";
 import { sealedBytes } from "../crypto/sealing.js";

@@ -1,4 +1,4 @@
-"""Blobs on the node's disk, each with a copy in a bucket (ADR 0077).
+"""Blobs on the node's disk, each with a copy in a bucket (docs/adr/dependencies.md).
 
 The disk acknowledges, and the bucket follows. So no job waits for the bucket, unless the disk has lost its blob. At
 each start the two are compared. A removal is a row until the bucket has followed, or it would look like a loss.

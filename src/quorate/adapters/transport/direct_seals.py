@@ -1,4 +1,4 @@
-"""Binds direct links to identities, by the keys of pairs that hubs need too (docs/adr/0158).
+"""Binds direct links to identities, by the keys of pairs that hubs need too (docs/adr/networks.md).
 
 From protocol 10 on, seals are required: a node asks each peer for a key, and neither writes nor takes a plain frame.
 Before, it seals only for a peer that has asked, because release 0.2.0 cannot. So a node that has not yet heard of the

@@ -98,7 +98,7 @@ def require_local_script(options: JobOptions, words: Sequence[str]) -> None:
                 field=option,
                 fix=fix,
             )
-    if program := options.container or options.wasm or (words and words[0]):
+    if program := options.container or options.wasm or next(iter(words), ""):
         require_script(program, words[1:], is_other_kind=bool(options.container or options.wasm))
 
 

@@ -36,7 +36,7 @@ def is_contract(path: Path) -> bool:
 
 def module_of(source: Source, name: str) -> bytes:
     """The module's bytes. WebAssembly text (WAT) is translated first."""
-    from quorate.execute.wasm.compile_limits import GUARD
+    from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
 
     text = isinstance(source, str) and source.lstrip().startswith(("(", ";;"))
     given = source.encode() if text and isinstance(source, str) else _path(source)

@@ -1,4 +1,4 @@
-"""Downloads and opens the chunks of a result's large files from the user's node (docs/adr/0172-large-files.md).
+"""Downloads and opens the chunks of a result's large files from the user's node (docs/adr/jobs.md).
 
 A `Result` is read by plain methods, from any thread and also after its client was closed. So each download has an
 event loop and connections of its own.

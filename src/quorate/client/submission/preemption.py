@@ -1,4 +1,4 @@
-"""Goes on with a job that its provider has stopped (docs/adr/0116).
+"""Goes on with a job that its provider has stopped (docs/adr/market.md).
 
 Each leg is a job of its own, with its own receipt. Only the client can open what the last leg saved, and seal it as
 the input of the next. The keyring notes which job a leg continues, so that its result includes the earlier ones.

@@ -1,4 +1,4 @@
-"""Shares a job with a colleague, comments on it, and runs a changed copy: `client.team` (docs/adr/0167)."""
+"""Shares a job with a colleague, comments on it, and runs a changed copy: `client.team` (docs/adr/access.md)."""
 
 from __future__ import annotations
 

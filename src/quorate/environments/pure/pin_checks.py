@@ -96,8 +96,8 @@ class PinChecks:
         for request in files.python_requests:
             if request.place == COMMAND and not request.allows(runtime.runtime.version):
                 yield f"{request}, but the runtime is {runtime.title}"
-        if files.script_source and (self._imported or self._packages):
-            yield f"{files.script_source.name} lists conda packages, which WebAssembly cannot run"
+        if files.python_source and (self._imported or self._packages):
+            yield f"{files.python_source.name} lists conda packages, which WebAssembly cannot run"
         if project := files.project:
             yield from self._find_other_versions(project, runtime)
             yield from self._find_other_files(project)

@@ -1,1 +1,2 @@
-"""Guests on an existing Ray cluster (ADR 0077): `engine` is in the provider, and `actor` on the cluster."""
+"""Guests on an existing Ray cluster (docs/adr/dependencies.md): `engine` is in the provider, and `actor` on the
+cluster."""

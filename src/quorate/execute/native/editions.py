@@ -5,7 +5,7 @@
 
 A job, a bundle or a service names its edition by an *entry*, which ends in a digest of the edition's parts. A released
 edition never changes. The last edition of the table is open: it runs the sources in `guest/starter/` and
-`determinism/c/`, so each change of them gives it another entry (docs/adr/0170-environments.md).
+`determinism/c/`, so each change of them gives it another entry (docs/adr/environments.md).
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""The jail for programs that run on the provider's own kernel: containers and native scripts (ADR 0068).
+"""The jail for programs that run on the provider's own kernel: containers and native scripts
+(docs/adr/dependencies.md).
 
 Only this package knows that bubblewrap builds the jails. Other code holds a `JailBackend`, and does not look inside it.
 

@@ -1,4 +1,4 @@
-"""Puts the large files of a result into the caller's folder, inside the supervisor (docs/adr/0172-large-files.md)."""
+"""Puts the large files of a result into the caller's folder, inside the supervisor (docs/adr/jobs.md)."""
 
 from __future__ import annotations
 

@@ -614,7 +614,7 @@ def _on_abandoned(state: LeaseState, event: Abandoned, now: Millis) -> LeaseStep
 
 def _bill_for_reveal(state: LeaseState) -> tuple[Effect, ...]:
     """Return the provider's bill for a result that it reveals, if a payment channel pays for the job, and otherwise
-    nothing (docs/adr/0114).
+    nothing (docs/adr/market.md).
 
     The provider cannot turn to the ledger. It bills each job once: when it reveals its vote, because that identifies
     the result, or else when its work ends.

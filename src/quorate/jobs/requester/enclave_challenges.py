@@ -1,4 +1,4 @@
-"""How the requester's node checks the enclaves of a job (docs/adr/0103).
+"""How the requester's node checks the enclaves of a job (docs/adr/privacy.md).
 
 While a member works, it must attest to a new nonce at an interval. If its evidence is invalid or does not arrive, it is
 replaced. Its reveal counts only with final evidence for that claim. All evidence must contain the key for which the

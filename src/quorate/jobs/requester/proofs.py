@@ -1,4 +1,4 @@
-"""The steps of the requester's node for a claim that needs a proof (ADR 0133).
+"""The steps of the requester's node for a claim that needs a proof (docs/adr/proofs.md).
 
     Opening ──▶ VerifyProof ──ProofHeld──▶ the reveal counts, and the result is in the store
                      └────ProofRefuted──▶ CheckProof to the ledger; the round ends as if the member had not revealed

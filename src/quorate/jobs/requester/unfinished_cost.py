@@ -1,4 +1,4 @@
-"""What a job without a result costs, according to what its members reported to this node (docs/adr/0159)."""
+"""What a job without a result costs, according to what its members reported to this node (docs/adr/jobs.md)."""
 
 from __future__ import annotations
 

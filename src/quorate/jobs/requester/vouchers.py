@@ -1,4 +1,4 @@
-"""Vouchers for a job that a channel pays (docs/adr/0114): the ledger neither opens nor settles anything for it.
+"""Vouchers for a job that a channel pays (docs/adr/market.md): the ledger neither opens nor settles anything for it.
 
 escrow ──Covered──▶ wraps ... settling ──Paid──▶ done
 a provider that reveals no claim ──▶ matching again, without its channel

@@ -1,4 +1,4 @@
-"""The provider's side of an `Ask`, as a pure machine (ADR 0115).
+"""The provider's side of an `Ask`, as a pure machine (docs/adr/market.md).
 
     sealed ──a closing lists its bid──▶ shown ──the offer ends──▶ done        (no auction: it begins as shown)
 

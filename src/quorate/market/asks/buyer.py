@@ -1,4 +1,4 @@
-"""The buyer's side of an `Ask`, as a pure machine (ADR 0115).
+"""The buyer's side of an `Ask`, as a pure machine (docs/adr/market.md).
 
     asking ──closing──▶ opening ──all opened, or the time is over──▶ answered ──the offers end──▶ done
        └── no auction: the replies are the offers ──────────────────────▲

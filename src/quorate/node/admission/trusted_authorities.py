@@ -1,4 +1,4 @@
-"""Keeps the authorities that TLS trusts equal to those of the present governors (docs/adr/0158).
+"""Keeps the authorities that TLS trusts equal to those of the present governors (docs/adr/networks.md).
 
 A node that has missed a change may get no link on which to hear of it. So while it is cut off, it asks the desks of the
 governors that it knows, and trusts what they name until the ledger speaks. That gives them little power: each can

@@ -1,8 +1,8 @@
 """Writes the deployment of a member into one file while it runs, and makes a deployment from such a file
-(docs/adr/0073).
+(docs/adr/networks.md).
 
 The store in a backup is marked. A node that starts from it recovers first (`node/drain_state.py`), however it was
-unpacked. No backup has a ledger, the record of a vote, or the authority's key (docs/adr/0085).
+unpacked. No backup has a ledger, the record of a vote, or the authority's key (docs/adr/networks.md).
 """
 
 from __future__ import annotations

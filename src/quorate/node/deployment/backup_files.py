@@ -32,7 +32,7 @@ KEPT_APART = (
     # the same in a copy of the home that the user has renamed; an agent may have any name
     r"(?!agents/).+/(authority\.key|(sequencer|validator)/(store\.db|blobs)|consensus\.signed)",
 )
-"""Restoring an older copy of these would do harm, or they must not travel (docs/adr/0085). The user is told."""
+"""Restoring an older copy of these would do harm, or they must not travel (docs/adr/networks.md). The user is told."""
 KEPT = re.compile(rf"(?!({'|'.join((*DISPOSABLE, *KEPT_APART))})(/|\Z))(?!(.*/)?\.{{0,2}}(/|\Z))[^\0]+", re.DOTALL)
 """Matches the path of a kept file or folder. No part of such a path is empty, `.` or `..`."""
 

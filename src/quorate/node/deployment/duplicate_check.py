@@ -28,7 +28,7 @@ LOOKS_MAX = 40
 
 
 async def await_absence(ask: AskAuthority, network: Digest, identity: Identity, now: Callable[[], Millis]) -> None:
-    """Asks the admission endpoint whether somebody with these keys is on the mesh (docs/adr/0085). Raises
+    """Asks the admission endpoint whether somebody with these keys is on the mesh (docs/adr/networks.md). Raises
     NetworkRunning if the node stays connected, and NoNetwork if the endpoint does not answer."""
     for _ in range(LOOKS_MAX):
         request = PresenceRequest(network=network, bundle=identity.bundle, now_ms=now())

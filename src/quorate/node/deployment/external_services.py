@@ -1,4 +1,5 @@
-"""What a new deployment may use beside its own machine: a bucket and a Ray cluster (ADR 0077), and a TCP listener."""
+"""What a new deployment may use beside its own machine: a bucket and a Ray cluster (docs/adr/dependencies.md), and a
+TCP listener."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Prepares the machine of a sequencer to become the first validator (docs/adr/0173)."""
+"""Prepares the machine of a sequencer to become the first validator (docs/adr/ledger.md)."""
 
 from __future__ import annotations
 

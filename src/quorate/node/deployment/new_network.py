@@ -288,7 +288,7 @@ def bare_genesis(name: str, founder: NodeId, now: Millis, founding: Founding) ->
 
 def admitted(genesis: Genesis, authority: Authority, newcomer: Newcomer, operator: str = "") -> tuple[Genesis, bytes]:
     """Admits the providers of a local network by the rules of the admission endpoint, before any process runs
-    (docs/adr/0085).
+    (docs/adr/networks.md).
 
     Their registrations go into the genesis and not into a block. So all processes start at once, and nobody reconnects.
     The genesis with one more provider, which is an operator of its own, and its certificate. Raises the refusals of a

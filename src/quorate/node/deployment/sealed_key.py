@@ -1,4 +1,4 @@
-"""Seals the identity key of a node to a TPM, and says where that key is kept (ADR 0156)."""
+"""Seals the identity key of a node to a TPM, and says where that key is kept (docs/adr/privacy.md)."""
 
 from __future__ import annotations
 

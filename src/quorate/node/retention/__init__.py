@@ -1,2 +1,2 @@
 """Retention: how long a node keeps things, and how it removes them. Read `expiry_index.py` first, then `sweeper.py`
-(ADR 0056)."""
+(docs/adr/networks.md)."""

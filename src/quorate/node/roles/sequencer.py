@@ -3,7 +3,7 @@ of each turn, saves it, and only then answers. So nothing is lost with a block t
 leap of its clock it makes none (`ledger/clock_guard.py`).
 
 Its last block hands the ledger over to validators, once the governors have approved that and its machine is ready. The
-process then starts again as the first of them (docs/adr/0173)."""
+process then starts again as the first of them (docs/adr/ledger.md)."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Telemetry for the operator: metrics, and spans of jobs (docs/adr/0092)."""
+"""Telemetry for the operator: metrics, and spans of jobs (docs/adr/access.md)."""

@@ -1,8 +1,8 @@
 """Jobs in an enclave: sealed like any private job, but the input key is wrapped for a key that only the enclave has
 (docs/guides/privacy/enclaves.md). The member's side therefore runs inside the enclave.
 
-A job that names launch measurements is for hardware (ADR 0156). Any other is SIMULATED, and every text about it must
-say so.
+A job that names launch measurements is for hardware (docs/adr/privacy.md). Any other is SIMULATED, and every text about
+it must say so.
 """
 
 from __future__ import annotations

@@ -35,9 +35,9 @@ def describe_environment(
     if not (needs.folder and (links or _ENTERS.search(shell_text))):
         return ()
     files = StepProjects(needs, has_python=needs_python(needs)).python
-    locked = [*(files.project.files_read if files.project else ()), *filter(None, [files.script_source])]
+    locked = [*(files.project.files_read if files.project else ()), *filter(None, [files.python_source])]
     names = [each.name for each in environments(needs.folder) if each.name][:1]
-    names += re.findall(r"(?m)^name: *[\"']?([\w.-]+)", text_of(files.script_source)) if files.script_source else ()
+    names += re.findall(r"(?m)^name: *[\"']?([\w.-]+)", text_of(files.python_source)) if files.python_source else ()
     for link in links:
         if is_environment(Path(os.path.expanduser(link))) and Path(link).name not in names:
             fix = "activate it before you start the job, or list them in requirements.txt"

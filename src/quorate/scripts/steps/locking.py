@@ -160,7 +160,7 @@ class _PythonJob:
         return [PythonRequest(*activated)] if activated else []
 
     def _attempt(self, hints: Sequence[PythonRequest]) -> _Attempt:
-        options, in_charge = self._needs.options, self._files.script_source is not None
+        options, in_charge = self._needs.options, self._files.python_source is not None
         syntax, follows_pins = list(self._syntax_needs()), self._needs.follows_pins and not in_charge
         choice = choose_python(self._declarations, syntax, hints, self._catalog, follows_pins=follows_pins)
         if in_charge and not choice.is_required:
@@ -194,7 +194,7 @@ class _PythonJob:
 
     def _let_conda_choose(self, choice: PythonChoice) -> PythonChoice:
         """The packages of an environment file may exist for only some versions of Python."""
-        assert self._files.script_source is not None
+        assert self._files.python_source is not None
         lowest, highest = choice.allowed[0], int(choice.allowed[-1].partition(".")[2])
 
         def solve(python: str) -> str:
@@ -206,7 +206,7 @@ class _PythonJob:
             with suppress(MissingPackage):
                 return choice._replace(version=solve(choice.minor))
             self._catalog.record_outcome(attempt, has_failed=True)
-        return choice._replace(version=solve(f">={lowest},<3.{highest + 1}"), place=self._files.script_source.name)
+        return choice._replace(version=solve(f">={lowest},<3.{highest + 1}"), place=self._files.python_source.name)
 
     def _syntax_needs(self) -> Iterator[PythonRequest]:
         yield from self._needs.pythons
@@ -234,7 +234,7 @@ class _PythonJob:
 
     def _warn_of_choices(self, choice: PythonChoice) -> Iterator[str]:
         as_of = self._needs.options.as_of
-        if as_of and as_of.date().isoformat() < USABLE_SINCE[choice.minor] and not self._files.script_source:
+        if as_of and as_of.date().isoformat() < USABLE_SINCE[choice.minor] and not self._files.python_source:
             since = USABLE_SINCE[choice.minor]
             yield f"Python {choice.minor} had few wheels on {as_of.date()}, so unpinned packages are those of {since}"
         yield from self._projects.warn_of_unread()

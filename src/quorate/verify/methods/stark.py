@@ -1,4 +1,4 @@
-"""Proof `stark`: one provider runs a function of a bytecode program, and proves the run (docs/adr/0133).
+"""Proof `stark`: one provider runs a function of a bytecode program, and proves the run (docs/adr/proofs.md).
 
 Such a job is public: the statement of its proof has the arguments and the results. `verify/proved_claims.py` says which
 statement proves which claim.

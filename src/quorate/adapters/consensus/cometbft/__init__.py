@@ -1,1 +1,1 @@
-"""CometBFT as a child process of its node (docs/adr/0075). Begin with `engine.py`."""
+"""CometBFT as a child process of its node (docs/adr/dependencies.md). Begin with `engine.py`."""

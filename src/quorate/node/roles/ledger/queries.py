@@ -1,4 +1,4 @@
-"""A replica's answers about members, accounts, and keys for tickets (docs/adr/0069).
+"""A replica's answers about members, accounts, and keys for tickets (docs/adr/networks.md).
 
 It tells each peer of changes until the peer says that it has saved them all. It forgets this when the peer goes away or
 greets again, because the peer may come back from a backup. So no message is sent while nothing changes.

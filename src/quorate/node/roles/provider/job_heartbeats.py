@@ -1,4 +1,4 @@
-"""Job heartbeats: the progress and the live log of long jobs, for their requesters' nodes (ADR 0067)."""
+"""Job heartbeats: the progress and the live log of long jobs, for their requesters' nodes (docs/adr/jobs.md)."""
 
 from __future__ import annotations
 
@@ -32,9 +32,9 @@ ACCOUNTS_MAX = 4_096
 
 
 class UnpaidWork:
-    """Counts the work whose live log an account could read, and for which it then paid only attempt fees (ADR 0067).
-    Processor time for each account, in memory. It is forgotten a day after the account's last unpaid run.
-    From protocol 10 on, that is work outside an open escrow, or for a job that others have finished."""
+    """Counts the work whose live log an account could read, and for which it then paid only attempt fees
+    (docs/adr/jobs.md). Processor time for each account, in memory. It is forgotten a day after the account's last
+    unpaid run. From protocol 10 on, that is work outside an open escrow, or for a job that others have finished."""
 
     def __init__(self) -> None:
         self._owed: dict[NodeId, tuple[int, int]] = {}

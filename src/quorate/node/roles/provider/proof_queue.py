@@ -1,4 +1,4 @@
-"""Proves the runs of a provider, one at a time, and shows a proof to the ledger (ADR 0133)."""
+"""Proves the runs of a provider, one at a time, and shows a proof to the ledger (docs/adr/proofs.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Seals the large files of a result as a data set in the node's store (docs/adr/0172-large-files.md).
+"""Seals the large files of a result as a data set in the node's store (docs/adr/jobs.md).
 
 A run writes them into a private folder. They are sealed twice: first to learn the digests of the chunks, which name the
 set, and then to store the chunks. The second pass begins at the end and truncates the files behind it, so the disk

@@ -1,7 +1,7 @@
 """The self-test of a provider. A provider offers only what it has just shown: at each start, a known program runs in
 the jail for each capability, for each tier, and for the memory of a guest. The engine is named by how it ends the
 vectors. Runtimes are tested when they are installed, and the party of a shares job when its first worker starts
-(ADR 0081).
+(docs/adr/secret-shares.md).
 
 An offer has a capability only if its self-test passed (honesty rule 6). No ordinary job uses a simulated part, so
 `simulated` stays empty; the simulated enclave has its own self-test. The self-test does not look for GPUs, so

@@ -1,4 +1,4 @@
-"""Measures a guest while it runs, because one that is killed cannot say what it has used (docs/adr/0159)."""
+"""Measures a guest while it runs, because one that is killed cannot say what it has used (docs/adr/jobs.md)."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""Keeps the pulses and the live log of jobs in memory, for their users to ask (ADR 0067). The node cannot open what
-belongs to a private job. After a restart it asks the members again."""
+"""Keeps the pulses and the live log of jobs in memory, for their users to ask (docs/adr/jobs.md). The node cannot open
+what belongs to a private job. After a restart it asks the members again."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 """Fetches the large files of accepted results from the members, and serves their sealed chunks to the user
-(docs/adr/0172-large-files.md).
+(docs/adr/jobs.md).
 
 The node has no key. So it asks the agreeing members for the list of the chunks, and takes the one that most of them
 give. A download is saved together with the end of its job, continues after a restart, and needs no client. The members

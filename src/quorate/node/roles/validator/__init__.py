@@ -1,1 +1,1 @@
-"""A validator keeps the ledger in the order that a consensus engine gives it (docs/adr/0074)."""
+"""A validator keeps the ledger in the order that a consensus engine gives it (docs/adr/ledger.md)."""

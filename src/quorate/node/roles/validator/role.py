@@ -61,7 +61,7 @@ BLOCK_LAG_MS = 15_000
 
 
 class WasteBudget:
-    """Limits the bytes that a submitter puts into the engine's blocks in vain (docs/adr/0074).
+    """Limits the bytes that a submitter puts into the engine's blocks in vain (docs/adr/ledger.md).
 
     A validator charges what it passes on itself, and gives it back when the ledger accepts it. It never charges for
     what it finds in a block, because another validator can name any submitter there."""

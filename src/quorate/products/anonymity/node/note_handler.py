@@ -1,5 +1,5 @@
 """The handler for notes, which every node has. It shows their trees, and brings notes and spends to the ledger
-(docs/adr/0146). It saves nothing, so every question may be repeated.
+(docs/adr/privacy.md). It saves nothing, so every question may be repeated.
 """
 
 from __future__ import annotations

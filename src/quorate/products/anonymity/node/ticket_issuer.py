@@ -1,5 +1,5 @@
 """The handler for tickets, which every requester's node has. It signs tickets blindly for those who have paid, and lets
-in the fresh identities that bring one (docs/adr/0105).
+in the fresh identities that bring one (docs/adr/privacy.md).
 
 The ledger has the keys and the purchases, so every question may be repeated, also after a restart.
 """

@@ -1,4 +1,4 @@
-"""Puts one case into one zip. `export_check.py` checks it. docs/reference/rules/clauses.md lists its
+"""Puts one case into one zip. `export_check.py` checks it. docs/spec/clauses.md lists its
 files.
 
 The check of the case chooses the files: a zip has exactly those that the check reads. So the office learns first if its

@@ -1,4 +1,4 @@
-"""Reads the file of a clause, and rejects what could not run. docs/reference/rules/clauses.md describes its keys."""
+"""Reads the file of a clause, and rejects what could not run. docs/spec/clauses.md describes its keys."""
 
 from __future__ import annotations
 

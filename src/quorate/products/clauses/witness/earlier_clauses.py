@@ -1,4 +1,4 @@
-"""Which clauses are older than the rule that a paying clause names its operators (docs/adr/0162).
+"""Which clauses are older than the rule that a paying clause names its operators (docs/adr/clauses.md).
 
 Dates in a log are the office's word, so they do not count. What counts is the witness's own copy of the log from an
 earlier release, and an anchor or a receipt that the ledger has signed under an earlier protocol.

@@ -1,4 +1,5 @@
-"""Chooses the edition of a Python app. A service keeps its edition until its owner names another (docs/adr/0164)."""
+"""Chooses the edition of a Python app. A service keeps its edition until its owner names another
+(docs/adr/services.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The autoscaler: how many read replicas the load of a service asks for (docs/adr/0138).
+"""The autoscaler: how many read replicas the load of a service asks for (docs/adr/services.md).
 
 The load is how busy its members are with reads, on average. Each change aims at a load of 50 %. That is far from both
 marks, so the number does not swing.

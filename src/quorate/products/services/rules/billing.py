@@ -1,4 +1,5 @@
-"""What one seat has seen since the last bill: the bill that it would propose, and those that it signs (docs/adr/0138).
+"""What one seat has seen since the last bill: the bill that it would propose, and those that it signs
+(docs/adr/services.md).
 
 A seat signs no more than it has seen itself. Three must sign, so one liar cannot raise a bill. A bill may put off
 only the fuel of the last minutes: the service halts once unbilled work reaches the limit of a day.

@@ -1,4 +1,4 @@
-"""The rules by which the members of a native service decide a block before it is opened (docs/adr/0175).
+"""The rules by which the members of a native service decide a block before it is opened (docs/adr/services.md).
 
 Two runs of a native call may end differently. So the leader first sends a draft, and each member runs it and signs the
 digest of each message's end. The block is a prefix of the draft. It names the ends that a quorum has reached, and its

@@ -1,4 +1,4 @@
-"""A gateway signs each message of a visitor, and every member checks that (docs/adr/0160).
+"""A gateway signs each message of a visitor, and every member checks that (docs/adr/services.md).
 
 A leader may be a gateway too, and could sign a visitor's message again with other headers. So the name of a message
 follows from its headers: with other ones it is another message, and the visitor's own still waits.

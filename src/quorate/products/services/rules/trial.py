@@ -1,6 +1,6 @@
 """Tries a release on a throw-away copy of a service's state: its start, what that does to the data, and some pages.
 
-Nobody votes on a trial. It advises the owner, so it can grow stricter without a new edition (docs/adr/0164).
+Nobody votes on a trial. It advises the owner, so it can grow stricter without a new edition (docs/adr/services.md).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The limits of large bodies in transit, and when an upload may wait for a block (docs/adr/0139).
+"""The limits of large bodies in transit, and when an upload may wait for a block (docs/adr/services.md).
 
 An upload is kept out of the queue until enough seats have its body. So no block waits for a transfer, and no seat
 suspects its leader because of a body that a gateway has withheld.

@@ -1,4 +1,5 @@
-"""Runs the requests of a service in jailed workers: one for its messages, and one for its reads (docs/adr/0137)."""
+"""Runs the requests of a service in jailed workers: one for its messages, and one for its reads
+(docs/adr/services.md)."""
 
 from __future__ import annotations
 

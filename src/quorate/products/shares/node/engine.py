@@ -1,5 +1,6 @@
 """The engine of a provider that serves shares jobs. It joins a party's worker to the two other members, and passes all
-other tasks on (ADR 0081). Frames take no turn of the node, and nothing of a session is saved before its claim."""
+other tasks on (docs/adr/secret-shares.md). Frames take no turn of the node, and nothing of a session is saved before
+its claim."""
 
 from __future__ import annotations
 

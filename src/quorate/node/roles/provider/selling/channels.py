@@ -1,5 +1,5 @@
 """A provider's side of its channels: checks that a channel can pay, takes vouchers, and hands out no more results to a
-payer that owes a slice (docs/adr/0114)."""
+payer that owes a slice (docs/adr/market.md)."""
 
 from __future__ import annotations
 

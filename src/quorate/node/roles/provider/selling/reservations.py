@@ -1,4 +1,5 @@
-"""A provider's reservations. What is paid for one is in its channel, so a booking never changes (docs/adr/0116)."""
+"""A provider's reservations. What is paid for one is in its channel, so a booking never changes
+(docs/adr/market.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A requester's side of its channels: chooses one for a job of one place, and signs vouchers (docs/adr/0114)."""
+"""A requester's side of its channels: chooses one for a job of one place, and signs vouchers (docs/adr/market.md)."""
 
 from __future__ import annotations
 

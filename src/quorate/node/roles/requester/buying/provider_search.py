@@ -1,4 +1,4 @@
-"""Asks the mesh for providers, and passes those that answer to `Offers` (docs/adr/0110).
+"""Asks the mesh for providers, and passes those that answer to `Offers` (docs/adr/market.md).
 
 In a small network one question reaches everybody. In a large one each need has its search, which goes from ring to
 ring until enough offers fit. A search that found too few is repeated when it is next needed, after a growing pause.

@@ -1,4 +1,4 @@
-"""A buyer's reservations: asks for machines, books them, and pays each minute through a channel (docs/adr/0116).
+"""A buyer's reservations: asks for machines, books them, and pays each minute through a channel (docs/adr/market.md).
 
     offered ──the user's channel──▶ booking ──the provider has the first payment──▶ kept ──▶ ended: the channel closes
 

@@ -1,4 +1,4 @@
-"""The `Backend` of a node: it finds a service by its name, and visits its members (docs/adr/0139)."""
+"""The `Backend` of a node: it finds a service by its name, and visits its members (docs/adr/services.md)."""
 
 from __future__ import annotations
 
