@@ -25,7 +25,8 @@ class OlderText:
         self.needs = OLDEST
         self._source = source
         self._fields: list[ast.expr] = []
-        pieces, at = [], 0
+        pieces = []
+        at = 0
         while found := _STATEMENT.search(source, at):
             older, end = self._rewritten(found)
             pieces += [source[at : found.start()], older]
@@ -67,7 +68,8 @@ class OlderText:
             self.needs = max(self.needs, (3, 14))
         older = prefix.replace("t", "f") + quote
         while (mark := marks.search(self._source, at)) and mark[0] != "\n":
-            older, at = older + self._source[at : mark.end()], mark.end()
+            older = older + self._source[at : mark.end()]
+            at = mark.end()
             if mark[0] == quote:
                 return older, at
             if mark[0] == "{":
@@ -98,7 +100,8 @@ class OlderText:
 
     def _end(self, start: int, ends: str) -> int:
         """The place of the first of `ends` that stands in no string and in no further bracket."""
-        depth, at = 0, start
+        depth = 0
+        at = start
         while found := _EXPRESSION.search(self._source, at):
             if not depth and found[0] in ends:
                 return found.start()

@@ -122,7 +122,8 @@ def read_further_modules(checkout: Checkout, run: RecipeRun) -> dict[str, bytes]
 
 def _find_package(checkout: Checkout, member: str) -> Path | None:
     """Return the folder of the checkout in which a carried package lies. `member` is the path of one of its files."""
-    top, homes = member.partition("/")[0], []
+    top = member.partition("/")[0]
+    homes = []
     for folder, folders, files in os.walk(checkout.top):
         # Environments and unpacked bundles have copies, which are not the project's source.
         is_bundle = RECIPE in files and OUTCOME in files
@@ -144,7 +145,8 @@ def _read_input(checkout: Checkout, run: RecipeRun, path: str) -> bytes:
         above = (folder / name_of(path) for folder in checkout.folder.parents if folder.is_relative_to(checkout.top))
         source = next(filter(Path.is_file, above), source)
     if not source.is_file():
-        name, made_in = printable(name_of(path)), printable(read_start(run.recipe).folder)
+        name = printable(name_of(path))
+        made_in = printable(read_start(run.recipe).folder)
         said = f"nothing was run, because {printable(str(checkout.folder))} does not contain {name}"
         fix = f"restore it, or add --file {name}=PATH"
         fix += "" if made_in == str(checkout.folder) else f", or pass the directory that corresponds to {made_in}"

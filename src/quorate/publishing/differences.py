@@ -65,7 +65,8 @@ def find_differences(first: Element, again: Element) -> Iterator[Difference]:
         yield Difference(f"the run ended as {ends[0]}, and now as {ends[1]}")
     if first.written != again.written:
         yield _compare("standard output", "", first.written, again.written)
-    old_files, new_files = list_contents(first.files), list_contents(again.files)
+    old_files = list_contents(first.files)
+    new_files = list_contents(again.files)
     for path in sorted(old_files.keys() | new_files.keys()):
         name = f"the file {printable(name_of(path))!r}"
         if path not in old_files or path not in new_files:
@@ -110,7 +111,8 @@ def _open_content(content: FileContent) -> BinaryIO:
 
 def _compare_streams(name: str, path: str, sizes: str, old: BinaryIO, new: BinaryIO) -> Difference:
     place, line, line_start = _find_first_difference(old, new)
-    old_lines, new_lines = _count_lines(old), _count_lines(new)
+    old_lines = _count_lines(old)
+    new_lines = _count_lines(new)
     if old_lines is None or new_lines is None:
         return Difference(f"{name} differs at byte {place:,} {sizes}", path)
     before = min(place, EXCERPT_BYTES)
@@ -127,9 +129,12 @@ def _compare_streams(name: str, path: str, sizes: str, old: BinaryIO, new: Binar
 
 def _find_first_difference(old: BinaryIO, new: BinaryIO) -> tuple[int, int, int]:
     """Return its offset, the number of its line, and the offset of that line."""
-    place, line, line_start = 0, 1, 0
+    place = 0
+    line = 1
+    line_start = 0
     while True:
-        one, other = old.read(COPY_BYTES), new.read(COPY_BYTES)
+        one = old.read(COPY_BYTES)
+        other = new.read(COPY_BYTES)
         common = one if one == other else one[: count_common_bytes(one, other)]
         if line_ends := common.count(b"\n"):
             line += line_ends
@@ -157,10 +162,15 @@ def _read_at(file: BinaryIO, offset: int, size_bytes: int) -> bytes:
 
 def _compare_numbers(old: bytes, new: bytes, first_line: int) -> NumberDifferences | None:
     is_complete = max(len(old), len(new)) <= NUMBER_BYTES_MAX
-    old, new = old[:NUMBER_BYTES_MAX], new[:NUMBER_BYTES_MAX]
+    old = old[:NUMBER_BYTES_MAX]
+    new = new[:NUMBER_BYTES_MAX]
     whole_lines = None if is_complete else min(old.count(b"\n"), new.count(b"\n"))
     lines = islice(zip(io.BytesIO(old), io.BytesIO(new), strict=False), whole_lines)
-    count, absolute_max, relative_max, worst_line, other_lines = 0, 0.0, -1.0, 0, 0
+    count = 0
+    absolute_max = 0.0
+    relative_max = -1.0
+    worst_line = 0
+    other_lines = 0
     for number, (one, other) in enumerate(lines, first_line):
         pairs = [] if one == other else _pair_numbers(one, other)
         other_lines += one != other and not pairs
@@ -169,13 +179,15 @@ def _compare_numbers(old: bytes, new: bytes, first_line: int) -> NumberDifferenc
             count += 1
             absolute_max = max(absolute_max, abs(before - after))
             if relative > relative_max:
-                relative_max, worst_line = relative, number
+                relative_max = relative
+                worst_line = number
     return NumberDifferences(count, absolute_max, relative_max, worst_line, other_lines, is_complete) if count else None
 
 
 def _pair_numbers(one: bytes, other: bytes) -> list[tuple[float, float]]:
     """Return the numbers that differ, if the lines differ in nothing else but the spaces that align them."""
-    old, new = _NUMBER.split(one), _NUMBER.split(other)
+    old = _NUMBER.split(one)
+    new = _NUMBER.split(other)
     if [text.split() for text in old[::2]] != [text.split() for text in new[::2]]:
         return []
     pairs = zip(map(float, old[1::2]), map(float, new[1::2]), strict=True)

@@ -168,7 +168,9 @@ async def _fetch_from_node(api: ApiClient, data: DataSet, draft: LargeFolderDraf
     from quorate.client.data.datasets import blocks_at_node
 
     read_block = blocks_at_node(api, (data,))
-    block, number, files = b"", 0, []
+    block = b""
+    number = 0
+    files = []
     for file in data.files:
         digest = hashlib.sha256()
         with draft.create() as (target, place):

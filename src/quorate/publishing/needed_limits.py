@@ -66,7 +66,8 @@ def round_up(amount: int) -> int:
 def check_memory(recipe: Recipe, outcome: RunOutcome, *, may_try: bool) -> str:
     """If this machine has less memory than the recipe, return a warning if the run `may_try` it, and otherwise raise
     UnsupportedMachine. Large results do not count, because this machine writes them to its disk."""
-    needed_bytes, own_bytes = recipe.limits.memory_bytes, machine_memory_bytes()
+    needed_bytes = recipe.limits.memory_bytes
+    own_bytes = machine_memory_bytes()
     if needed_bytes - _measure_large_results(outcome) * SPACE_MARGIN <= own_bytes:
         return ""
     said = (

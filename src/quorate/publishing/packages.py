@@ -102,7 +102,8 @@ async def save_archive(run: RecipeRun, folder: Path) -> tuple[int, int]:
     """Copy the runtime's files and the packages into `folder`. Return their number and their size in bytes."""
     from quorate.execute.runtimes.install import wheel_of
 
-    files, runtime = NativeStore().files, run.recipe.runtime
+    files = NativeStore().files
+    runtime = run.recipe.runtime
     packages: list[PinnedPackage]
     if isinstance(runtime, NativeRuntime):
         packages = [*list_root_files(), *build_lock(runtime).packages]

@@ -183,7 +183,8 @@ def draft_run(run: RecipeRun, *, on_network: bool = False, budget_micro: int | N
 
     It has at least the usual time, fuel and room for output. A script cannot see those, and another machine may be
     slower."""
-    recipe, limits = run.recipe, run.recipe.limits
+    recipe = run.recipe
+    limits = run.recipe.limits
     given = build_input(recipe, run.files, run.stdin, started_ms=0)
     asked = AskedLimits(
         memory_bytes=limits.memory_bytes,

@@ -39,7 +39,8 @@ from quorate.scripts.excluded_files import KEY_FILE_BYTES, PRIVATE_KEY, has_pass
 
 OPENING_SUFFIX = ".opening"
 SALT_BYTES = 32
-_SEARCHED_FILES_MAX, _SEARCHED_BYTES_MIN = 100, 64
+_SEARCHED_FILES_MAX = 100
+_SEARCHED_BYTES_MIN = 64
 """A search inside other files takes time, and finds a short text by chance."""
 _SECRET_VARIABLE = re.compile(r"(?i)(.*_)?(token|secret|passw(or)?d|pass|pwd|pat|(api|access|private|secret)_?key)s?")
 

@@ -51,7 +51,8 @@ def with_needs(request: RunRequest, script_name: str, needs: Sequence[Need]) -> 
     if doubtful and request.ask is not None:
         end = f"{request.readers}. Send?" if request.readers else "The job stays on this machine. Let it read them?"
         if not request.ask(f"{script_name} reads {_described(doubtful)}. {end}"):
-            request, needs = replace(request, needed="skip"), [need for need in needs if need not in doubtful]
+            request = replace(request, needed="skip")
+            needs = [need for need in needs if need not in doubtful]
     if not request.readers and (taken := [need for need in needs if need not in doubtful]):
         request.note(f"{script_name} reads {_described(taken)}: included; the job stays on this machine")
     options = [option for need in needs for option in need.options]

@@ -77,13 +77,15 @@ def placed(named: Named) -> tuple[str, Path]:
     if "=" in text and not os.path.lexists(text):
         name, _, source = text.partition("=")
         return name, Path(expanded(source))
-    whole, here = Path(os.path.abspath(text)), Path.cwd()
+    whole = Path(os.path.abspath(text))
+    here = Path.cwd()
     below = whole.is_relative_to(here) and here != here.parent
     return "/".join(whole.relative_to(here).parts) if below else whole.name, Path(text)
 
 
 def _each(files: Iterable[Named], folders: Iterable[Named], sieve: Sieve) -> Iterator[FoundFile]:
-    single, whole = [placed(named) for named in files], [placed(named) for named in folders]
+    single = [placed(named) for named in files]
+    whole = [placed(named) for named in folders]
     for path, source in single:
         yield _file(path, source, "file")
     named = {path for path, _ in (*single, *whole)}
@@ -108,8 +110,10 @@ class _Walk(NamedTuple):
         above = (*above, Path(os.path.realpath(folder)))
         self.sieve.folders.append(path)
         for name in names:
-            inner, source = f"{path}/{name}" if path else name, folder / name
-            is_folder, is_link = os.path.isdir(source), os.path.islink(source)
+            inner = f"{path}/{name}" if path else name
+            source = folder / name
+            is_folder = os.path.isdir(source)
+            is_link = os.path.islink(source)
             if inner in self.named and (is_link or not Sieve().passes(source, self.top, is_folder=is_folder)):
                 continue
             if not self.sieve.passes(source, self.top, is_folder=is_folder):

@@ -39,7 +39,8 @@ def folders_for(request: RunRequest, code: bytes, paths: Collection[str], *, is_
             what = f"a script that saves its state, or opens its files as /NAME, cannot use {name_of(far)}"
             raise BadScript(what, field="program", fix="move that into the working directory")
         return JobFolders()
-    folders, program = usual_folders(request), Path(request.program)
+    folders = usual_folders(request)
+    program = Path(request.program)
     if is_native and re.match(_OF_THE_JAIL, folders.folder):
         folders = folders._replace(folder="/_" * folders.folder.count("/"))
     is_apart = not request.is_uploaded and program.is_file() and not program.resolve().is_relative_to(Path.cwd())

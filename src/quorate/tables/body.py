@@ -176,7 +176,8 @@ def _second_header(grid: Grid, header: Header, is_data: Any) -> int | None:
         at = next((at for at in range(start, min(start + 4, grid.height - 1)) if any(grid.row(at)[1:])), None)
         if at is None or not is_data[at] or Kind.NUMBER not in grid.kinds(at + 1)[1:]:
             continue
-        row, kinds = grid.row(at), grid.kinds(at)
+        row = grid.row(at)
+        kinds = grid.kinds(at)
         numbers = [column for column, kind in enumerate(kinds) if kind is Kind.NUMBER]
         if not numbers and any(kinds[one] is Kind.TEXT and grid.kinds(at + 1)[one] is Kind.NUMBER for one in columns):
             return at
@@ -189,10 +190,12 @@ def _second_header(grid: Grid, header: Header, is_data: Any) -> int | None:
 
 def _footer(grid: Grid, header: Header, rows: Any) -> list[int]:
     """All from the first note on, among the last rows that have no figures."""
-    tail, start = rows[1:][-FOOTER_ROWS_MAX:].tolist(), grid.height
+    tail = rows[1:][-FOOTER_ROWS_MAX:].tolist()
+    start = grid.height
     columns = [column for column in header.numeric if column] or header.numeric
     for at in reversed(tail):
-        cells, kinds = list(filter(None, grid.row(at))), grid.kinds(at)
+        cells = list(filter(None, grid.row(at)))
+        kinds = grid.kinds(at)
         is_short = grid.widths[at] < grid.widths[rows[0]]
         is_note = bool(NOTE.match(cells[0]))
         if any(kinds[column] is Kind.NUMBER for column in columns):
@@ -222,7 +225,8 @@ def _is_cut_sentence(grid: Grid, at: int, usual: int) -> bool:
 def _require_even_rows(grid: Grid, header: Header, rows: Any, name: str, options: ReadingOptions) -> None:
     """In a row with more or fewer cells, the numbers may stand in the wrong columns."""
     named = header.rows or [rows[np.argsort(grid.widths[rows])[len(rows) // 2]]]
-    width, widths = int(grid.widths[named].max()), grid.widths[rows]
+    width = int(grid.widths[named].max())
+    widths = grid.widths[rows]
     if widths.min() == widths.max() == width:
         return
     is_long = np.zeros(len(rows), bool)

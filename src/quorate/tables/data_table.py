@@ -223,7 +223,8 @@ class DataTable(Mapping[str, Column]):
         and `categories` their possible strings, by name. For internal use.
         """
         self._places, each = (self._places, places) if isinstance(places, Mapping) else (places, {})
-        digits, ends = self._titled(each, "places"), self._titled(ranges, "ranges")
+        digits = self._titled(each, "places")
+        ends = self._titled(ranges, "ranges")
         listed = self._titled(categories, "categories")
         for title in {**digits, **ends, **listed}:
             if title in listed and (title in digits or title in ends):

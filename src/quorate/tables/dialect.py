@@ -74,7 +74,8 @@ def _heads(sign: str, sample: str) -> bool:
         return True
     above = sample[: sample.rfind("\n", 0, sample.index(sign)) + 1]
     commas = Dialect(",")
-    rows, count = commas.first_rows(sample), len(commas.first_rows(above))
+    rows = commas.first_rows(sample)
+    count = len(commas.first_rows(above))
     widths = {len(row) for row in rows[max(count - 1, 0) : count + 5]}
     first, *others = [list(map(kind_of, row)) for row in Dialect(sign).first_rows(sample[len(above) :])[:2]] or [[]]
     is_header = Kind.NUMBER not in first and any(kinds.count(Kind.NUMBER) > 1 for kinds in others)

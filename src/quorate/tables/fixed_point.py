@@ -98,7 +98,8 @@ def categories_of(cells: Sequence[Any], name: str, listed: Sequence[Any], where:
         if is_absent(cells[at]):
             fix = "skip such rows with --missing drop"
             raise BadTable(what_is_wrong(cells[at]), field=where(at), fix=fix)
-        said, limit = f"{str(cells[at])[:40]!r} is not among the categories", ", ".join(codes)[:200]
+        said = f"{str(cells[at])[:40]!r} is not among the categories"
+        limit = ", ".join(codes)[:200]
         raise BadTable(said, field=where(at), limit=limit, fix="add its value to the categories, or use --skip-rows")
     return Column(name, integers, 0, 0, len(codes) - 1, tuple(listed))
 
@@ -121,7 +122,8 @@ def what_is_wrong(cell: Any) -> str:
 
 def _range_around(integers: Any, places: int) -> tuple[int, int]:
     """Operators see the range, so it must not give away the smallest or the largest number."""
-    least, most = int(integers.min()), int(integers.max())
+    least = int(integers.min())
+    most = int(integers.max())
     if places > FOUND_PLACES_MAX and max(-least, most) < 10**places:  # a range up to 1 would leave no room for a sum
         high = 1 << (max(-least, most, 1) - 1).bit_length()
         return -high if least < 0 else 0, high

@@ -139,7 +139,8 @@ def _with_odd_rows(columns: list[Any], odd: dict[int, str], dialect: Dialect, na
     widths = np.full(len(columns[0]) + len(odd), len(columns), np.int32)
     if not odd:
         return Grid([TextColumn(column) for column in columns], widths)
-    indexes, parts = list(odd), [[column] for column in columns]
+    indexes = list(odd)
+    parts = [[column] for column in columns]
     for start in range(0, len(odd), ODD_ROWS_AT_ONCE):
         batch = indexes[start : start + ODD_ROWS_AT_ONCE]
         rows = [next(dialect.rows(odd[at]), []) for at in batch]

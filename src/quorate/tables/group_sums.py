@@ -33,7 +33,8 @@ def summing_group(sums: RowSums, keys: Sequence[TextColumn], left: Any, has_numb
     if len(rows) < 6:
         return None
     for values, unit, inside in _candidates(sums, rows, keys, has_number):
-        own, others = values[inside].sum(), values[~inside].sum()
+        own = values[inside].sum()
+        others = values[~inside].sum()
         if own <= 0 or others < own / 2:
             continue
         # 100 + 200 = 300 is as likely as 1 + 2 = 3.
@@ -63,7 +64,8 @@ def share_proved(sums: RowSums, keys: Sequence[TextColumn], totals: Any, parts: 
     def summed(columns: Sequence[Any], rows: Any) -> Any:
         return np.array([np.bincount(groups[rows], column[rows], groups.max() + 1) for column in columns])
 
-    stated, added = summed(sums.columns, totals), summed(sums.columns, parts)
+    stated = summed(sums.columns, totals)
+    added = summed(sums.columns, parts)
     counts = summed([column != 0 for column in sums.columns], parts)
     is_known = (counts > 1) & (stated != 0) & (summed(sums.gaps, np.r_[totals, parts]) == 0)
     fits = is_known & sums.agree(stated, added, counts)
@@ -89,7 +91,8 @@ def blank_category(sums: RowSums, keys: Sequence[TextColumn], rows: Any) -> list
 
 
 def _adds_up_roughly(values: Any, inside: Any, periods: Any) -> bool:
-    own, others = np.bincount(periods, values * inside), np.bincount(periods, values * ~inside)
+    own = np.bincount(periods, values * inside)
+    others = np.bincount(periods, values * ~inside)
     fits = abs(own - others) < ROUGHLY * own
     return bool(len(set(own[fits])) >= 3 and fits.sum() >= 0.8 * np.count_nonzero(own))
 
@@ -114,7 +117,8 @@ def _candidates(sums: RowSums, rows: Any, keys: Sequence[TextColumn], has_number
     labels = [key.take(rows[sample]).distinct()[1] for key in keys]
     sections = None if has_number.all() else np.cumsum(~has_number)[rows]
     for values, unit, top in zip(columns, sums.units[:, 0], tops, strict=True):
-        some, at = values[sample], np.searchsorted(sample, top)
+        some = values[sample]
+        at = np.searchsorted(sample, top)
         for key, codes in zip(keys, labels, strict=True):
             own = some[codes == codes[at]]
             if 2 * TIMES_MAX * own.sum() > some.sum() and own.mean() > 1.2 * some.mean():
@@ -134,7 +138,8 @@ def _periods(inside: Any, rows: Any, keys: Sequence[TextColumn]) -> Iterator[Any
 
 
 def _adds_up(values: Any, inside: Any, periods: Any) -> bool:
-    own, others = np.bincount(periods, values * inside), np.bincount(periods, values * ~inside)
+    own = np.bincount(periods, values * inside)
+    others = np.bincount(periods, values * ~inside)
     errors = abs(own - others)
     fits = errors < CLOSE * own
     sizes, first = np.unique(own[fits], return_index=True)  # a sum that repeats counts once

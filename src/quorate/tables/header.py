@@ -74,7 +74,8 @@ def offer_header(number: int, meaning: str) -> Choice:
 
 def has_years(grid: Grid, at: int, columns: list[int]) -> bool:
     """Whether these cells are years, recent or close to one another, above cells that are not."""
-    row, below = grid.row(at), grid.row(at + 1)
+    row = grid.row(at)
+    below = grid.row(at + 1)
     if len(columns) < 2 or not all(YEAR.fullmatch(row[one]) and not YEAR.fullmatch(below[one]) for one in columns):
         return False
     years = sorted({int(row[one][:4]) for one in columns})
@@ -146,7 +147,8 @@ def _first_row(
 
 
 def _is_title(grid: Grid, at: int, below: int, usual: int, numeric: list[int]) -> bool:
-    row, count = grid.row(at), _filled(grid, at)
+    row = grid.row(at)
+    count = _filled(grid, at)
     if 2 * count <= usual and not (not row[0] and numeric and row[numeric[-1]]):
         return True
     if row[0].endswith(":") and count <= 2 < usual:
@@ -174,7 +176,8 @@ def _are_years(cells: list[str]) -> bool:
 
 
 def _is_data(grid: Grid, at: int, data: list[int], numeric: list[int]) -> bool:
-    row, kinds = grid.row(at), grid.kinds(at)
+    row = grid.row(at)
+    kinds = grid.kinds(at)
     columns = [column for column in numeric if kinds[column] is Kind.NUMBER]
     if not columns or any(kinds[column] is Kind.TEXT for column in numeric):
         return False
@@ -197,7 +200,9 @@ def _are_column_numbers(row: list[str]) -> bool:
 
 def _continues(grid: Grid, above: int, at: int, numeric: list[int], is_stated: bool) -> bool | None:
     """Whether a row has more names, or units; None if only the user knows. Words in place of numbers are data."""
-    row, upper, kinds = grid.row(at), grid.row(above), grid.kinds(at)
+    row = grid.row(at)
+    upper = grid.row(above)
+    kinds = grid.kinds(at)
     if row == upper:
         return False
     if all(re.fullmatch(r":?[-=]{3,}:?|", cell) for cell in row):

@@ -98,7 +98,8 @@ def _by_indent(depths: list[int]) -> Any:
 
 def _holding(parents: Any, own: Any, counts: Any) -> Any:
     """A mask of the names whose amount confirms that they hold their children. Serial numbers have prefixes too."""
-    children, added = np.bincount(parents)[:-1], np.bincount(parents, own)[:-1]
+    children = np.bincount(parents)[:-1]
+    added = np.bincount(parents, own)[:-1]
     is_split = (children > 1) & (np.bincount(parents, counts)[:-1] > counts) & (own > 0)
     is_exact = is_split & (own >= 10**BEYOND_CHANCE) & (abs(own - added) < 0.5)
     if len(set(own[is_exact])) >= max(2, is_split.sum() / 20):

@@ -104,7 +104,8 @@ def _by_labels(sums: RowSums, labels: Labels, left: Any) -> tuple[Any, Any, Any]
     # A firm named Total or All Saints is one of the parts, so the widest choice of labels is not the only one tried.
     last = labels.hinted & (np.arange(sums.height) == np.flatnonzero(labels.hinted)[-1])
     for marked in (labels.hinted, labels.phrases | labels.summaries, labels.sums | labels.summaries, last):
-        rows, parts = np.flatnonzero(marked & left), left & ~marked
+        rows = np.flatnonzero(marked & left)
+        parts = left & ~marked
         if not len(rows) or not parts.any():
             continue
         share = _share_adding_up(sums, rows, parts, labels.summaries[rows])
@@ -160,7 +161,8 @@ def _is_plainly_named(sums: RowSums, labels: Labels, rows: Any, parts: Any, all_
 
 def _named_subtotals(sums: RowSums, labels: Labels, has_number: Any) -> Any:
     """The rows such as Total East, on any level. If a third add up, the others may have gaps among their parts."""
-    rows, parts = np.flatnonzero(labels.phrases & has_number), np.flatnonzero(has_number & ~labels.phrases)
+    rows = np.flatnonzero(labels.phrases & has_number)
+    parts = np.flatnonzero(has_number & ~labels.phrases)
     if not 0 < len(rows) <= len(parts):
         return []
     for span in ((np.r_[0, rows[:-1]], rows), (rows, np.r_[rows[1:], sums.height])):
@@ -178,8 +180,11 @@ def _fits_known_cells(sums: RowSums, totals: Any, parts: Any) -> bool:
     """Whether the totals together are the sum of the parts, but for rounding and for what the gaps may hide."""
     if not 0 < 2 * np.count_nonzero(totals) <= np.count_nonzero(parts):
         return False
-    stated, known = sums.values(totals), sums.values(parts)
-    whole, added, largest = stated.sum(axis=1), known.sum(axis=1), known.max(axis=1)
+    stated = sums.values(totals)
+    known = sums.values(parts)
+    whole = stated.sum(axis=1)
+    added = known.sum(axis=1)
+    largest = known.max(axis=1)
     hidden = np.minimum(largest * [np.count_nonzero(gaps & parts) for gaps in sums.gaps], added)
     slack = np.minimum(sums.units[:, 0] * known.shape[1] / 2, 0.02 * whole)
     is_amount = (stated.max(axis=1) > largest) & (np.count_nonzero(known, axis=1) > 1)
@@ -197,7 +202,8 @@ def _is_ordinary(sums: RowSums, labels: Labels, rows: Any, parts: Any) -> bool:
     unless some counts dwarf it."""
     codes = labels.categories.codes if labels.categories and len(rows) > 1 else np.arange(sums.height)
     is_deep = min(len(set(codes[parts & side])) for side in (codes < codes[rows[0]], codes > codes[rows[0]])) > 10
-    own, largest = sums.values(rows).max(axis=1), sums.values(parts).max(axis=1)
+    own = sums.values(rows).max(axis=1)
+    largest = sums.values(parts).max(axis=1)
     is_small = len(rows) == 1 or ((own > 0) & (20 * own < largest) & (sums.units[:, 0] == 1)).any()
     return bool(is_deep and is_small and (own <= largest).all())
 
@@ -209,7 +215,8 @@ def _is_outside(parts: Any) -> Any:
 
 def _is_rough_total(sums: RowSums, row: int, parts: Any) -> bool:
     """It is the sum of a first breakdown, or close to the sum of many parts in several columns."""
-    value, whole = sums.values(row), sums.values(parts).sum(axis=1)
+    value = sums.values(row)
+    whole = sums.values(parts).sum(axis=1)
     close = np.count_nonzero(abs(value - whole) < 0.02 * abs(value))
     return bool(len(parts) >= 10 and close >= 3) or sums.breakdown_end(row, parts) is not None
 
@@ -218,7 +225,8 @@ def _share_adding_up(sums: RowSums, rows: Any, parts: Any, is_summary: Any) -> A
     """For each row, the share of its numbers that are the sum of the parts: of all, of those above it, or of those up
     to the next such row on either side. For a summary, their mean counts too."""
     values = sums.values(rows)
-    top, bottom = np.zeros_like(rows), np.full_like(rows, sums.height)
+    top = np.zeros_like(rows)
+    bottom = np.full_like(rows, sums.height)
     best = np.zeros(len(rows))
     for span in ((top, bottom), (top, rows), (np.r_[0, rows[:-1]], rows), (rows, np.r_[rows[1:], sums.height])):
         added, counts = sums.between(parts, *span)
@@ -236,8 +244,10 @@ def _share_adding_up(sums: RowSums, rows: Any, parts: Any, is_summary: Any) -> A
 
 def _could_be_totals(sums: RowSums, rows: Any, parts: Any, is_plain: bool) -> bool:
     """Totals fail to add up if parts are withheld or overlap, or if the numbers are rates."""
-    values, others = sums.values(rows), sums.values(parts)
-    together, whole = values.sum(axis=1), others.sum(axis=1)
+    values = sums.values(rows)
+    others = sums.values(parts)
+    together = values.sum(axis=1)
+    whole = others.sum(axis=1)
     if not is_plain:
         return 2 * len(rows) <= others.shape[1] and bool((abs(together - whole) < 0.01 * abs(whole)).any())
     if len(rows) > 5 * others.shape[1]:  # an extract that has only the rows for "Sex: Total"
@@ -258,7 +268,8 @@ def _total_categories(sums: RowSums, categories: Categories, has_number: Any) ->
     if is_part.any():
         means = np.array([np.bincount(codes, column) for column in sums.columns]) / np.maximum(counts, 1)
         parts = means[:, is_part]
-        low, high = parts.min(axis=1, keepdims=True), parts.max(axis=1, keepdims=True)
+        low = parts.min(axis=1, keepdims=True)
+        high = parts.max(axis=1, keepdims=True)
         is_largest = ((low >= 0) & (means > high) & (means > 1.5 * parts.mean(axis=1, keepdims=True))).any(axis=0)
         is_central = ((low < means) & (means < high)).any(axis=0) & (counts > 1) & (len(counts) <= SHORT_LIST_MAX)
         is_regular = (2 * counts >= np.median(counts[is_part])) & (counts <= 2 * counts[is_part].max())

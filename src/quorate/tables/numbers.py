@@ -50,7 +50,8 @@ class Numbers:
 
     def merge(self, rows: Any, own: Numbers) -> Numbers:
         """Return these numbers with `own` in place of those at the ascending indexes `rows`."""
-        floats, gaps = self.floats.copy(), self.gaps.copy()
+        floats = self.floats.copy()
+        gaps = self.gaps.copy()
         floats[rows] = own.floats
         gaps[rows] = own.gaps
 

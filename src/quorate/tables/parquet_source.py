@@ -85,7 +85,8 @@ class ParquetSource(Source):
         return TextColumn(pa.concat_arrays([names.array.take(arrow_of(codes)) for names, codes in chunks]))
 
     def _unpacked_size(self, index: int) -> int:
-        title, kind = self.names[index], self.schema.types[index]
+        title = self.names[index]
+        kind = self.schema.types[index]
         if pa.types.is_nested(kind) or title not in self._paths:
             raise BadTable(
                 f"column {title} has the unsupported type {kind}",
@@ -93,7 +94,8 @@ class ParquetSource(Source):
                 fix="choose a column of numbers or text",
             )
         self._require_sound_statistics(title)
-        size, at = 0, self._paths.index(title)
+        size = 0
+        at = self._paths.index(title)
         for group in self._groups:
             self._require_rows(group.column(at).num_values if at < group.num_columns else 0, group.num_rows)
             size += group.column(at).total_uncompressed_size
@@ -154,7 +156,8 @@ def _shortened(chunk: Any) -> tuple[TextColumn, Any]:
 
 def _array_of(chunk: Any) -> Any:
     chunk.validate(full=True)
-    kind, nulls = chunk.type, numpy_of(chunk.is_null(), bool)
+    kind = chunk.type
+    nulls = numpy_of(chunk.is_null(), bool)
     if pa.types.is_dictionary(kind):
         listed = np.array([*_array_of(chunk.dictionary), None], object)
         return listed[np.where(nulls, -1, numpy_of(chunk.indices.cast(pa.int64()), np.int64))]

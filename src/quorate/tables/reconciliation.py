@@ -68,8 +68,10 @@ def _are_subtotals(sums: RowSums, totals: Any, rows: Any, keys: Sequence[TextCol
 
 def _excess(sums: RowSums, totals: Any, rows: Any) -> tuple[list[int], bool]:
     """The largest row if the columns of amounts mostly exceed their totals, and whether they mostly equal them."""
-    stated, parts = sums.values(totals), sums.values(rows)
-    whole, added = stated.sum(axis=1), parts.sum(axis=1)
+    stated = sums.values(totals)
+    parts = sums.values(rows)
+    whole = stated.sum(axis=1)
+    added = parts.sum(axis=1)
     is_amount = (stated.max(axis=1) >= parts.max(axis=1)) & (added > 0.9 * abs(parts).sum(axis=1))
     is_amount &= stated.mean(axis=1) > 1.2 * parts.mean(axis=1)
     is_amount &= [not (np.diff(column[:100]) == 1).all() for column in sums.columns]  # the numbers of the rows
@@ -102,7 +104,9 @@ def _above_subtotals(sums: RowSums, is_total: Any, rows: Any) -> list[int]:
     if not len(rows) or not is_total[rows[0] : rows[-1]].any():
         return []
     for row in {0, sums.height - 1} & {rows[0], rows[-1]}:
-        own, largest, parts = sums.values(row), sums.values(is_total).max(axis=1), sums.values(rows[rows != row])
+        own = sums.values(row)
+        largest = sums.values(is_total).max(axis=1)
+        parts = sums.values(rows[rows != row])
         floor = np.maximum(largest, parts.sum(axis=1))
         is_above = (own > floor) & (np.any(sums.gaps) | (own < (1 + UNLISTED_MAX) * floor))
         is_amount = is_above | (largest > parts.max(axis=1))  # rates do not count

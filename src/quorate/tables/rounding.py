@@ -97,7 +97,8 @@ def _short_decimals(floats: Any, digits: int) -> Rounded | None:
 def _long_decimals(numbers: Numbers, largest: float, digits: int, where: Where) -> Rounded:
     most = _most_places(largest, len(numbers.floats))
     for tried in sorted({max(0, min(most, FLOAT_DIGITS - digits)), most}):
-        integers, places = _integers(numbers, tried, where), tried
+        integers = _integers(numbers, tried, where)
+        places = tried
         while places and not (integers % 10).any():
             integers //= 10
             places -= 1
@@ -122,5 +123,6 @@ def _integers(numbers: Numbers, places: int, where: Where) -> Any:
 
 
 def _too_large(number: float, places: int, place: str) -> BadTable:
-    limit, fix = f"64 bits, including {places} decimal places", "use a larger unit, or fewer decimal places"
+    limit = f"64 bits, including {places} decimal places"
+    fix = "use a larger unit, or fewer decimal places"
     return BadTable(f"the value {number:g} is too large", field=place, limit=limit, fix=fix)

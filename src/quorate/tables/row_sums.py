@@ -56,7 +56,8 @@ class RowSums:
 
     def digits(self, row: int, parts: Any) -> float:
         """How many digits of the row agree with the sum of `parts`, or 0 if most columns disagree."""
-        value, addends = self.values([row]), self.values(parts)
+        value = self.values([row])
+        addends = self.values(parts)
         sums = addends.sum(axis=1, keepdims=True)
         agreeing = self.agree(value, sums, addends.shape[1])[:, 0]
         found = {}
@@ -97,7 +98,8 @@ class RowSums:
         one that is within a hundredth in many columns, as if a small part were not listed."""
         if 2 < len(rows) <= SAMPLE_ROWS:
             for row in (rows[0], rows[-1]):
-                value, parts = self.values(row), self.values(rows[rows != row])
+                value = self.values(row)
+                parts = self.values(rows[rows != row])
                 is_near = abs(value - parts.sum(axis=1)) + self.units[:, 0] < value / 100
                 if len(set(value[is_near & (parts.max(axis=1) < 0.9 * value)])) >= max(4, len(value) / 4):
                     return [int(row)]
@@ -143,7 +145,8 @@ class RowSums:
 
     def breakdown_end(self, row: int, parts: Any) -> int | None:
         """How many of the first `parts` add up to the row, in long numbers. Further breakdowns of it may follow."""
-        value, running = self.values([row]), np.cumsum(self.values(parts[:SAMPLE_ROWS]), axis=1)
+        value = self.values([row])
+        running = np.cumsum(self.values(parts[:SAMPLE_ROWS]), axis=1)
         counts = np.arange(1, running.shape[1] + 1)
         agreeing = self.agree(value, running, counts) & (counts > 1) & (abs(value) >= 100 * self.units)
         digits = (agreeing * np.log10(1 + abs(value) / self.units / counts**1.5)).sum(axis=0)
@@ -176,7 +179,8 @@ class RowSums:
         """For each row, whether it is the sum of some of the `parts` right above it, or right below it."""
         found = np.zeros(len(rows), bool)
         for at, row in enumerate(rows):
-            value, place = self.values([row]), np.searchsorted(parts, row)
+            value = self.values([row])
+            place = np.searchsorted(parts, row)
             for near in (parts[place:][:SAMPLE_ROWS], parts[:place][::-1][:SAMPLE_ROWS]):
                 fits = self.agree(value, np.cumsum(self.values(near), axis=1), np.arange(len(near)))
                 found[at] |= (
@@ -196,7 +200,9 @@ class RowSums:
             agreeing = self.agree(values, running[:, ends] - running, ends - index)
             fits = agreeing[lead] & (2 * agreeing.sum(axis=0) >= np.count_nonzero(values, axis=0))
             blocks |= dict(zip(index[fits].tolist(), ends[fits].tolist(), strict=True))
-        chain, covered, free = {}, 0, 0
+        chain = {}
+        covered = 0
+        free = 0
         for at, end in sorted(blocks.items()):
             if at >= free and (end > at + 1 or blocks.get(at + 1, 0) <= end):
                 # Any end of the block would have done, so a long one proves less.
@@ -220,7 +226,8 @@ def _exact_heads(values: Any, chance_max: float) -> list[int]:
     starts = before - values[kept]
     if not (before[np.searchsorted(before, starts)] == starts).any():  # spares most columns the loop
         return []
-    running, expected = [0], 0.0
+    running = [0]
+    expected = 0.0
     heads: dict[int, int] = {}
     for at, number in zip(kept.tolist(), numbers, strict=True):
         start = bisect_right(running, running[-1] - number) - 1

@@ -89,7 +89,8 @@ def spelling_of(cell: str, *, has_footnotes: bool = False) -> Spelling | None:
     if not found or cell.count('"') == 1 or (found["currency"] and found["unit"]):
         return None
     signs = re.sub(r"[^-+()]", "", re.sub(f"[{_MINUS}]", "-", found["before"] + found["after"]))
-    digits, is_stored = found["digits"], cell.endswith(STORED)
+    digits = found["digits"]
+    is_stored = cell.endswith(STORED)
     marks = "".join(mark for mark, pattern in _DIGITS.items() if is_stored or pattern.fullmatch(digits))
     if found["power"] and not is_stored:
         marks = "".join(mark for mark in marks if digits.replace(mark, "").isdigit())
@@ -97,7 +98,8 @@ def spelling_of(cell: str, *, has_footnotes: bool = False) -> Spelling | None:
         return None
     unit = found["currency"] or found["unit"] or ""
     digits += found["power"] or ""
-    flag, letters = bool(found["flag"]), bool(found.groupdict().get("letters"))
+    flag = bool(found["flag"])
+    letters = bool(found.groupdict().get("letters"))
     return Spelling(marks, found.start("digits"), digits, signs in ("-", "()"), unit, flag, is_stored, letters)
 
 

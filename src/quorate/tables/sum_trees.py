@@ -91,8 +91,10 @@ def _grown(sums: RowSums, cells: Any, tree: Tree, row: int) -> Iterator[Tree]:
 
 
 def _with_head(sums: RowSums, cells: Any, tree: Tree, row: int, parts: list[int]) -> Iterator[Tree]:
-    head, block = cells[:, [row]], cells[:, parts]
-    added, gaps = np.nansum(block, axis=1, keepdims=True), np.isnan(block).sum(axis=1, keepdims=True)
+    head = cells[:, [row]]
+    block = cells[:, parts]
+    added = np.nansum(block, axis=1, keepdims=True)
+    gaps = np.isnan(block).sum(axis=1, keepdims=True)
     is_exact = sums.agree(head, added, len(parts))
     if 2 * np.count_nonzero(is_exact | ((gaps > 0) & (head > added))) < max(1, np.count_nonzero(abs(head) > 0)):
         return

@@ -118,7 +118,8 @@ class _Shapes:
 
     def numbers(self, decimal: str, is_point_usual: Callable[[], bool]) -> Numbers:
         mark, doubt = self._mark(decimal, is_point_usual)
-        floats, gaps = np.full(len(self._cells), np.nan), np.zeros(len(self._cells), bool)
+        floats = np.full(len(self._cells), np.nan)
+        gaps = np.zeros(len(self._cells), bool)
         order = np.argsort(np.minimum(self._codes, SHAPES_MAX).astype(np.uint16), kind="stable")
         for code, (text, end) in enumerate(zip(self._texts, np.cumsum(self._counts), strict=False)):
             rows = order[end - self._counts[code] : end]

@@ -66,7 +66,8 @@ def totals_of(
     is_explained = np.any(formulas[0]) or _adds_up_between_gaps(sums, labelled, keys, highest, sure | doubtful)
     if not is_explained and (largest := overlapping(sums, highest, left, keys)):
         subtotals = _explaining(sums, highest, np.flatnonzero(left))
-        doubtful[subtotals], left[subtotals] = True, False
+        doubtful[subtotals] = True
+        left[subtotals] = False
         nested[largest] |= not subtotals
     rows = np.flatnonzero(left)
     if np.array_equal(left, has_number):
@@ -182,8 +183,10 @@ def _below_total(sums: RowSums, sure: Any, has_number: Any, keys: Sequence[TextC
 
 
 def _outside_total(sums: RowSums, sure: Any, has_number: Any) -> Any:
-    rows, total = np.flatnonzero(has_number & ~sure), int(np.flatnonzero(sure)[-1])
-    above, below = rows[rows < total], rows[rows > total]
+    rows = np.flatnonzero(has_number & ~sure)
+    total = int(np.flatnonzero(sure)[-1])
+    above = rows[rows < total]
+    below = rows[rows > total]
     if not len(above):
         rest = below[sums.breakdown_end(total, below) or len(below) :]
         return rest if len(rest) == 1 and sums.values(rest).any() else []

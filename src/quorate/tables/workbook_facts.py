@@ -66,7 +66,8 @@ def classify_formula(text: str, row: int, column: int, origin: tuple[int, int]) 
     whole = {_count_columns(name) + (0 if fixed else column - origin[1]) for fixed, name in WHOLE_COLUMN.findall(text)}
     if column in whole:
         return "doubtful"
-    own, others = [], []
+    own = []
+    others = []
     for found in REFERENCE.findall(text):
         corners = (found[:4], found[4:] if found[5] else found[:4])
         columns = {_count_columns(one[1]) + (0 if one[0] else column - origin[1]) for one in corners}

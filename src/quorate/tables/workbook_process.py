@@ -32,7 +32,8 @@ def with_marked_formulas(data: bytes) -> bytes:
     if not data.startswith(b"PK"):
         return data
     archive = zipfile.ZipFile(io.BytesIO(data))
-    names, changed = archive.namelist(), {}
+    names = archive.namelist()
+    changed = {}
     is_stale = "xl/workbook.xml" in names and b'fullCalcOnLoad="1"' in archive.read("xl/workbook.xml")
     for name in names:
         if name.startswith("xl/worksheets/") and b"</f>" in (sheet := archive.read(name)):

@@ -79,7 +79,8 @@ def listing(*, output: OutputOptions = PLAIN) -> int:
     """List the grants that your tenant has given, and those that you have received."""
 
     async def work(client: Client) -> int:
-        views, own = await client.grants.list(), did_of(client.parties.requester)
+        views = await client.grants.list()
+        own = did_of(client.parties.requester)
         rows = [
             (one.id[:12], one.kind, _thing(one), _short(one.owner, own), _short(one.to, own), _until(one))
             for one in views

@@ -127,7 +127,8 @@ def rotate(*, output: OutputOptions = PLAIN) -> int:
     """
     keyring = keyring_of(home_folder())
     keyring.identity()
-    older, path = list(map(str, keyring.vault_files().values())), keyring.rotate(os.urandom)
+    older = list(map(str, keyring.vault_files().values()))
+    path = keyring.rotate(os.urandom)
     if output.json:
         render.say_json({"vault": str(path), "older": older})
         return 0

@@ -82,7 +82,8 @@ def show(job: str, /, *, output: OutputOptions = PLAIN) -> int:
     """
 
     async def work(client: Client) -> int:
-        thread, own = await client.team.thread(job), did_of(client.parties.requester)
+        thread = await client.team.thread(job)
+        own = did_of(client.parties.requester)
         if thread.unproven:
             render.note_field("warning", UNPROVEN.format(plural(thread.unproven, "post")))
         lines = []
@@ -214,7 +215,8 @@ async def _report(client: Client, original: str, job: str, output: OutputOptions
 
     result = await client.wait(job)
     if not result.ok:
-        view, log = await client.status(job), await client.logs(job)
+        view = await client.status(job)
+        log = await client.logs(job)
         error = program_error(view, client.genesis.caps.limits, view.outcome, log=log, is_native=view.kind == NATIVE)
         error.fix = f"see quorate logs {short(job)}"  # the usual fixes name options of `run`
         raise error

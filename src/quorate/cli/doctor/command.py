@@ -143,7 +143,8 @@ def examine() -> dict[str, Any]:
     processes = control.status(home)
     rows = load_features()
     models = model_facts()
-    machine, tested = machine_report(), self_tested(home, models=models["state"] == "real")
+    machine = machine_report()
+    tested = self_tested(home, models=models["state"] == "real")
     held = tested.pop("layers_held")
     layers = {name: layer if name in held else ABSENT_LAYER for name, layer in machine["layers"].items()}
     return {
@@ -378,7 +379,8 @@ def self_tested(home: Path, *, models: bool) -> dict[str, Any]:
     """Runs the self-test that a provider runs when it starts, and that of each privacy tier."""
     from quorate.node.roles.provider.selftest import tested_words
 
-    failed, shown = "", None
+    failed = ""
+    shown = None
     try:
         shown = foreground.run(lambda: _shown(home))
     except errors.QuorateError as fault:

@@ -49,7 +49,8 @@ def check_files(options: FilesOptions, output: OutputOptions) -> int:
         )
     environment = options.of or Path(sys.prefix)
     text = file_list_at(options.list or environment / LIST_NAME)
-    signers, listed = _signers(text, options.signer), listed_files(text.payload)
+    signers = _signers(text, options.signer)
+    listed = listed_files(text.payload)
     render.note(f"comparing {render.plural(len(listed), 'file')} in {environment}, and their compiled forms")
     found = differences(environment, listed)
     outcome = "invalid" if found else "valid" if options.signer else "unauthenticated"
@@ -84,7 +85,8 @@ def _signers(text: SignedText, demanded: str) -> tuple[str, ...]:
             fix=fix,
         ) from None
     except errors.InvalidField as fault:
-        fault.field, fault.fix = "signer", "ask the publisher of the release for the signer's id"
+        fault.field = "signer"
+        fault.fix = "ask the publisher of the release for the signer's id"
         raise
     return signers
 

@@ -23,7 +23,8 @@ UNUSED = (
 
 def applied_builder(options: JobOptions, program: Path | str, words: Sequence[str], *, public: bool) -> Builder:
     """`words` are those behind the program. Raises a UserError."""
-    path, function = Path(program), words[0] if words else ""
+    path = Path(program)
+    function = words[0] if words else ""
     if method_named(options.proof or "").is_proved:
         if options.container or is_function(program):
             raise unprovable("a container" if options.container else "a function that providers sell")

@@ -254,7 +254,8 @@ def _is_proved(found: Quote) -> bool:
 
 
 def _proving_rows(found: Quote) -> list[tuple[str, str]]:
-    least, most = found.proving_least_micro, found.proving_most_micro
+    least = found.proving_least_micro
+    most = found.proving_most_micro
     return [
         ("run", f"{_span(max(0, found.least_micro - least), max(0, found.most_micro - most))} of that"),
         ("proof", f"{_span(least, most)} of that, by the cycles of the run; beta, not audited"),
@@ -273,7 +274,8 @@ def _bond(found: Quote) -> str:
 
 def _cohort(found: Quote) -> str:
     replicas = render.plural(found.replicas, "replica")
-    rounds, reserves = render.plural(found.rounds, "round"), render.plural(found.reserves, "reserve")
+    rounds = render.plural(found.rounds, "round")
+    reserves = render.plural(found.reserves, "reserve")
     return f"{replicas}, {found.needed} must agree; the eligible providers allow {rounds} and {reserves}"
 
 

@@ -50,7 +50,8 @@ from quorate.verify.methods import OWN, choose_proof, method_named
 
 STANDARD_INPUT = Path("-")
 SECONDS_MAX = 10**6
-HOURS_MIN, HOURS_MAX = 0.001, 24
+HOURS_MIN = 0.001
+HOURS_MAX = 24
 
 
 def draft_of(options: JobOptions, words: Sequence[str] = ()) -> Draft:

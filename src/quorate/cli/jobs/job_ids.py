@@ -38,7 +38,8 @@ async def newest_jobs(client: Client, limit: int, privacy: str | None, cursor: s
     while True:
         page = await client.page(limit - len(found), cursor=cursor, **wanted)
         found += [view for view in page.jobs if tier is None or _tier(view.privacy) is tier]
-        cursor, searched = page.next, searched + len(page.jobs)
+        cursor = page.next
+        searched = searched + len(page.jobs)
         if not cursor or len(found) >= limit or searched >= SEARCHED:
             return replace(page, jobs=tuple(found))
 

@@ -51,7 +51,8 @@ class _PrintedStream:
         size = max(data.rfind(b"\n"), data.rfind(b"\r", 0, -1)) + 1
         if len(data) - size >= LINE_BYTES_MAX:
             size = len(data)
-        whole, self.unended = data[:size], data[size:]
+        whole = data[:size]
+        self.unended = data[size:]
         if whole:
             self.pieces.append((slice(self.position, self.position + size), blake2b(whole).digest()))
             self.position += size

@@ -24,7 +24,8 @@ if TYPE_CHECKING:
     from quorate.client.draft import Draft
     from quorate.client.drafting.defaults import Fitted
 
-PATIENCE_STEPS, PATIENCE_STEP_S = 4, 0.2
+PATIENCE_STEPS = 4
+PATIENCE_STEP_S = 0.2
 FIRST_PROOF_S = 60
 """Providers sell proofs only after they have made one. A network that is younger than this may be about to."""
 

@@ -113,7 +113,8 @@ async def write_result(
     record.require_complete(where.on_unsent)
     log = await client.logs(view.job) if view.program_failed else b""
     error = bad_end(view, client.genesis.caps.limits, parts, log, origin)
-    facts, check_line = _trust_as_data(found, view) | record.as_data(), found.check_line
+    facts = _trust_as_data(found, view) | record.as_data()
+    check_line = found.check_line
     facts |= origin.runtime_as_data() if origin else {}
     if found.simulated and not (ran or output.json):
         render.note(tier_called(view.privacy).words.warning)
@@ -122,7 +123,8 @@ async def write_result(
         facts |= shown
     if view.output_media == CALL_OUTCOME:
         parts, shown, trap = shown_call(parts[0], with_notes=not output.json)
-        facts, error = facts | shown, trap or error
+        facts = facts | shown
+        error = trap or error
     if found.proved:
         facts |= _shown_proof(found.proved, output)
     plaintext = stdout_of(parts)

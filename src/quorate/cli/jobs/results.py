@@ -49,7 +49,8 @@ class EvmOptions:
     complete job id, it can be anyone's job."""
 
 
-LATER_AS_USUAL, NO_EVM = LaterResultOptions(), EvmOptions()
+LATER_AS_USUAL = LaterResultOptions()
+NO_EVM = EvmOptions()
 RECEIPT = Path("receipt.json")
 RESULT_PAGE = epilogue(
     "quorate result > counts.txt\nquorate result 3fa41b2c --out results",
@@ -154,7 +155,8 @@ def receipt(
         Instead, write a zip with the receipt and the job's script, files and results, all unencrypted. Anyone can
             verify that the providers voted on exactly these, and can rerun it.
     """
-    evm, refuted = for_evm.evm, for_evm.refuted
+    evm = for_evm.evm
+    refuted = for_evm.refuted
     if refuted and not evm:
         raise errors.ContradictoryOptions("--refuted needs --evm", field="refuted", fix="add --evm")
     if bundle:

@@ -53,7 +53,8 @@ KEY_HELP = (
 ProgramWords = Annotated[str, Parameter(name="PROGRAM", group=WHAT, help=PROGRAM_HELP)]
 Key = Annotated[str, Parameter(group=CLOCKS, help=KEY_HELP)]
 
-NO_OPTIONS, AS_USUAL = JobOptions(), RunResultOptions()
+NO_OPTIONS = JobOptions()
+AS_USUAL = RunResultOptions()
 REFUSALS = (
     *FILES,
     *ASKED,
@@ -385,7 +386,8 @@ def quote(
         from quorate.cli.jobs.split_run import SplitCall
 
         return SplitCall(options, words).quote_both(per_mille(colluders), details, output)
-    share, draft = per_mille(colluders), _draft(options, words, "", output)
+    share = per_mille(colluders)
+    draft = _draft(options, words, "", output)
     return _with_chosen_sender(
         lambda client: print_quote_of(client, draft, share, details, output), draft, options, output, None
     )

@@ -206,7 +206,8 @@ def hand_out(
     """
     draft, (parts, logs, fuel), elapsed_ms = run
     log = b"".join(logs)
-    error, text = error_of(draft, parts, log, where.folder), log.decode(errors="replace")
+    error = error_of(draft, parts, log, where.folder)
+    text = log.decode(errors="replace")
     record = RunRecord(draft.origin, parts)
     if not live.fits(stdout_of(parts)):
         said = (

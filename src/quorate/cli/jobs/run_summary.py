@@ -69,7 +69,8 @@ def holding_notes() -> Iterator[None]:
 
 def print_held_notes() -> None:
     global _held_notes
-    lines, _held_notes = _held_notes or [], None
+    lines = _held_notes or []
+    _held_notes = None
     for line in lines:
         render.note_field("note", line)
 
@@ -139,7 +140,8 @@ def operators_line(operators: Sequence[str], verb: str = "compute") -> str:
 
 
 def sent_line(draft: Draft) -> str:
-    replicas, places = draft.proof.replicas, method_of(draft.proof).places
+    replicas = draft.proof.replicas
+    places = method_of(draft.proof).places
     count = f"{replicas} or {places}" if places > replicas else str(replicas)
     providers = "the provider that runs it" if places == 1 else f"the {count} providers that run it"
     line = f"{_contents(draft)}{_data_sets(draft)}; {draft.tier.words.note.format(providers=providers)}"
@@ -226,7 +228,8 @@ def files_parts(saved: Sequence[SavedFile]) -> list[str]:
     parts = []
     for how, form in forms.items():
         if files := [file for file in saved if file.how == how]:
-            places, paths = _some([str(file.place) for file in files]), _some([file.path for file in files])
+            places = _some([str(file.place) for file in files])
+            paths = _some([file.path for file in files])
             parts.append(form.format(files="files" if len(files) > 1 else "file", places=places, paths=paths))
     if any(re.match(r"outside/\d+/", file.path) for file in saved):
         parts.append("outside/N/ has what the program wrote N directories above its working directory")

@@ -125,7 +125,8 @@ def _command(given: list[str], start: int, known: Mapping[str, bool]) -> Command
     count += rest[count : count + 1] == ["-m"]
     if count >= len(rest) or rest[count].startswith("-"):
         return None
-    program, rest = rest[: count + 1], rest[count + 1 :]
+    program = rest[: count + 1]
+    rest = rest[count + 1 :]
     if at >= end:
         return Command(given[:at], program, [], rest)
     return Command(given[:at], program, list(_items(rest, known)), given[end + 1 :] if "--" in given else None)
@@ -156,7 +157,8 @@ def _refuse_doubts(command: Command, program: str, known: Mapping[str, bool], su
     name = command.program[-1]
     if both := [item for item in shared if declared.takes(item.option) and not _is_alike(item, declared)]:
         what = f"both Quorate and {name} accept {' and '.join(dict.fromkeys(item.option for item in both))}"
-        theirs, ours = command_of(command.words(both)), command_of(command.words())
+        theirs = command_of(command.words(both))
+        ours = command_of(command.words())
         raise WrongUsage(what, subcommand, fix=f"for the script, run `{theirs}`; for Quorate, run `{ours}`")
     for option in (option for option in unknown if not declared.takes(option)):
         fix = f"if it is for the script, run `{command_of(command.words())}`"

@@ -40,7 +40,8 @@ class SplitCall:
     def __init__(self, options: JobOptions, words: Sequence[str]) -> None:
         self._options = options
         self._request = job_draft.request_of(options, words)
-        request, places = self._request, places_of(options.cut)
+        request = self._request
+        places = places_of(options.cut)
         if request.container or not is_model(request.program):
             raise ContradictoryOptions(
                 "--privacy split works only for a model, and this program is not one",

@@ -87,7 +87,8 @@ class PassingOn:
         with self._lock, contextlib.suppress(OSError, QuorateError):  # the next write meets it again
             for tail in self._held if self._with_output else ():
                 self._output.show(tail, may_skip=False)
-            self._hold, self._held = None, []
+            self._hold = None
+            self._held = []
 
     def stop(self) -> None:
         """The run has ended. What is held stays unprinted."""

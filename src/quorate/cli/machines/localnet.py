@@ -152,7 +152,8 @@ def up(
         founding = founding._replace(operators=_operators(kept.operators, nodes or localnet.NODES))
     if kept.containers:
         require_containers()
-    home, switches = home_folder(), kept.switches()
+    home = home_folder()
+    switches = kept.switches()
     foreground.on_interruption("interrupted; the processes that had started were stopped")
     began = time.monotonic()
     net = localnet.up(home, nodes, progress=render.note, founding=founding, switches=switches)

@@ -26,7 +26,8 @@ class PreparedApp(App):
     ) -> ArgumentCollection:
         """Gives each prepared description only once, because cyclopts writes the words of the user into it."""
         if self._unused and default_parameter is None and not parse_docstring:
-            described, self._unused = self._unused[0], self._unused[1:]
+            described = self._unused[0]
+            self._unused = self._unused[1:]
             return described
         return super().assemble_argument_collection(
             default_parameter=default_parameter, parse_docstring=parse_docstring

@@ -42,7 +42,8 @@ def _relative(text: str, name: str, now: datetime, booked_from: datetime | None)
     found = re.fullmatch(r"(?i)(\+|-|in )?(.*?)( ago)?", text)
     if not found or (found[1] and found[3]) or (ms := span_ms(found[2], name)) is None:
         return None
-    span, sign = timedelta(milliseconds=round(ms)), (found[1] or found[3] or "").strip().lower()
+    span = timedelta(milliseconds=round(ms))
+    sign = (found[1] or found[3] or "").strip().lower()
     if not sign and name == "at":
         raise InvalidField(
             f"{text!a} is ambiguous: it could be in the past or in the future",
@@ -63,7 +64,8 @@ def _absolute(text: str, name: str, now: datetime, booked_from: datetime | None)
     with suppress(ValueError):
         return zoned(datetime.fromisoformat(text))
     found = _CLOCK.search(text)
-    clock, day = _time_of_day(found) if found else time(), _CLOCK.sub("", text, count=1)
+    clock = _time_of_day(found) if found else time()
+    day = _CLOCK.sub("", text, count=1)
     if day or not found:
         return zoned(datetime.combine(_date(day, name, now.astimezone(clock.tzinfo or zone).date()), clock))
     moment = datetime.combine((booked_from or now).astimezone(clock.tzinfo or zone).date(), clock)

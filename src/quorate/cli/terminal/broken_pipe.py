@@ -68,7 +68,8 @@ async def while_read(following: Awaitable[T], exit_code: int = UNREAD) -> T:
 
     if not _is_pipe(sys.stdout):
         return await following
-    faults, task = select.poll(), asyncio.ensure_future(following)
+    faults = select.poll()
+    task = asyncio.ensure_future(following)
     faults.register(sys.stdout, select.POLLERR)
     try:
         while not (await asyncio.wait([task], timeout=POLL_S))[0]:

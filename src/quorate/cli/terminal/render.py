@@ -34,7 +34,8 @@ FILLED_MAX = 100
 PLAIN_WIDTH = 200
 """Columns to use without a terminal, so that nothing is cut off in a file."""
 NOTE_NAMES = 8
-WORD_MAX, CELL_FRAME = 16, 2
+WORD_MAX = 16
+CELL_FRAME = 2
 """Tables may break words that are longer than this; the columns that the frame of a cell takes."""
 MARKS = {
     "real": "green",
@@ -201,7 +202,8 @@ def _say_records(titles: Sequence[str], rows: Sequence[Sequence[object]], stream
     """Each row as a block of lines, a title and its value on each."""
     from rich.text import Text
 
-    names, out = max(map(len, titles)) + 1, console(stream)
+    names = max(map(len, titles)) + 1
+    out = console(stream)
     for row in rows:
         out.print()
         for title, cell in zip(titles, row, strict=True):

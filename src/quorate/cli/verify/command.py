@@ -274,10 +274,8 @@ def _verify_folder(asked: VerifyRequest) -> int:
     refuse_options(given, "this option applies only to a single file, not to a directory of receipts")
     checked = {path.name: _receipt_report(replace(asked, file=path)) for path in sorted(asked.file.glob("*.json"))}
     if not checked:
-        said, fix = (
-            f"the directory {asked.file} contains no .json file",
-            "write a receipt there with quorate receipt JOB",
-        )
+        said = f"the directory {asked.file} contains no .json file"
+        fix = "write a receipt there with quorate receipt JOB"
         raise errors.UnreadableFile(said, field="receipt", fix=fix)
     reports = [report for report, _, _ in checked.values()]
     outcomes = [report.outcome for report in reports]

@@ -247,5 +247,6 @@ def _public(data: DataSet) -> str:
 
 
 def _view(name: str, keys: DataKeys, missing_chunks: int) -> DataView:
-    data, paths = keys.data, tuple(file.path for file in keys.data.files)
+    data = keys.data
+    paths = tuple(file.path for file in keys.data.files)
     return DataView(name, _public(data), data.size_bytes, paths, keys.source, len(data.chunks), missing_chunks)

@@ -107,7 +107,8 @@ class NativeJob:
             return None
         start = step.start._replace(main=("_starter.ipython_notebook",)) if step.kind == "notebook" else step.start
         files = (*(RunFile(*file) for file in self._files.items()), *packing.files)
-        place, parts = surroundings.place, {**surroundings.parts, **step.parts}
+        place = surroundings.place
+        parts = {**surroundings.parts, **step.parts}
         if step.kind != "function":  # a function keeps the settings that name its unfinished maps
             place |= {"kind": step.kind, "skips_missing": self._request.needed == "skip"}
             parts["missed_packages"] = None
@@ -179,7 +180,8 @@ class NativeJob:
         return read_script(script, list(self._files), lambda line: None)
 
     def _settings(self, surroundings: JobSurroundings, packages: Sequence[RunFile]) -> RunSettings:
-        request, parts = self._request, surroundings.parts
+        request = self._request
+        parts = surroundings.parts
         steps = tuple(map(_step_value, self._steps))
         zone_name, zone = parts.get("native_zone", ("", b""))
         sources = {**self._files, **{file.path: file.content for file in packages}}

@@ -100,11 +100,13 @@ class KeyFinder:
     def _granted(self, secrets: JobSecrets) -> JobKeys | None:
         if not secrets.granted:
             return None
-        job, key = decode(secrets.body, Job), grant_key(self._identity)
+        job = decode(secrets.body, Job)
+        key = grant_key(self._identity)
         for sealed in secrets.granted:
             with contextlib.suppress(BadSeal):
                 both = unwrap(key, sealed, grant_info(job, self._identity.node_id, key.public))
-                seed, out_key = both[:KEY_BYTES], both[KEY_BYTES:]
+                seed = both[:KEY_BYTES]
+                out_key = both[KEY_BYTES:]
                 check_out_key(out_key, Digest(job.out_key_commitment))
                 if len(out_key) == KEY_BYTES and SealKey(seed).public == job.core.result_key:
                     return JobKeys(secrets.body, b"", seed, out_key)

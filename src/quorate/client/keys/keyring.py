@@ -134,10 +134,8 @@ class DataKeys(msgspec.Struct, frozen=True):
 
 def require_data_name(name: str) -> None:
     if not _DATA_NAME.fullmatch(name):
-        limit, fix = (
-            "1 to 48 letters, digits, `.`, `_` or `-`",
-            "choose a valid name: quorate data add PATH --name NAME",
-        )
+        limit = "1 to 48 letters, digits, `.`, `_` or `-`"
+        fix = "choose a valid name: quorate data add PATH --name NAME"
         raise InvalidField(f"{name[:80]!r} is not a valid name for a data set", field="data", limit=limit, fix=fix)
 
 

@@ -41,7 +41,8 @@ def seal(draft: Draft, parties: Parties, now_ms: Millis, draw: RandomBytes, vaul
     if draft.local_files:
         said = f"{draft.local_files[0].path} is too large to be sealed with the job, and is in no data set yet"
         raise InvalidField(said, field="files", fix="submit the draft with a client, which sends such files first")
-    nonce, vault = draw(KEY_BYTES), vault or Vault.generate(draw)
+    nonce = draw(KEY_BYTES)
+    vault = vault or Vault.generate(draw)
     made = draft.tier.owner.seal(
         lambda keys: _core(draft, parties, now_ms, keys, nonce), draft.input, vault.seeds(nonce), draw
     )
@@ -103,7 +104,8 @@ def _demands(draft: Draft) -> Demands:
 def wraps_of(job: Job, keys: JobKeys, drawn: Drawn) -> JobWraps:
     """The input key and salt of `job`, wrapped for each member of a verified draw. In a tier with an enclave, it is
     wrapped for the key in the member's evidence, and not at all for a member without any."""
-    tier, offers = tier_of(job.core), drawn.offers
+    tier = tier_of(job.core)
+    offers = drawn.offers
     if tier.enclave:
         attested = {found.member: found.key for found in drawn.evidence}
         offers = tuple(msgspec.structs.replace(offer, seal_key=attested.get(offer.provider, b"")) for offer in offers)

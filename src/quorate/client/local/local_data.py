@@ -45,7 +45,8 @@ def with_local_data(guest: Guest, files: Sequence[LocalFile]) -> Guest:
 
 
 def _read_block(files: Sequence[LocalFile], starts: Sequence[int], number: int) -> bytes:
-    position, end = number * BLOCK_BYTES, min(starts[-1], (number + 1) * BLOCK_BYTES)
+    position = number * BLOCK_BYTES
+    end = min(starts[-1], (number + 1) * BLOCK_BYTES)
     parts = []
     while position < end:
         index = bisect_right(starts, position) - 1

@@ -57,7 +57,8 @@ def remove_leftovers(destination: Path | None) -> None:
 
 def _choose_parent(destination: Path | None) -> Path:
     """The user's own folder is touched only if the store of runtimes is on another file system."""
-    store, nearest = NativeStore().folder.absolute(), find_nearest_folder(destination)
+    store = NativeStore().folder.absolute()
+    nearest = find_nearest_folder(destination)
     is_same_device = find_nearest_folder(store).stat().st_dev == nearest.stat().st_dev
     return (store if is_same_device or not os.access(nearest, os.W_OK) else nearest) / RESULTS_FOLDER
 

@@ -142,7 +142,8 @@ async def arun_here(
     `home` keeps their chunks. `note` is told of slow steps, unless the draft has lanes, which have their own.
     Large results wait on the file system of `destination`, which is the current folder by default."""
     draft = runnable_here(await _in_lane(draft))
-    core, kind = core_here(draft), kind_of(draft.program)
+    core = core_here(draft)
+    kind = kind_of(draft.program)
     kind.admit(core)
     guest = guest_of(core, draft.input, tuple(Module(*module) for module in draft.modules.items()), {})
     slots = min(draft.elements, slots_default())
@@ -152,7 +153,8 @@ async def arun_here(
         mounts_files = kind.allows_large(draft.program)
         if draft.local_files and not mounts_files:
             guest = with_local_data(guest, draft.local_files)
-        task, folder = kind.task(b"here", core, guest), None
+        task = kind.task(b"here", core, guest)
+        folder = None
         if mounts_files:
             folder = LocalResultFolder(destination) if draft.elements == 1 else None
             task = msgspec.structs.replace(
@@ -221,7 +223,8 @@ async def _hold_wheels(engine: NativeScripts, draft: Draft, stack: AsyncExitStac
 
 async def watched(running: Awaitable[Execution], glimpse: Callable[[], Glimpse | None], watch: Watch) -> Execution:
     """Awaits a run, and calls `watch` whenever its guest has written more."""
-    work, shown = asyncio.ensure_future(running), (0, 0)
+    work = asyncio.ensure_future(running)
+    shown = (0, 0)
     try:
         while not (await asyncio.wait([work], timeout=LOOK_S))[0]:
             if (seen := glimpse()) and (ends := (seen.stdout.end, seen.stderr.end)) != shown:
@@ -248,7 +251,8 @@ def runnable_here(draft: Draft) -> Draft:
         )
     caps = find_engine_caps(draft)
     for name in caps.__struct_fields__:
-        asked, most = getattr(draft.limits, name), getattr(caps, name)
+        asked = getattr(draft.limits, name)
+        most = getattr(caps, name)
         if asked > most:
             is_for_native = caps is LIMITS_MAX and name.endswith("_bytes") and draft.origin and draft.origin.script
             fix = "lower the limit, or use the runtime native" if is_for_native else "lower the limit"
@@ -306,7 +310,8 @@ def _ran(execution: Execution, run_ms: int, folder: LocalResultFolder | None = N
         fix = "increase --hours" if run_ms < LIMITS_MAX.run_ms else "do the work in parts: no run may take longer"
         raise RunTimeout("the program ran out of time", field="here", limit=f"{run_ms / 1000:g} s", fix=fix)
     if execution.status is RunStatus.CPU_SHARE:
-        said, fix = "the program ran out of time within its CPU share", "increase --hours or --cpu-cores"
+        said = "the program ran out of time within its CPU share"
+        fix = "increase --hours or --cpu-cores"
         raise RunTimeout(said, field="here", limit=f"{run_ms / 1000:g} s", fix=fix)
     if execution.failure:
         cause, fix = cause_and_fix(execution.failure)

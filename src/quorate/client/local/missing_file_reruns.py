@@ -18,7 +18,8 @@ if TYPE_CHECKING:
     from quorate.scripts.job_files import Named
     from quorate.scripts.request import RunRequest
 
-PAID_RUNS_MAX, FREE_RUNS_MAX = 3, 30
+PAID_RUNS_MAX = 3
+FREE_RUNS_MAX = 30
 PRICE_WAIT_S = 30.0
 """How long the next run waits for the price of the last one."""
 
@@ -71,9 +72,11 @@ class RunAllowance:
     def _fix(self, request: RunRequest) -> str:
         if request.downloads:
             return "download its files beforehand, and let the script read them"
-        files, folders = _added(request.files, self.files), _added(request.folders, self.folders)
+        files = _added(request.files, self.files)
+        folders = _added(request.folders, self.folders)
         shared = [folder for folder, count in Counter(map(_folder_of, files)).items() if folder and count > 1]
-        files, folders = [file for file in files if _folder_of(file) not in shared], [*folders, *shared]
+        files = [file for file in files if _folder_of(file) not in shared]
+        folders = [*folders, *shared]
         if request.command_with:
             options = [*(("--dir", folder) for folder in folders), *(("--file", file) for file in files)]
             return (

@@ -81,10 +81,8 @@ class Reservations:
         require_bookable(Hold("reserved", Millis(wish.from_ms or now_ms), Millis(wish.until_ms), wish.machines), now_ms)
         offer = await self._api.ask(reservations.reservation_offer, wish)
         if budget_micro and offer.total_micro > budget_micro:
-            what, limit = (
-                f"the reservation costs {in_credits(offer.total_micro)}, which is more than the budget",
-                f"{in_credits(budget_micro)}",
-            )
+            what = f"the reservation costs {in_credits(offer.total_micro)}, which is more than the budget"
+            limit = f"{in_credits(budget_micro)}"
             raise UnaffordableJob(
                 what,
                 field="budget",

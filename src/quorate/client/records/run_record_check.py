@@ -119,7 +119,8 @@ class RunRecord:
         assert self._origin is not None
         if unsent[0].is_module:
             raise missed_modules_fault(self._origin.script, [each.source for each in unsent])
-        sources, folder = [each.source for each in unsent], self._folder
+        sources = [each.source for each in unsent]
+        folder = self._folder
         said = f"{self._origin.script} looked for {some(sources)}, which the job did not have"
         kinds = ("--dir" if os.path.isdir(os.path.join(folder, source)) else "--file" for source in sources)
         options = shlex.join(word for pair in zip(kinds, sources[:OPTIONS_MAX], strict=False) for word in pair)
@@ -201,7 +202,8 @@ class RunRecord:
     def right_to_replace(self, path: str, place: Path) -> MayReplace:
         """Whether the result's file `path` may replace the user's file at `place`: not if the job would have read it
         here, or if the user has changed it since."""
-        origin, name = self._origin, name_of(path)
+        origin = self._origin
+        name = name_of(path)
         if os.path.realpath(os.path.join(self._folder, name)) != os.path.realpath(place):
             return "yes"  # a folder for results, which the program does not read
         if origin is None or path in origin.renamed:
@@ -266,14 +268,16 @@ class RunRecord:
 def _roots(origin: Origin, folder: str, recorded: str) -> Iterator[tuple[str, str, str]]:
     """What a recorded pattern may stand for: a folder here, the same one in the job, and the pattern below it. A script
     from elsewhere lies in the working folder of its job."""
-    job, pattern = origin.job, _inner(recorded)
+    job = origin.job
+    pattern = _inner(recorded)
     yield folder, job.folder, pattern
     if recorded.startswith("/"):
         of_package = _home_of_package(origin, folder, pattern.partition("/")[0])
         for other in (*map(os.fsdecode, (origin.script_folder, *origin.module_folders)), of_package):
             if other:
                 yield other, job.folder, pattern
-    whole, home = os.path.normpath(os.path.join(job.folder, pattern)), os.path.expanduser("~")
+    whole = os.path.normpath(os.path.join(job.folder, pattern))
+    home = os.path.expanduser("~")
     if job.home != home and whole.startswith(job.home + "/"):
         yield home, job.home, whole.removeprefix(job.home + "/")
 

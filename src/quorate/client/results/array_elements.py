@@ -106,7 +106,8 @@ def joined_legs(stopped: Output | ArrayOutcome, later: Output | ArrayOutcome) ->
         return replace(later, stdout=stopped.stdout + later.stdout, files=tuple(files[path] for path in sorted(files)))
     if isinstance(later, Output):
         later = ArrayOutcome(outcomes=(ElementOutcome(later.status, later.exit_code, later.stdout, later.files),))
-    ends, rest = stopped.outcomes if isinstance(stopped, ArrayOutcome) else (), iter(later.outcomes)
+    ends = stopped.outcomes if isinstance(stopped, ArrayOutcome) else ()
+    rest = iter(later.outcomes)
     if sum(end.status == RunStatus.STOPPED for end in ends) != len(later.outcomes):
         raise MalformedBytes(
             "the result of the resumed job does not match the elements that the stopped job left unfinished",
@@ -223,7 +224,8 @@ def _measured(data: bytes) -> tuple[int, int]:
     """The lines up to the last one that is not blank, or all if each is; and the bytes other than CR and LF."""
     ends = {b"\n": 0, b"\r": 0}
     ends_before_text: dict[bytes, int] = {}
-    size, block = 0, b""
+    size = 0
+    block = b""
     for block in utf8_blocks(data):
         size += len(block)
         ends = {end: count + block.count(end) for end, count in ends.items()}

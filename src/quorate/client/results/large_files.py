@@ -143,7 +143,8 @@ class NodeSource:
 
     def stream(self, file: LargeFile) -> Iterator[bytes]:
         """Yield the content of `file`. The last part comes only after the check, so a wrong file never looks whole."""
-        hashed, held = hashlib.sha256(), b""
+        hashed = hashlib.sha256()
+        held = b""
         with closing(self._read_parts(file, 0)) as parts:
             for part in parts:
                 if held:
@@ -154,7 +155,8 @@ class NodeSource:
         yield held
 
     def _read_parts(self, file: LargeFile, offset: int) -> Generator[memoryview, None, None]:
-        position, end = self._starts[file.path] + offset, self._starts[file.path] + file.size_bytes
+        position = self._starts[file.path] + offset
+        end = self._starts[file.path] + file.size_bytes
         numbers = range(position // CHUNK_BYTES, chunk_count(end)) if position < end else range(0)
         # Neighbouring files share a chunk, which would otherwise be fetched for each of them.
         last_number, last_chunk = self._last_chunk
@@ -231,7 +233,8 @@ def hash_content(content: FileContent) -> bytes:
 
 def write_checked(file: LargeFile, parts: Iterable[bytes | memoryview], target: BinaryIO) -> None:
     """Write `parts` into `target`. Raises BadCommitment unless they are the content of `file`."""
-    hashed, size_bytes = hashlib.sha256(), 0
+    hashed = hashlib.sha256()
+    size_bytes = 0
     for part in parts:
         size_bytes += len(part)
         if size_bytes > file.size_bytes:

@@ -72,7 +72,8 @@ def _differences(one: Element, other: Element) -> Iterator[RunDifference]:
         yield RunDifference(f"only some providers reached {limit}", cause)
     if (one.status, one.exit_code) != (other.status, other.exit_code):
         yield RunDifference(f"the run ended with {_end(one)} at one provider, and with {_end(other)} at another")
-    first, second = list_contents(one.files), list_contents(other.files)
+    first = list_contents(one.files)
+    second = list_contents(other.files)
     for path in sorted(first.keys() | second.keys()):
         name = {RETURNED: "the returned value", RAISED: "the error"}.get(path, printable(path[-PATH_CHARACTERS:]))
         if path not in one.files or path not in other.files:

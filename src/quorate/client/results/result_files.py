@@ -135,7 +135,8 @@ def _is_worked_in(out: Path) -> bool:
 def _planned(
     path: str, files: Mapping[str, FileContent], out: Path | None, guarded: bool, right: Callable[[Path], MayReplace]
 ) -> SavedFile:
-    root, inner = out or Path(), Path(path)
+    root = out or Path()
+    inner = Path(path)
     place = root / inner
     if guarded and _RUN_UNASKED.search(re.sub(r"^(\.\./)+", "", path)):
         return SavedFile(path, place, "withheld")

@@ -51,7 +51,8 @@ class _VotedRuns(NamedTuple):
 
 async def cause_and_fix(receipt: Receipt, keys: JobKeys | None, fetch: FetchBlob) -> tuple[str, str]:
     """Compares the two commonest votes whose results are as their members have claimed."""
-    core, terms = decode(receipt.job.body, Job).core, decode(receipt.agreement.body, Agreement)
+    core = decode(receipt.job.body, Job).core
+    terms = decode(receipt.agreement.body, Agreement)
     rounds = (list_split_voters(terms, record.openings) for record in reversed(receipt.rounds))
     voters: list[Opening] = next(filter(None, rounds), [])
     counts = Counter(voter.body.vote for voter in voters)

@@ -123,7 +123,8 @@ async def recompute_scores(
 def jury_job(case: Case, parties: Parties, genesis: Genesis, budget_micro: int, now_ms: int, nonce: bytes) -> Job:
     """The copy of a disputed job. It has at least the usual time, or a cheat could set clocks that no jury meets."""
     first = decode(case.job, Job)
-    core, clocks = first.core, first.core.timeouts
+    core = first.core
+    clocks = first.core.timeouts
     tier_ms = TIER_LIMITS.get(core.program.wasm_tier, (0, 0, DEFAULT_LIMITS.run_ms))[2]
     run_ms = Millis(max(core.limits.run_ms, min(tier_ms, genesis.caps.limits.run_ms)))
     usual = (MATCH_MS, TRANSFER_MS, run_ms, VERIFY_MS, 0)

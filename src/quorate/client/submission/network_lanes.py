@@ -30,7 +30,8 @@ from quorate.model.resources import PLAIN
 from quorate.node.home import is_local
 from quorate.verify.methods import method_of
 
-OFFERED_WITHIN_S, LOOK_S = 30, 0.2
+OFFERED_WITHIN_S = 30
+LOOK_S = 0.2
 """Providers test a new root before they offer it."""
 
 

@@ -28,7 +28,8 @@ from quorate.model.workspace import NO_WORKSPACE, RUN_INPUT, RunFile, RunInput
 
 FRESH_STARTS_MAX = 5
 """How often in a row a job starts again after it was stopped without a new save."""
-ROOM_TRIES, ROOM_PAUSE_S = 60, 5
+ROOM_TRIES = 60
+ROOM_PAUSE_S = 5
 """How often a stopped job looks for a provider with a free machine, or for room under a quota."""
 Leg = Callable[[Draft], Awaitable[str]]
 Wait = Callable[[str], Awaitable[Result]]
@@ -71,22 +72,26 @@ async def last_leg(draft: Draft, job: str, wait: Wait, leg: Leg, stopped: OnStop
                 raise
             if not tries or isinstance(fault, UnaffordableJob):
                 raise _given_up(f"and cannot resume: {fault.message.partition('; fix')[0]}", following) from None
-            job, tries = "", tries - 1
+            job = ""
+            tries = tries - 1
             await asyncio.sleep(ROOM_PAUSE_S)
             continue
         except JobStopped:
-            paid_micro, fresh_starts = None, fresh_starts + 1
+            paid_micro = None
+            fresh_starts = fresh_starts + 1
             if fresh_starts == FRESH_STARTS_MAX:
                 raise _given_up(f"{fresh_starts} times in a row before it had saved its work", following) from None
         else:
             if result.status != RunStatus.STOPPED:
                 return job
-            paid_micro, fresh_starts = result.outcome.paid_micro, 0
+            paid_micro = result.outcome.paid_micro
+            fresh_starts = 0
             budget_micro = MicroCredits(max(1, following.budget_micro - paid_micro))
             following = dataclasses.replace(continued(following, result.own), budget_micro=budget_micro)
         if stopped:
             stopped(job, paid_micro)
-        job, tries = "", ROOM_TRIES
+        job = ""
+        tries = ROOM_TRIES
 
 
 def _given_up(why: str, draft: Draft) -> JobStopped:
@@ -113,15 +118,18 @@ def resumed(draft: Draft, stopped: Result) -> Draft:
 
 def continued(draft: Draft, leg: Result) -> Draft:
     """The next leg: the unfinished elements of an array, or else the same run with the files that it has left."""
-    has_files, parts = draft.input_media == RUN_INPUT, leg.elements()
+    has_files = draft.input_media == RUN_INPUT
+    parts = leg.elements()
     if len(parts) != draft.elements:
         what = f"job {leg.job[:12]} had {len(parts)} inputs, and this one has {draft.elements}"
         raise InvalidField(what, field="resume", fix="pass the same program and input as before")
     given = decode(draft.input, RunInput) if has_files else _as_run_input(draft)
     left = [item for item, part in zip(given.inputs, parts, strict=True) if part.status == RunStatus.STOPPED]
-    items, workspace = packed(draft.private, left), given.workspace
+    items = packed(draft.private, left)
+    workspace = given.workspace
     if draft.elements == 1:
-        has_files, workspace = True, replace(workspace, files=_overlaid(workspace.files, parts[0]))
+        has_files = True
+        workspace = replace(workspace, files=_overlaid(workspace.files, parts[0]))
     return dataclasses.replace(
         draft,
         input=with_workspace(items, workspace, given.arguments) if has_files else items.content,

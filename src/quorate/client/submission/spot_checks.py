@@ -107,9 +107,11 @@ class SpotChecks:
             with contextlib.suppress(QuorateError):  # the check is then made and reported again
                 await self._api.ask(endpoints.spot_checked, endpoints.SpotFinding(view.job, not result.is_wrong))
         elif view.check == "right" and not result.checks_itself:
-            result.is_checked, result.check_line = True, "checked before"
+            result.is_checked = True
+            result.check_line = "checked before"
         elif view.check == "doubted":
-            result.is_doubted, result.check_line = True, DOUBTED.format(operator=view.operator)
+            result.is_doubted = True
+            result.check_line = DOUBTED.format(operator=view.operator)
         return result
 
     async def _if_drawn(self, view: JobView, result: Result) -> Result:
@@ -118,7 +120,8 @@ class SpotChecks:
         if job.core.requester != self._identity.node_id or not is_drawn(self._identity, job_id, job.core.proof.one_in):
             return result
         try:
-            given, draft = result.elements(), await self._draft_of(job_id, job)
+            given = result.elements()
+            draft = await self._draft_of(job_id, job)
             if draft.program.function:
                 found = await self._function_compared(draft, view, given, await self._sold(draft.program, result))
             else:
@@ -128,7 +131,8 @@ class SpotChecks:
             return result
         if found.difference:
             return _refused(view, result, f"{found.by} ran the job again, and {found.difference}")
-        result.is_checked, result.check_line = True, f"checked by {found.how} of {found.by}"
+        result.is_checked = True
+        result.check_line = f"checked by {found.how} of {found.by}"
         return result
 
     async def _job(self, job_id: JobId) -> Job:
@@ -165,8 +169,11 @@ class SpotChecks:
         from quorate.client.local.local_run import check_here
 
         draft = replace(draft, program=voted_on(draft.program)) if sold.exact else draft
-        machine, core, engine = await self._placer.machine(), self._placer.core(draft), build_engine(sold.build)
-        ran, is_confirmed = None, False
+        machine = await self._placer.machine()
+        core = self._placer.core(draft)
+        engine = build_engine(sold.build)
+        ran = None
+        is_confirmed = False
         if not beyond_class(core, machine.device_class):
             with contextlib.suppress(QuorateError):  # this machine may lack the build, or be too slow
                 ran, is_confirmed = await check_here(draft, engine, given[0].written if given[0].ok else None)

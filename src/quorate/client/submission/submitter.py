@@ -73,7 +73,8 @@ FINISHED_MAX = 4_096
 KEY_CHARACTERS_MAX = 128
 THERE_NS = 24 * 3_600 * 10**9
 """How long the client relies on it that the node still has a program. The node removes programs that nobody uses."""
-CLAIM_S, CLAIM_AGAIN_S = 60.0, 0.02
+CLAIM_S = 60.0
+CLAIM_AGAIN_S = 0.02
 MATCH_POLL_S = 0.1
 
 
@@ -447,7 +448,8 @@ class Submitter:
         are always sent alone, because together they might not fit into one submission."""
         modules = {digest: code for draft in drafts for digest, code in draft.modules.items()}
         if abs(time.time_ns() - self._there_since_ns) > THERE_NS:
-            self._there, self._there_since_ns = set(), time.time_ns()
+            self._there = set()
+            self._there_since_ns = time.time_ns()
         programs = {digest: code for digest, code in modules.items() if digest not in self._there}
         libraries = {digest for draft in drafts for digest in draft.program.dependencies}
         inputs = {digest: blob for each in sealed for digest, blob in zip(each.job.inputs, each.blobs, strict=True)}
@@ -624,7 +626,8 @@ def _may_shrink_quorum(draft: Draft) -> bool:
 
 def _batches(drafts: Sequence[Draft]) -> Iterator[Sequence[Draft]]:
     """Slices of at most BATCH_JOBS drafts and about BATCH_BYTES of input."""
-    start, size = 0, 0
+    start = 0
+    size = 0
     for at, draft in enumerate(drafts):
         size += min(len(draft.input), INLINE_BYTES_MAX)
         if at > start and (at - start == BATCH_JOBS or size > BATCH_BYTES):

@@ -90,7 +90,8 @@ def carried_packages(files: Iterable[RunFile]) -> dict[str, bytes]:
 def keep_carried_packages(original: Iterable[RunFile], fresh: tuple[RunFile, ...]) -> tuple[RunFile, ...]:
     """For a copy in WebAssembly, whose packages are all among its files. Return the `fresh` files, with the packages
     of the original if any of them would differ. Raises MissingPackage if those do not suffice."""
-    old, new = carried_packages(original), carried_packages(fresh)
+    old = carried_packages(original)
+    new = carried_packages(fresh)
     changed = [path for path in new if _top_names([path]) <= _top_names(old) and old.get(path) != new[path]]
     if not changed:
         return fresh

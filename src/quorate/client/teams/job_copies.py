@@ -148,7 +148,8 @@ def require_copyable(core: JobCore) -> None:
 
 def copy_of(original: OriginalJob, changes: CopyChanges, note: Callable[[str], None] = lambda line: None) -> Draft:
     """Raises a UserError."""
-    core, before = original.core, original.files
+    core = original.core
+    before = original.files
     if changes.input is not None and core.elements > 1:
         raise InvalidField(
             "the input of an array job cannot be replaced, because each run has its own",
@@ -260,7 +261,9 @@ def _changed(given: RunInput, changes: CopyChanges) -> RunInput:
 
 def _prepared_anew(original: OriginalJob, given: RunInput, draft: Draft, note: Callable[[str], None]) -> Draft:
     """Packages and starter follow from a script's code, so other code cannot simply take its place."""
-    files, script, settings = _own_files(given), original.script, original.settings
+    files = _own_files(given)
+    script = original.script
+    settings = original.settings
     is_plain = script and "/" not in script and (not settings.main or script.lower().endswith(".ipynb"))
     is_one_step = original.run_settings is None or len(original.run_settings.steps) == 1
     has_plain_paths = all(name_of(path) == path and "=" not in path for path in files)

@@ -94,11 +94,13 @@ class TeamClient:
         Raises:
             NotAllowed: The person does not belong to your tenant.
         """
-        recipient, job_id = account_of(to), await self._id(job)
+        recipient = account_of(to)
+        job_id = await self._id(job)
         if recipient not in (await self._posts(job_id)).colleagues:
             fix = "share only the result, with quorate grant add"
             raise errors.NotAllowed("this person does not belong to your tenant", field="to", fix=fix)
-        grant, content = await self._client.grants.add(job_id.hex(), to, days=days), b""
+        grant = await self._client.grants.add(job_id.hex(), to, days=days)
+        content = b""
         try:
             if keys := await self._keys.unless_public(job_id):
                 public = await self._client.grants.key_of(recipient)
@@ -123,7 +125,9 @@ class TeamClient:
                 else ("the comment is empty", "write something")
             )
             raise errors.InvalidField(said, field="comment", limit=f"{COMMENT_CHARACTERS_MAX:,} characters", fix=fix)
-        job_id, nonce, content = await self._id(job), self._draw(DIGEST_BYTES), text.encode(errors="replace")
+        job_id = await self._id(job)
+        nonce = self._draw(DIGEST_BYTES)
+        content = text.encode(errors="replace")
         if keys := await self._keys.unless_public(job_id):
             content = seal_chunks(_comment_key(keys, self._identity.node_id, nonce), content, job_id)
         await self._post("comment", job_id, job_id, content, nonce)
@@ -138,9 +142,11 @@ class TeamClient:
         found = await self._posts(job_id)
         proven = [one.post for one in found.posts if await self._is_proven(one, job_id)]
         try:
-            keys, is_readable = await self._keys.unless_public(job_id) if proven else None, True
+            keys = await self._keys.unless_public(job_id) if proven else None
+            is_readable = True
         except errors.MissingKey:
-            keys, is_readable = None, False
+            keys = None
+            is_readable = False
         views = tuple(_view(post, keys, is_readable=is_readable) for post in dict.fromkeys(proven))
         others = tuple(did_of(one) for one in found.colleagues if one != self._identity.node_id)
         return ThreadView(views, len(found.posts) - len(proven), others)
@@ -189,7 +195,8 @@ class TeamClient:
         """
         view = await self._client.status(original)
         job = await self._client.submit(replace(draft, listed_name=draft.listed_name or view.name), key)
-        first, copy = _job_id(view.job), _job_id(job)
+        first = _job_id(view.job)
+        copy = _job_id(job)
         try:
             if not any(one.post.jobs == (first, copy) for one in (await self._posts(copy)).posts):
                 await self._post("copy", first, copy, b"", self._draw(DIGEST_BYTES))
@@ -201,7 +208,9 @@ class TeamClient:
     async def _input_keys(self, job: JobId, thread: JobThread) -> JobKeys:
         """The job commits to the key of its input, so a false one opens nothing."""
         with contextlib.suppress(errors.MissingKey):
-            keys, own, me = await self._keys.of(job), grant_key(self._identity), self._identity.node_id
+            keys = await self._keys.of(job)
+            own = grant_key(self._identity)
+            me = self._identity.node_id
             if keys.input_secret:
                 return keys
             for post in (one.post for one in thread.posts if (one.post.kind, one.post.subject) == ("share", me)):
@@ -211,7 +220,8 @@ class TeamClient:
         raise errors.MissingKey("this job is not shared with you", field="job", fix=fix)
 
     async def _is_proven(self, signed: SignedPost, job: JobId) -> bool:
-        post, network = signed.post, self._client.parties.network
+        post = signed.post
+        network = self._client.parties.network
         try:
             await require_keys_of(self._api, network, post.author, signed.bundle)
             verify(post.author, signed.bundle, POST_DOMAIN, network, value_digest(post), signed.signature)
@@ -240,7 +250,8 @@ class TeamClient:
     async def _id(self, job: str) -> JobId:
         view = await self._client.status(job)
         if not view.kind:
-            said, fix = "the job or its node is from an earlier release", "upgrade the node, or run the job again"
+            said = "the job or its node is from an earlier release"
+            fix = "upgrade the node, or run the job again"
             raise errors.PolicyRefused(said, field="job", fix=fix)
         return _job_id(view.job)
 

@@ -41,7 +41,8 @@ async def join_tenant(invitation: str, home: str | Path = "", user: str = USER) 
         home: The Quorate home directory. Default: `QUORATE_HOME`.
         user: The subdirectory of `home` that contains your keys. Default: `client`.
     """
-    line, site = read_line(invitation), home_folder(str(home))
+    line = read_line(invitation)
+    site = home_folder(str(home))
     folder = keyring_of(site, user).folder
     _require_free(site, folder, line)
     api = ApiClient(line.address)

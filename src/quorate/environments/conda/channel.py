@@ -29,7 +29,9 @@ from quorate.files.user_cache import cache_folder
 from quorate.files.user_notes import ProgressNote
 from quorate.model.environment_lock import CondaPackage
 
-SLOW_S, REQUEST_S, SOLVE_S = 1.5, 120, 60
+SLOW_S = 1.5
+REQUEST_S = 120
+SOLVE_S = 60
 RETRIES = 1
 _SUBDIRS = ("linux-64", "noarch")
 _MACHINE = {"__glibc": "2.34", "__linux": "5.14", "__unix": "0"}

@@ -19,7 +19,8 @@ from quorate.model.units import MIB
 
 FILE_BYTES_MAX = 16 * MIB
 REPEATED_CHARACTERS_MAX = 100_000
-CONDA_FORGE, ANACONDA = "conda-forge", "defaults"
+CONDA_FORGE = "conda-forge"
+ANACONDA = "defaults"
 _PARTS_OF_ANACONDA = re.compile(r"defaults?|anaconda|main|free|r|msys2|pro")
 _NO_CHANNELS = ("nodefaults", "pypi")
 """An export lists `pypi` among the channels if pip has installed something."""
@@ -63,7 +64,8 @@ def _read_yaml(path: Path, text: str) -> EnvironmentFile:
             field=path.name,
             fix="begin each package with `- `",
         )
-    specs, pip_lines = list[str](), list[str]()
+    specs = list[str]()
+    pip_lines = list[str]()
     for key, value in _flatten_entries(entries):
         if key == "pip":
             pip_lines += _texts_of(value, "pip", path.name)
@@ -102,7 +104,8 @@ def _parse_yaml(text: str, name: str) -> dict[str, object]:
 
 def _require_few_repetitions(document: object, file_characters: int, name: str) -> None:
     """An alias repeats a part of the file, so a small file can stand for millions of lines."""
-    due, size = [document], 0
+    due = [document]
+    size = 0
     while due:
         value = due.pop()
         if isinstance(value, dict):
@@ -133,7 +136,9 @@ def _texts_of(value: object, key: str, name: str) -> list[str]:
 
 
 def _read_list(path: Path, text: str) -> EnvironmentFile:
-    requirements, channels, pip_lines = list[Requirement](), list[str](), list[str]()
+    requirements = list[Requirement]()
+    channels = list[str]()
+    pip_lines = list[str]()
     is_explicit = "@EXPLICIT" in text
     for line in map(str.strip, text.splitlines()):
         if line.startswith("# pip "):  # conda-lock writes the wheels of an explicit list in this form
@@ -141,7 +146,8 @@ def _read_list(path: Path, text: str) -> EnvironmentFile:
         if not line or line.startswith(("#", "@")):
             continue
         if found := _ADDRESS.fullmatch(line):
-            version, checksum = f"=={found['version']}", found["checksum"] or ""
+            version = f"=={found['version']}"
+            checksum = found["checksum"] or ""
             requirement = Requirement(found["name"], version, found["build"], "declared", path.name)
             is_ours = _short_names([found["channel"]]) == (CONDA_FORGE,) and found["subdir"] in ("linux-64", "noarch")
             requirements.append(replace(requirement, checksum=checksum) if is_ours else requirement)

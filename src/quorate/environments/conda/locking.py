@@ -69,7 +69,8 @@ class _CondaJob:
         self.requirements = list(merge_requirements(wanted).values())
 
     def question(self) -> Question:
-        environment, as_of = self._environment, self._options.as_of
+        environment = self._environment
+        as_of = self._options.as_of
         interpreters = self._needs.interpreters
         # An environment file may bring R to a job without R code, and the date holds for that R too.
         times = {PYTHON: as_of, R_BASE: as_of} | {one.package: one.snapshot or as_of for one in interpreters}
@@ -87,7 +88,8 @@ class _CondaJob:
         )
 
     def summarise(self, answer: Answer, versions: Mapping[str, str]) -> Iterator[tuple[str, str]]:
-        environment, times_s = self._environment, self.question().times_s
+        environment = self._environment
+        times_s = self.question().times_s
         is_foreign = environment is not None and (environment.channels[:1] != (CONDA_FORGE,) or answer.has_other_builds)
         builds = ", in the builds of conda-forge" if is_foreign else ""
         dates = {name: f", as of {format_day(time_s)}" for name, time_s in times_s.items()}
@@ -124,7 +126,8 @@ class _CondaJob:
 
     def _choose_environment(self) -> EnvironmentFile | None:
         """An environment file counts unless it is only for a language that the job does not use."""
-        environment, needs = self._project.environment, self._needs
+        environment = self._project.environment
+        needs = self._needs
         if environment is None:
             return None
         is_for_python = needs.is_python_required and self._project.python_source is not None
@@ -170,7 +173,8 @@ class _CondaJob:
 
     def _with_python(self, declared: list[Requirement]) -> list[Requirement]:
         """The caller has weighed all files that name a version of Python, so its choice wins over the file's."""
-        needs, source = self._needs, "the list for pip"
+        needs = self._needs
+        source = "the list for pip"
         wanted = list(declared)
         is_governed = self._environment is not None and self._project.python_source is not None
         if needs.is_python_required or needs.python_pins:

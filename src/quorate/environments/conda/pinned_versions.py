@@ -96,7 +96,8 @@ class PinnedVersions:
         return [build for build in self.usable_builds(name) if any(map(build.runs_on, ends))]
 
     def _explain(self, one: Requirement, others: Sequence[Requirement]) -> MissingPackage:
-        builds, interpreter = self._fitting_builds(one.name), self._pinned_interpreter(one.name)
+        builds = self._fitting_builds(one.name)
+        interpreter = self._pinned_interpreter(one.name)
         target = f" for {self._requirements[interpreter.name].title} {interpreter.minor}" if interpreter else ""
         fix = "add --nearest-versions to accept the nearest available versions, or change the pins"
         if any(build.matches(one.spec if "*" in one.build else one.version_spec) for build in builds):

@@ -11,7 +11,8 @@ import msgspec
 from quorate.environments.version_options import UnmetPin
 from quorate.errors import InvalidField
 
-PYTHON, R_BASE = "python", "r-base"
+PYTHON = "python"
+R_BASE = "r-base"
 CONTAINER_FIX = "do without it, or run the program in an image with --container"
 Need = Literal["required", "declared", "optional", "constraint"]
 """A job cannot run without a `required` package. A `declared` one is in the project's list, so only
@@ -111,7 +112,8 @@ def disagree(first: Requirement, second: Requirement) -> bool:
     if not (first.is_exact and second.is_exact):
         return False
     shorter, longer = sorted((first, second), key=lambda one: len(_parts_of(one)))
-    start, whole = _parts_of(shorter), _parts_of(longer)
+    start = _parts_of(shorter)
+    whole = _parts_of(longer)
     if shorter.version.startswith("=="):
         start += ["0"] * (len(whole) - len(start))
     return whole[: len(start)] != start

@@ -47,7 +47,8 @@ class Search:
             if builds is None:
                 return False
             self.solution = {build.name: build for build in builds}
-        self._specs, self._constraints = specs, constraints
+        self._specs = specs
+        self._constraints = constraints
         self.roots.update(wish.name for wish in wishes if wish.installs)
         return True
 

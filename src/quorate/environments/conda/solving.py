@@ -173,7 +173,8 @@ class _Solver:
     def _needed_builds(self, skipped_by_libraries: Sequence[str]) -> dict[str, Build]:
         """R asks for compilers only to build further packages. The libraries that they need stay."""
         solution = self._search.solution
-        due, needed = set(self._search.roots), dict[str, Build]()
+        due = set(self._search.roots)
+        needed = dict[str, Build]()
         while due:
             build = solution[due.pop()]
             needed[build.name] = build

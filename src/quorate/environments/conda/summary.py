@@ -23,7 +23,8 @@ def describe_interpreter(
         return f"{version}, from {origin}"
     ranks = {name: rank for rank, name in enumerate(_WELL_KNOWN)}
     first = min(named, key=lambda one: ranks.get(one.name, len(ranks)))
-    title, shown = first.title.removeprefix("r-"), first.format_version(packages[first.name])
+    title = first.title.removeprefix("r-")
+    shown = first.format_version(packages[first.name])
     more = f" and {len(packages) - 1} more" if len(packages) > 1 else ""
     return f"{version} with {title} {shown}{more}, from {origin}"
 

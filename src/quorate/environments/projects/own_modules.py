@@ -10,7 +10,8 @@ from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 
-_SEARCHED_FOLDERS_MAX, _SEARCHED_NAMES_MAX = 300, 2000
+_SEARCHED_FOLDERS_MAX = 300
+_SEARCHED_NAMES_MAX = 2000
 
 
 def advice_on_own(module: str, near: Iterable[Path] = ()) -> str:
@@ -18,7 +19,8 @@ def advice_on_own(module: str, near: Iterable[Path] = ()) -> str:
     name in an index would be a stranger's."""
     here = Path.cwd()
     for folder in _folders_below([*near, here, here.parent]):
-        file, package = folder / f"{module}.py", folder / module
+        file = folder / f"{module}.py"
+        package = folder / module
         if os.path.isfile(file) or (os.path.isdir(package) and any(package.glob("*.py"))):
             option, own = ("--file", file) if os.path.isfile(file) else ("--dir", package)
             shown = os.path.relpath(own)

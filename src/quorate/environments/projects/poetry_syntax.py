@@ -36,7 +36,8 @@ def poetry_bounds(text: str) -> str:
     """Return Poetry's `^1.2`, `~1.2` and `1.2` as a standard specifier, with `|` between alternatives."""
     merged: list[str] = []
     for bounds in map(_translate_bounds, re.split(r"\|\|?", text)):
-        earlier, later = _RANGE.fullmatch(merged[-1] if merged else ""), _RANGE.fullmatch(bounds)
+        earlier = _RANGE.fullmatch(merged[-1] if merged else "")
+        later = _RANGE.fullmatch(bounds)
         if earlier and later and re.fullmatch(rf"{re.escape(earlier[2])}(\.0)*", later[1]):
             merged[-1] = f">={earlier[1]},<{later[2]}"
         else:

@@ -108,7 +108,8 @@ def nearest_project(folder: Path) -> Project | None:
     if outer.faults or (nearest.name and (outer.name or outer.lock_paths)):  # these may be separate projects
         nearest.hidden_paths = [*outer.files_read, *outer.lock_paths]
         return nearest
-    name, uv_table = outer.name, outer.uv_table
+    name = outer.name
+    uv_table = outer.uv_table
     for path in nearest.files_read:
         outer.read(path)
     outer.name = name or nearest.name
@@ -253,7 +254,8 @@ class Project:
     def read_pyproject(self, path: Path) -> None:
         with self._reading_toml(path) as text:
             tables = tomllib.loads(text)
-            project, tools = tables.get("project", {}), tables.get("tool", {})
+            project = tables.get("project", {})
+            tools = tables.get("tool", {})
             poetry = tools.get("poetry", {})
             self.name = normalised(project.get("name") or poetry.get("name") or "")
             self.uv_table = tools.get("uv", {})

@@ -48,11 +48,14 @@ def require_usable(options: VersionOptions, languages: JobLanguages) -> None:
         raise UnmetPin(f"Quorate cannot read packages from {path.name}", field="packages-from", fix=f"pass {_READABLE}")
     conda = ProjectFiles(None, options).conda
     if conda.environment:
-        is_used, what = languages.use(conda), "lists no package for the languages of this job"
+        is_used = languages.use(conda)
+        what = "lists no package for the languages of this job"
     elif name := next(iter(conda.language_files), ""):
-        is_used, what = name in languages.others, f"is for {name}, which this job does not run"
+        is_used = name in languages.others
+        what = f"is for {name}, which this job does not run"
     else:
-        is_used, what = languages.has_python, "is for Python, which this job does not run"
+        is_used = languages.has_python
+        what = "is for Python, which this job does not run"
     if not is_used:
         raise UnmetPin(f"{path.name} {what}", field="packages-from", fix="omit --packages-from, or pass another file")
 

@@ -54,7 +54,8 @@ def installed(name: str, environment: Environment) -> Package | None:
     record = environment.records.get(name)
     if record is None:
         return None
-    site, listed = record.parent, text_of(record / "RECORD")
+    site = record.parent
+    listed = text_of(record / "RECORD")
     paths = [row[0] for row in csv.reader(listed.splitlines()) if row]
     if not paths:
         places = [site / (top + end) for top in _tops(record, listed) for end in ("", ".py")]

@@ -54,7 +54,8 @@ def resolved(wanting: Package, runtime: PublishedRuntime, supply: Supply) -> dic
 
 class _Provider(AbstractProvider[Requirement, Package, _Key]):
     def __init__(self, runtime: PublishedRuntime, supply: Supply) -> None:
-        self._runtime, self._supply = runtime, supply
+        self._runtime = runtime
+        self._supply = supply
         self._fixed = {**supply.fixed, **{name: Package(name, version) for name, version in runtime.packages.items()}}
         self._seen: dict[str, dict[str, Package]] = {}
         self._lacking: dict[str, NoWheel] = {}
@@ -81,7 +82,8 @@ class _Provider(AbstractProvider[Requirement, Package, _Key]):
         incompatibilities: Mapping[_Key, Iterator[Package]],
     ) -> Callable[[], Iterator[Package]]:
         name, extras = identifier
-        needs, failed = list(requirements[identifier]), {each.version for each in incompatibilities[identifier]}
+        needs = list(requirements[identifier])
+        failed = {each.version for each in incompatibilities[identifier]}
         if name not in self._fixed:
             needs += self._bounds(name)
         return lambda: (
@@ -104,7 +106,8 @@ class _Provider(AbstractProvider[Requirement, Package, _Key]):
             )
         if name in COMPILED:
             raise self._compiled(name, "use the runtime python")
-        python, seen = self._runtime.runtime.version, self._seen.setdefault(name, {})
+        python = self._runtime.runtime.version
+        seen = self._seen.setdefault(name, {})
         bounds = {str(bound) for need in needs for bound in need.specifier}
         tried = [each for each in seen.values() if all(allows(need, each.version) for need in needs)]
         yield from tried
@@ -135,7 +138,8 @@ class _Provider(AbstractProvider[Requirement, Package, _Key]):
     def _pins_compiled(self, package: Package) -> bool:
         """Such a package is only the other half of a compiled one, and so are its older versions."""
         for need in package.needs_in(self._runtime):
-            name, bounds = name_of(need), str(need.specifier)
+            name = name_of(need)
+            bounds = str(need.specifier)
             if _is_exact(bounds) and name.startswith(package.name) and name not in (package.name, *self._fixed):
                 found = self._supply.wheels.newest(name, bounds, self._runtime.runtime.version)
                 if isinstance(found, NoWheel) and found.cause == "compiled" and not self._supply.installed(name):

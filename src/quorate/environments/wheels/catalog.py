@@ -222,7 +222,8 @@ class Catalog:
             if not page.is_file():
                 yield from ((address, {"url": path.as_uri()}) for path in sorted(place.glob("*.*")))
                 return
-            base, content = page.as_uri(), page.read_bytes()
+            base = page.as_uri()
+            content = page.read_bytes()
         else:
             base, content = self.downloads().fetch_page(address)
         if content.lstrip().startswith(b"{"):

@@ -83,7 +83,9 @@ class WantedPackages:
         alike = [form.format(normalised(module)) for form in ("{}", "py{}", "python-{}")]
         named = [name for name in (*EDITIONS.get(module, ()), *owners, *(usual or alike)) if self._is_named(name)]
         if environment not in self._trusted and (named or usual or module in LESS_USED or self._may_have_any):
-            environment, place, owners = None, None, []
+            environment = None
+            place = None
+            owners = []
         if place and not (owners or named or usual):
             loose = with_files(Package(normalised(module)), place.parent, list(files_below(place)))
             self.carried[loose.name] = loose
@@ -214,7 +216,8 @@ class WantedPackages:
 
     def _less_used(self, module: str) -> list[str]:
         """A project that lists other packages may have the module from one of those."""
-        name, declared = LESS_USED.get(module, ""), self.declared
+        name = LESS_USED.get(module, "")
+        declared = self.declared
         is_own = declared.folder and advice_on_own(module, [declared.folder])
         has_other = any(normalised(module) in other for other in declared.names if other != name)
         return [name] if name and (name in declared.names or not (is_own or has_other or declared.hashes)) else []

@@ -146,7 +146,8 @@ class Locking:
 
     def _settle_pins(self) -> None:
         """uv would stop at the first pin without a wheel, and would not look at the origins that a lock names."""
-        declared, wanted = self._declared, self._wanted
+        declared = self._declared
+        wanted = self._wanted
         wanted.add_locked_needs()
         names = [name for name in sorted(wanted.extras) if name not in declared.addresses]
         names = [name for name in names if declared.has_upper_bound(name)]
@@ -326,7 +327,8 @@ class Locking:
         return not is_bound and self._try_supplying(name, bounds)
 
     def _try_conda_forge(self, name: str, version: str) -> bool:
-        catalog, declared = self._sources.catalog, self._declared
+        catalog = self._sources.catalog
+        declared = self._declared
         limits = sorted(name + declared.limits(name) for name in declared.bounds)
         self._conda_pins[name] = version
         for is_loose in (False, True):
@@ -343,7 +345,8 @@ class Locking:
     def _try_making_wheel(self, name: str, version: str, source: IndexFile, *, is_fallback: bool = False) -> bool:
         build = SourceBuild(name, version, minor_of(self._declared.python), is_fallback)
         path = made_wheel_path(build, source.sha256)
-        catalog, attempt = self._sources.catalog, f"build {source.address} {source.sha256} {build}"
+        catalog = self._sources.catalog
+        attempt = f"build {source.address} {source.sha256} {build}"
         if not path.is_file():
             if catalog.has_failed(attempt):
                 return False
@@ -400,7 +403,8 @@ class Locking:
         return False
 
     def _try_relaxing_any(self, refusal: Refusal) -> bool:
-        wanted, declared = self._wanted, self._declared
+        wanted = self._wanted
+        declared = self._declared
         for name in sorted(wanted.optional & wanted.extras.keys() & refusal.words):
             del wanted.extras[name]
             if name not in INSTALLERS:
@@ -418,7 +422,8 @@ class Locking:
     def _try_relaxing(self, name: str) -> bool:
         """With `--nearest-versions`, take the nearest version with a wheel. If that does not fit either, any version
         will do. The last resort is to leave out a package that no step imports."""
-        declared, wanted = self._declared, self._wanted
+        declared = self._declared
+        wanted = self._wanted
         if name in wanted.optional and wanted.extras.pop(name, None) is not None:
             self.notes.append(
                 f"{name}{declared.limits(name)} is left out, because it has no wheel for {self._platform}"
@@ -492,7 +497,8 @@ class Locking:
 
     def _require_hashes(self, wheels: dict[str, FoundWheel]) -> None:
         """A file with hashes is meant to be complete. What only the job's runner needs is merely named."""
-        declared, wanted = self._declared, self._wanted
+        declared = self._declared
+        wanted = self._wanted
         if not declared.hashes:
             return
         place = next(iter(declared.hashes.values())).place

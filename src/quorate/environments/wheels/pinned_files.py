@@ -54,7 +54,8 @@ class PinnedFiles:
         """Return those that the user's bounds allow, the newest first."""
         bounds = ",".join(filter(None, (self._declared.limits(name), more_bounds)))
         found = self._catalog.releases(name, bounds, self._declared.index_of(name))
-        entry, hashes = self._declared.entries.get(name), self._declared.hashes.get(name)
+        entry = self._declared.entries.get(name)
+        hashes = self._declared.hashes.get(name)
         is_listed = any(not hashes or file.sha256 in hashes.allowed for release in found for file in release.files)
         if entry and not is_listed and (own := tuple(map(self._file_in_lock, entry.file_tables()))):
             return [Release(entry.version, own)]

@@ -118,7 +118,8 @@ def _find_python_of_list(declarations: Declarations, catalog: Catalog) -> Python
 
     Pure wheels do not say so, but their dates do. An unpinned package would leave the age of the list open."""
     declared = declarations.for_python(root_python(), is_checked=False)
-    files, names = PinnedFiles(declared, catalog), limited_names(declared)
+    files = PinnedFiles(declared, catalog)
+    names = limited_names(declared)
     if not names or set(declared.required) - set(names):
         return None
     files.list_ahead(names)
@@ -144,7 +145,8 @@ def _best_for_pins(
     place = ""
     for minor in candidates:
         declared = declarations.for_python(PythonChoice(minor).assumed_version, is_checked=False)
-        files, names = PinnedFiles(declared, catalog), limited_names(declared)
+        files = PinnedFiles(declared, catalog)
+        names = limited_names(declared)
         files.list_ahead(names)
         fits = {name: files.fit_strictly(name) if is_strict else files.fit(name) for name in names}
         counts = [sum(fit is each for fit in fits.values()) for each in (Fit.BAD, Fit.SLOWER)]

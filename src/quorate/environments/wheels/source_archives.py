@@ -71,7 +71,8 @@ def has_unconfirmed_needs(wheel: Path) -> bool:
 
 def make_wheel(archive: Path, build: SourceBuild, catalog: Catalog, note: Callable[[str], None]) -> Path | None:
     """Return None if the package needs a compiler, or cannot be built. Raises WorldError."""
-    path, metadata = made_wheel_path(build, hash_of(archive)), f"{build.info}/METADATA"
+    path = made_wheel_path(build, hash_of(archive))
+    metadata = f"{build.info}/METADATA"
     try:
         members = _without_top_folder(read_archive(archive))
         files, is_confirmed = _choose_files(members, build, partial(_built_files, members, build, catalog, note))
@@ -95,7 +96,8 @@ def _choose_files(
     members: dict[str, bytes], build: SourceBuild, run_build: Callable[[], dict[str, bytes] | None]
 ) -> tuple[dict[str, bytes] | None, bool]:
     """Return what to install, and whether its needs are those that a build gives."""
-    info, is_reliable = build.info, has_reliable_needs(members)
+    info = build.info
+    is_reliable = has_reliable_needs(members)
     if listed := _listed_files(members, info):
         if is_reliable or not (built := run_build()):
             return listed, is_reliable

@@ -72,7 +72,8 @@ def _built(name: str) -> bytes:
 
 def _settings(command: JailCommand, seed: bytes) -> bytes:
     """`struct settings` of `c/shim.h`."""
-    cores, memory_bytes = command.limits.cpu_cores, command.limits.memory_bytes
+    cores = command.limits.cpu_cores
+    memory_bytes = command.limits.memory_bytes
     numbers = struct.pack("<qqii", command.started_ms * 10**6, memory_bytes, cores, bool(command.image))
     files = "".join(f"/proc/{name}\0{content}\0" for name, content in _proc_files(cores, memory_bytes).items())
     return hashlib.sha256(seed).digest() + numbers + files.encode() + b"\0"

@@ -48,7 +48,8 @@ def zone_of(given: str | None = None) -> Zone | None:
     names = (winter.tzname(), summer.tzname())
     if names == ("UTC", "UTC"):
         return None
-    west_s, summer_west_s = _west_s(winter), _west_s(summer)
+    west_s = _west_s(winter)
+    summer_west_s = _west_s(summer)
     daylight = int(west_s != summer_west_s)
     return Zone(tzif, {"timezone": west_s, "altzone": summer_west_s, "daylight": daylight, "tzname": names})
 

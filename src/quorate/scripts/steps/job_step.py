@@ -87,7 +87,8 @@ def is_step(program: Named, arguments: Sequence[str] = ()) -> bool:
 
 def makefile_of(arguments: Sequence[str]) -> Path | None:
     """Return the file that `make` reads first with these arguments, if it exists."""
-    folder, names = Path(), list[str]()
+    folder = Path()
+    names = list[str]()
     for word, following in zip(arguments, [*arguments[1:], ""], strict=False):
         if option := _MAKE_OPTION.fullmatch(word):
             if option[1] == "C" or option[2] == "directory":

@@ -51,7 +51,8 @@ def lock_packages(needs: JobNeeds, note: Callable[[str], None]) -> LockedPackage
     if not (needs_python(needs) or needs.options.python):
         projects = StepProjects(needs, has_python=False)
         conda = _lock_conda(projects.conda_project(), CondaNeeds(), needs, note)
-        lock, warnings = EnvironmentLock(conda=conda.packages, wheels=()), (*conda.warnings, *projects.warn_of_unread())
+        lock = EnvironmentLock(conda=conda.packages, wheels=())
+        warnings = (*conda.warnings, *projects.warn_of_unread())
         return LockedPackages(lock, versions=_versions_in(conda), summary=conda.summary, warnings=warnings)
     for read in needs.steps:
         read.report(read.sources.problems_of(is_native=True), note)
@@ -71,7 +72,8 @@ class _PythonJob:
         self._needs = needs
         self._note = note
         self._projects = projects = StepProjects(needs, has_python=True)
-        self._files, folder = projects.python, projects.folder
+        self._files = projects.python
+        folder = projects.folder
         blocks = [read.importer for read in (*needs.steps, *needs.helpers) if read.importer.has_block]
         self._declarations = Declarations(self._files, blocks, folder, needs.options.nearest, needs.unneeded)
         self._is_function = any(read.importer.is_running for read in needs.steps)
@@ -87,7 +89,8 @@ class _PythonJob:
     def lock(self) -> LockedPackages:
         attempt = self._find_packages()
         choice, wanted, locking, wheels, faults = attempt
-        declared, conda = wanted.declared, locking.conda
+        declared = wanted.declared
+        conda = locking.conda
         versions = {name: package.version for name, package in wanted.carried.items()}
         versions |= {name: found.wheel.version for name, found in wheels.items()} | dict(conda.distributions)
         for read in self._needs.steps:
@@ -125,7 +128,8 @@ class _PythonJob:
 
     def _find_packages(self) -> _Attempt:
         """A function stays on the root if its packages can, because the providers of release 0.3.0 have only that."""
-        active, as_of = self._active, self._needs.options.as_of
+        active = self._active
+        as_of = self._needs.options.as_of
         hints = [PythonRequest(active.python, active.name)] if active and active.python else []
         if self._is_function and hints:
             with suppress(MissingPackage):
@@ -160,8 +164,10 @@ class _PythonJob:
         return [PythonRequest(*activated)] if activated else []
 
     def _attempt(self, hints: Sequence[PythonRequest]) -> _Attempt:
-        options, in_charge = self._needs.options, self._files.python_source is not None
-        syntax, follows_pins = list(self._syntax_needs()), self._needs.follows_pins and not in_charge
+        options = self._needs.options
+        in_charge = self._files.python_source is not None
+        syntax = list(self._syntax_needs())
+        follows_pins = self._needs.follows_pins and not in_charge
         choice = choose_python(self._declarations, syntax, hints, self._catalog, follows_pins=follows_pins)
         if in_charge and not choice.is_required:
             choice = self._let_conda_choose(choice)
@@ -195,7 +201,8 @@ class _PythonJob:
     def _let_conda_choose(self, choice: PythonChoice) -> PythonChoice:
         """The packages of an environment file may exist for only some versions of Python."""
         assert self._files.python_source is not None
-        lowest, highest = choice.allowed[0], int(choice.allowed[-1].partition(".")[2])
+        lowest = choice.allowed[0]
+        highest = int(choice.allowed[-1].partition(".")[2])
 
         def solve(python: str) -> str:
             asked = CondaNeeds(python=python, is_python_required=True)
@@ -241,7 +248,8 @@ class _PythonJob:
 
     def _suggest_date(self, attempt: _Attempt) -> Iterator[str]:
         """Asking git is cheap, and the index has said when each wheel was published."""
-        declared, folder = attempt.wanted.declared, self._projects.folder
+        declared = attempt.wanted.declared
+        folder = self._projects.folder
         if self._needs.options.as_of or self._is_function or not (folder and self._files.folders) or self._active:
             return
         if not any(os.path.lexists(each / ".git") for each in self._files.folders[-1:]):
@@ -253,7 +261,9 @@ class _PythonJob:
             yield suggest_commit_date(newer, commit)
 
     def _describe(self, attempt: _Attempt, versions: Mapping[str, str], named: Sequence[str]) -> str:
-        choice, declared, conda = attempt.choice, attempt.wanted.declared, attempt.locking.conda
+        choice = attempt.choice
+        declared = attempt.wanted.declared
+        conda = attempt.locking.conda
         if line := dict(conda.summary).get("python"):
             others = len(versions) - len(conda.distributions)
             return line + (f"; {others} more from pip's index" if others else "")

@@ -27,7 +27,8 @@ def files_named_in(source: Path, content: bytes, kind: StepKind | None = None) -
 
 def is_mentioned(path: str, text: str) -> bool:
     """Whether the text names this source file, or a pattern for the files with its suffix."""
-    name, suffix = Path(path).name, Path(path).suffix
+    name = Path(path).name
+    suffix = Path(path).suffix
     if name in MAKEFILES:
         return bool(_STARTS_MAKE.search(text))
     module = re.escape(path.removesuffix(".py").replace("/", "."))

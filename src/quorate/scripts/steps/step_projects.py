@@ -55,17 +55,16 @@ class StepProjects:
             return project
         other = self._files_in(self._other_folder).conda
         is_kept = languages.has_python or languages.has_shell
-        ours, theirs = (
-            project.environment if is_kept else None,
-            other.environment if other.names_any(languages.others.values()) else None,
-        )
+        ours = project.environment if is_kept else None
+        theirs = other.environment if other.names_any(languages.others.values()) else None
         if ours and theirs and ours.path != theirs.path:
             names = " and ".join(languages.others)
             raise _conflict(f"the job has {_show([ours.path])}, but its {names} has {_show([theirs.path])}")
         return project._replace(environment=ours or theirs, language_files=other.language_files, folder=other.folder)
 
     def warn_of_unread(self) -> list[str]:
-        languages, conda = self._languages, self.conda_project()
+        languages = self._languages
+        conda = self.conda_project()
         read = self.python.python_paths if languages.has_python else set()
         read = read | conda.files_of(languages.others)
         searched = [self.python]

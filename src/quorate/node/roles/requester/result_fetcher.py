@@ -42,7 +42,8 @@ log = logging.getLogger("quorate.node")
 
 LIST_BYTES_MAX = MIB
 """More than the list of the largest data set takes."""
-RETRY_MS_MIN, RETRY_MS_MAX = 1_000, 600_000
+RETRY_MS_MIN = 1_000
+RETRY_MS_MAX = 600_000
 CHUNK_WAIT_MS = 5_000
 """How long a user's request waits for a chunk that has not arrived yet."""
 MEMBER_ABSENCE_S = 1.0
@@ -129,7 +130,8 @@ class LargeResults:
         job = state.job_id
         if not state.accepted or not state.agreement or self.knows(job):
             return
-        core, tally = state.value.core, state.current.tally
+        core = state.value.core
+        tally = state.current.tally
         if tally is None or not allows_large_results(core):
             return
         claims = [opening.body for member, opening in collect_reveals(state.current).items() if member in tally.agreed]
@@ -154,7 +156,8 @@ class LargeResults:
     # Fetching
 
     async def _download(self, job: bytes, download: _Download) -> None:
-        order, pause_ms = download.order, RETRY_MS_MIN
+        order = download.order
+        pause_ms = RETRY_MS_MIN
         while True:
             download.is_demanded.clear()
             answers = await self._gather_lists(order)
@@ -209,7 +212,8 @@ class LargeResults:
         self, job: bytes, download: _Download, chunks: ChunkList, answers: Mapping[NodeId, ChunkList | None]
     ) -> bool:
         """Fetch the missing chunks from all members at once, and return whether the set is whole."""
-        order, use = download.order, use_of(chunks)
+        order = download.order
+        use = use_of(chunks)
         members = [member for member in order.agreed if answers.get(member, chunks) == chunks]
         try:
             await self._store.keep(job, chunks, KeepTerms(order.until_ms))
@@ -220,7 +224,8 @@ class LargeResults:
         download.fault = None
         download.announce()
         if attempt.missing and members:
-            address, cap = value_digest(chunks), bandwidth_of(order.bandwidth_bytes_per_s)
+            address = value_digest(chunks)
+            cap = bandwidth_of(order.bandwidth_bytes_per_s)
             for member in members:
                 wanted = WantedSet(use, address, chunks.chunks, None, member, lambda: bool(attempt.missing), cap)
                 wanted = wanted._replace(absence_s=MEMBER_ABSENCE_S)
@@ -291,7 +296,8 @@ class LargeResults:
                 field="number",
                 fix="number the chunks from 0",
             )
-        data, listed = self._store.kept[job].data, chunks.chunks[number]
+        data = self._store.kept[job].data
+        listed = chunks.chunks[number]
         return await asyncio.to_thread(self._read_if_listed, data, number, listed)
 
     def _read_if_listed(self, data: Digest, number: int, listed: Digest) -> bytes | None:

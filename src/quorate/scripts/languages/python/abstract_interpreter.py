@@ -72,7 +72,8 @@ class _Leave(Exception):
     """The rest of a block is not run."""
 
     def __init__(self, how: type, value: Any = None) -> None:
-        self.how, self.value = how, value
+        self.how = how
+        self.value = value
 
 
 class _TooLong(Exception):
@@ -96,7 +97,9 @@ class _Rehearsal:
         self._uncalled: dict[ast.AST, OwnFunction] = {}
         self._calling: list[ast.AST] = []
         self._steps = 0
-        self._is_sure, self._is_exact, self._is_guarded = True, True, False
+        self._is_sure = True
+        self._is_exact = True
+        self._is_guarded = False
         self._argv = list(stage.argv)
 
     def whole(self, script: str, function: str, calls: Sequence[Any]) -> None:
@@ -105,7 +108,9 @@ class _Rehearsal:
             self._module(script, main)
             for given, named in calls[1:]:
                 self._call(main.get(function), list(map(held, given)), held(named))
-        self._is_sure, self._is_exact, count = False, False, len(self.uses)
+        self._is_sure = False
+        self._is_exact = False
+        count = len(self.uses)
         while self._uncalled:
             with suppress(_Leave):
                 self._run(self._uncalled.popitem()[1], None, {})
@@ -113,7 +118,8 @@ class _Rehearsal:
         self.uses[:0] = [use for use in self.uses[count:] if use.kind == "write" and use.name.strip(ANY + "/")]
 
     def _module(self, path: str, names: Bindings) -> Bindings:
-        self._modules[path], names.path = names, path
+        self._modules[path] = names
+        names.path = path
         names.values["__file__"] = self._stage.file_of(path)
         names.values["__package__"] = posixpath.dirname(path).replace("/", ".")
         with suppress(BadScript, ValueError):
@@ -132,7 +138,8 @@ class _Rehearsal:
     def _import(self, node: ast.Import | ast.ImportFrom, names: Bindings) -> None:
         for alias in node.names:
             if isinstance(node, ast.Import):
-                whole, top = self._imported(alias.name), alias.name.partition(".")[0]
+                whole = self._imported(alias.name)
+                top = alias.name.partition(".")[0]
                 names.values[alias.asname or top] = whole if alias.asname else self._imported(top)
                 continue
             folder = posixpath.join(names.path, *[".."] * node.level) if node.level else None
@@ -199,7 +206,8 @@ class _Rehearsal:
                 self._perhaps([[], *(case.body for case in cases)], names)
 
     def _guarded(self, body: Sequence[ast.stmt], names: Bindings, catches: bool) -> None:
-        before, self._is_guarded = self._is_guarded, self._is_guarded or catches
+        before = self._is_guarded
+        self._is_guarded = self._is_guarded or catches
         try:
             self._block(body, names)
         finally:
@@ -238,7 +246,8 @@ class _Rehearsal:
     def _loop(self, target: ast.expr, items: Any, body: Callable[[], object], names: Bindings) -> None:
         items = list(items) if isinstance(items, dict) else items
         is_counted = isinstance(items, list) and len(items) <= ITEMS_MAX and self._steps < STEPS_MAX // 3
-        before, state = dict(names.values), (self._is_sure, self._is_exact)
+        before = dict(names.values)
+        state = (self._is_sure, self._is_exact)
         for item in items if is_counted else [items.item if isinstance(items, Several) else UNKNOWN]:
             self._is_exact &= is_counted and item is not UNKNOWN
             self._assign(target, item, names)
@@ -284,7 +293,8 @@ class _Rehearsal:
                 given = self._items(arguments, names)
                 named = {each.arg or "**": self._value(each.value, names) for each in keywords}
                 if any(isinstance(each, ast.Starred) for each in arguments):
-                    given, named = [UNKNOWN], named | {"**": UNKNOWN}
+                    given = [UNKNOWN]
+                    named = named | {"**": UNKNOWN}
                 return self._call(called, given, named)
             case ast.JoinedStr(parts):
                 return bounded("".join(text_of(self._value(part, names)) for part in parts))
@@ -498,11 +508,13 @@ class _Rehearsal:
             return value
         given = [owner, *given] if isinstance(owner, PathText) else given
         if owner is UNKNOWN and name in (".read_text", ".read_bytes", ".write_text", ".write_bytes"):
-            name, given = f"Path{name}", [UNKNOWN]
+            name = f"Path{name}"
+            given = [UNKNOWN]
         uses = file_calls.uses_of(name, given, named)
         answer = self._stage.answer(name, uses[0].name, self.uses) if uses and uses[0].kind == "check" else None
         for use in uses:
-            is_sure, is_optional = use.is_sure and self._is_sure, use.is_optional or self._is_guarded
+            is_sure = use.is_sure and self._is_sure
+            is_optional = use.is_optional or self._is_guarded
             self.uses.append(use._replace(is_sure=is_sure, is_optional=is_optional))
         if uses and uses[0].kind == "list":
             return Several(file_calls.entry_of(name, uses[0]))

@@ -66,7 +66,8 @@ def script_of(program: Named, arguments: Sequence[str] = ()) -> Script:
 
 def start_of(script: Script, own: OwnModules) -> tuple[Start, dict[str, object]]:
     """Also returns the value for the starter's part `project`, if the script needs that."""
-    layout, main = script.layout, tuple[str, ...]()
+    layout = script.layout
+    main = tuple[str, ...]()
     if script.function:
         main = ("quorate.calling",)
     elif script.notebook:
@@ -111,7 +112,8 @@ def _own_module(local: Path, layout: ImportFolders, names: Sequence[str]) -> Scr
 
 
 def _module(name: str, arguments: Sequence[str]) -> Script:
-    names, layout = name.split("."), _layout_at(Path.cwd())
+    names = name.split(".")
+    layout = _layout_at(Path.cwd())
     if not re.fullmatch(r"[\w-]+(\.[\w-]+)*", name) or (names[-1] == "py" and os.path.isfile(name)):
         fix = f"omit {MODULE}" if os.path.lexists(name) else f"write it as for an import: {MODULE} tools.report"
         raise InvalidField(f"{name[:80]!r} is not a valid module name", field="program", fix=fix)

@@ -14,7 +14,9 @@ from typing import Any, Literal, NamedTuple
 
 from quorate.files.script_source import syntax_of
 
-ANY, SCRIPT_FOLDER, WORKING_FOLDER = "\1", "\2", "\3"
+ANY = "\1"
+SCRIPT_FOLDER = "\2"
+WORKING_FOLDER = "\3"
 UP = "\4"
 """A step to the folder above that Python works out by itself. The file system never sees it, as it sees `..`."""
 UNKNOWN: Any = type("Unknown", (), {})()
@@ -231,7 +233,8 @@ def _matching(pattern: str) -> PathUse:
 
 
 def _opening(called: str, names: list[Any], named: dict[str, Any]) -> list[PathUse]:
-    last, first = called.rpartition(".")[2], text_of(names[0])
+    last = called.rpartition(".")[2]
+    first = text_of(names[0])
     mode = named.get("mode", named.get("filemode"))
     if last.endswith("FileHandler") or called == "logging.basicConfig" or re.fullmatch(_OPENS, last):
         usual = "r" if re.fullmatch(_OPENS, last) else "a"

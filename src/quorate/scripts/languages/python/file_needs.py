@@ -145,7 +145,8 @@ class ScriptNeeds:
             Path(posixpath.basename(place.pattern).replace("*", "x")), Path()
         )
         for inner in matches(place, sees_hidden=sees_hidden):
-            path, source = posixpath.join(place.path, inner).rstrip("/"), place.source / inner
+            path = posixpath.join(place.path, inner).rstrip("/")
+            source = place.source / inner
             if path in self._sources and not inner:
                 self._require_same(place)
             if path in self._has or path_fault(path) or any(_makes(*maker, path) for maker in makers):

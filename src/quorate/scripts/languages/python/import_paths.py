@@ -34,8 +34,10 @@ class ImportFolders(NamedTuple):
 
 def layout_of(folder: Path, inside: str, package: Path | None = None) -> ImportFolders:
     """For imports that start from `folder`. With a `package` in it, the rest of that folder is not the script's."""
-    here, start = Path.cwd(), package or folder
-    project, outermost = _project_of(start), package_root(start / "_")
+    here = Path.cwd()
+    start = package or folder
+    project = _project_of(start)
+    outermost = package_root(start / "_")
     tops = [one for one in (start, *start.parents) if one.parent == outermost]
     within = tuple(one for one in (start, *tops, project, here) if one == start or one != one.parent)
     bases = [project, here] if start.is_relative_to(here) else [project]

@@ -146,7 +146,8 @@ class OwnModules:
             wins = rank is Rank.FIRST and (local.parent == root or os.path.isfile(root / top / "__init__.py"))
             if self._layout.holds(local) and (wins or not is_provided(top)):
                 self._read(local, root, min(one.reach, Reach.PERHAPS) if is_bare else one.reach)
-                self._imports[one], self.used[root] = True, None
+                self._imports[one] = True
+                self.used[root] = None
                 self.tops.add(top)
 
     def _read(self, local: Path, root: Path, reach: Reach) -> None:
@@ -185,7 +186,8 @@ class OwnModules:
 
     def _scan(self, module: OwnModule, file: PythonFile, package: str) -> None:
         for name, node in file.imports(package):
-            place, reach = f"{file.path}, line {node.lineno}", min(module.reach, file.reach[node])
+            place = f"{file.path}, line {node.lineno}"
+            reach = min(module.reach, file.reach[node])
             if name.endswith(".*"):
                 name = name.removesuffix(".*")
                 self._want(f"{name}.{one}" for root in list(self._roots) for one in _exported(root, name))
@@ -213,7 +215,8 @@ class OwnModules:
                     self._add_roots(added, isinstance(node, ast.Assign))
 
     def _call(self, call: ast.Call, file: PythonFile, names: ComputedNames, place: WantedModule) -> None:
-        called, given = file.dotted(call.func), [*call.args, *(keyword.value for keyword in call.keywords)]
+        called = file.dotted(call.func)
+        given = [*call.args, *(keyword.value for keyword in call.keywords)]
         if called in _ADDS_FOLDER:
             self._add_roots(names.values(given[-1]), called.endswith("insert"))
         elif called in _BY_NAME or called.startswith(_BY_PACKAGE):

@@ -63,7 +63,8 @@ class CellTranslator:
                 found = _MAGIC.fullmatch(lines[at]) or (_AUTOMAGIC.fullmatch(lines[at]) if is_one_line else None)
                 if not found:
                     raise
-                command, following = ("%" if found.re is _AUTOMAGIC else "") + found[3], at + 1
+                command = ("%" if found.re is _AUTOMAGIC else "") + found[3]
+                following = at + 1
                 while command.endswith("\\") and following < len(lines):
                     command = command[:-1] + lines[following]
                     lines[following] = ""

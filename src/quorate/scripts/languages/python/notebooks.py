@@ -51,7 +51,8 @@ class Notebook:
             self.cells.append(text)
             self._lines_before.append(self._lines_before[-1] + text.count("\n") + 1)
             if re.search(r"(?m)^[^#\n]*\bget_ipython\(\)\.", source):
-                what, fix = "WebAssembly has no IPython for get_ipython()", "use the runtime native"
+                what = "WebAssembly has no IPython for get_ipython()"
+                fix = "use the runtime native"
                 fault = BadScript(what, field=f"{path}, cell {number}", fix=fix)
                 self._translator.obstacles.append(ScriptFault(Reach.PERHAPS, fault))
         code = "\n".join(sources)
@@ -62,7 +63,8 @@ class Notebook:
     @property
     def declarations(self) -> bytes:
         """The code, with the packages that it installs as a `# /// script` block unless it has one."""
-        code, installs = "\n".join(self.cells) + "\n", self._translator.installs
+        code = "\n".join(self.cells) + "\n"
+        installs = self._translator.installs
         block = f"# /// script\n# dependencies = {json.dumps(installs)}\n# ///\n"
         return (block + code if installs and "# /// script" not in code else code).encode(errors="replace")
 

@@ -40,7 +40,8 @@ class PackageGathering:
     """`runtimes` are those that are right with the packages so far, the smallest first."""
 
     def __init__(self, script: Importer, project: Project | None, runtimes: list[PublishedRuntime]) -> None:
-        self._script, self._project = script, project
+        self._script = script
+        self._project = project
         self._packages: dict[str, Package] = {}
         self._index = Index()
         self.runtimes = runtimes
@@ -127,7 +128,8 @@ class PackageGathering:
         """Returns, by module, why a package that was found cannot travel."""
         refused = {}
         for one in sorted(lacking, key=lambda one: (-one.reach, one.name)):
-            before, runtimes = self._packages, self.runtimes
+            before = self._packages
+            runtimes = self.runtimes
             try:
                 if one.name not in self.modules and not self._add_from_machine(one) and one.reach:
                     self._add_from_project(one, before)
@@ -183,7 +185,8 @@ class PackageGathering:
 
     def _add_from_project(self, one: ImportedModule, before: dict[str, Package]) -> None:
         """Tries the project's packages, that with the most similar name first, until one brings the module."""
-        project, module = self._project, normalised(one.name)
+        project = self._project
+        module = normalised(one.name)
         if project is None or self._is_own(one.name, project) or any(one.name in each.modules for each in published()):
             return
         names = [name for name in project.lines if name not in self.runtimes[-1].packages and name not in before]

@@ -50,7 +50,8 @@ class Locator(NamedTuple):
 
     def of(self, use: PathUse, base: str | None) -> Target | None:
         """`base` is the name of the folder that the script has changed to; None if that is unknown."""
-        name, is_guess = use.name, ANY in use.name + use.pattern
+        name = use.name
+        is_guess = ANY in use.name + use.pattern
         if not name.startswith(("/", "~", SCRIPT_FOLDER, WORKING_FOLDER)) or name.startswith(WORKING_FOLDER):
             if base is None:
                 return None
@@ -112,7 +113,8 @@ def _below(place: Target, inner: str, steps: Sequence[str], sees_hidden: bool) -
     if not steps:
         yield inner
         return
-    step, rest = steps[0], steps[1:]
+    step = steps[0]
+    rest = steps[1:]
     if not re.search(r"[*?[]", step):
         if os.path.exists(place.source / inner / step):
             yield from _below(place, posixpath.join(inner, step), rest, sees_hidden)
@@ -120,7 +122,8 @@ def _below(place: Target, inner: str, steps: Sequence[str], sees_hidden: bool) -
     if step == "**":
         yield from _below(place, inner, rest or ["*"], sees_hidden)
     for entry in _entries(place.source / inner, GUESSED_ENTRIES_MAX if place.is_guess else None):
-        name, is_folder = entry.name, entry.is_dir(follow_symlinks=step != "**")
+        name = entry.name
+        is_folder = entry.is_dir(follow_symlinks=step != "**")
         if (name[0] == "." and step[0] != "." and not sees_hidden) or not fnmatchcase(name, step):
             continue
         if is_folder and not Sieve().passes(Path(entry), place.source, is_folder=True):

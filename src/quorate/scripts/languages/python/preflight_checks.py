@@ -58,7 +58,8 @@ def problems_in(
     tries = (node for node, surely in file.reach.items() if isinstance(node, ast.Try) and surely)
     caught = {node for attempt in tries for node in ast.walk(attempt)}
     for call in sorted((node for node in file.reach if isinstance(node, ast.Call)), key=lambda node: node.lineno):
-        name, surely = file.dotted(call.func), min(reach, file.reach[call])
+        name = file.dotted(call.func)
+        surely = min(reach, file.reach[call])
         obstacle = unsupported_calls.obstacle_named(name, obstacles)
         if has_pillow and name.endswith(("Image.open", ".save", ".savefig", ".imread", ".imsave")):
             texts = [_end_of(given) for given in (*call.args, *(keyword.value for keyword in call.keywords))]

@@ -115,7 +115,8 @@ class ReadScript(NamedTuple):
     @property
     def recorded_python(self) -> PythonRequest | None:
         """The version that the user has worked with: that of a notebook, or else that of the activated environment."""
-        notebook, importer = self.script.notebook, self.importer
+        notebook = self.script.notebook
+        importer = self.importer
         if notebook and notebook.python_version:
             return PythonRequest(notebook.python_version, self.script.path)
         is_apart = importer.is_running or importer.has_block or importer.versions.packages_from or not importer.folder
@@ -136,7 +137,8 @@ class ReadScript(NamedTuple):
 def script_at(named: Named) -> Script:
     path, source = placed(named)
     content = python_source(source)
-    path, folder = source.name if path_fault(path) else path, source.resolve().parent
+    path = source.name if path_fault(path) else path
+    folder = source.resolve().parent
     return Script(path, content, folder, project=layout_of(folder, path.rpartition("/")[0]))
 
 
@@ -249,7 +251,8 @@ class ScriptSources:
 
 def own_modules(script: Script) -> OwnModules:
     """The script itself is the first of them."""
-    importer, package = script.importer, (script.module or script.package).partition(".")[0]
+    importer = script.importer
+    package = (script.module or script.package).partition(".")[0]
     own = OwnModules(
         script.layout,
         lambda top: top != package and importer.has_release_of(top),
@@ -276,12 +279,14 @@ def own_modules(script: Script) -> OwnModules:
 def _sources_of(script: Script, importer: Importer, sent: Sequence[str], note: Callable[[str], None]) -> ScriptSources:
     """An editable install is the user's own code, wherever it lies."""
     is_newer = importer.has_block and bool(_ASKS_FOR_NEWER.search(importer.source))
-    sources, layout = ScriptSources(script, sent, is_newer), script.layout
+    sources = ScriptSources(script, sent, is_newer)
+    layout = script.layout
     places = editable_places(importer, (one.name for one in sources.imported))
     if not (places := [place for place in places if place not in layout.within]):
         return sources
     note(ImportantNote(f"taking your own code from {', '.join(map(str, places))}"))
-    last, within = (*layout.last, *(place.parent for place in places)), (*(layout.within or [layout.folder]), *places)
+    last = (*layout.last, *(place.parent for place in places))
+    within = (*(layout.within or [layout.folder]), *places)
     return _sources_of(script._replace(project=layout._replace(last=last, within=within)), importer, sent, note)
 
 

@@ -31,7 +31,8 @@ class PythonFile:
         """The full name behind an expression: `numpy.arange` for `np.arange`, and `.sum` for `(a + b).sum`."""
         tail = ""
         while isinstance(node, ast.Attribute):
-            tail, node = f".{node.attr}{tail}", node.value
+            tail = f".{node.attr}{tail}"
+            node = node.value
         return (self._aliases.get(node.id, node.id) if isinstance(node, ast.Name) else "") + tail
 
     def imports(self, package: str) -> Iterator[tuple[str, ast.stmt]]:

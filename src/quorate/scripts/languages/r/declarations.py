@@ -133,7 +133,8 @@ def _read_description(text: str, source: str, declared: RDeclarations) -> None:
         if not found:
             fix = "write it like dplyr (>= 1.0.0), with commas between the packages"
             raise InvalidField(f"{entry[:60]!r} does not name an R package", field=source, fix=fix)
-        name, version = found["name"], found["version"] or ""
+        name = found["name"]
+        version = found["version"] or ""
         if name in remotes:
             declared.origins.setdefault(name, ("a git repository", source))
         elif name not in BASE_PACKAGES:

@@ -61,7 +61,8 @@ class Statement:
     @property
     def target(self) -> str:
         """The variable that the statement assigns to, if any."""
-        first, last = self.tokens[:2], self.tokens[-2:]
+        first = self.tokens[:2]
+        last = self.tokens[-2:]
         if first[-1].is_sign("<-", "<<-", "="):
             return first[0].text
         return last[-1].text if last[0].is_sign("->", "->>") else ""
@@ -98,7 +99,8 @@ def parse_statements(code: str, first_line: int = 1, is_sure: bool = True) -> li
     brackets = [_Bracket("{", is_sure)]
     is_complete = False
     for token in _tokenise(code, first_line):
-        inner, statement = brackets[-1], statements[-1]
+        inner = brackets[-1]
+        statement = statements[-1]
         if token.is_sign("\n", ";"):
             if is_complete and inner.sign == "{":
                 inner.is_guarded = False

@@ -187,7 +187,8 @@ class RUsage:
 
 def _is_r_script(path: str, text: str) -> bool:
     """The other files are shell scripts and Makefiles that pass code to Rscript."""
-    suffix, first_line = PurePosixPath(path).suffix.lower(), text.partition("\n")[0]
+    suffix = PurePosixPath(path).suffix.lower()
+    first_line = text.partition("\n")[0]
     if first_line.startswith("#!"):
         return suffix == ".r" or "Rscript" in first_line
     return suffix == ".r" or (suffix not in (".sh", ".bash", ".mk") and "Rscript" not in text)
@@ -211,7 +212,8 @@ def _stated_packages(call: Call) -> Iterator[str]:
 
 
 def _obstacles_of(place: str, call: Call) -> Iterator[Obstacle]:
-    function, is_sure = call.function.text, call.function.is_sure
+    function = call.function.text
+    is_sure = call.function.is_sure
     words = {token.text for _, tokens in call.arguments for token in tokens}
     if function in known_packages.COMPILING_FUNCTIONS:
         is_stored = function.startswith("brm") and call.value_of("file")  # brms then loads the fit of an earlier run
