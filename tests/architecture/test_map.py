@@ -18,8 +18,11 @@ CONTRACTS = configparser.ConfigParser()
 CONTRACTS.read(ROOT / ".importlinter")
 
 
-def section(title: str) -> str:
-    return PAGE.split(f"\n## {title}\n")[1].split("\n## ")[0]
+PRODUCTS_PAGE = (ROOT / "docs" / "internals" / "products.md").read_text()
+
+
+def section(title: str, page: str = PAGE) -> str:
+    return page.split(f"\n## {title}\n")[1].split("\n## ")[0]
 
 
 def ranks(contract: str) -> dict[str, int]:
@@ -48,9 +51,9 @@ def test_the_order_is_that_of_the_import_contract() -> None:
 def test_every_product_room_and_list_of_products_is_on_the_page() -> None:
     products = {path.parent.name for path in SOURCE.glob("products/*/__init__.py")}
     assert set(re.findall(r"`products/(\w+)/`", section("Products"))) == products
-    assert re.findall(r"`(\w+)`", section("Products")) == list(ranks("rooms"))
+    assert re.findall(r"`(\w+)`", section("Subpackages", PRODUCTS_PAGE)) == list(ranks("rooms"))
     lists = {path.parent.name for path in SOURCE.glob("*/products.py")}
-    assert set(re.findall(r"`(\w+)/products\.py`", section("Add a product"))) == lists
+    assert set(re.findall(r"`(\w+)/products\.py`", section("Add a product", PRODUCTS_PAGE))) == lists
 
 
 def test_every_decision_record_is_in_the_table() -> None:
@@ -66,7 +69,7 @@ def defined(scope: ast.Module | ast.ClassDef) -> set[str]:
 
 
 def test_the_functions_on_the_path_of_a_job_are_where_the_page_says() -> None:
-    tables = section("Where the code is").partition("\n### ")[2]
+    tables = (ROOT / "docs" / "internals" / "calls.md").read_text().partition("\n## ")[2]
     rows = [re.findall(r"`([^`]+)`", line) for line in tables.splitlines() if line.startswith("|") and "`" in line]
     assert len(rows) >= 7
     for file, *names in rows:

@@ -152,8 +152,8 @@ def test_every_changed_page_runs_and_the_others_take_turns(tmp_path: Path, monke
         record_result(page, has_passed=True)
     assert len(select_pages(pages, 1)) == page_selection.DRAWN_PAGES
     assert {page for seed in range(100) for page in select_pages(pages, seed)} == set(pages)
-    (tmp_path / "next.md").write_text("after")
-    pages[7].write_text("edited")
+    (tmp_path / "next.md").write_text("```console\n$ true\n```\n")
+    pages[7].write_text("<!-- run: exit=1 -->\n```console\n$ false\n```\n")
     record_result(pages[9], has_passed=False)
     assert all({pages[0], pages[7], pages[9]} <= set(select_pages(pages, seed)) for seed in range(10))
 
@@ -176,7 +176,9 @@ def test_a_page_with_a_test_of_its_own_takes_turns_too(tmp_path: Path, monkeypat
     assert collected() is run_page
     monkeypatch.setattr(page_selection, "FRESH", seeds[False])
     assert (collected(), collected("a.py::run_page")) == (None, run_page)
-    page.write_text("after")
+    page.write_text("only the prose differs")
+    assert collected() is None
+    page.write_text("```console\n$ true\n```\n")
     assert collected() is run_page
     page.write_text("before")
     with pytest.raises(AssertionError):

@@ -1,8 +1,8 @@
 """Chooses the pages of the documentation whose examples a test run executes.
 
-All pages together take many minutes. So a run takes each page that has changed since it last passed under `make docs`,
-and draws a few of the others with the seed of the run. `make docs` runs them all, and records their digests.
-A page that has a test of its own, such as the README of an SDK, takes its turns through `takes_turns`.
+All pages together take many minutes. So a run takes each page whose blocks have changed since it passed under
+`make docs`, and draws a few of the others with the seed of the run. `make docs` runs them all, and records their
+digests. A page that has a test of its own, such as the README of an SDK, takes its turns through `takes_turns`.
 """
 
 import functools
@@ -13,7 +13,7 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.support.documents import pages_of
+from tests.support.documents import blocks, pages_of
 from tests.support.long_mode import FRESH, LARGE
 from tests.support.repository import ROOT
 
@@ -80,4 +80,6 @@ def _name_of(page: Path) -> str:
 
 
 def _digest_of(page: Path) -> str:
-    return hashlib.sha256(text_of_example(page).encode()).hexdigest()[:16]
+    """Return the digest of the page's blocks with their options. An edit of the prose cannot break an example."""
+    shown = [(block.kind, block.text, sorted(block.settings.items())) for block in blocks(text_of_example(page))]
+    return hashlib.sha256(json.dumps(shown).encode()).hexdigest()[:16]

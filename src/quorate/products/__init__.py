@@ -1,5 +1,5 @@
 """The products that stand on the kernel: services, clauses, shares, anonymity and contracts.
 
-Outside this folder, only files named `products.py` import a product. ARCHITECTURE.md lists the rooms of a product, and
-says how to add one.
+Outside this folder, only files named `products.py` import a product. docs/internals/products.md lists the subpackages
+of a product, and says how to add one.
 """

@@ -1,5 +1,5 @@
-"""Runs Python, R and shell scripts as ordinary processes, in `execute/sandbox/` and under `execute/determinism/` (ADR
-0170).
+"""Runs scripts as ordinary processes, in `execute/sandbox/` and under `execute/determinism/`
+(docs/adr/environments.md).
 
 editions, released/                 the table of editions, and the frozen starters of the released ones
 program, command, edition_starter   the program of a job, and the command that a task becomes
