@@ -1,4 +1,7 @@
-"""`quorate key hold`, `share`, `give` and `recover`: keys that outlive a device. `cli/access/keys.py` lists them."""
+"""`quorate key hold`, `share`, `give` and `recover`: recover an identity on a new device.
+
+`cli/access/keys.py` registers these commands.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`quorate key`: the vault, and identities for single purposes."""
+"""`quorate key`: manages the user's keys, vaults and pseudonyms."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`quorate doctor`: what works, is simulated or is missing on this machine, and the state of each promised feature."""
+"""`quorate doctor`: reports what works, is simulated or is missing here, and the state of each promised feature."""
 
 from __future__ import annotations
 
@@ -134,7 +134,7 @@ def _write_bundle(file: Path, output: OutputOptions) -> int:
 
 
 def examine() -> dict[str, Any]:
-    """What was found, as data for JSON."""
+    """Run all checks of this machine, and return the findings as data for JSON."""
     from quorate.execute.machine_report import machine_report
     from quorate.execute.pool.worker_count import slots_default
     from quorate.node.deployment import control, sealed_key
@@ -178,7 +178,7 @@ def examine() -> dict[str, Any]:
 
 
 def platform_notes() -> list[str]:
-    """One line for each thing about this platform that a user should know."""
+    """Return a warning for each untested or unsupported part of this platform."""
     notes = []
     if sys.version_info[:2] not in TESTED_PYTHONS:
         tested = ", ".join(".".join(map(str, version)) for version in TESTED_PYTHONS)
@@ -193,7 +193,7 @@ def platform_notes() -> list[str]:
 
 
 def container_facts(home: Path) -> dict[str, str]:
-    """Whether a container has just run here, and whether the providers under `home` may run them."""
+    """Try to run a container, and report whether that worked and whether the providers under `home` may run them."""
     from quorate.execute.containers.engine import lack_of_containers
 
     if lack := foreground.run(lack_of_containers):
@@ -205,7 +205,10 @@ def container_facts(home: Path) -> dict[str, str]:
 
 
 def native_facts() -> dict[str, Any]:
-    """Whether the self-test of the native lane has just passed, and the walls that it saw. `cure` is for a shell."""
+    """Run the self-test of the native lane, and report its outcome and the jail layers that it found.
+
+    `cure` has the shell commands that fix an AppArmor restriction.
+    """
     from quorate.execute.native import host_requirements as machine
     from quorate.execute.native.selftest import self_test
     from quorate.execute.native.store import NativeStore
@@ -269,7 +272,7 @@ def cometbft_facts() -> dict[str, str]:
 
 
 def socket_facts(home: Path) -> dict[str, Any]:
-    """Whether the API's Unix socket fits under this home (`sun_path` of the kernel holds 107 bytes)."""
+    """Report whether the path of the API's Unix socket is short enough (the kernel's `sun_path` holds 107 bytes)."""
     path = home / DOOR
     size = len(os.fsencode(path))
     return {"path": str(path), "bytes": size, "bytes_max": SOCKET_PATH_BYTES_MAX, "fits": size <= SOCKET_PATH_BYTES_MAX}
@@ -334,7 +337,7 @@ def _print_native(native: dict[str, Any]) -> None:
 
 
 def _running(found: dict[str, Any]) -> str:
-    """How many processes of the network run, and whether a supervisor restarts those that end."""
+    """Describe how many processes of the network are running, and whether a supervisor restarts those that exit."""
     processes = found["processes"]
     if not processes:
         return "uses the node of a tenant" if is_of_tenant(str(found["home"])) else "not running"
@@ -359,8 +362,10 @@ def _state(there: bool) -> str:
 
 
 def _print_tests(found: dict[str, Any]) -> None:
-    """The results of the self-test that has just run. Privacy levels and proof methods are `real` if a guest ran, since
-    each of them needs one."""
+    """Print the results of the self-test.
+
+    Privacy tiers and proof methods count as `real` only if a guest program ran, since each of them needs one.
+    """
     render.title("Self-test of a provider on this machine")
     if found["self_test_failed"]:
         render.say_filled(f"did not run: {found['self_test_failed']}")
@@ -376,7 +381,7 @@ def _print_tests(found: dict[str, Any]) -> None:
 
 
 def self_tested(home: Path, *, models: bool) -> dict[str, Any]:
-    """Runs the self-test that a provider runs when it starts, and that of each privacy tier."""
+    """Run a provider's start-up self-test and that of each privacy tier, and return the results as data for JSON."""
     from quorate.node.roles.provider.selftest import tested_words
 
     failed = ""
@@ -454,7 +459,7 @@ def _print_features(features: list[dict[str, Any]], *, everything: bool) -> None
 
 
 def _lacking(found: dict[str, Any]) -> errors.UnsupportedMachine | None:
-    """The error that a job would end with on this machine; None if jobs can run here."""
+    """Return the error that a job would fail with on this machine, or None if jobs can run here."""
     lacks = list(found["missing"])
     if found["wasmtime"]["state"] != "real":
         lacks.append("wasmtime")

@@ -1,4 +1,4 @@
-"""`quorate doctor --files`: whether the installed files are those of a signed list."""
+"""`quorate doctor --files`: compares the installed files with a signed file list."""
 
 from __future__ import annotations
 
@@ -70,7 +70,11 @@ def check_files(options: FilesOptions, output: OutputOptions) -> int:
 
 
 def _signers(text: SignedText, demanded: str) -> tuple[str, ...]:
-    """Raises BadText or TooFewSignatures, so that no file is compared with a false list."""
+    """Verify the signatures of the file list, and return its signers.
+
+    Raise BadText for an invalid signature and TooFewSignatures if `demanded` has not signed, so that no file is
+    compared with a forged list.
+    """
     fix = "get the file list again from the publisher of the release"
     try:
         signers = signers_of(text)

@@ -1,4 +1,4 @@
-"""The state of each feature, as `quorate doctor` shows it.
+"""Loads the state of each feature for `quorate doctor`.
 
 `make docs` generates `features.json` from `tests/features.toml`, which also names the tests of each feature.
 """

@@ -1,7 +1,7 @@
-"""`quorate doctor --bundle`: what a maintainer needs, in one JSON file that its sender can read first.
+"""`quorate doctor --bundle`: collects diagnostics for a maintainer in one JSON file that the sender can read first.
 
-It takes only what is named here, and opens no store, blob or file of a user. No log should have a secret, but the text
-of an unforeseen error may quote anything. So `scrubbed` also cuts whatever looks like one.
+It collects only what is named here, and opens no store, blob or user file. Logs should contain no secrets, but the text
+of an unforeseen error may quote anything, so `scrubbed` also removes whatever looks like one.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ _SUSPECT = re.compile(
 
 
 def bundle_of(home: Path, found: dict[str, Any]) -> bytes:
-    """`found` is what the doctor has found."""
+    """Return the support report as JSON: versions, the doctor's findings (`found`), and the data of each process."""
     folders = sorted(path.parent for path in home.glob("*/config.json"))
     # The user chooses the key of a bucket, so it may look like any word.
     known = [line.strip() for folder in folders for line in _tail(folder / BUCKET_KEY) if line.strip()]
@@ -66,6 +66,7 @@ def bundle_of(home: Path, found: dict[str, Any]) -> bytes:
 
 
 def scrubbed(text: str, known: Sequence[str] = ()) -> str:
+    """Replace the `known` secrets and anything that looks like a secret with `CUT`, and shorten traceback paths."""
     for secret in known:
         text = text.replace(secret, CUT)
     return _SUSPECT.sub(CUT, _SOURCE.sub(r"File \1", text))
@@ -91,7 +92,10 @@ async def _process(folder: Path) -> dict[str, Any]:
 
 
 def _tail(path: Path) -> list[str]:
-    """The last whole lines. It follows no link, because that might lead to a key."""
+    """Return the last whole lines of a file, or none if it is unreadable.
+
+    A symbolic link is not followed, because it might lead to a key.
+    """
     try:
         with os.fdopen(os.open(path, os.O_RDONLY | os.O_NOFOLLOW), "rb") as file:
             start = file.seek(max(0, file.seek(0, os.SEEK_END) - LOG_BYTES))

@@ -1,4 +1,4 @@
-"""`quorate run --bundle` and `quorate receipt --bundle`: their options, and what they print of `quorate.publishing`."""
+"""`quorate run --bundle` and `quorate receipt --bundle`: check the options, call `quorate.publishing` and print."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ class _ShownRunner(LocalRunner):
 def run_for_bundle(
     words: Sequence[str], options: JobOptions, result_options: RunResultOptions, key: str, output: OutputOptions
 ) -> int:
-    """Run the script of the command, hand out its results, and write its bundle."""
+    """Run the command's script, print and save its results, and write its bundle."""
     assert result_options.bundle is not None
     require_local_script(options, words)
     maker = BundleMaker(result_options.bundle, result_options.withhold, print_progress(is_json=output.json))
@@ -79,7 +79,7 @@ def run_and_publish(
     where: Destination,
     output: OutputOptions,
 ) -> int:
-    """Show the first run of `maker`, and call `publish` if it succeeds. That returns further fields for --json."""
+    """Show the first run of `maker`, and call `publish` if it succeeds. `publish` returns further fields for --json."""
     options = forced_here(options, "")
     runner = _ShownRunner(options, where, output)
     with holding_notes(), maker.run_first(request_of(options, words), runner) as first:
@@ -88,7 +88,7 @@ def run_and_publish(
 
 
 def require_local_script(options: JobOptions, words: Sequence[str]) -> None:
-    """Raise a UserError for an option of networks, or for a program that no bundle can hold."""
+    """Raise a UserError if an option needs a network, or if a bundle cannot hold this kind of program."""
     for name in (*FOR_NETWORKS, "privacy"):
         if getattr(options, name) != getattr(JobOptions, name):
             fix = "run the job without --bundle, and then run quorate receipt --bundle FILE"

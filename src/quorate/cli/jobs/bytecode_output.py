@@ -1,4 +1,4 @@
-"""Shows how a function of bytecode has ended in a job: its results, its log, and its trap."""
+"""Shows the outcome of a job that ran a bytecode function: its results, its log and its trap."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ if TYPE_CHECKING:
 
 
 def shown_call(run: Element, *, with_notes: bool) -> tuple[tuple[Element, ...], dict[str, Any], JobFailed | None]:
-    """Each result is a line of the output. Also returns the outcome as data for JSON, and the error of a trap."""
+    """Decode the outcome of a bytecode call, and print its logs and notes if `with_notes` is set.
+
+    Return the run with one output line per result, the outcome as data for JSON, and the error for a trap, if any.
+    """
     if not run.written:
         return (run,), {}, None
     outcome = decode(run.written, CallOutcome)
@@ -66,7 +69,7 @@ def _trap(outcome: CallOutcome) -> JobFailed | None:
 
 
 def outcome_as_data(outcome: CallOutcome) -> dict[str, Any]:
-    """The outcome as data for JSON, with bytes in hexadecimal."""
+    """Return the outcome as data for JSON, with bytes in hexadecimal."""
     changes = [(change.key.hex(), None if change.value is None else change.value.hex()) for change in outcome.changes]
     return {
         "status": outcome.status,

@@ -1,4 +1,4 @@
-"""`quorate run score.py at_least --arg income=90000`: a function of a contract as a job."""
+"""`quorate run score.py at_least --arg income=90000`: drafts a job that calls a function of a contract."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ UNUSED = (
 
 
 def applied_builder(options: JobOptions, program: Path | str, words: Sequence[str], *, public: bool) -> Builder:
-    """`words` are those behind the program. Raises a UserError."""
+    """Return a builder for a job that calls a bytecode function.
+
+    `words` are the arguments after the program. Raise a UserError for options or arguments that do not apply.
+    """
     path = Path(program)
     function = words[0] if words else ""
     if method_named(options.proof or "").is_proved:

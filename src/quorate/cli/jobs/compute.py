@@ -1,6 +1,6 @@
-"""The commands of jobs. `quorate status` and `quorate compute status` are the same command.
+"""Defines and registers the job commands. `quorate status` and `quorate compute status` are the same command.
 
-Each command is one call of the client and a way to print its answer.
+Each command calls the client and prints its answer.
 """
 
 from __future__ import annotations
@@ -106,7 +106,10 @@ def status(
 
 
 async def _at_work(client: Client, view: JobView) -> Live | None:
-    """What the members are doing. The state of a job needs no key, so a missing one is no error here."""
+    """Return what the job's members are doing, or None if the job has ended.
+
+    A missing key also gives None, because showing the state of a job must not need a key.
+    """
     try:
         return None if view.ended else await client.live(view.job)
     except errors.MissingKey:
@@ -144,7 +147,7 @@ def _print_view(view: JobView, client: Client, seen: Live | None, names: dict[st
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class ListOptions:
-    """The options that choose the jobs of a list."""
+    """The options that filter the list of jobs."""
 
     state: str = ""
     """Show only jobs in these states, such as failed,timed_out. open means every job that has not ended."""
@@ -275,7 +278,10 @@ for _name, _help in JOB_COMMANDS.items():
 
 
 def __getattr__(name: str) -> App:
-    """`command_run` is the command `run`, and so on. `cli/command_tree.py` puts these very commands at the top too."""
+    """Return the command `run` for the name `command_run`, and so on.
+
+    `cli/command_tree.py` uses this to register the same commands at the top level.
+    """
     if not name.startswith("command_"):
         raise AttributeError(name)
     return app[name.removeprefix("command_")]

@@ -1,6 +1,6 @@
-"""Words the errors of the commands that take a program as sentences, and offers `--here` if there is no network.
+"""Formats the errors of `run`, `submit` and `quote` as sentences, and suggests `--here` if there is no network.
 
-An error names its field for programs, and `--json` keeps it. A person needs it only where it is an option.
+An error names its field for programs, and `--json` keeps that. A person needs the field only if it is an option.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _WITHOUT_SUBJECT = re.compile(r"(it|its|is|has|not|given|must)\b|\S*$")
 
 
 def for_people(error: QuorateError, given: Sequence[str]) -> str:
-    """The error in one line. `given` are the words of the command."""
+    """Format the error as one line for the user. `given` are the command-line arguments."""
     at = find_job_command(given)
     if at is None:
         return sentence_of(error) if isinstance(error, JobError) and error.field == "job" else str(error)
@@ -32,7 +32,10 @@ def for_people(error: QuorateError, given: Sequence[str]) -> str:
 
 
 def sentence_of(error: QuorateError, typed: Sequence[str] = ()) -> str:
-    """`typed` are the options of the command."""
+    """Format the error as a sentence, omitting a redundant field name.
+
+    If the field is one of the options that the user `typed`, it is spelled as that option.
+    """
     field = error.field
     message = error.message
     option = f"--{error.field.replace('_', '-')}"
@@ -48,7 +51,7 @@ def sentence_of(error: QuorateError, typed: Sequence[str] = ()) -> str:
 
 
 def find_job_command(given: Sequence[str]) -> int | None:
-    """Where the command says `run`, `submit` or `quote`. None for any other command."""
+    """Return the index of `run`, `submit` or `quote` in the arguments, or None for any other command."""
     at = 0
     while at < len(given) and (given[at] == "compute" or given[at].startswith("-")):
         at += 2 if given[at] in ("--home", "--as") else 1
@@ -61,7 +64,7 @@ def _options_in(words: Sequence[str]) -> list[str]:
 
 
 def _here_or(fix: str, before: Sequence[str], name: str, after: Sequence[str]) -> str:
-    """Puts the user's own command with `--here` before the ways to get a network."""
+    """Prefix `fix` with the user's own command plus `--here`, if that command could run without a network."""
     typed = _options_in(after)
     data = (value for option, value in pairwise(after) if option == "--data")
     names_data_set = "--data" in typed and not all(map(os.path.exists, [*data] or [""]))  # those are kept by a node

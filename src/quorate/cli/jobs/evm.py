@@ -1,4 +1,4 @@
-"""`quorate receipt --evm`: writes what an EVM contract reads, and the source of that contract beside it."""
+"""`quorate receipt --evm`: writes a receipt that an EVM contract can check, and the source of that contract."""
 
 from __future__ import annotations
 
@@ -63,7 +63,10 @@ def _said(statement: EvmStatement | None) -> str:
 
 
 def _offer_source(path: Path) -> bool:
-    """Whether the file has the contract now. A source that the user has changed is not replaced."""
+    """Write the contract's source unless `path` exists, and return whether the file now contains that source.
+
+    A source that the user has changed is not replaced.
+    """
     source = contract_source().encode()
     if not path.exists():
         write_whole(path, source, secret=False)
@@ -74,7 +77,7 @@ def _offer_source(path: Path) -> bool:
 
 
 def for_evm_tools(found: EvmReceipt) -> dict[str, Any]:
-    """Bytes begin with 0x, and `receipt` has the names of the contract's struct."""
+    """Return the receipt as data for JSON. Bytes begin with 0x, and `receipt` uses the contract's field names."""
     plain: dict[str, Any] = {"trust": TRUST, "network": _hex(found.network), "era": len(found.handovers)}
     plain["job"] = _hex(found.job)
     if said := found.statement:

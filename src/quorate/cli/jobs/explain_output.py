@@ -28,7 +28,7 @@ SAID = {
 
 
 def print_explanation(found: Explanation, trust: tuple[str, ...] = ()) -> None:
-    """Prints why a job is in its present state, and the assumptions of its receipt."""
+    """Print why a job is in its present state, and the assumptions of its receipt."""
     render.say(f"job: {found.job}")
     render.say(f"state: {found.state.replace('_', ' ')} (stage {found.stage})")
     if found.round:
@@ -89,7 +89,7 @@ def _clock_time(time_ms: int) -> str:
 
 
 def print_short_quote(found: Quote, *, as_friend: bool = False) -> None:
-    """Prints price, readers and odds. If the job cannot be had, it prints who was left out."""
+    """Print the price, who can read the data, and the odds. If the job cannot run, print the excluded providers."""
     if found.error:
         _print_left_out(found)
         return
@@ -116,7 +116,7 @@ def print_short_quote(found: Quote, *, as_friend: bool = False) -> None:
 
 
 def print_quote(found: Quote, *, as_friend: bool = False, kind: str = "") -> None:
-    """Prints what a job would cost, who could read what, how it could go wrong, and every privacy and proof method."""
+    """Print what a job would cost, who could read what, how it could go wrong, and every privacy and proof method."""
     if found.is_here:
         print_short_quote(found)
         return
@@ -169,7 +169,7 @@ def _print_ways(ways: tuple[WayLine, ...]) -> None:
 
 
 def print_tiers(title: str, cells: Mapping[str, str]) -> None:
-    """The table of all tiers, with one further column."""
+    """Print the table of the privacy tiers in `cells`, with their values in an extra column named `title`."""
     from quorate.privacy.tiers import FOOTNOTE, SHOWN, TITLES
 
     rows = [(tier.name, cell, *tier.words.compared) for tier in SHOWN if (cell := cells.get(tier.name))]
@@ -178,7 +178,7 @@ def print_tiers(title: str, cells: Mapping[str, str]) -> None:
 
 
 def _span(least_micro: int, most_micro: int) -> str:
-    """In credits, without the unit."""
+    """Format a price range in credits, without the unit."""
     return " to ".join(in_credits(micro, unit=False) for micro in sorted({least_micro, most_micro}))
 
 
@@ -188,7 +188,7 @@ def _price_in(row: TierLine) -> str:
 
 
 def refusal(found: Quote) -> QuorateError | None:
-    """The error that the job would end with if it were submitted now; None when it could be matched."""
+    """Return the error that the job would fail with if it were submitted now, or None if it could be matched."""
     if not found.error:
         return None
     field = {"CohortTooLarge": "replication", "UnaffordableJob": "budget"}.get(found.error, "roster")

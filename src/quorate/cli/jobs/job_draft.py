@@ -55,7 +55,7 @@ HOURS_MAX = 24
 
 
 def draft_of(options: JobOptions, words: Sequence[str] = ()) -> Draft:
-    """The job as a draft, not sealed yet. `words` are the program and its arguments. Raises a UserError."""
+    """Build the unsealed draft of a job, or raise a UserError. `words` are the program and its arguments."""
     program, rest = _command(options, words)
     if is_proved(options) or _applies_function(options, Path(program), rest):
         from quorate.cli.jobs.bytecode_run import applied_builder
@@ -69,7 +69,10 @@ def draft_of(options: JobOptions, words: Sequence[str] = ()) -> Draft:
 
 
 def _applies_function(options: JobOptions, program: Path, words: Sequence[str]) -> bool:
-    """The words of a job with a proof keep their meaning with any other proof."""
+    """Return whether the command calls a contract, or a function that its only argument names.
+
+    A command written for `--proof stark` thus keeps its meaning with any other proof method.
+    """
     if options.container:
         return False
     if len(words) != 1 or options.profile:
@@ -80,7 +83,7 @@ def _applies_function(options: JobOptions, program: Path, words: Sequence[str]) 
 
 
 def with_options(builder: Builder, options: JobOptions, request: RunRequest) -> Draft:
-    """Gives the builder the options that any kind of program may have."""
+    """Apply the options that all kinds of program share to the builder, and return the draft."""
     builder.name(options.name).labels(**labels_given(options))
     for path in options.dependency:
         builder.dependency(path)
@@ -126,7 +129,10 @@ def is_proved(options: JobOptions) -> bool:
 
 
 def _refuse_hiding(options: JobOptions) -> None:
-    """The statement of a proof has the arguments and the results, so a job that is proved can hide neither."""
+    """Raise ContradictoryOptions if an option would hide the data of a proved job.
+
+    The statement of a proof contains the arguments and the results, so neither can be hidden.
+    """
     for name, is_given in (
         ("privacy", options.privacy is not None and tier_called(options.privacy).wraps_keys),
         ("private", options.private),
@@ -140,7 +146,7 @@ def _refuse_hiding(options: JobOptions) -> None:
 
 
 def tier_asked(options: JobOptions) -> Tier:
-    """The tier that --privacy, --public or --private names. Raises a UserError if options contradict it."""
+    """Return the tier that --privacy, --public or --private selects. Raise a UserError if options contradict it."""
     if is_proved(options):
         _refuse_hiding(options)
     plain = tier_named("public" if options.public or is_proved(options) else "private", ())
@@ -173,7 +179,7 @@ def tier_asked(options: JobOptions) -> Tier:
 
 
 def terms_on_shares(options: JobOptions) -> dict[str, Any]:
-    """The options that a job on shares can have, as keyword arguments."""
+    """Return the options that apply to a job on secret shares, as keyword arguments."""
     return {
         "operators": operators_of(options.operators),
         "budget_micro": budget_of(options.budget),
@@ -199,7 +205,7 @@ def labels_given(options: JobOptions) -> dict[str, str]:
 
 
 def operators_of(names: str | None) -> tuple[str, ...]:
-    """An empty word is refused: `--operators "$TRUSTED"` must not allow everybody."""
+    """Parse the value of --operators. An empty one is refused: `--operators "$TRUSTED"` must not allow everybody."""
     return () if names is None else operators_named(names)
 
 
@@ -208,7 +214,7 @@ def budget_of(micro: int | None) -> int | None:
 
 
 def request_of(options: JobOptions, words: Sequence[str]) -> RunRequest:
-    """What is to run, with which files and limits. It reads standard input."""
+    """Build the request that says what to run, with which files and limits. This may read standard input."""
     refuse_contradictions(options)
     readers = _readers(options)
     options = dataclasses.replace(options, public=not tier_asked(options).wraps_keys)
@@ -287,7 +293,7 @@ def _command(options: JobOptions, words: Sequence[str]) -> tuple[Path | str, Seq
 
 
 def _named_by_command(options: JobOptions, command: Sequence[str]) -> list[str]:
-    """The files of this folder that the command of a sealed container names, as in `-- tool in.svg`."""
+    """Return the files under the current directory that a sealed container's command names, as in `-- tool in.svg`."""
     if not options.container or options.dir or options.public:
         return []
     paths = {word.removeprefix("./") for place, word in enumerate(command) if place or "/" in word}
@@ -337,7 +343,7 @@ def _text(name: str, word: str) -> str:
 
 
 def _inputs(options: JobOptions) -> list[bytes]:
-    """The standard input of each run."""
+    """Read the standard input of each run."""
     if options.array is not None:
         lines = lines_of(_read(options.array, "array"))
         standard_input.warn_unless_utf8(lines, "array")
@@ -377,7 +383,7 @@ def limits_of(options: JobOptions) -> AskedLimits:
 
 
 def resources_of(options: JobOptions) -> dict[str, int]:
-    """The demands on the machine that were given, by field."""
+    """Return the machine requirements that the user has given, by field name."""
     given = {
         "cpu_cores": ("cpu-cores", options.cores or options.cpu_cores, 1),
         "storage_bytes": ("storage-mib", options.storage_mib, MIB),
@@ -388,7 +394,7 @@ def resources_of(options: JobOptions) -> dict[str, int]:
 
 
 def _amounts(given: dict[str, tuple[str, int | None, int]]) -> dict[str, int]:
-    """`given` has the option, its value and its unit for each field."""
+    """Check and scale the amounts that were given. `given` maps each field to its option, value and unit."""
     return {field: _amount(name, count, unit) for field, (name, count, unit) in given.items() if count is not None}
 
 
@@ -459,7 +465,7 @@ def _give_proof(builder: Builder, options: JobOptions, has_model: bool = False) 
 
 
 def _in_profile(draft: Draft, profile: Literal["pure", "command"] | None) -> Draft:
-    """The draft in the profile asked for. Raises ForbiddenImport or MissingEntry when the module does not fit it."""
+    """Return the draft with the requested profile. Raise ForbiddenImport or MissingEntry if the module does not fit."""
     if profile is None or profile == draft.program.profile:
         return draft
     from quorate.execute.wasm.import_policy import ENTRY_DEFAULT, check_program

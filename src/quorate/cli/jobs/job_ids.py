@@ -1,5 +1,7 @@
-"""How a user names a job at the prompt: by its id, by the beginning of it, or not at all for the newest.
-And how the prompt names a member: by its name and its operator."""
+"""Finds the job that a user names by its id or an id prefix; the default is the user's newest job.
+
+Also replaces the ids of members in the output with their names and operators.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +33,7 @@ SEARCHED = 1000
 
 
 async def newest_jobs(client: Client, limit: int, privacy: str | None, cursor: str = "", **wanted: Any) -> JobList:
-    """A page of jobs. `wanted` is the filter of `Client.page`."""
+    """Return a page of the newest jobs, optionally of one privacy tier. `wanted` is the filter of `Client.page`."""
     tier = None if privacy is None else _tier(privacy)
     found = list["JobView"]()
     searched = 0
@@ -57,7 +59,10 @@ def is_simulated(view: JobView) -> bool:
 
 
 async def _own_newest(client: Client, privacy: str | None) -> str:
-    """A list also has the jobs of colleagues, tenants and pseudonyms. A bare `quorate cancel` must not hit those."""
+    """Return the id of the newest job that the user has submitted, or raise UnknownJob.
+
+    The node also lists the jobs of colleagues, tenants and pseudonyms. A bare `quorate cancel` must not hit those.
+    """
     tier = None if privacy is None else _tier(privacy)
     cursor = ""
     for limit in (1, *[100] * (SEARCHED // 100)):
@@ -78,7 +83,10 @@ async def _own_newest(client: Client, privacy: str | None) -> str:
 
 
 async def job_named(client: Client, job: str | None, privacy: str | None = None) -> JobView:
-    """The state of that job. An empty word is refused: `quorate cancel "$JOB"` must not hit another job."""
+    """Return the state of `job`, or of the user's newest job if it is None.
+
+    An empty id is refused: `quorate cancel "$JOB"` must not hit another job.
+    """
     view = await client.status(await _own_newest(client, privacy) if job is None else job)
     if privacy is not None and _tier(privacy) is not _tier(view.privacy):
         said = f"the privacy tier of this job is {view.privacy}, not {privacy}"
@@ -87,12 +95,12 @@ async def job_named(client: Client, job: str | None, privacy: str | None = None)
 
 
 def client_of_job(job: str | None) -> Client | None:
-    """The client that has sent this job, if it has another identity than the user."""
+    """Return the client that submitted this job if it has an identity other than the user's, or else None."""
     return next(filter(None, (sender.client_of_job(job) for sender in products.job_senders())), None)
 
 
 def with_sender(job: str | None, work: Callable[[Client], Awaitable[int]]) -> int:
-    """Runs `work` with the client that may ask for this job. For an anonymous job, that is its own identity."""
+    """Run `work` with the client that may ask about this job. An anonymous job has a client with its own identity."""
     from quorate.client.client import aconnect
 
     async def inside() -> int:
@@ -103,7 +111,7 @@ def with_sender(job: str | None, work: Callable[[Client], Awaitable[int]]) -> in
 
 
 async def member_names(client: Client, ids: Iterable[str]) -> dict[str, str]:
-    """What people call these accounts, by the beginning of the id that a line shows. Users have no names."""
+    """Map the first 8 characters of each id to the member's name and operator. Users have no names and are omitted."""
     wanted = set(filter(None, ids))
     members = await client.members() if wanted else ()
     return {
@@ -114,4 +122,5 @@ async def member_names(client: Client, ids: Iterable[str]) -> dict[str, str]:
 
 
 def named(line: str, names: Mapping[str, str]) -> str:
+    """Replace each 8-character id in `line` with its name from `names`."""
     return re.sub(r"\b[0-9a-f]{8}\b", lambda short: names.get(short[0], short[0]), line)

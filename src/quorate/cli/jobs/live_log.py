@@ -1,5 +1,7 @@
-"""Prints the live log of a job in whole, harmless lines. Afterwards it knows what is left to print of the agreed
-output, so that nothing is printed twice and no false line stays uncorrected."""
+"""Prints the live log of a job in whole lines, with control characters replaced.
+
+It remembers what it has printed, so that the agreed output is not printed twice and false lines are corrected.
+"""
 
 from __future__ import annotations
 
@@ -23,20 +25,24 @@ _CONTROLS = re.compile(rf"{CONTROLS}|[\u202a-\u202e\u2066-\u2069]")  # these tur
 
 
 def harmless(data: bytes) -> str:
-    """Lines that cannot steer a terminal or overwrite earlier ones, without the end of the last line."""
+    """Decode `data` as text that cannot control a terminal or overwrite earlier lines, without the final newline."""
     text = re.sub("\r\n?", "\n", data.decode(errors="replace"))
     return _CONTROLS.sub("?", text).removesuffix("\n")
 
 
 def work_line(seen: Live) -> str:
-    """Such as `4 running; 40 % done; 12.0 s of processor time`."""
+    """Describe the work on a job, such as `4 running; 40 % done; 12.0 s of processor time`."""
     progress = "" if seen.progress is None else f"{100 * seen.progress:g} % done"
     spent = f"{render.duration(seen.cpu_ms)} of processor time" if seen.cpu_ms else ""
     return "; ".join(filter(None, (seen.stages, progress, spent)))
 
 
 class _PrintedStream:
-    """`pieces` has place and digest of all that was printed, `last` its last bytes, `unended` a line that has begun."""
+    """Splits a live stream into whole lines, and records what was printed.
+
+    `pieces` has the position and digest of each printed part, `last` the last printed bytes, and `unended` the
+    incomplete last line.
+    """
 
     def __init__(self) -> None:
         self.position = 0
@@ -61,7 +67,7 @@ class _PrintedStream:
 
 
 class LiveLog:
-    """Prints these `streams` with `say`."""
+    """Prints the live text of the given `streams` by calling `say`."""
 
     def __init__(self, streams: Iterable[StreamName], say: Callable[[str], None]) -> None:
         self._streams = {name: _PrintedStream() for name in streams}
@@ -77,7 +83,7 @@ class LiveLog:
             self._print(self._streams[text.stream].lines(text))
 
     def finish(self) -> None:
-        """Prints the lines that have no end, if no agreed output follows."""
+        """Print the incomplete last lines. Call this if no agreed output follows."""
         for stream in self._streams.values():
             self._print(stream.unended)
 
@@ -89,7 +95,10 @@ class LiveLog:
             self._say(harmless(data))
 
     def rest(self, name: StreamName, agreed: bytes) -> bytes:
-        """What is still to be printed of a stream on which the members have agreed."""
+        """Return the part of the agreed stream that is still to be printed.
+
+        If the live text was false, print a warning and return the whole stream.
+        """
         stream = self._streams.get(name)
         if stream is None or not stream.pieces:
             return agreed

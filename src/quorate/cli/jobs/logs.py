@@ -1,4 +1,4 @@
-"""`quorate logs`: what a program wrote to standard error, and its live log while it runs."""
+"""`quorate logs`: prints what a program wrote to standard error, or its live log while it runs."""
 
 from __future__ import annotations
 
@@ -111,7 +111,10 @@ async def _show_live(client: Client, view: JobView, log: LiveLog, output: Output
 
 
 async def _print_agreed(client: Client, view: JobView, log: LiveLog, output: OutputOptions) -> errors.JobFailed | None:
-    """Returns the error of a program that failed, with the reason that its log gives."""
+    """Print the agreed output and log that the live log has not shown.
+
+    If the program failed, return its error, with the reason that its log gives.
+    """
     from quorate.cli.jobs.result_output import stdout_of
     from quorate.client.formatting.run_endings import bad_end
 

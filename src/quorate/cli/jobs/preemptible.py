@@ -1,4 +1,4 @@
-"""What `quorate run` does beyond a plain job if the job can be stopped, or needs a reservation."""
+"""Handles the extra steps of `quorate run` for a job that can be stopped or that needs a reservation."""
 
 from __future__ import annotations
 
@@ -29,8 +29,10 @@ if TYPE_CHECKING:
 async def followed_legs(
     client: Client, job: str, draft: Draft, key: str, output: OutputOptions, finished: Finished
 ) -> JobView:
-    """Follows a stoppable job from provider to provider. Returns the view of its last leg. With a `key`, each leg has
-    one too, so the same command again pays for none of them twice."""
+    """Follow a stoppable job from provider to provider, and return the view of its last leg.
+
+    With a `key`, each leg gets an idempotency key too, so repeating the command pays for no leg twice.
+    """
     keys = (key and f"{job} leg {number}" for number in count(2))
 
     async def wait(leg: str) -> Result:
@@ -53,7 +55,7 @@ async def followed_legs(
 
 
 async def on_reserved(client: Client, draft: Draft, key: str, output: OutputOptions) -> Draft:
-    """Reserves machines if the draft needs them, and says so."""
+    """Reserve machines if the draft needs them, print the reservation, and return the draft to submit."""
 
     def told(view: ReservationView, is_new: bool) -> None:
         foreground.on_interruption("interrupted; the reservation stays: quorate reservation list")

@@ -33,14 +33,14 @@ class ProgressDisplay(AbstractContextManager[object, None], Protocol):
     def show(self, view: JobView) -> None: ...
 
     def show_work(self, line: str) -> None:
-        """Shows what the members are doing. It changes every second."""
+        """Show what the members are doing. The line changes every second."""
 
     def note(self, text: str) -> None:
-        """Prints lines that stay."""
+        """Print lines that stay on the screen."""
 
 
 def progress_display(stream: IO[str], *, json: bool = False) -> ProgressDisplay:
-    """The display for this stream."""
+    """Return the display that suits this stream: JSON lines, a live line, or one line for each change."""
     if json:
         return LineDisplay(_as_json)
     if render.wants_motion(stream):
@@ -49,18 +49,18 @@ def progress_display(stream: IO[str], *, json: bool = False) -> ProgressDisplay:
 
 
 def transient_display(stream: IO[str]) -> ProgressDisplay:
-    """A display that leaves no line behind. So only a terminal shows anything."""
+    """Return a display that leaves no state line behind, and so shows the state only on a terminal."""
     return LiveDisplay(stream, lasting=False) if render.wants_motion(stream) else LineDisplay(lambda line: None)
 
 
 async def follow(
     client: Client, job: str, shown: ProgressDisplay, *, settled: bool = False, log: LiveLog | None = None
 ) -> JobView:
-    """Shows every change until the job has ended or, with `settled`, is paid. Returns the final view. With a `log`, it
-    also shows the work of the members, and feeds the log.
+    """Show every change until the job has ended or, with `settled`, is paid. Return the final view.
 
-    If the process that submitted the job died, this client gives the node the wrapped keys that are still due. If the
-    node restarts, this waits for it. If the node stays away, the error says how to find the job later.
+    With a `log`, also show the work of the members and feed the log. If the process that submitted the job died, this
+    client gives the node the wrapped keys that are still due. If the node restarts, this waits for it. If the node
+    stays away, the error says how to find the job later.
     """
     helping = asyncio.create_task(client.wait_settled(job))
     beside = [helping, *([asyncio.create_task(_show_work(client, job, shown, log))] if log else [])]
@@ -103,7 +103,7 @@ async def _show_changes(client: Client, job: str, shown: ProgressDisplay, settle
 
 
 def ending(view: JobView) -> QuorateError | None:
-    """The error that ended a job; None if it has a result or is still running."""
+    """Return the error that ended a job, or None if it has a result or is still running."""
     if not view.ended or view.has_result:
         return None
     from quorate.jobs.requester.timeouts import ADVICE
@@ -117,7 +117,7 @@ def ending(view: JobView) -> QuorateError | None:
 
 
 class LineDisplay(nullcontext[None]):
-    """One line for each change, for logs and pipes."""
+    """Prints one line for each change, for logs and pipes."""
 
     def __init__(self, write: Callable[[Any], None]) -> None:
         super().__init__()
@@ -133,7 +133,7 @@ class LineDisplay(nullcontext[None]):
             self._write(f"state: {view.line}  elapsed: {render.elapsed(view.elapsed_ms)}")
 
     def show_work(self, line: str) -> None:
-        """A line each second would bury the others."""
+        """Show nothing, because a new line each second would bury the state changes."""
 
     def note(self, text: str) -> None:
         render.note(text)
@@ -144,7 +144,7 @@ def _as_json(view: Any) -> None:
 
 
 class LiveDisplay:
-    """A live line: the phase, a bar of the replies, the time."""
+    """Redraws one terminal line with the phase, a bar of the replies, and the elapsed time."""
 
     def __init__(self, stream: IO[str], *, lasting: bool = True) -> None:
         from rich.progress import BarColumn, Progress, SpinnerColumn, TextColumn
@@ -194,7 +194,7 @@ class LiveDisplay:
         self._progress.console.out(text)
 
     def elapsed(self) -> str:
-        """The time that the node reported, and the time since then."""
+        """Format the elapsed time that the node last reported, plus the time since then if the job is running."""
         if self._view is None:
             return ""
         since_ms = 0 if self._view.ended else int(1000 * (time.monotonic() - self._seen_s))
@@ -206,7 +206,7 @@ def _clock_of(owner: LiveDisplay) -> Any:
     from rich.text import Text
 
     class Clock(ProgressColumn):
-        """The age of the job, which began before this view."""
+        """A column that shows the age of the job, which may be older than this display."""
 
         def render(self, task: Task) -> Text:
             return Text(owner.elapsed())

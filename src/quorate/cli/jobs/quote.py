@@ -31,7 +31,7 @@ FIRST_PROOF_S = 60
 
 
 async def fitted_soon(client: Client, draft: Draft) -> Fitted:
-    """Tries for a moment, because providers may be just starting."""
+    """Fit the draft to the network, and retry briefly if providers are too few, because they may be just starting."""
 
     await _await_provers(client, draft)
     for _ in range(PATIENCE_STEPS):
@@ -57,7 +57,10 @@ async def _await_provers(client: Client, draft: Draft) -> None:
 
 
 async def _fitted(client: Client, draft: Draft) -> Fitted:
-    """Refuses a job that no provider can take now. Otherwise its user would wait until the match clock runs out."""
+    """Fit the draft to the network, and raise an error if no provider can take the job now.
+
+    Otherwise the user would wait until the match timeout.
+    """
     fitted = await client.fit(draft)
     if error := refusal(fitted.quote):
         await _require_ledger(client)
@@ -71,7 +74,10 @@ async def _fitted(client: Client, draft: Draft) -> Fitted:
 
 
 async def _require_ledger(client: Client) -> None:
-    """A ledger with a wrong clock lists no offers, and more providers would not help."""
+    """Raise the ledger's error if it has halted because of a wrong clock.
+
+    Such a ledger lists no offers, and more providers would not help.
+    """
     from quorate.jobs.ledger_refusals import build_unavailable_error, is_about_clock
 
     if is_about_clock(halted := (await client.ledger_state()).halted):
@@ -79,7 +85,7 @@ async def _require_ledger(client: Client) -> None:
 
 
 async def unused_channel(client: Client, fitted: Fitted) -> str:
-    """Says why no open channel pays for a job of one provider, if they are all too small. Else it is empty."""
+    """Return a note if the user's open channels are all too small to pay for this one-provider job, or else ""."""
 
     draft = fitted.draft
     if draft.is_here or draft.buy or draft.call or method_of(draft.proof).places > 1 or client.sender_facts():
@@ -101,7 +107,7 @@ async def unused_channel(client: Client, fitted: Fitted) -> str:
 
 
 async def print_quote_of(client: Client, draft: Draft, share: int, details: bool, output: OutputOptions) -> int:
-    """`share` is that of the colluders, in thousandths. The answer is the exit code."""
+    """Print the quote of a draft, and return the exit code. `share` is the share of colluders, in thousandths."""
     fitted = draft = await client.lanes.chosen(draft)
     if not output.json:
         announce_packages(draft)

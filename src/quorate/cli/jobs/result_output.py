@@ -46,9 +46,10 @@ if TYPE_CHECKING:
 
 
 class Destination(NamedTuple):
-    """Where the program's files go, and where its standard output goes. None is the usual place.
-    `exit_code`: the program's own one becomes that of the command. Without `saves_files`, the files are not
-    handed out."""
+    """Says where the program's files and standard output go. None means the default place.
+
+    With `exit_code`, the command exits with the program's exit code. Without `saves_files`, no files are saved.
+    """
 
     folder: Path | None = None
     stdout: Path | None = None
@@ -58,7 +59,10 @@ class Destination(NamedTuple):
 
 
 def destination(out: Path | None, *, older: bool = False) -> Destination:
-    """What --out means. In the `older` spellings it names a file. Call this before anything is paid for."""
+    """Check --out and return the destination that it names. Call this before anything is paid for.
+
+    With the `older` spellings, --out names a file for standard output, unless it is an existing directory.
+    """
     if out is None:
         return Destination()
     if older and not out.is_dir():
@@ -81,7 +85,7 @@ def require_no_files(out: Path | None) -> None:
 
 
 def require_no_terminal(media_type: str) -> None:
-    """For output of this type that is about to go to standard output."""
+    """Raise InvalidField if standard output is a terminal and cannot show output of this media type."""
     if (suffix := {WAV: ".wav", NPY: ".npy"}.get(media_type)) and sys.stdout.isatty():
         raise errors.InvalidField(
             f"the result is a {suffix} file, which a terminal cannot show", field="output", fix=f"add > FILE{suffix}"
@@ -97,8 +101,11 @@ async def write_result(
     ran: bool = False,
     live: LiveLog | None = None,
 ) -> int:
-    """If the program failed, its output comes first and the error after it. `ran`: this command ran the job. `live` may
-    have printed a part of the output."""
+    """Fetch the result of a job, save its files, print its output, and return the exit code.
+
+    If the program failed, its error follows its output. `ran` says that this command ran the job. `live` may already
+    have printed a part of the output.
+    """
     found = await client.result(view.job)
     if print_value := products.result_printer(found):
         require_no_files(where.folder or where.stdout)
@@ -172,8 +179,11 @@ def _note_privacy(found: Result) -> None:
 def ended(
     error: errors.QuorateError | None, parts: tuple[Element, ...], where: Destination, output: OutputOptions
 ) -> int:
-    """The exit code of a command that has handed a result out, or else it raises `error`. Of an array, the first run
-    that failed counts."""
+    """Return the exit code of a command that has delivered a result, or raise `error`.
+
+    `error` is raised unless --json is set or the program's own exit code is passed on. For an array, that is the code
+    of the first run that failed.
+    """
     if error is None:
         return 0
     own = next((part.exit_code & 0xFF for part in parts if not part.ok), 0) if where.exit_code else 0
@@ -186,7 +196,7 @@ def ended(
 
 
 def _trust_as_data(found: Result, view: JobView) -> dict[str, Any]:
-    """For JSON: whether this client has checked the result, who refuted it, what was simulated, and any split."""
+    """Return JSON fields: whether this client checked the result, who refuted it, what was simulated, and any split."""
     facts: dict[str, Any] = {}
     if isinstance(found, ModelResult) or method_named(view.proof).is_checked_by_owner:
         facts |= {"checked": found.is_checked, "doubted": found.is_doubted}
@@ -212,7 +222,7 @@ def _shown_proof(statement: StarkStatement, output: OutputOptions) -> dict[str, 
 
 
 def shown_model(run: Element, labels: Sequence[str], where: Destination) -> tuple[tuple[Element, ...], dict[str, Any]]:
-    """The outputs of a model as lines and files, and as data for JSON. With --out, all of them are saved."""
+    """Return a model's outputs as a run with text and files, and as data for JSON. With --out, all become files."""
     from quorate.client.models.formatting import shown_outputs
 
     shown = shown_outputs(run, labels, save_all=where.folder is not None)
@@ -220,21 +230,21 @@ def shown_model(run: Element, labels: Sequence[str], where: Destination) -> tupl
 
 
 def stdout_of(parts: tuple[Element, ...]) -> bytes:
-    """The runs of an array get one line each. A newline at the end of an output is not doubled."""
+    """Return the standard output of a job. For an array, join the runs' outputs and add any missing final newlines."""
     if len(parts) == 1:
         return parts[0].written
     return b"".join(part.written.removesuffix(b"\n") + b"\n" for part in parts)
 
 
 def files_of(parts: tuple[Element, ...]) -> dict[str, FileContent]:
-    """The runs of an array get one folder each, named by their number."""
+    """Return the files of a result by path. Each run of an array gets a folder named after its number."""
     if len(parts) == 1:
         return list_contents(parts[0].files)
     return {f"{part.place}/{path}": content for part in parts for path, content in list_contents(part.files).items()}
 
 
 def _opened(found: Result, view: JobView, parts: tuple[Element, ...], written: dict[str, Any] | None) -> dict[str, Any]:
-    """The result as data for JSON. `written` describes the file that has the output; without it, the output is here."""
+    """Return the result as data for JSON. It includes the output, unless `written` describes a file that has it."""
     job = {"job": found.job, "state": view.state, "status": found.status, "media_type": view.output_media}
     spent = {"elapsed_ms": view.elapsed_ms, "paid_micro": found.paid_micro if view.settled else None}
     return {**job, **ends_as_data(parts, written), **spent}

@@ -31,7 +31,7 @@ SKIP_HELP = (
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class LaterResultOptions(ResultOptions):
-    """Those of `result`. A command that starts a job has --skip-missing among the job's options."""
+    """The options of `quorate result`. A command that starts a job has --skip-missing among the job's options."""
 
     skip_missing: Annotated[bool, Parameter(help=SKIP_HELP)] = False
 
@@ -111,7 +111,7 @@ def result(
 
 
 async def _print_sealed(view: JobView, output: OutputOptions) -> int:
-    """Shows where the sealed copies are. It opens nothing and needs no key."""
+    """List the sealed copies of a result. This decrypts nothing and needs no key."""
     from quorate.cli.jobs.sealed_copies import sealed_copies
 
     if view.is_public:

@@ -227,7 +227,7 @@ def _run_as_job(
 
 
 async def _move_to_native(client: Client, draft: Draft, view: JobView, reruns: RunAllowance) -> None:
-    """Raises RunAgain if the runtime native has room for the results, and the budget allows another run."""
+    """Raise RunAgain if the native runtime has room for the results, and the budget allows another run."""
     from quorate.client.drafting.unsent_files import RunAgain
     from quorate.client.native_reruns import find_native_request
 
@@ -262,8 +262,11 @@ def _draft(options: JobOptions, words: tuple[str, ...], key: str, output: Output
 
 
 async def finished(client: Client, job: str, output: OutputOptions, shown: ProgressDisplay, live: LiveLog) -> JobView:
-    """Waits until the job has a result, and passes the program's log on. Only a terminal gets it live: pipes and files
-    get nothing but what was agreed on. Raises the error that ended the job."""
+    """Wait until the job has a result, print the program's log, and return the job's view.
+
+    Only a terminal gets the log live; pipes and files get only the agreed log. If the job ends without a result, raise
+    its error.
+    """
     view = await follow(client, job, shown, log=live if sys.stderr.isatty() and not output.json else None)
     if error := ending(view):
         raise error
@@ -309,7 +312,7 @@ def submit_draft(draft: Draft, options: JobOptions, key: str, output: OutputOpti
 
 
 async def submitted(client: Client, draft: Draft, key: str, output: OutputOptions) -> tuple[str, Draft]:
-    """The id of the job, and the draft as it was fitted to the network."""
+    """Fit the draft to the network, announce it and submit it. Return the job id and the fitted draft."""
     from quorate.client.drafting.defaults import SMALL_QUORUM
     from quorate.client.user_warnings import print_warning
 

@@ -1,5 +1,8 @@
-"""`quorate run --here`. If the user's node runs jobs, it gets this one like any other. If not, or if there is no
-network, the command stands in for it: the same jail and the same output, but no job is kept."""
+"""`quorate run --here`: runs a job on this machine.
+
+If the user's node runs jobs, it gets this one like any other. If not, or if there is no network, the command runs the
+program itself, with the same jail and the same output, but keeps no job.
+"""
 
 from __future__ import annotations
 
@@ -62,8 +65,10 @@ def _network_options(options: JobOptions, *others: str) -> list[str]:
 
 
 def is_on_own_server(options: JobOptions, key: str) -> bool:
-    """Whether a job that asks for nothing of a network was typed on a joined provider that is no small board. Such a
-    node takes no jobs of its owner, so the command stands in for it."""
+    """Return whether this machine is a joined provider, not a small board, and the job needs nothing of a network.
+
+    Such a node takes no jobs from its owner, so the command runs the program itself.
+    """
     config = load_config(home_folder() / "node" / "config.json")
     is_small = config.device_profile or len(tiers_of(config.device_class)) < len(TIER_LIMITS)
     return "provider" in config.roles and not (is_small or config.ray or key or _network_options(options, "privacy"))
@@ -81,12 +86,13 @@ def refuse_network_options(options: JobOptions, key: str, *others: str) -> None:
 
 
 def forced_here(options: JobOptions, key: str) -> JobOptions:
+    """Return the options for a run on this machine. Raise ContradictoryOptions for one that needs a network."""
     refuse_network_options(options, key, "privacy")
     return dataclasses.replace(options, proof=OWN.method)
 
 
 def is_for_node(draft: Draft) -> bool:
-    """Whether the node on this machine is up and can run the draft. Local files are never copied to it."""
+    """Return whether the node on this machine is up and can run the draft. Local files are never copied to it."""
     if draft.local_files:
         return False
 
@@ -129,8 +135,11 @@ def passing_on(draft: Draft, where: Destination) -> PassingOn:
 
 @foreground.interrupt_on_termination()
 def stand_in(draft: Draft, ready: Draft, where: Destination, output: OutputOptions, live: PassingOn) -> int:
-    """Run `ready`, which is `draft` in its lane, and hand out the result. A script that reaches a limit of WebAssembly
-    runs again natively, unless the user has chosen that limit or that runtime."""
+    """Run the program without a node, print and save its result, and return the exit code.
+
+    `ready` is `draft` with its lane chosen. A script that reaches a limit of WebAssembly runs again natively, unless
+    the user has chosen that limit or that runtime.
+    """
     run = _run_once(ready, where, output, live)
     if (limit := _find_lane_limit(run)) and (native := move_to_native(draft)):
         render.note_field("again", f"that run needed more {limit} than WebAssembly has; it runs again natively")
@@ -183,8 +192,10 @@ def _save(parts: tuple[Element, ...], where: Destination, record: RunRecord) -> 
 
 
 def _publish_early(publish: Callable[[], dict[str, Any]]) -> Callable[[], dict[str, Any]]:
-    """Write the bundle now, and return a function that tells how that went. A failure or Ctrl-C is raised only there,
-    so that the results are handed out first."""
+    """Call `publish` now, and return a function that returns its result or raises its exception.
+
+    A failure or Ctrl-C is delayed in this way so that the results are delivered first.
+    """
     outcome: Future[dict[str, Any]] = Future()
     try:
         outcome.set_result(publish())

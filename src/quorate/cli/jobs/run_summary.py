@@ -39,7 +39,7 @@ _held_notes: list[str] | None = None
 
 
 class FewNotes:
-    """Prints the first warnings about a program, and says so if there are more."""
+    """Prints the first few warnings about a program, and then one note that the rest are omitted."""
 
     def __init__(self) -> None:
         self._count = 0
@@ -76,7 +76,7 @@ def print_held_notes() -> None:
 
 
 def announce(draft: Draft, quote: Quote) -> None:
-    """Says what is sent, who can read it, and what it may cost if that matters."""
+    """Print what is sent, who can read it and, if it is informative, the highest price."""
     announce_packages(draft)
     if draft.is_here:
         return
@@ -110,8 +110,10 @@ def announce_packages(draft: Draft) -> None:
 
 
 def limit_matters(draft: Draft) -> bool:
-    """The usual limit is the same for every program, and thousands of times what a small one costs. It tells the user
-    something only if the user has moved it, or if the job has prices of its own."""
+    """Return whether the price limit is worth printing: the user has changed it, or the job has its own prices.
+
+    The default limit is the same for every program, and thousands of times what a small one costs.
+    """
     is_usual = draft.hold == "usual" and draft.budget_micro <= BUDGET_DEFAULT_MICRO
     has_own_prices = (
         draft.buy or draft.model or kind_of(draft.program).has_own_prices or method_of(draft.proof).is_proved
@@ -124,7 +126,10 @@ def is_favour(draft: Draft) -> bool:
 
 
 def favour_line(quote: Quote) -> str:
-    """Only the friend knows its rule, and credit is counted at the standing prices."""
+    """Describe the price of a job on a friend's node.
+
+    Only the friend knows whether it is free or on credit. Credit is counted at the standing prices.
+    """
     return f"free; on credit you would owe at most {in_credits(quote.most_micro)}"
 
 
@@ -155,7 +160,7 @@ def sent_line(draft: Draft) -> str:
 
 
 def _contents(draft: Draft) -> str:
-    """What the input holds. A module is no part of it, so it is not named."""
+    """Describe what the job's input contains. A module is not part of the input, so it is not named."""
     if draft.split:
         return f"activations ({render.file_size(len(draft.input))}), there and back"
     if draft.output_media == CALL_OUTCOME:
@@ -196,7 +201,7 @@ def _some(names: Sequence[str]) -> str:
 
 
 def end_line(view: JobView, saved: Sequence[SavedFile], check_line: str = "") -> str:
-    """Time, vote, price and files of a job that has a result."""
+    """Return the summary line of a job that has a result: time, vote, price and files."""
     method = method_named(view.proof)
     if not method.is_bought:
         return "; ".join((done_here(view.elapsed_ms), *files_parts(saved)))
@@ -216,7 +221,7 @@ def done_here(elapsed_ms: float) -> str:
 
 
 def files_parts(saved: Sequence[SavedFile]) -> list[str]:
-    """What became of the result's files, one part for each fate."""
+    """Describe what happened to the result's files, with one phrase for each outcome, such as new or replaced."""
     hint = "" if any(file.is_guarded for file in saved) else " (--out . replaces)"
     forms = {
         "new": "new {files} {places}",

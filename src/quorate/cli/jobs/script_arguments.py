@@ -38,7 +38,11 @@ class Phrase(NamedTuple):
 
 
 class Command(NamedTuple):
-    """`head` has all words before the program. `behind` is None without `--`."""
+    """A command line, split around the program.
+
+    `head` has the words before the program, `between` those after it up to `--`, and `behind` the rest, or None if
+    there is no `--`.
+    """
 
     head: list[str]
     program: list[str]
@@ -46,7 +50,10 @@ class Command(NamedTuple):
     behind: list[str] | None
 
     def words(self, theirs: Sequence[Phrase] = (), program: Sequence[str] = ()) -> list[str]:
-        """The same command without any doubt. `theirs` are options of Quorate that go to the script."""
+        """Return the command reordered so that it is clear who gets each argument.
+
+        `theirs` are options that Quorate knows, but that must go to the script.
+        """
         ours = [item for item in self.between if item.option and item not in theirs]
         rest = [*_words([item for item in self.between if item not in ours]), *(self.behind or ())]
         if program:
@@ -61,7 +68,10 @@ def _is_interpreter(word: str) -> bool:
 
 
 def divided(given: list[str]) -> list[str]:
-    """The words as cyclopts needs them. Those for other programs stay as they are. Raises WrongUsage."""
+    """Reorder a command line so that cyclopts passes a script's arguments on to it.
+
+    Command lines for other kinds of program are unchanged. Raise WrongUsage if it is unclear who gets an argument.
+    """
     at = 0
     while at < len(given) and given[at].partition("=")[0] in ("--home", "--as", "compute"):
         at += 2 if given[at] in ("--home", "--as") else 1
@@ -85,7 +95,10 @@ def divided(given: list[str]) -> list[str]:
 
 
 def _options_of(subcommand: str) -> dict[str, bool]:
-    """Whether each option takes a value. cyclopts knows that too, but asking it takes longer than sealing a job."""
+    """Map each option of the subcommand to whether it takes a value.
+
+    cyclopts knows that too, but asking it takes longer than sealing a job.
+    """
     from quorate.cli.jobs import run
 
     defaults: dict[str, object] = {}
@@ -111,7 +124,7 @@ def _is_option(word: str, after: str) -> bool:
 
 
 def _command(given: list[str], start: int, known: Mapping[str, bool]) -> Command | None:
-    """None if no program is named, or an unknown option stands before it."""
+    """Split the command line around the program. Return None if there is none, or an unknown option precedes it."""
     end = given.index("--") if "--" in given else len(given)
     at = start
     for item in _items(given[start:end], known):
@@ -141,7 +154,7 @@ def _is_script(program: str, items: Sequence[Phrase]) -> bool:
 
 
 def _refuse_words_after_step(command: Command, subcommand: str) -> None:
-    """They look like the arguments of that step, but the first step would get them."""
+    """Raise WrongUsage if arguments follow a --then step: they look like its own, but the first step would get them."""
     items = itertools.dropwhile(lambda item: item.option != "--then", command.between)
     if stray := next((item.words[0] for item in items if not item.option), None):
         fix = f'quote it with its step, as in --then "fit.R {stray}", or put it before --then for the first step'
@@ -172,13 +185,19 @@ def _refuse_doubts(command: Command, program: str, known: Mapping[str, bool], su
 
 
 def _is_settled(item: Phrase, behind: Sequence[str] | None) -> bool:
-    """Whether the words behind `--` show that the option is Quorate's: the script has its options or this value there.
-    Before other words, `--` may as well be the script's own end of options."""
+    """Return whether the words after `--` show that this option is Quorate's.
+
+    They do if there are none, or if they include an option or this option's value. Before other words, `--` may be the
+    script's own end of options.
+    """
     return behind is not None and (not behind or any(word.startswith("-") or word in item.words[1:] for word in behind))
 
 
 def _is_alike(item: Phrase, declared: DeclaredOptions) -> bool:
-    """Quorate sends the very file that the script reads without the option."""
+    """Return whether this --file or --dir names the same path as the script's default for that option.
+
+    Then Quorate sends exactly what the script reads without the option.
+    """
     return item.option in ("--file", "--dir") and item.words[1:] == (declared.default_of(item.option),)
 
 
@@ -190,7 +209,10 @@ def _meant(option: str, known: Mapping[str, bool]) -> str:
 
 
 def _declared(program: str) -> DeclaredOptions | None:
-    """None if the script is not in Python, or has a fault. The command then reports that."""
+    """Return the options that a Python script declares.
+
+    Return None for another language or a faulty script. The command reports the fault later.
+    """
     from quorate.errors import UserError
     from quorate.scripts.languages.python.declared_options import DeclaredOptions
     from quorate.scripts.languages.python.entry_points import is_python, script_of

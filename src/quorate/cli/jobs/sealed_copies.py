@@ -14,7 +14,7 @@ from quorate.node.home import FIRST_JOBS
 
 
 async def sealed_copies(job: str) -> list[dict[str, Any]]:
-    """The member, digest and size of each copy. Raises NotFinished, or the JobError that ended the job."""
+    """Return the member, digest and size of each copy. Raise NotFinished, or the JobError that ended the job."""
     if (folder := home_folder() / FIRST_JOBS).is_dir():
         from quorate.legacy.archive import JobArchive
         from quorate.legacy.job_rows import outcome_of

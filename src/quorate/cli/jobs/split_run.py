@@ -1,4 +1,7 @@
-"""`run`, `submit` and `quote` with a `--privacy` that has `split`. The middle is an ordinary job with a model."""
+"""Implements `run`, `submit` and `quote` for a `--privacy` that includes `split`.
+
+The middle layers of the model run as an ordinary model job.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +30,10 @@ TWO_JOBS = ("Job 1 of 2: the first layers, on shares", "Job 2 of 2: the middle, 
 
 
 def places_of(cut: str | None) -> CutPlaces | None:
-    """`Split` refuses what is not two places. This is also where a missing extra is named."""
+    """Parse --cut into layer depths or tensor names. `Split` checks that there are two.
+
+    This also raises the error for a missing optional dependency.
+    """
     require_packages()
     words = [word.strip() for word in (cut or "").split(",")]
     places: Any = tuple(int(word) if word.isdecimal() and len(word) < 10 else word for word in words)
@@ -35,7 +41,7 @@ def places_of(cut: str | None) -> CutPlaces | None:
 
 
 class SplitCall:
-    """The model and the input of one command."""
+    """Holds the split model and the input of one command, and drafts its jobs."""
 
     def __init__(self, options: JobOptions, words: Sequence[str]) -> None:
         self._options = options
@@ -68,7 +74,7 @@ class SplitCall:
         return job_draft.with_options(builder.everyday(self._request.limits), self._options, self._request)
 
     def draft(self, key: str, output: OutputOptions) -> Draft:
-        """The middle. With shares, the first job runs to its end before this returns."""
+        """Return the draft for the middle layers. With shares, first run the job for the first layers to its end."""
         after = self._first_result(key, output) if self._follows_shares else None
         return self._with_options(self._split.builder(self._request.inputs[0], after))
 
@@ -108,7 +114,7 @@ class SplitCall:
         return results[0]
 
     def quote_both(self, share: int, details: bool, output: OutputOptions) -> int:
-        """The quotes of the job on shares and of the middle, one after the other."""
+        """Print the quotes of the job on shares and of the job for the middle layers, and return the exit code."""
         drafts = self._both()
 
         async def work(client: Client) -> int:

@@ -1,6 +1,6 @@
-"""Prints the output and the log of a run on this machine as they come, and at its end what is still missing.
+"""Prints the output and the log of a run on this machine as they arrive, and the remainder when it ends.
 
-Nobody has to agree on them, so pipes and files get them too, byte for byte.
+No providers have to agree on them, so pipes and files get them live too, byte for byte.
 """
 
 from __future__ import annotations
@@ -27,7 +27,10 @@ HOLD_S = 1.0
 
 
 class _Stream:
-    """`position` is how far the stream was printed, and `last` has the bytes before it."""
+    """Prints one stream of a running program.
+
+    `position` is how far it was printed; `last` has the bytes before that.
+    """
 
     def __init__(self, write: Callable[[bytes], None]) -> None:
         self._write = write
@@ -36,7 +39,11 @@ class _Stream:
         self.digest = blake2b()
 
     def show(self, tail: Tail, *, may_skip: bool) -> None:
-        """A program can write faster than anybody looks. Unless it `may_skip`, the stream then waits for the end."""
+        """Print the new bytes in `tail`.
+
+        A program can write so fast that bytes are missed. With `may_skip`, print a gap mark for them; otherwise print
+        nothing more until the run ends.
+        """
         data = tail.between(self.position, tail.end)
         if tail.end - len(data) > self.position:
             if not may_skip:
@@ -54,7 +61,10 @@ class _Stream:
             self.last = (self.last + data)[-KIB:]
 
     def rest(self, whole: bytes) -> bytes:
-        """A long log has lost its middle, and a run that reached a limit may have lost all, so places may differ."""
+        """Return the part of `whole` that has not been printed.
+
+        Positions may differ: a long log has lost its middle, and a run that reached a limit may have lost all of it.
+        """
         if whole[: self.position].endswith(self.last) and len(whole) >= self.position:
             return whole[self.position :]
         _, gap, tail = whole.rpartition(GAP)
@@ -63,6 +73,8 @@ class _Stream:
 
 
 class PassingOn:
+    """Prints the log of a local run while it runs and, if `with_output` is set, its standard output."""
+
     def __init__(self, *, with_output: bool) -> None:
         self._with_output = self._shows_output = with_output
         self._output = _Stream(render.write_output)
@@ -91,15 +103,18 @@ class PassingOn:
             self._held = []
 
     def stop(self) -> None:
-        """The run has ended. What is held stays unprinted."""
+        """Stop printing live output because the run has ended. Output that is held back stays unprinted."""
         with self._lock:
             self._with_output = False
             if self._hold:
                 self._hold.cancel()
 
     def again(self) -> None:
-        """For a second run. A terminal shows its output anew. A pipe cannot take back what it got, and waits for the
-        rest."""
+        """Prepare for a second run.
+
+        A terminal shows the output from the start. A pipe cannot take back what it has received, so it gets the rest
+        when the run ends.
+        """
         self._log = _Stream(render.write_log)
         self._earlier = not sys.stdout.isatty()
         if sys.stdout.isatty():
@@ -112,11 +127,11 @@ class PassingOn:
             self._hold = threading.Timer(HOLD_S, self.release)
 
     def fits(self, output: bytes) -> bool:
-        """Whether `output` begins with what an earlier run has printed."""
+        """Return whether `output` begins with what an earlier run has printed."""
         return not self._earlier or blake2b(output[: self._output.position]).digest() == self._output.digest.digest()
 
     def finish(self, output: bytes = b"", log: bytes = b"") -> None:
-        """Ends the last lines too, so that a note can follow."""
+        """Print the rest of the log and the output, and end their last lines so that a note can follow."""
         self._log.add(self._log.rest(log))
         if self._log.last and not self._log.last.endswith(b"\n"):
             render.note("")

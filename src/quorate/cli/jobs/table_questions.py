@@ -1,4 +1,4 @@
-"""Shows a doubt about a table as options to type, as fields for `--json`, or as a question at a terminal."""
+"""Presents an ambiguity in a table as options to type, as fields for `--json`, or as a question at a terminal."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from quorate.tables.doubts import UnclearTable
 
 
 def describe_choices(error: BadTable) -> dict[str, Any]:
-    """Reword the fix of a doubt for the shell, and return its choices for `--json`."""
+    """Rewrite the fix of an UnclearTable with command-line options, and return its choices for `--json`."""
     if not isinstance(error, UnclearTable):
         return {}
     choices = []
@@ -24,7 +24,7 @@ def describe_choices(error: BadTable) -> dict[str, Any]:
 
 
 def ask_for_options(error: BadTable, given: Sequence[str]) -> list[str] | None:
-    """Ask the user to settle a doubt, and return the command with the chosen options. Return None without an answer."""
+    """Ask how to read an unclear table, and return the command with the chosen options, or None without an answer."""
     if not isinstance(error, UnclearTable):
         return None
     flags = [confirmation.quote_words(_list_arguments(choice.options)) for choice in error.choices]

@@ -185,7 +185,7 @@ def require_containers() -> None:
 
 
 def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, founding: Founding) -> None:
-    """Says what runs now, and where that differs from what was asked for."""
+    """Print what is running now, and where that differs from what was requested."""
     from quorate.node.deployment.configs import process_names
 
     providers = sum("provider" in process.role.split("+") for process in net.processes)
@@ -217,7 +217,7 @@ def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, foundi
 def rules_of(
     threshold: str | None, reputation_gate: int | None, draw_blocks: int | None, fee_per_mille: int = 0
 ) -> Founding:
-    """The rules of a new network: those given, and the defaults for the others."""
+    """Check the given rules of a new network, and return them with defaults for the others."""
     from quorate.node.deployment.new_network import Founding
 
     given: dict[str, Any] = {}
@@ -233,7 +233,7 @@ def rules_of(
 
 
 def _kept_rules(genesis: Genesis, founding: Founding) -> str:
-    """The rules of a network that was founded with others. Empty if they are the same."""
+    """Describe the existing network's rules if they differ from `founding`, or else return ""."""
     rules = (genesis.threshold, genesis.reputation_gate, genesis.draw_blocks)
     if rules == (founding.threshold, founding.reputation_gate, founding.draw_blocks):
         return ""
@@ -242,7 +242,7 @@ def _kept_rules(genesis: Genesis, founding: Founding) -> str:
 
 
 def _fraction(text: str) -> tuple[int, int]:
-    """`2/3` as two numbers. The genesis refuses one half or less, and more than one."""
+    """Parse a fraction such as `2/3`. The genesis, not this function, refuses one half or less, and more than one."""
     part, slash, whole = text.partition("/")
     if not (slash and part.isdecimal() and whole.isdecimal() and len(text) <= 16):
         raise InvalidField(
@@ -255,6 +255,7 @@ def _fraction(text: str) -> tuple[int, int]:
 
 
 def up_to(most: int, number: int, field: str) -> int:
+    """Return `number`, or raise InvalidField unless it is between 0 and `most`."""
     if not 0 <= number <= most:
         raise InvalidField(
             f"the value {number} is out of range", field=field, limit=f"0 to {most}", fix="pass a number in this range"
@@ -347,7 +348,7 @@ def down(*, purge: bool = False, yes: bool = False, output: OutputOptions = PLAI
 
 
 def stop_deployment(home: Path, farewell: str, losses: list[str], *, purge: bool, as_json: bool) -> int:
-    """Stops the processes under `home` and names them. `farewell` follows if there was a site."""
+    """Stop the processes under `home` and print their names. Print `farewell` too if a network was set up there."""
     from quorate.node.deployment import control
 
     was_made = (home / "network.cbor").exists()
@@ -373,7 +374,7 @@ def _no_network(home: Path) -> NoNetwork:
 
 
 def endings(processes: Sequence[ProcessStatus]) -> list[str]:
-    """One sentence for each process that ended without being asked to."""
+    """Return one sentence for each process that exited without being asked to."""
     lines = []
     for process in processes:
         if process.last_end is None:
@@ -389,7 +390,7 @@ def endings(processes: Sequence[ProcessStatus]) -> list[str]:
 
 
 def plain_process(process: ProcessStatus) -> dict[str, Any]:
-    """The process as data for JSON."""
+    """Return the status of the process as data for JSON."""
     return {**process._asdict(), "last_end": structs.asdict(process.last_end) if process.last_end else None}
 
 

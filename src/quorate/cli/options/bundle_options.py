@@ -1,4 +1,4 @@
-"""The options of bundles in `run`, `verify` and `rerun`. They stand apart, so that other uses load no bundle code."""
+"""The bundle options of `run`, `verify` and `rerun`, in their own module so that other uses load no bundle code."""
 
 from dataclasses import dataclass
 from pathlib import Path
@@ -14,7 +14,7 @@ PUBLISHING = Group("Publishing", sort_key=1.5)
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class RunResultOptions(ResultOptions):
-    """What `run` does with the result."""
+    """The options that say what `run` does with the result."""
 
     bundle: Annotated[Path | None, Parameter(group=PUBLISHING)] = None
     """Run the script twice here, and write a signed zip of the script, its files and its results, which anyone can
@@ -37,7 +37,7 @@ class BundleDemands:
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class InputOptions:
-    """What the rerun gets from elsewhere than the bundle."""
+    """The options that give a rerun inputs from outside the bundle."""
 
     from_: Annotated[Path | None, Parameter(name="--from")] = None
     """Take the script and data from this directory, such as a git checkout. Packages, clock and seed remain those of

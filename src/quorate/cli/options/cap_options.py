@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, kw_only=True)
 class CapOptions:
-    """Later starts remember them."""
+    """The options that limit the resources that a node offers. Later starts remember them."""
 
     profile: str | None = None
     """Limit memory and speed to those of a small board: pi-zero-2w, pi-4, pi-5 or none. Separate one per provider with

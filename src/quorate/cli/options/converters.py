@@ -36,7 +36,7 @@ CEILINGS = ("budget", "credits", "fuel", "jobs-open", "price", "rate", "spend-da
 
 
 def respell(_: App, command: tuple[str, ...], arguments: ArgumentCollection) -> None:
-    """Rewrites each value in the form that cyclopts reads exactly. Raises WrongUsage, or InvalidField for a time."""
+    """Rewrite each value in the form that cyclopts reads exactly. Raise WrongUsage, or InvalidField for a time."""
     given = {argument.name: argument for argument in arguments if argument.tokens}
     for name, argument in given.items():
         kinds = (argument.hint, *get_args(argument.hint))
@@ -53,7 +53,7 @@ def respell(_: App, command: tuple[str, ...], arguments: ArgumentCollection) -> 
 
 
 def typed_path(text: str) -> str:
-    """Expands `~` where the shell does not: in quotes, and in --out=~/results. `./~` is a folder of that name."""
+    """Expand `~` where the shell does not: in quotes, and in --out=~/results. `./~` is a folder of that name."""
     if text.startswith("./~"):
         return os.path.abspath(text)  # `Path` would drop the dot, and a reader would expand the rest
     return expanded(text)

@@ -1,4 +1,4 @@
-"""The options that every command has. They stand apart from those of a job, which need the model."""
+"""The options that every command has. They are separate from the job options, which import `quorate.model`."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class OutputOptions:
     """Print one JSON document on standard output, even for errors."""
 
     def answer(self, data: object, *lines: str) -> int:
-        """Prints the answer of a command that has succeeded, as JSON or for people. Returns the exit code."""
+        """Print the answer of a successful command, as JSON or as `lines`, and return the exit code 0."""
         if self.json:
             render.say_json(data)
         else:
@@ -31,7 +31,7 @@ class OutputOptions:
         return 0
 
     def table(self, data: object, titles: Sequence[str], rows: Iterable[Sequence[object]], if_empty: str) -> int:
-        """Like `answer`, but people get a table, or the line `if_empty`."""
+        """Print `data` as JSON, or else a table, or `if_empty` if there are no rows. Return the exit code 0."""
         if self.json or not (listed := list(rows)):
             return self.answer(data, if_empty)
         render.say_table(titles, listed)

@@ -1,4 +1,4 @@
-"""The examples and exit codes of a command. `cli/help_layout.py` places them on its help pages."""
+"""Builds the examples and exit codes of a command. `cli/help_layout.py` places them on its help pages."""
 
 from __future__ import annotations
 
@@ -27,8 +27,11 @@ FOUND = (errors.UnknownJob, errors.InvalidField)
 
 
 def epilogue(example: str, *kinds: Kind, done: str = "success", others: str = "") -> str:
-    """The last part of a help page. `kinds` are the errors that this command is likely to end with; `others`
-    are further lines of a code and its meaning."""
+    """Return the end of a help page: examples and exit codes.
+
+    `kinds` are the errors that the command is likely to end with. Each line of `others` has a further code and its
+    meaning.
+    """
     lines = [f"  {line}" for line in example.strip().splitlines()]
     codes = [f"  {error_codes.OK:>3}  {done}", f"  {error_codes.USAGE:>3}  invalid command line"]
     codes += [f"  {code:>3}  {said.strip()}" for code, _, said in (row.strip().partition(" ") for row in _rows(others))]
@@ -43,5 +46,5 @@ def _rows(text: str) -> list[str]:
 
 
 def words(name: str) -> str:
-    """The name of an error class as words: NoNetwork, `no network`."""
+    """Convert the name of an error class to words: `NoNetwork` becomes `no network`."""
     return re.sub(r"(?<=[a-z])(?=[A-Z])", " ", name).lower()

@@ -1,4 +1,7 @@
-"""The commands of jobs and their help. The first help page and the warm front need them without loading their code."""
+"""The names and help texts of the job commands.
+
+The main help page and the front of the warm process need them without loading the commands' code.
+"""
 
 JOB_COMMANDS = {
     "run": (

@@ -111,7 +111,10 @@ class TableFileOptions:
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class TableOptions(TableFileOptions):
-    """Also what the columns hold. With several owners, the proposal says that."""
+    """The options for reading a table, plus those that say what its columns contain.
+
+    With several owners, the proposal describes the columns instead.
+    """
 
     places: Annotated[tuple[str, ...], Parameter(group=TABLES)] = ()
     """The decimal places to keep: 2 for all columns, or cost=2 for one (default: as written). Repeatable."""
@@ -323,14 +326,14 @@ class JobOptions(TableOptions):
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class ResultOptions:
-    """The options that say how a result is handed out."""
+    """The options that say where a result is saved and which exit code it gives."""
 
     out: Annotated[Path | None, Parameter(help=OUT_HELP)] = None
     exit_code: Annotated[bool, Parameter(help=EXIT_CODE_HELP)] = False
 
 
 def per_mille(share: str) -> int:
-    """A share given as 20% or 0.2, in thousandths."""
+    """Parse a share such as 20% or 0.2, and return it in thousandths."""
     text, scale = (share[:-1], 10) if share.endswith("%") else (share, 1000)
     try:
         value = real_number(text, "percent") * scale

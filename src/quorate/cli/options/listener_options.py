@@ -16,7 +16,7 @@ from quorate.node.config import TcpListener, api_url
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class ListenerOptions:
-    """Later starts remember all four together."""
+    """The options of a node's TCP listener. Later starts remember all four together."""
 
     door: str | None = None
     """Also serve the HTTP API at HOST:PORT, such as 127.0.0.1:7070. Later starts remember it; --door none turns it
@@ -29,7 +29,7 @@ class ListenerOptions:
     """A web origin whose pages may call the API, such as https://app.example.org. Repeatable."""
 
     def tcp_listener(self) -> TcpListener | None:
-        """None if nothing was asked for."""
+        """Return the requested listener: an empty one for `--door none`, or None if no option was given."""
         files = [os.path.abspath(path) if path else "" for path in (self.door_certificate, self.door_key)]
         if self.door and self.door != "none":
             return TcpListener(self.door, files[0], files[1], self.door_origin)
@@ -43,7 +43,7 @@ class ListenerOptions:
 
 
 def listener_json(home: Path) -> dict[str, str]:
-    """The address of the TCP listener, for `--json`. Empty if there is none."""
+    """Return the URL of the TCP listener as a field for `--json`, or an empty dict if there is no listener."""
     return {"url": url} if (url := api_url(home / "node")) else {}
 
 

@@ -1,4 +1,4 @@
-"""Commands that can describe their options before they are called.
+"""Caches cyclopts' description of a command's options before the command is called.
 
 cyclopts describes all options of a command anew at each call. For the options of a job this takes longer than sealing
 and signing it. A warm process does it once, and each of its forks has a copy.
@@ -13,18 +13,21 @@ READINGS = 2
 
 
 class PreparedApp(App):
-    """Its commands are of this class too."""
+    """A cyclopts app that can describe its options in advance. Its subcommands are of this class too."""
 
     _unused: tuple[ArgumentCollection, ...] = ()
 
     def prepare(self, inherited: Parameter) -> None:
-        """`inherited` is the `default_parameter` of the commands above this one."""
+        """Build the descriptions that one call needs. `inherited` is the `default_parameter` of the parent commands."""
         self._unused = tuple(self.assemble_argument_collection(default_parameter=inherited) for _ in range(READINGS))
 
     def assemble_argument_collection(
         self, *, default_parameter: Parameter | None = None, parse_docstring: bool = False
     ) -> ArgumentCollection:
-        """Gives each prepared description only once, because cyclopts writes the words of the user into it."""
+        """Return a prepared description of the options, or build a new one.
+
+        Each prepared one is used only once, because cyclopts writes the user's arguments into it.
+        """
         if self._unused and default_parameter is None and not parse_docstring:
             described = self._unused[0]
             self._unused = self._unused[1:]

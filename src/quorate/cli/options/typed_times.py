@@ -22,8 +22,11 @@ _CLOCK = re.compile(
 
 
 def typed_time(text: str, name: str, now: datetime, booked_from: datetime | None = None) -> datetime:
-    """Raises InvalidField. A booking is in local time, and looks ahead of `booked_from`. Any other time is in UTC, like
-    the logs, and a bare span lies before `now`."""
+    """Parse an absolute or relative time, or raise InvalidField.
+
+    A booking is in local time, and a bare span counts forward from `booked_from`. Any other time is in UTC, like the
+    logs, and a bare span counts back from `now`.
+    """
     words = " ".join(text.split())
     with suppress(ValueError, OverflowError):
         if len(words) <= CHARACTERS_MAX:

@@ -17,7 +17,7 @@ class WrongUsage(Exception):
 
 
 def usage_line(error: CycloptsError) -> str:
-    """The error of cyclopts in one line, with a pointer to the help."""
+    """Format a cyclopts error as one line, with a pointer to the help."""
     command = " ".join(("quorate", *(error.command_chain or ())))
     if isinstance(error, UnknownCommandError) and not error.command_chain and error.app and error.unused_tokens:
         # At the top level, cyclopts would load every command, and then offer only those of the root's own class.

@@ -1,4 +1,4 @@
-"""What a command does when the reader of its output has gone, as after `| head`.
+"""Handles a command's output after its reader has gone, as with `| head`.
 
 The rest of the output is dropped. The command finishes its work, and ends with its own exit code. Only a command that
 does nothing but follow something ends early.
@@ -24,7 +24,7 @@ POLL_S = 0.5
 
 
 class ReaderGone(Exception):
-    """Ends a follower without a word."""
+    """Raised to end a command that only follows something, without a message, when its output has no reader."""
 
     def __init__(self, exit_code: int) -> None:
         self.exit_code = exit_code
@@ -39,7 +39,7 @@ class _Pipe(io.FileIO):
 
 
 def outlive_readers() -> None:
-    """From here on, no write to standard output or standard error fails because its reader has gone."""
+    """Wrap standard output and standard error so that later writes do not fail when their reader has gone."""
     sys.stdout = _outliving(sys.stdout)
     sys.stderr = _outliving(sys.stderr)
 
@@ -61,8 +61,10 @@ def _is_pipe(stream: TextIO | None) -> bool:
 
 
 async def while_read(following: Awaitable[T], exit_code: int = UNREAD) -> T:
-    """Awaits `following`. Raises ReaderGone when standard output has lost its reader, even if nothing is written.
-    Give 0 as `exit_code` only if the command has no verdict that 0 could be taken for."""
+    """Await `following`, but raise ReaderGone when standard output loses its reader, even if nothing is written.
+
+    Pass 0 as `exit_code` only if the command has no verdict that 0 could be mistaken for.
+    """
     import asyncio
     import select
 

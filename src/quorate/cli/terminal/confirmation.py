@@ -15,7 +15,10 @@ typed: list[str] = []
 
 
 def asker(*, default: bool = True) -> Callable[[str], bool] | None:
-    """None without a terminal, and under --json. No question is put twice. An empty answer means `default`."""
+    """Return a function that asks a yes-or-no question, or None without a terminal or with --json.
+
+    The function asks no question twice. An empty answer means `default`.
+    """
     number = _find_terminal()
     return None if number is None else functools.cache(functools.partial(_is_yes, number, default))
 
@@ -59,7 +62,10 @@ def _read_answer(number: int, prompt: str, reminder: str, valid: Sequence[str]) 
 
 
 def command_with(options: Sequence[str]) -> str:
-    """The command that runs, with more options. They stand before the program, where they are surely Quorate's."""
+    """Return the current command line with `options` added before the program, where they are surely Quorate's.
+
+    For a command without a program, return `add` and the options.
+    """
     places = (place + 1 for place, word in enumerate(typed) if word in ("run", "submit", "quote"))
     if not (at := next(places, 0)):
         return "add " + quote_words(options)
@@ -67,7 +73,7 @@ def command_with(options: Sequence[str]) -> str:
 
 
 def command_of(words: Sequence[str]) -> str:
-    """What to type for these words."""
+    """Return the `quorate` command line with these arguments, quoted for a shell."""
     return quote_words(("quorate", *words))
 
 
@@ -81,7 +87,10 @@ def _own_count() -> int:
 
 
 def _quoted(word: str) -> str:
-    """An error is one printable line with single spaces, so a word with other white space needs escapes."""
+    """Quote a word for a shell.
+
+    An error is one printable line with single spaces, so a word with other white space needs escapes.
+    """
     if word == printable(" ".join(word.split())):
         return shlex.quote(word)
     return (

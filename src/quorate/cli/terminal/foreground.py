@@ -23,13 +23,13 @@ T = TypeVar("T")
 
 
 def on_interruption(text: str) -> None:
-    """Sets the message for an interruption from here on."""
+    """Set the message that is printed if the command is interrupted from now on."""
     global _farewell
     _farewell = text
 
 
 def follow(job: str) -> None:
-    """Call this once a job exists (`job` is its id in hexadecimal). An interruption then says that the job goes on."""
+    """Make an interruption say that the job keeps running. Call this once the job exists, with its hexadecimal id."""
     from quorate.cli.terminal.render import short
 
     name = short(job)
@@ -37,7 +37,7 @@ def follow(job: str) -> None:
 
 
 def farewell() -> str:
-    """What the user is told when the command is interrupted."""
+    """Return the message for an interruption of the command."""
     return _farewell
 
 
@@ -73,8 +73,10 @@ def interrupt_on_termination(*, reports_signal: bool = True) -> Iterator[None]:
 
 
 def run(work: Callable[[], Awaitable[T]]) -> T:
-    """Runs `work` like `asyncio.run`. An interruption waits until the event loop is there: in the middle of making it,
-    it would leave a page of warnings."""
+    """Run `work` like `asyncio.run`, but delay interruptions until the event loop exists.
+
+    An interruption while the loop is being created would print a page of warnings.
+    """
     import asyncio
     import signal
 
@@ -91,8 +93,10 @@ def run(work: Callable[[], Awaitable[T]]) -> T:
 
 
 def ask(endpoint: Endpoint[Q, T], request: Q, wait_ms: int = 0, process: str = "") -> T:
-    """Calls an endpoint of the node under QUORATE_HOME. This needs no key of a user, which a provider lacks.
-    `process` names another process of a local network."""
+    """Call an endpoint of the node under QUORATE_HOME.
+
+    This needs no user key, so it also works on a provider. `process` selects another process of a local network.
+    """
     from quorate.client.node_address import api_client_for, api_client_of_process
     from quorate.node.config import home_folder
 
@@ -107,7 +111,7 @@ def ask(endpoint: Endpoint[Q, T], request: Q, wait_ms: int = 0, process: str = "
 
 
 def with_client(work: Callable[[Client], Awaitable[T]], user: str = "") -> T:
-    """Runs `work` with a client of the network under QUORATE_HOME. `user` names another folder of keys."""
+    """Run `work` with a client of the network under QUORATE_HOME. `user` selects another folder of keys."""
     from quorate.client.client import aconnect
     from quorate.client.keys.keyring import USER
 

@@ -21,7 +21,10 @@ T = TypeVar("T")
 
 
 def invitation_from(given: str, parse: Callable[[str], T]) -> T:
-    """Raises a UserError, which quotes nothing of the secret."""
+    """Read an invitation from standard input (`-`), a file or the argument itself, and parse it.
+
+    Raise a UserError, which quotes nothing of the secret, if it is unreadable or invalid.
+    """
     if given == "-":
         return _from_standard_input(parse)
     if os.path.exists(given):
@@ -37,12 +40,15 @@ def invitation_from(given: str, parse: Callable[[str], T]) -> T:
 
 
 def _text(data: bytes) -> str:
-    """An invitation is ASCII, so the encoding of the letter around it does not matter."""
+    """Decode the bytes leniently. An invitation is ASCII, so the encoding of the message around it does not matter."""
     return plain_bytes(data).decode(errors="replace")
 
 
 def _from_standard_input(parse: Callable[[str], T]) -> T:
-    """A person or a program may write the line and leave the stream open, so this does not wait for its end."""
+    """Read and parse an invitation from standard input.
+
+    This does not wait for the end of the stream, because a person or a program may write the line and leave it open.
+    """
     data = bytearray()
     while len(data) <= PASTE_BYTES_MAX and (more := cast(BufferedReader, sys.stdin.buffer).read1(PASTE_BYTES_MAX)):
         data += more

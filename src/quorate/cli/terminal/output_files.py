@@ -14,8 +14,10 @@ PUBLIC_MODE = 0o644
 
 
 def write_whole(path: Path, data: bytes | Iterable[bytes], *, secret: bool, field: str = "out") -> None:
-    """Replaces the file with `data`. If that fails, the file stays as it was. Raises DiskFull or InvalidField for
-    `field`. Pipes, devices and links are written in place."""
+    """Replace the file with `data`, or leave it unchanged if that fails.
+
+    Pipes, devices and links are written in place. A failure raises DiskFull or InvalidField for `field`.
+    """
     parts = [bytes(data)] if isinstance(data, bytes | bytearray | memoryview) else data
     try:
         if path.exists() and not path.is_file():
@@ -41,7 +43,7 @@ def write_whole(path: Path, data: bytes | Iterable[bytes], *, secret: bool, fiel
 
 
 def require_place(path: Path) -> None:
-    """Raises InvalidField if `path` cannot become a file. Call it before anything is paid for."""
+    """Raise InvalidField if `path` cannot become a file. Call this before anything is paid for."""
     if path.is_dir() or not path.parent.is_dir():
         why = "it is a directory" if path.is_dir() else "its directory does not exist"
         raise InvalidField(
@@ -52,7 +54,7 @@ def require_place(path: Path) -> None:
 
 
 def _write_through(link: Path, parts: Iterable[bytes], mode: int) -> None:
-    """The link may be /dev/stdout, so neither the link nor its target may be replaced."""
+    """Write to the target of a link in place. The link may be /dev/stdout, so neither of them may be replaced."""
     with os.fdopen(os.open(link, os.O_WRONLY | os.O_CREAT, mode), "wb") as file:
         if mode == SECRET_MODE:
             os.fchmod(file.fileno(), mode)

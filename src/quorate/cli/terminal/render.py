@@ -56,12 +56,12 @@ _STEERING = rf"(?!\x1b\[[0-9;]*m){CONTROLS}"
 
 
 def say(line: str = "") -> None:
-    """A line of the answer."""
+    """Print a line of the answer to standard output."""
     print(_tamed(line, sys.stdout), flush=True)
 
 
 def note(line: str, end: str = "\n") -> None:
-    """A line about the answer: progress, hints, warnings. If nobody reads these any more, the command goes on."""
+    """Print progress, a hint or a warning to standard error. If that fails, the command continues."""
     try:
         print(_tamed(line, sys.stderr), end=end, file=sys.stderr, flush=True)
     except OSError:
@@ -69,18 +69,22 @@ def note(line: str, end: str = "\n") -> None:
 
 
 def _tamed(text: str, stream: IO[str] | None) -> str:
-    """Programs and providers may colour their text, but give a terminal no other order, such as to fill the clipboard.
-    A pipe or a file gets the text as it is."""
+    """Replace control characters other than colour codes if `stream` is a terminal.
+
+    Programs and providers may colour their text, but not give a terminal other commands, such as to fill the clipboard.
+    A pipe or a file gets the text unchanged.
+    """
     return only_coloured(text) if stream is not None and stream.isatty() else text
 
 
 def only_coloured(text: str) -> str:
+    """Replace control characters other than colour codes with `?`, and reset the colour at the end."""
     text = re.sub(_STEERING, "?", text)
     return f"{text}\x1b[0m" if "\x1b" in text else text
 
 
 def note_field(name: str, text: str) -> None:
-    """A note with a word in front. A terminal gets it wrapped between words."""
+    """Print a note with the label `name` in front. On a terminal, wrap it between words."""
     line = f"{name:<{NOTE_NAMES}} {printable(text)}"
     if sys.stderr.isatty():
         margin = " " * (NOTE_NAMES + 1)
@@ -89,22 +93,25 @@ def note_field(name: str, text: str) -> None:
 
 
 def silence(stream: IO[str]) -> None:
-    """Drops all that is written to a stream that has failed. Python would otherwise complain at its exit."""
+    """Redirect a failed stream to /dev/null. Python would otherwise report the failure at exit."""
     os.dup2(os.open(os.devnull, os.O_WRONLY), stream.fileno())
 
 
 def say_json(plain: Any) -> None:
-    """The answer as one JSON document, with digests in hexadecimal."""
+    """Print the answer as one JSON document, with digests in hexadecimal."""
     print(_json_text(plain, 2), flush=True)
 
 
 def say_json_line(plain: Any) -> None:
-    """One document of a stream, on a line of its own."""
+    """Print one JSON document of a stream, on a line of its own."""
     print(_json_text(plain, None), flush=True)
 
 
 def _json_text(plain: Any, indent: int | None) -> str:
-    """A file name that is not UTF-8 holds lone surrogates. As escapes they are valid, and `os.fsencode` undoes them."""
+    """Serialise `plain` as JSON, and escape lone surrogates.
+
+    A file name that is not UTF-8 contains them. As escapes they are valid, and `os.fsencode` restores the bytes.
+    """
     text = json.dumps(plain, indent=indent, ensure_ascii=False, default=_plain)
     return text.encode(errors="backslashreplace").decode()
 
@@ -116,8 +123,11 @@ def _plain(item: Any) -> Any:
 
 
 def say_bytes(data: bytes, *, before_notes: bool = False) -> None:
-    """Writes the bytes, unchanged for a pipe or a file. On a terminal, it ends an unfinished last line, so that the
-    prompt starts on a new one. So it does if notes will follow in the same file."""
+    """Write the bytes to standard output, unchanged for a pipe or a file.
+
+    End an unfinished last line on a terminal, so that the prompt starts on a new one. With `before_notes`, also end it
+    if notes go to the same file.
+    """
     write_output(data)
     end_output(data, before_notes=before_notes)
 
@@ -134,12 +144,12 @@ def end_output(last: bytes, *, before_notes: bool) -> None:
 
 
 def write_log(data: bytes) -> None:
-    """A piece of a program's log."""
+    """Write a piece of a program's log to standard error."""
     note(data.decode(errors="replace"), end="")
 
 
 def console(stream: IO[str] | None = None) -> Console:
-    """A console. If `stream` is not a terminal, it writes plain text, whole lines and ASCII frames."""
+    """Return a `rich` console. If `stream` is not a terminal, it writes plain text, whole lines and ASCII frames."""
     from rich.console import Console
 
     stream = stream or sys.stdout
@@ -151,13 +161,16 @@ def console(stream: IO[str] | None = None) -> Console:
 
 
 def wants_motion(stream: IO[str]) -> bool:
-    """Whether a live view may be drawn: a terminal that can move its cursor."""
+    """Return whether `stream` is a terminal that can move its cursor, as a live view requires."""
     return stream.isatty() and os.environ.get("TERM", "") not in ("", "dumb")
 
 
 def say_table(titles: Sequence[str], rows: Iterable[Sequence[object]], stream: IO[str] | None = None) -> None:
-    """Prints a table. A terminal shows a line under the titles; other outputs separate columns by spaces. If the
-    terminal is too narrow, each row becomes a list of titles and values."""
+    """Print a table.
+
+    A terminal shows a line under the titles; other outputs separate columns by spaces. If the terminal is too narrow,
+    each row becomes a list of titles and values.
+    """
     from rich import box
     from rich.table import Table
 
@@ -185,21 +198,21 @@ def say_table(titles: Sequence[str], rows: Iterable[Sequence[object]], stream: I
 
 
 def _width(stream: IO[str]) -> int:
-    """Columns of the terminal. Other streams have no limit."""
+    """Return the number of columns of the terminal, or `PLAIN_WIDTH` for any other stream."""
     import shutil
 
     return shutil.get_terminal_size((PLAIN_WIDTH, 24)).columns if stream.isatty() else PLAIN_WIDTH
 
 
 def _least_width(titles: Sequence[str], rows: Sequence[Sequence[object]]) -> int:
-    """The width at which no word is broken, except long ones such as digests and paths."""
+    """Return the least table width at which no word is broken, except long ones such as digests and paths."""
     cells = ([title, *(str(row[index]) for row in rows)] for index, title in enumerate(titles))
     words = [[len(word) for cell in column for word in cell.split() if len(word) <= WORD_MAX] for column in cells]
     return sum(max(lengths, default=WORD_MAX) + CELL_FRAME for lengths in words)
 
 
 def _say_records(titles: Sequence[str], rows: Sequence[Sequence[object]], stream: IO[str]) -> None:
-    """Each row as a block of lines, a title and its value on each."""
+    """Print each row as a block of lines, each with a title and its value."""
     from rich.text import Text
 
     names = max(map(len, titles)) + 1
@@ -220,28 +233,28 @@ def _cell(item: object) -> Text:
 
 
 def say_wrapped(text: str, indent: int = 0) -> None:
-    """One entry of a list: a dash and the text, wrapped to the terminal."""
+    """Print one entry of a list: a dash and the text, wrapped to the terminal."""
     margin = " " * indent
     say_filled(text, f"{margin}- ", f"{margin}  ")
 
 
 def say_field(name: str, text: str, names: int = 9) -> None:
-    """A name and its text, wrapped to the terminal. `names` is the width of the longest name."""
+    """Print a name and its text, wrapped to the terminal. `names` is the width of the longest name."""
     say_filled(text, f"{name:<{names}} ", " " * (names + 1))
 
 
 def say_filled(text: str, first: str = "", others: str = "") -> None:
-    """Sentences, wrapped to the terminal. `first` is the start of the first line, `others` of the following lines."""
+    """Print text wrapped to the terminal. `first` is the prefix of the first line, and `others` that of the rest."""
     width = min(_width(sys.stdout), FILLED_MAX)
     say(textwrap.fill(text, max(len(others) + 20, width), initial_indent=first, subsequent_indent=others))
 
 
 def title(text: str) -> None:
-    """The heading of a part of the answer."""
+    """Print the heading of a part of the answer."""
     say()
     console().print(text, style="bold")
 
 
 def elapsed(milliseconds: int) -> str:
-    """A time with its unit, as `status` prints it: 1.4s."""
+    """Format a duration in seconds, as `status` prints it: 1.4s."""
     return f"{milliseconds / 1000:.1f}s"

@@ -21,7 +21,10 @@ PATIENCE_S = 1.0
 
 
 def is_redirected(descriptor: int = 0) -> bool:
-    """Whether a file or another command feeds this descriptor. It reads nothing, and says if a pipe stays silent."""
+    """Return whether a file or another command feeds this descriptor.
+
+    Read nothing; print a note if a pipe is silent.
+    """
     try:
         found = os.fstat(descriptor)
     except OSError:
@@ -56,12 +59,15 @@ def _is_output_of_a_process(pipe: os.stat_result) -> bool:
 
 
 def file_or_input(file: Path | str, option: str, bytes_max: int, fix: str) -> bytes:
-    """The bytes of a file, or of standard input for `-`. Raises UnreadableFile, or TooLarge with the advice `fix`."""
+    """Read a file, or standard input for `-`. Raise UnreadableFile, or TooLarge with the advice `fix`."""
     return read_bytes(sys.stdin.buffer if str(file) == "-" else file, option, bytes_max, fix)
 
 
 def warn_unless_utf8(lines: list[bytes], option: str) -> None:
-    """Such a line may be meant as bytes, or come from an editor that saves in a code page."""
+    """Warn about the first line that is not UTF-8.
+
+    Such a line may be meant as bytes, or come from an editor that saves in a code page.
+    """
     for number, line in enumerate(lines, 1):
         try:
             line.decode()

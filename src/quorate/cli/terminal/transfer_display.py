@@ -40,9 +40,11 @@ class TransferMeter:
 
 
 class TransferDisplay:
-    """One line on standard error that is redrawn in place. Call it with the step, the bytes done and the total, from
-    any one thread. The line disappears when a step is complete and at the end of the `with` block. Nothing is printed
-    into a pipe or with `json`."""
+    """Shows the progress of a transfer in one line on standard error, which is redrawn in place.
+
+    Call it with the step, the bytes done and the total, from any one thread. The line disappears when a step is
+    complete and at the end of the `with` block. Nothing is printed into a pipe or with `json`.
+    """
 
     def __init__(self, *, json: bool = False) -> None:
         self._is_enabled = render.wants_motion(sys.stderr) and not json

@@ -1,4 +1,4 @@
-"""`quorate verify`: checks a receipt, a proof, a case or an enclave's report, offline. The file tells which."""
+"""`quorate verify`: checks a bundle, receipt, proof, case or enclave report offline, and detects which a file is."""
 
 from __future__ import annotations
 
@@ -247,7 +247,7 @@ def _print_answer(report: AnswerCheck, source: str) -> None:
 
 
 def _job_report(asked: VerifyRequest) -> tuple[ReceiptCheck, str, dict[str, str]]:
-    """Also returns what pins the network, and the fields of the history and of a refutation."""
+    """Check the receipt of a job. Return the report, what pins the network, and the history and refutation fields."""
     from quorate.bundle.plain_receipts import check_plain_receipt
 
     asked.refuse_demands()
@@ -267,7 +267,7 @@ def _receipt_report(asked: VerifyRequest) -> tuple[ReceiptCheck | AnswerCheck | 
 
 
 def _verify_folder(asked: VerifyRequest) -> int:
-    """The outcome is that of the worst receipt."""
+    """Check all receipts in a directory, print their outcomes, and return the exit code of the worst."""
     from quorate.receipt.verify import ReceiptCheck
 
     given = [*asked.demands.given(), *(name for name, it in vars(asked.evidence).items() if it)]
@@ -329,7 +329,11 @@ def _claims(asked: VerifyRequest) -> list[HistoryClaim]:
 
 
 def _first_network(asked: VerifyRequest) -> tuple[Digest, str] | None:
-    """For a receipt of release 0.1.0: the id that the network of this home has, or had before its migration."""
+    """Return the network id to expect in a receipt of release 0.1.0, and the home directory that it comes from.
+
+    It is the id that this home's network has, or had before its migration. Return None for other receipts, with
+    --network-id, or if there is no such network.
+    """
     from quorate.node.home import home_path
     from quorate.receipt.verify import is_of_first_release
 
@@ -378,8 +382,10 @@ def say_trust(sentences: tuple[str, ...]) -> None:
 
 
 def pinned_network(given: str) -> tuple[Digest | None, str]:
-    """The network id that the receipt must have, and where that id comes from. It is read from a file; no node is
-    asked."""
+    """Return the network id that the receipt must have, and where that id comes from.
+
+    Unless it is `given`, it is read from the home directory; no node is asked. Without a network, the id is None.
+    """
     from quorate.crypto.digests import value_digest
     from quorate.node.config import home_folder, load_genesis
 
@@ -393,15 +399,17 @@ def pinned_network(given: str) -> tuple[Digest | None, str]:
 
 
 def check_file(path: Path, network: Digest | None) -> ReceiptCheck:
-    """The report on the receipt in a file. A file that is not a receipt gives an invalid report. Raises
-    UnreadableFile."""
+    """Check the receipt in a file, and return the report.
+
+    A file that is not a receipt gives an invalid report. Raise UnreadableFile if it cannot be read.
+    """
     from quorate.bundle.plain_receipts import check_plain_receipt, read_receipt
 
     return check_plain_receipt(path, read_receipt(path), network)
 
 
 def print_report(report: ReceiptCheck, source: str) -> None:
-    """Prints the outcome first, then the steps and the trust list."""
+    """Print the outcome first, then the steps and the trust list."""
     from quorate.receipt.report import format_notes, format_report
 
     say_outcome(render.printable(report.line), report.outcome)

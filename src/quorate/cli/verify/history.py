@@ -17,9 +17,11 @@ Report = TypeVar("Report", bound=Any)
 
 
 def with_history(report: Report, claims: Callable[[], Sequence[HistoryClaim]]) -> tuple[Report, dict[str, str]]:
-    """The report, which is invalid if its history is forged, and further fields for --json.
+    """Have the local node check the receipt's ledger history, and return the report and further fields for --json.
 
-    A file that only a sequencer has signed gets none, unless the node here knows that it has handed over."""
+    The report becomes invalid if the history is forged. A file that only a sequencer has signed gets no fields, unless
+    the node knows that the sequencer has handed over to validators.
+    """
     from quorate.receipt.history import names_validators
 
     if report.outcome == "invalid" or not (claimed := claims()):
